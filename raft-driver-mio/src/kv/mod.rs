@@ -34,8 +34,8 @@ const WAKER: Token = Token(1);
 /// The first token of a client.
 const FIRST: usize = 2;
 
-/// How many clients there may be. Each idle one takes a file and about a kilobyte.
-const MAX_CLIENTS: u64 = 10_000;
+/// How many connections [`serve`] takes. Each idle one needs a file and about a kilobyte.
+pub const CONNECTIONS: usize = 10_000;
 
 /// How many files are left for the log and the network.
 const OWN_FILES: u64 = 200;
@@ -90,6 +90,20 @@ pub fn serve(
     store: Replicated<Store>,
     settings: Settings,
 ) -> io::Result<Server> {
+    serve_at_most(listener, store, settings, CONNECTIONS)
+}
+
+/// As [`serve`], with another limit of connections. The hard limit of open files may allow fewer.
+///
+/// # Errors
+///
+/// Those of [`serve`].
+pub fn serve_at_most(
+    listener: StdTcpListener,
+    store: Replicated<Store>,
+    settings: Settings,
+    connections: usize,
+) -> io::Result<Server> {
     let address = listener.local_addr()?;
     if !address.ip().is_loopback() && settings.password.is_none() {
         let text = format!("{address} is not loopback: give a password, or listen on loopback");
@@ -109,7 +123,7 @@ pub fn serve(
         store,
         settings: Arc::new(settings),
         clients: BTreeMap::new(),
-        most_clients: allow_files(),
+        most_clients: allow_files(connections),
         memory: 0,
         next_client: FIRST,
         batches: Batches::default(),
@@ -133,9 +147,9 @@ pub fn serve(
 }
 
 /// Lets this process open a file for each client, and returns how many clients there may be.
-fn allow_files() -> usize {
+fn allow_files(connections: usize) -> usize {
     let limit = getrlimit(Resource::Nofile);
-    let wanted = MAX_CLIENTS + OWN_FILES;
+    let wanted = (connections as u64).saturating_add(OWN_FILES);
     let most = limit.maximum.unwrap_or(wanted).min(wanted);
     if limit.current.is_some_and(|current| current < most) {
         let current = Some(most);
