@@ -1,15 +1,12 @@
 //! A node is small, and handles heartbeats and entries without allocating memory.
 
-#[path = "common/mod.rs"]
-mod common;
-
 use std::mem::size_of_val;
 use std::time::Duration;
 
 use allocation_counter::measure;
 use raft_core::{Actions, LogIndex, Next, StoredLog};
 
-use common::*;
+use crate::common::*;
 
 /// The number of allocations in a hundred steps, once the list of actions has grown.
 fn allocations(mut step: impl FnMut(u64, &mut Actions)) -> u64 {

@@ -46,7 +46,7 @@ impl Member {
         let [.., high, low] = std::process::id().to_be_bytes();
         let mut command = Command::new(std::env::current_exe().expect("a path"));
         command
-            .args(["--exact", "member", "--nocapture"])
+            .args(["--exact", "examples::member", "--nocapture"])
             .env(MEMBER, format!("{example}-{id}"))
             .env(HOST, format!("127.{high}.{low}.{test}"))
             .current_dir(directory)

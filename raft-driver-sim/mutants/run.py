@@ -30,16 +30,16 @@ SIM = ["-p", "raft-driver-sim"]
 FUZZ = ["--manifest-path", "fuzz/Cargo.toml", "--no-default-features", "--test", "replay"]
 # The arguments of `cargo test`, before and after `--`.
 LAYERS = {
-    "rules": (CORE + ["--test", "rules"], []),
-    "any-event": (CORE + ["--test", "contract"], []),
-    "log": (CORE + ["--test", "log"], ["--skip", "any_order"]),
-    "any-order": (CORE + ["--test", "log"], ["any_order"]),
-    "explorer": (SIM + ["--test", "explore"], []),
-    "swarm": (SIM + ["--test", "swarm"], []),
-    "simulated-log": (SIM + ["--test", "log"], []),
-    "replica": (["-p", "raft-replica", "--test", "replica"], []),
-    "simulated-replica": (SIM + ["--test", "replicated"], []),
-    "lab-4": (SIM + ["--test", "lab"], ["lab_4"]),
+    "rules": (CORE + ["--test", "all"], ["rules::"]),
+    "any-event": (CORE + ["--test", "all"], ["contract::"]),
+    "log": (CORE + ["--test", "all"], ["log::", "--skip", "any_order"]),
+    "any-order": (CORE + ["--test", "all"], ["any_order"]),
+    "explorer": (SIM + ["--test", "all"], ["explore::"]),
+    "swarm": (SIM + ["--test", "all"], ["swarm::"]),
+    "simulated-log": (SIM + ["--test", "all"], ["log::"]),
+    "replica": (["-p", "raft-replica", "--test", "all"], ["replica::"]),
+    "simulated-replica": (SIM + ["--test", "all"], ["replicated::"]),
+    "lab-4": (SIM + ["--test", "all"], ["lab_4"]),
     "figure2": (FUZZ, ["figure2"]),
     "fuzz": (FUZZ, ["--skip", "figure2"]),
 }

@@ -2,7 +2,7 @@
 //!
 //! `explore-counts.txt` has the number of states of each box. A changed number shows that the core behaves differently.
 //! Larger boxes take minutes and gigabytes:
-//! `cargo test --release -p raft-driver-sim --test explore -- --ignored --nocapture`.
+//! `cargo test --release -p raft-driver-sim --test all explore:: -- --ignored --nocapture`.
 
 use raft_driver_sim::explore::{Bounds, Network, Options, Report, explore};
 

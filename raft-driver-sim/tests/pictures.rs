@@ -60,7 +60,7 @@ fn the_pictures_are_up_to_date() {
         let kept = std::fs::read_to_string(&file).unwrap_or_default();
         assert!(
             kept == drawn,
-            "{} is out of date: draw it again with {UPDATE}=1 cargo test -p raft-driver-sim --test pictures",
+            "{} is out of date: draw it again with {UPDATE}=1 cargo test -p raft-driver-sim --test all pictures::",
             file.display()
         );
     }

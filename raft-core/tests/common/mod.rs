@@ -17,7 +17,7 @@ mod actions;
 mod cluster;
 mod messages;
 #[path = "../../benches/units/split_mix.rs"]
-mod split_mix;
+pub(crate) mod split_mix;
 
 pub(crate) use actions::*;
 pub(crate) use cluster::Cluster;

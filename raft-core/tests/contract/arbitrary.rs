@@ -169,10 +169,10 @@ pub(crate) fn run(
 /// Checks each step of 1,000 arbitrary runs with a closure that captures nothing. See [`run`].
 macro_rules! check_steps {
     ($look:expr) => {{
-        fn property(setup: u8, choices: Vec<crate::arbitrary::Choice>) {
-            crate::arbitrary::run(setup, &choices, $look);
+        fn property(setup: u8, choices: Vec<super::arbitrary::Choice>) {
+            super::arbitrary::run(setup, &choices, $look);
         }
-        let property = property as fn(u8, Vec<crate::arbitrary::Choice>);
-        crate::arbitrary::check(1_000, 150, property);
+        let property = property as fn(u8, Vec<super::arbitrary::Choice>);
+        super::arbitrary::check(1_000, 150, property);
     }};
 }

@@ -6,9 +6,9 @@ use raft_core::{
     Timer,
 };
 
-use crate::replicas::Replicas;
-use crate::split_mix::SplitMix64;
-use crate::steps::{at, entries, reports};
+use super::replicas::Replicas;
+use super::steps::{at, entries, reports};
+use crate::common::split_mix::SplitMix64;
 
 #[test]
 fn the_largest_numbers_are_harmless() {

@@ -4,8 +4,8 @@
 use raft_core::{Action, Change, Event, NodeId, Options, Protocol, Timer};
 use rand_core::Rng;
 
-use crate::replicas::Replicas;
-use crate::split_mix::SplitMix64;
+use super::replicas::Replicas;
+use crate::common::split_mix::SplitMix64;
 
 struct Run {
     replicas: Replicas,

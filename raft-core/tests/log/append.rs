@@ -5,8 +5,8 @@ use raft_core::{
     Term, Timer,
 };
 
-use crate::replicas::Replicas;
-use crate::steps::*;
+use super::replicas::Replicas;
+use super::steps::*;
 
 fn dropped(actions: &[Action]) -> Option<DropReason> {
     reports(actions).iter().find_map(|report| match report {

@@ -2,8 +2,8 @@
 
 use raft_core::{Action, Change, LogAction, LogIndex, Message, NodeId, Options};
 
-use crate::replicas::Replicas;
-use crate::steps::*;
+use super::replicas::Replicas;
+use super::steps::*;
 
 // Figure 8: another leader may still replace the entry of term 2, although a majority has it.
 #[test]

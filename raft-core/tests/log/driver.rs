@@ -9,8 +9,8 @@ use raft_core::{
     Round, StoredLog, Term,
 };
 
-use crate::split_mix::SplitMix64;
-use crate::steps::*;
+use super::steps::*;
+use crate::common::split_mix::SplitMix64;
 
 const T: Duration = Duration::from_millis(500);
 

@@ -9,8 +9,8 @@ use raft_core::{
 };
 use rand_core::Rng;
 
-use crate::split_mix::SplitMix64;
-use crate::steps::*;
+use super::steps::*;
+use crate::common::split_mix::SplitMix64;
 
 /// What became of an action.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -2,8 +2,8 @@
 
 use raft_core::{Change, Event, Message, NodeId, Options, RequestVote, Term, Timer};
 
-use crate::replicas::Replicas;
-use crate::steps::*;
+use super::replicas::Replicas;
+use super::steps::*;
 
 /// Whether node `voter` votes for this candidate, whose log ends at `index`.
 fn votes(replicas: &mut Replicas, voter: u64, candidate: u64, index: u64) -> bool {

@@ -4,8 +4,8 @@ use raft_core::{
     AppendResult, Change, LogIndex, Message, NodeId, Options, Progress, Report, Role, Round, Timer,
 };
 
-use crate::replicas::{Parcel, Replicas};
-use crate::steps::*;
+use super::replicas::{Parcel, Replicas};
+use super::steps::*;
 
 /// What the leader, node 1, knows of a follower.
 fn progress(replicas: &Replicas, id: u64) -> Progress {

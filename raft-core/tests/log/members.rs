@@ -2,8 +2,8 @@
 
 use raft_core::{AppendResult, Change, ChangeRefusal, Event, NodeId, Options, Report, Timer};
 
-use crate::replicas::{Replicas, about_log};
-use crate::steps::*;
+use super::replicas::{Replicas, about_log};
+use super::steps::*;
 
 fn refusal(replicas: &Replicas, change: Change) -> Option<ChangeRefusal> {
     replicas.raft(1).check_change(change, None).err()

@@ -9,7 +9,7 @@ use raft_core::{
     Timer,
 };
 
-use crate::split_mix::SplitMix64;
+use crate::common::split_mix::SplitMix64;
 
 /// An entry as a driver stores it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

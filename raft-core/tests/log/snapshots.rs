@@ -5,9 +5,9 @@ use raft_core::{
     Raft, StoredLog, Timer,
 };
 
-use crate::replicas::{Parcel, Replicas};
-use crate::split_mix::SplitMix64;
-use crate::steps::*;
+use super::replicas::{Parcel, Replicas};
+use super::steps::*;
+use crate::common::split_mix::SplitMix64;
 
 fn founders() -> Membership {
     Membership::new(&[1, 2, 3].map(NodeId)).unwrap()

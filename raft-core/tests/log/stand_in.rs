@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use raft_core::{Event, Leadership, Options, RoleKind, Timer};
 
-use crate::replicas::{Parcel, Replicas};
+use super::replicas::{Parcel, Replicas};
 
 fn paused(replicas: &mut Replicas, ids: &[u64]) {
     for id in ids {

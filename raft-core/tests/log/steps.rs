@@ -7,7 +7,7 @@ use raft_core::{
     LogIndex, LogPosition, Membership, Message, NodeId, Report, Round, Term,
 };
 
-use crate::replicas::{Entry, Replicas};
+use super::replicas::{Entry, Replicas};
 
 pub(crate) fn at(term: u64, index: u64) -> LogPosition {
     LogPosition {

@@ -5,8 +5,8 @@ use raft_core::{
     TransferRefusal,
 };
 
-use crate::replicas::{Parcel, Replicas, about_log};
-use crate::steps::*;
+use super::replicas::{Parcel, Replicas, about_log};
+use super::steps::*;
 
 fn refusal(replicas: &Replicas) -> Option<ProposalRefusal> {
     replicas.raft(1).proposal_refusal()

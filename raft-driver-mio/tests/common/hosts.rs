@@ -186,6 +186,8 @@ pub(crate) struct Hosts {
     pub(crate) dir: TempDir,
     test: u8,
     count: u64,
+    /// The option for nodes that name no election timeout.
+    pub(crate) election_timeout: &'static str,
 }
 
 impl Hosts {
@@ -195,15 +197,32 @@ impl Hosts {
         let dir = tempfile::tempdir().expect("a directory");
         Keyring::write_new(&dir.path().join("key")).expect("a key");
         let test = TESTS.fetch_add(1, Ordering::Relaxed);
-        assert!(test < 60, "one byte of the address is full");
-        Hosts { dir, test, count }
+        assert!(test < 240, "the addresses are used up");
+        Hosts {
+            dir,
+            test,
+            count,
+            election_timeout: "--election-timeout=1s",
+        }
+    }
+
+    /// The same with a long election timeout, so that the leader does not change on a busy machine.
+    pub(crate) fn steady(count: u64) -> Hosts {
+        Hosts {
+            election_timeout: "--election-timeout=2s",
+            ..Hosts::new(count)
+        }
     }
 
     /// A loopback address that no other test has. It depends on the process (ids have at most 22 bits, and processes
-    /// that run at the same time differ in the lower 16), on the test and on the node.
+    /// that run at the same time differ in the lower 14), on the test and on the node.
     pub(crate) fn address(&self, id: u64) -> String {
         let [.., high, low] = std::process::id().to_be_bytes();
-        format!("127.{high}.{low}.{}:{PORT}", u64::from(self.test) * 4 + id)
+        let high = high % 64 + self.test / 60 * 64;
+        format!(
+            "127.{high}.{low}.{}:{PORT}",
+            u64::from(self.test % 60) * 4 + id
+        )
     }
 
     pub(crate) fn path(&self, name: impl ToString) -> String {
@@ -246,7 +265,7 @@ impl Hosts {
             .iter()
             .any(|option| option.starts_with("--election-timeout"))
         {
-            command.arg(crate::ELECTION_TIMEOUT);
+            command.arg(self.election_timeout);
         }
         command
     }

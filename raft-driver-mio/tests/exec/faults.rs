@@ -3,10 +3,10 @@
 use raft_driver_mio::control::Request;
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 
+use super::ledger::Active;
+use super::members::runs;
 use crate::common::hosts::{Hosts, Node};
 use crate::common::wait_until;
-use crate::ledger::Active;
-use crate::members::runs;
 
 fn three(hosts: &Hosts) -> Vec<Node> {
     (1..=3).map(|id| hosts.start_instance(id, &[])).collect()

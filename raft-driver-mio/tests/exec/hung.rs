@@ -14,9 +14,9 @@ use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid as NixPid;
 use rustix::process::{Pid, Signal, kill_process};
 
+use super::members::runs;
 use crate::common::hosts::{Hosts, Node, leader};
 use crate::common::wait_until;
-use crate::members::runs;
 
 /// The system calls in which the threads of a member wait for work.
 const WAITS: [i64; 3] = [

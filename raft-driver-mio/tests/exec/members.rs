@@ -5,9 +5,9 @@ use std::process::{Command, Output};
 
 use rustix::process::Pid;
 
+use super::ledger::{self, Active, LEDGER};
 use crate::common::hosts::{Hosts, Node, finish};
 use crate::common::wait_until;
-use crate::ledger::{self, Active, LEDGER};
 
 impl Hosts {
     /// `raft exec` for member `id`, without the program.
@@ -28,7 +28,7 @@ impl Hosts {
     pub(crate) fn start_instance(&self, id: u64, options: &[&str]) -> Node {
         let ourselves = std::env::current_exe().expect("a path");
         let ourselves = ourselves.to_str().expect("UTF-8");
-        let instance = [ourselves, "--exact", "instance", "--nocapture"];
+        let instance = [ourselves, "--exact", "exec::instance", "--nocapture"];
         self.start_program(id, options, &instance)
     }
 

@@ -6,7 +6,7 @@ use quickcheck::quickcheck;
 use raft_core::{Config, Message, NodeId, Options, Protocol, Term, TimeoutNow};
 use raft_driver_mio::{Identity, Keyring, MAX_DATAGRAM, Opened, TimingDigest, Transport};
 
-use crate::nodes::{
+use super::nodes::{
     A, AnyMessage, B, CLUSTER, identity, keyring, members, messages, pair, sealed, timing, unsealed,
 };
 
@@ -170,7 +170,7 @@ fn the_second_key_opens_datagrams_too() {
         } else {
             [(2, 8), (1, 7)]
         };
-        crate::nodes::transport(id, seed, Some(keyring(&keys)))
+        super::nodes::transport(id, seed, Some(keyring(&keys)))
     });
     let message = Message::TimeoutNow(TimeoutNow {
         term: Term(1),

@@ -4,7 +4,7 @@ use quickcheck::{Arbitrary, Gen, TestResult, quickcheck};
 use raft_core::{Message, Term, TimeoutNow};
 use raft_driver_mio::{DropReason, Opened, Transport};
 
-use crate::nodes::{A, B, acquaint, greet, pair, sealed, unsealed};
+use super::nodes::{A, B, acquaint, greet, pair, sealed, unsealed};
 
 const MESSAGE: Message = Message::TimeoutNow(TimeoutNow {
     term: Term(3),

@@ -3,7 +3,7 @@
 use raft_core::{LogIndex, NodeId, RoleKind, Term};
 use raft_driver_mio::{DropReason, LogStatus, Opened, Status};
 
-use crate::nodes::{A, B, pair, sealed};
+use super::nodes::{A, B, pair, sealed};
 
 fn status() -> Status {
     let mut status = Status::default();

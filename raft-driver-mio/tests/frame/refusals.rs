@@ -4,7 +4,7 @@ use quickcheck::quickcheck;
 use raft_core::{Message, NodeId, Options, RequestVoteResponse, Term};
 use raft_driver_mio::{DropReason, Identity, MAX_DATAGRAM, MAX_TERM, Opened, Transport};
 
-use crate::nodes::{
+use super::nodes::{
     A, AnyMessage, B, CLUSTER, VOTERS, acquaint, keyring, members, messages, pair, random, sealed,
     timing, transport, unsealed,
 };

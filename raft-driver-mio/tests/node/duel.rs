@@ -9,9 +9,9 @@ use raft_driver_mio::raft_core::{
 };
 use raft_driver_mio::{Handle, Keyring, MAX_DATAGRAM, Opened, Settings, Status, start};
 
+use super::impostor::Impostor;
 use crate::common::cluster::{Cluster, status, when_free};
 use crate::common::{PATIENCE, wait_until};
-use crate::impostor::Impostor;
 
 /// How many datagrams are sent before a wait for their arrival. A socket's buffer holds them.
 const BATCH: usize = 16;

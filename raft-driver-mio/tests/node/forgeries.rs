@@ -8,8 +8,8 @@ use std::os::unix::fs::PermissionsExt;
 use raft_driver_mio::raft_core::{NodeId, Term};
 use raft_driver_mio::{Keyring, MAX_DATAGRAM, Opened};
 
+use super::duel::{Duel, IDLE, decided, deliver, dropped, each_kind, heartbeat};
 use crate::common::cluster::status;
-use crate::duel::{Duel, IDLE, decided, deliver, dropped, each_kind, heartbeat};
 
 /// A key that repeats two digits.
 fn keys(lines: &[(u8, &str)]) -> Keyring {

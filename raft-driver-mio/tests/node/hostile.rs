@@ -3,10 +3,10 @@
 use std::net::UdpSocket;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use super::duel::{deliver, heartbeat};
+use super::impostor::Impostor;
 use crate::common::PATIENCE;
 use crate::common::cluster::{Cluster, status};
-use crate::duel::{deliver, heartbeat};
-use crate::impostor::Impostor;
 use raft_driver_mio::raft_core::{NodeId, RoleKind, Term};
 use raft_driver_mio::{Handle, MAX_DATAGRAM, Status};
 

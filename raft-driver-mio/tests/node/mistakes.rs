@@ -175,7 +175,7 @@ fn another_list_of_peers_at_a_restart_changes_no_members() {
     assert_eq!(first.wait(), Some(0));
     let mut options = hosts.options(1);
     options.retain(|option| !option.starts_with("--peer"));
-    options.push(crate::ELECTION_TIMEOUT.to_owned());
+    options.push(hosts.election_timeout.to_owned());
     let mut command = raft(&options);
     command.arg(format!("--peer=2={},4=127.0.0.1:7400", hosts.address(2)));
     let mut first = Node::spawn(command, 1, hosts.state_dir(1));

@@ -11,9 +11,9 @@ use raft_driver_mio::raft_core::{
 };
 use raft_driver_mio::{Instant, MAX_DATAGRAM, Opened};
 
+use super::duel::{Duel, IDLE, decided, deliver, dropped, each_kind, heartbeat};
 use crate::common::cluster::status;
 use crate::common::{Done, PATIENCE, wait_until};
-use crate::duel::{Duel, IDLE, decided, deliver, dropped, each_kind, heartbeat};
 
 /// Sends one message of each kind, and returns the datagrams.
 fn a_life(duel: &mut Duel, term: Term) -> Vec<Vec<u8>> {

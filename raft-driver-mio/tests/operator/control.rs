@@ -33,7 +33,7 @@ fn follow(hosts: &Hosts, id: u64, arguments: &[&str]) -> (Process, Lines) {
 
 #[test]
 fn exit_statuses_tell_the_leader() {
-    let hosts = Hosts::new(3);
+    let hosts = Hosts::steady(3);
     for command in [
         &["leader"][..],
         &["is-leader"],
@@ -85,7 +85,7 @@ fn exit_statuses_tell_the_leader() {
 
 #[test]
 fn transfer_ends_when_the_other_node_leads() {
-    let hosts = Hosts::new(3);
+    let hosts = Hosts::steady(3);
     let nodes = three(&hosts);
     let first = leader(&nodes);
     let to = other(first);
@@ -130,7 +130,7 @@ fn transfer_to_stopped_node(
 
 #[test]
 fn a_transfer_to_a_stopped_node_times_out() {
-    let hosts = Hosts::new(3);
+    let hosts = Hosts::steady(3);
     let nodes = three(&hosts);
     let first = leader(&nodes);
     let dead = other(first);
@@ -146,7 +146,7 @@ fn a_transfer_to_a_stopped_node_times_out() {
 #[test]
 fn a_failed_transfer_names_the_leader() {
     for itself in [true, false] {
-        let hosts = Hosts::new(3);
+        let hosts = Hosts::steady(3);
         let nodes = three(&hosts);
         let first = leader(&nodes);
         let dead = other(first);
@@ -166,7 +166,7 @@ fn a_failed_transfer_names_the_leader() {
 
 #[test]
 fn commands_wait_for_a_hanging_node_no_longer_than_their_timeout() {
-    let hosts = Hosts::new(1);
+    let hosts = Hosts::steady(1);
     let node = hosts.start(1, &[]);
     wait_until("it answers", || node.status().is_some());
     node.signal(Signal::STOP);
@@ -226,7 +226,7 @@ fn a_full_queue_of_connections_does_not_block_a_command() {
 
 #[test]
 fn a_transfer_to_a_paused_node_is_refused_and_changes_nothing() {
-    let hosts = Hosts::new(3);
+    let hosts = Hosts::steady(3);
     let nodes = three(&hosts);
     let first = leader(&nodes);
     let (to, third) = (other(first), other(other(first)));
@@ -271,7 +271,7 @@ fn a_transfer_to_a_paused_node_is_refused_and_changes_nothing() {
 
 #[test]
 fn a_node_is_paused_until_it_is_resumed() {
-    let hosts = Hosts::new(1);
+    let hosts = Hosts::steady(1);
     let node = hosts.start(1, &[]);
     node.line(&["event=lease_gained"]);
     assert_eq!(hosts.ask(1, &["pause"]).0, Some(0));
@@ -285,7 +285,7 @@ fn a_node_is_paused_until_it_is_resumed() {
 
 #[test]
 fn signals_log_the_status_and_give_up_the_leadership() {
-    let hosts = Hosts::new(3);
+    let hosts = Hosts::steady(3);
     let mut nodes = three(&hosts);
     let first = leader(&nodes);
     let node = &mut nodes[first as usize - 1];
@@ -312,7 +312,7 @@ fn signals_log_the_status_and_give_up_the_leadership() {
 
 #[test]
 fn watch_prints_every_change_and_ends_with_the_node() {
-    let hosts = Hosts::new(3);
+    let hosts = Hosts::steady(3);
     let mut nodes = three(&hosts);
     let first = leader(&nodes);
     let (mut watch, lines) = follow(&hosts, first, &["watch", "--json"]);
@@ -347,7 +347,7 @@ fn watch_prints_every_change_and_ends_with_the_node() {
 
 #[test]
 fn a_slow_watcher_gets_the_latest_state_and_blocks_nobody() {
-    let hosts = Hosts::new(1);
+    let hosts = Hosts::steady(1);
     let node = hosts.start(1, &[]);
     node.line(&["event=lease_gained"]);
     let mut idle = UnixStream::connect(node.state_dir.join("control.sock")).expect("a socket");
@@ -382,7 +382,7 @@ fn a_slow_watcher_gets_the_latest_state_and_blocks_nobody() {
 
 #[test]
 fn wait_ends_when_its_condition_holds_or_after_its_timeout() {
-    let hosts = Hosts::new(3);
+    let hosts = Hosts::steady(3);
     let (code, _, words) = hosts.ask(1, &["wait", "--any", "--timeout", "100ms"]);
     assert_eq!(code, Some(124));
     assert!(

@@ -20,7 +20,7 @@ fn run(arguments: &[&str]) -> (i32, String) {
 
 /// One node, and the option with its address.
 fn one() -> (Hosts, Node, String) {
-    let hosts = Hosts::new(1);
+    let hosts = Hosts::steady(1);
     let at = at(&hosts, 1);
     let node = hosts.start(1, &[&at]);
     node.line(&["kv_ready"]);
@@ -33,7 +33,7 @@ fn done(text: &str) -> (i32, String) {
 
 #[test]
 fn an_operator_reads_and_changes_keys() {
-    let hosts = Hosts::new(1);
+    let hosts = Hosts::steady(1);
     let (config, password) = (hosts.path("raft.toml"), hosts.path("password"));
     fs::write(&password, "secret\n").expect("a file");
     let address = hosts.address(1);
@@ -226,7 +226,7 @@ fn a_watch_of_quiet_keys_goes_on_from_the_latest_change() {
 /// Without files, it could not write its state, and would end.
 #[test]
 fn a_member_keeps_files_for_itself() {
-    let hosts = Hosts::new(1);
+    let hosts = Hosts::steady(1);
     let node = hosts.member("node", 1, &[&at(&hosts, 1)]);
     let mut limited = Command::new("sh");
     limited.args(["-c", "ulimit -n 210; exec \"$0\" \"$@\""]);
@@ -250,7 +250,7 @@ fn a_member_keeps_files_for_itself() {
 
 #[test]
 fn a_watch_goes_on_after_a_failover_and_a_restart() {
-    let hosts = Hosts::new(3);
+    let hosts = Hosts::steady(3);
     let start = |id| hosts.start(id, &[&at(&hosts, id)]);
     let mut nodes: Vec<Node> = (1..=3).map(start).collect();
     leader(&nodes);

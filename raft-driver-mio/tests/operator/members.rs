@@ -14,7 +14,7 @@ fn join(hosts: &Hosts, id: u64, address: &str) -> Node {
     // A lost node had the same address.
     options.retain(|option| !option.starts_with("--listen=") && !option.ends_with(address));
     let mut command = raft(options);
-    command.args(["--join", crate::ELECTION_TIMEOUT]);
+    command.args(["--join", hosts.election_timeout]);
     command.arg(format!("--listen={address}"));
     Node::spawn(command, id, hosts.state_dir(id))
 }
@@ -30,7 +30,7 @@ fn voters(hosts: &Hosts, id: u64) -> Vec<u64> {
 
 #[test]
 fn a_host_that_lost_its_disk_comes_back_with_the_command_that_its_error_names() {
-    let hosts = Hosts::new(3);
+    let hosts = Hosts::steady(3);
     let mut nodes = hosts.start_all();
     leader(&nodes);
     nodes[2].kill();
@@ -74,7 +74,7 @@ fn a_host_that_lost_its_disk_comes_back_with_the_command_that_its_error_names() 
 
 #[test]
 fn a_change_goes_on_when_it_is_repeated_on_another_member() {
-    let hosts = Hosts::new(3);
+    let hosts = Hosts::steady(3);
     let nodes = hosts.start_all();
     let first = leader(&nodes);
     let address = hosts.address(first);
@@ -120,7 +120,7 @@ fn a_change_goes_on_when_it_is_repeated_on_another_member() {
 
 #[test]
 fn a_wrong_number_changes_nothing() {
-    let hosts = Hosts::new(3);
+    let hosts = Hosts::steady(3);
     let nodes = hosts.start_all();
     let first = leader(&nodes);
     let _fourth = join(&hosts, 4, &hosts.address(4));
@@ -141,7 +141,7 @@ fn a_wrong_number_changes_nothing() {
 /// Without the refusal, the last two nodes would be one that is dead and one that cannot lead alone.
 #[test]
 fn a_member_stays_while_the_others_have_no_majority() {
-    let hosts = Hosts::new(3);
+    let hosts = Hosts::steady(3);
     let mut nodes = hosts.start_all();
     let first = leader(&nodes);
     let (dead, other) = (first % 3 + 1, (first + 1) % 3 + 1);
@@ -161,7 +161,7 @@ fn a_member_stays_while_the_others_have_no_majority() {
 
 #[test]
 fn a_survivor_goes_on_alone_and_others_join_it() {
-    let hosts = Hosts::new(3);
+    let hosts = Hosts::steady(3);
     let mut nodes = hosts.start_all();
     leader(&nodes);
     nodes[1].kill();

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use super::http::{ask, place, start};
 use crate::common::hosts::{Hosts, Node, leader};
 use crate::common::{PATIENCE, wait_until};
-use crate::http::{ask, place, start};
 
 /// The samples by name and labels. Panics on text that Prometheus would refuse.
 fn samples(text: &str) -> BTreeMap<String, f64> {
@@ -79,7 +79,7 @@ impl Metrics {
 
 #[test]
 fn the_metrics_agree_with_the_status() {
-    let hosts = Hosts::new(3);
+    let hosts = Hosts::steady(3);
     let nodes: Vec<Node> = (1..=3).map(|id| start(&hosts, id)).collect();
     let first = leader(&nodes);
     wait_until("all are heard", || {
@@ -114,7 +114,7 @@ fn the_metrics_agree_with_the_status() {
 
 #[test]
 fn times_and_datagrams_are_counted() {
-    let hosts = Hosts::new(3);
+    let hosts = Hosts::steady(3);
     let nodes: Vec<Node> = (1..=3).map(|id| start(&hosts, id)).collect();
     let first = leader(&nodes);
     let peer = format!(",peer=\"{}\"", first % 3 + 1);

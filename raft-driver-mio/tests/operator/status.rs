@@ -86,7 +86,7 @@ fn assert_log(log: &Value) {
 /// Schema 1 as in docs/status.md. Fields may be added there and here, but not removed.
 #[test]
 fn the_fields_of_the_status_are_documented() {
-    let hosts = Hosts::new(3);
+    let hosts = Hosts::steady(3);
     let nodes = three(&hosts);
     let first = leader(&nodes);
     wait_until("all have answered", || {
@@ -150,7 +150,7 @@ fn the_fields_of_the_status_are_documented() {
 
 #[test]
 fn status_all_shows_the_reports_of_the_peers_and_marks_silent_ones() {
-    let hosts = Hosts::new(3);
+    let hosts = Hosts::steady(3);
     let nodes = three(&hosts);
     let first = leader(&nodes);
     let (asked, silent) = (first % 3 + 1, (first + 1) % 3 + 1);
@@ -209,7 +209,7 @@ fn status_all_shows_the_reports_of_the_peers_and_marks_silent_ones() {
 
 #[test]
 fn many_requests_for_reports_send_few_datagrams() {
-    let hosts = Hosts::new(3);
+    let hosts = Hosts::steady(3);
     let nodes = three(&hosts);
     leader(&nodes);
     wait_until("all have answered", || {

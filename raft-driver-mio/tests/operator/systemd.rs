@@ -18,7 +18,7 @@ struct Manager {
 
 impl Manager {
     fn new() -> Manager {
-        let hosts = Hosts::new(1);
+        let hosts = Hosts::steady(1);
         let socket = UnixDatagram::bind(hosts.path("notify")).expect("a socket");
         socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         Manager { hosts, socket }
@@ -91,7 +91,7 @@ fn the_watchdog_is_fed_while_the_node_answers() {
 
 #[test]
 fn lines_for_the_journal_have_a_priority_and_no_time() {
-    let hosts = Hosts::new(1);
+    let hosts = Hosts::steady(1);
     let log = hosts.path("log");
     let file = File::create(&log).expect("a file");
     let stat = rustix::fs::fstat(file.as_fd()).expect("a file");

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raft_replica::kv::Members;
 
-use crate::member::Member;
+use super::member::Member;
 
 fn check(lines: &[(&str, &str)]) {
     let mut member = Member::new();

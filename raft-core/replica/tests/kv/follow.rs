@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raft_replica::kv::Connection;
 
-use crate::member::Member;
+use super::member::Member;
 
 /// Lets a connection look at what has changed.
 fn hear(member: &mut Member, connection: &mut Connection) -> String {

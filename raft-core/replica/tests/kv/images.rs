@@ -1,11 +1,11 @@
 //! How long commands take while an image of a million keys is written:
-//! `cargo test --release -p raft-replica --features kv --test kv -- --ignored --nocapture`
+//! `cargo test --release -p raft-replica --features kv --test all kv:: -- --ignored --nocapture`
 
 use std::io;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::member::Member;
+use super::member::Member;
 
 /// How long this thread has waited for a processor that others used. That is not the store's fault.
 fn waited() -> Duration {

@@ -2,7 +2,7 @@
 
 use raft_replica::kv::{Limits, Next, Settings};
 
-use crate::member::Member;
+use super::member::Member;
 
 fn bulk(words: &[&str]) -> Vec<u8> {
     let mut bytes = format!("*{}\r\n", words.len());

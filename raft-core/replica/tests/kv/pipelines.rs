@@ -3,7 +3,7 @@
 use raft_replica::kv::{Command, Next};
 use raft_replica::{CommandError, Refusal};
 
-use crate::member::Member;
+use super::member::Member;
 
 /// Clients for many tasks send everything through one connection. Each change alone would wait for a majority of disks.
 #[test]

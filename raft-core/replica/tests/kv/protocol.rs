@@ -3,7 +3,7 @@
 use quickcheck::quickcheck;
 use raft_replica::kv::{Next, Settings};
 
-use crate::member::Member;
+use super::member::Member;
 
 const REQUESTS: &[u8] = b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$4\r\n\r\n*1\r\n*0\r\n\r\nGET a\r\n*-1\r\nECHO \"x\\x41\\n\"  'it\\'s'\r\nPING\nPING \"a b\"\r\n";
 const ANSWERS: &str = "+OK\r\n$4\r\n\r\n*1\r\n-ERR wrong number of arguments for 'echo' command\r\n+PONG\r\n$3\r\na b\r\n";

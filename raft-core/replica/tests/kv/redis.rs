@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 
 use quickcheck::{Arbitrary, Gen, QuickCheck};
 
-use crate::member::Member;
+use super::member::Member;
 
 /// A Redis of its own, without a port and files.
 struct Redis {

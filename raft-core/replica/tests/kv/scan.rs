@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::member::Member;
+use super::member::Member;
 
 /// A backup of a state that never was could hold one half of a transaction.
 #[test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::member::Member;
+use super::member::Member;
 
 /// Members have different clocks. They would disagree on what exists if a reader looked at his.
 #[test]

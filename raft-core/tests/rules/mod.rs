@@ -1,9 +1,6 @@
 //! The rules of elections, each with a test that fails without the rule. A comment "Without it" says what would go
 //! wrong. The sentences of the Raft paper are quoted at their tests; `docs/figure2.md` lists them with the code.
 
-#[path = "../common/mod.rs"]
-mod common;
-
 mod actions;
 mod configuration;
 mod crashes;

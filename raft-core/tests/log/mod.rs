@@ -14,6 +14,3 @@ mod snapshots;
 mod stand_in;
 mod steps;
 mod transfer;
-
-#[path = "../../benches/units/split_mix.rs"]
-mod split_mix;

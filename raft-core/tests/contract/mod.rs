@@ -1,8 +1,5 @@
 //! The contract of a node: properties that hold for arbitrary sequences of events, with any senders and numbers.
 
-#[path = "../common/mod.rs"]
-mod common;
-
 #[macro_use]
 mod arbitrary;
 mod cluster;

@@ -1,8 +1,6 @@
 //! `raft exec` and hooks, with real processes, sockets and signals.
 #![cfg(all(feature = "cli", target_os = "linux"))]
 
-#[path = "../common/mod.rs"]
-mod common;
 mod ends;
 mod faults;
 mod hooks;
@@ -10,9 +8,6 @@ mod hung;
 mod ledger;
 mod members;
 mod orderly;
-
-/// For nodes without this option.
-const ELECTION_TIMEOUT: &str = "--election-timeout=1s";
 
 /// The instance that other tests run. As a test it has no ledger and passes.
 #[test]

@@ -1,8 +1,6 @@
 //! Nodes on real sockets, in this process and as processes.
 
 mod cluster;
-#[path = "../common/mod.rs"]
-mod common;
 mod duel;
 mod forgeries;
 #[cfg(feature = "replication")]
@@ -29,7 +27,3 @@ mod replays;
 mod replicated;
 mod told;
 mod trace;
-
-/// For nodes without this option.
-#[cfg(feature = "cli")]
-const ELECTION_TIMEOUT: &str = "--election-timeout=1s";

@@ -1,0 +1,9 @@
+//! All integration tests of this crate are one program: it is linked once, and its tests wait side by side.
+
+mod allocations;
+mod common;
+mod contract;
+mod examples;
+mod links;
+mod log;
+mod rules;

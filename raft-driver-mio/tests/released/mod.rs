@@ -1,0 +1,1 @@
+//! Data and programs of earlier releases keep working.
