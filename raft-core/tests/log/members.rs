@@ -243,7 +243,7 @@ fn a_node_that_joins_takes_no_entries_before_a_snapshot() {
     assert_eq!((log_actions(&actions), replicas.last(2)), (vec![], 0));
     replicas.fire(2, Timer::Election);
     replicas.fire(2, Timer::Election);
-    assert_eq!(replicas.leaders(), []);
+    assert_eq!(replicas.leaders(), [0; 0]);
 }
 
 #[test]
