@@ -100,20 +100,11 @@ impl FromStr for PeerAddress {
 }
 
 /// The text is not the address of a peer.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "`{0}` is no address: write HOST:PORT, as in 10.0.0.2:7400, [fd00::2]:7400 or host2.example:7400"
+)]
 pub struct PeerAddressError(String);
-
-impl fmt::Display for PeerAddressError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let text = &self.0;
-        write!(
-            f,
-            "`{text}` is no address: write HOST:PORT, as in 10.0.0.2:7400, [fd00::2]:7400 or host2.example:7400"
-        )
-    }
-}
-
-impl std::error::Error for PeerAddressError {}
 
 /// Checks that a node that listens on `listen` can send to this peer. Names are checked when they are looked up.
 pub(crate) fn check_peer(

@@ -1,6 +1,5 @@
 //! Sends requests to the control socket of a running node.
 
-use std::fmt;
 use std::io::{self, BufRead, BufReader, ErrorKind, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -206,10 +205,13 @@ fn send(path: &Path, request: &Request, until: Instant) -> io::Result<UnixStream
 }
 
 /// Why a request failed.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AskError {
     /// No node answers.
+    #[error(
+        "{path}: no node answers: {error}: is one running with this state directory, and is it yours?"
+    )]
     Unreachable {
         /// The control socket.
         path: PathBuf,
@@ -217,6 +219,7 @@ pub enum AskError {
         error: io::Error,
     },
     /// A process has the control socket but does not answer.
+    #[error("{path}: no answer within {} s: the process hangs or is stopped", (.timeout.as_secs_f64() * 1e3).round() / 1e3)]
     Silent {
         /// The control socket.
         path: PathBuf,
@@ -224,32 +227,9 @@ pub enum AskError {
         timeout: Duration,
     },
     /// The node refused, for this reason.
+    #[error("{0}")]
     Refused(String),
     /// The answer comes from another version of the program.
+    #[error("the node's answer is not understood: is it of another version?")]
     Incomprehensible,
 }
-
-impl fmt::Display for AskError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            AskError::Unreachable { path, error } => write!(
-                f,
-                "{}: no node answers: {error}: is one running with this state directory, and is it yours?",
-                path.display()
-            ),
-            AskError::Silent { path, timeout } => write!(
-                f,
-                "{}: no answer within {} s: the process hangs or is stopped",
-                path.display(),
-                // Round the rest of a timeout.
-                (timeout.as_secs_f64() * 1e3).round() / 1e3
-            ),
-            AskError::Refused(error) => f.write_str(error),
-            AskError::Incomprehensible => {
-                f.write_str("the node's answer is not understood: is it of another version?")
-            }
-        }
-    }
-}
-
-impl std::error::Error for AskError {}
