@@ -70,7 +70,13 @@
 
 mod address;
 mod clock;
+#[cfg(feature = "config-file")]
+#[doc(hidden)]
+#[deprecated = "it lacks the keys of the store; `raft check-config` checks a whole file"]
+pub mod config_file;
 pub mod control;
+#[cfg(feature = "config-file")]
+pub mod duration;
 mod error;
 mod handle;
 mod identity;

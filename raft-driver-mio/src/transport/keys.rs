@@ -87,9 +87,11 @@ impl Keyring {
         }
         let mode = metadata.permissions().mode() & 0o7777;
         if mode & forbidden != 0 {
+            let name = path.to_string_lossy();
+            let here = if name.starts_with('-') { "./" } else { "" };
             return Err(error(format!(
-                "has mode {mode:04o}, which lets others than its owner in; run: chmod 600 {}",
-                path.display()
+                "has mode {mode:04o}, which lets others than its owner in; run: chmod 600 {here}{}",
+                shlex::try_quote(&name).unwrap_or_default()
             )));
         }
         if metadata.len() > MAX_FILE_LEN {
@@ -151,7 +153,8 @@ impl Keyring {
     fn parse(text: &str) -> Result<Keyring, String> {
         let mut keys: Vec<SealingKey> = Vec::with_capacity(Self::MAX_KEYS);
         for (index, line) in text.lines().enumerate() {
-            let line = line.trim();
+            // On any line, because a change of keys joins files with cat(1).
+            let line = line.trim_start_matches('\u{feff}').trim();
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
@@ -260,7 +263,8 @@ fn sync_directory_of(path: &Path) -> io::Result<()> {
 }
 
 /// Why a key file cannot be used. The text names the file, the line and the remedy, and never shows a key.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("key file {path}: {problem}")]
 pub struct KeyError {
     path: PathBuf,
     problem: String,
@@ -272,11 +276,3 @@ impl KeyError {
         KeyError { path, problem }
     }
 }
-
-impl fmt::Display for KeyError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "key file {}: {}", self.path.display(), self.problem)
-    }
-}
-
-impl std::error::Error for KeyError {}

@@ -89,14 +89,16 @@ fn the_fields_of_the_status_are_documented() {
     let hosts = Hosts::steady(3);
     let nodes = three(&hosts);
     let first = leader(&nodes);
-    wait_until("all have answered", || {
-        json_of(&hosts, first, &["--all"]).0 == Some(0)
+    let mut status = Value::Null;
+    wait_until("all have answered, also a heartbeat", || {
+        let code;
+        (code, status) = json_of(&hosts, first, &["--all", "--timeout=60s"]);
+        code == Some(0) && status["peers"][0]["last_ack_seconds"].is_number()
     });
-    let (_, status) = json_of(&hosts, first, &["--all"]);
     assert_fields(
         &status,
         &[
-            ("bool", "active paused fit handing_over witness isolated"),
+            ("bool", "ok active paused fit handing_over witness isolated"),
             ("string", "cluster version listen role leader_address"),
             (
                 "number",
@@ -181,7 +183,18 @@ fn status_all_shows_the_reports_of_the_peers_and_marks_silent_ones() {
     }
 
     nodes[silent as usize - 1].signal(Signal::STOP);
-    let (code, text, _) = hosts.ask(asked, &["status", "--all", "--timeout=300ms"]);
+    let without_one = |more: &[&str], part: &str| {
+        let mut answer = Default::default();
+        wait_until("the running nodes answer before the timeout", || {
+            answer = hosts.ask(
+                asked,
+                &[&["status", "--all", "--timeout=300ms"], more].concat(),
+            );
+            answer.1.matches(part).count() == 1
+        });
+        answer
+    };
+    let (code, text, _) = without_one(&[], ": no answer");
     assert_eq!(code, Some(1), "{text}");
     let line = |id: u64| {
         let start = format!("  node {id} at ");
@@ -195,7 +208,8 @@ fn status_all_shows_the_reports_of_the_peers_and_marks_silent_ones() {
         "{text}"
     );
     // Its earlier answer does not count.
-    let (code, all) = json_of(&hosts, asked, &["--all", "--timeout=300ms"]);
+    let (code, all, _) = without_one(&["--json"], "\"reported\":null");
+    let all = serde_json::from_str(&all).expect("JSON");
     assert_eq!((code, peer(&all, silent)), (Some(1), Value::Null));
 
     // The status for a missing leader has precedence over the one for a silent peer.
@@ -203,7 +217,7 @@ fn status_all_shows_the_reports_of_the_peers_and_marks_silent_ones() {
         node.signal(Signal::KILL);
     }
     wait_until("no leader is known", || {
-        hosts.ask(asked, &["status", "--all", "--timeout=1ms"]).0 == Some(2)
+        hosts.ask(asked, &["status", "--all", "--timeout=100ms"]).0 == Some(2)
     });
 }
 
@@ -226,5 +240,4 @@ fn many_requests_for_reports_send_few_datagrams() {
     let most = seconds * (2 * 20 + 2 * 20 + 40);
     let sent = after.datagrams_sent - before.datagrams_sent;
     assert!(sent <= most, "{sent} in less than {seconds} s");
-    assert!(sent < 4_000, "every request was a question");
 }

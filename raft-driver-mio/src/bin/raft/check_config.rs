@@ -1,6 +1,5 @@
 //! `raft check-config`.
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -9,6 +8,7 @@ use raft_driver_mio::{Settings, StartError, kill_budget, takeover_wait};
 
 use crate::ask::{self, Failure};
 use crate::duration;
+use crate::input::path::needs_service;
 use crate::member::options::Options;
 use crate::member::{self, EX_CONFIG, config};
 
@@ -81,15 +81,20 @@ fn check_node(node: Option<u64>) -> Result<String, String> {
     let (mut args, _) = config::read::<Args>(node)?;
     let options = &mut args.options;
     let encrypted = options.key_file.is_some();
-    // Only the service can read a credential.
-    let is_hidden = |path: &PathBuf| {
-        path.starts_with("$CREDENTIALS_DIRECTORY")
-            && std::env::var_os("CREDENTIALS_DIRECTORY").is_none()
-    };
-    if options.key_file.as_ref().is_some_and(is_hidden) {
+    // Only the service knows its directories, and can read its credentials.
+    for path in [&mut options.state_dir, &mut options.trace] {
+        if path.as_deref().is_some_and(needs_service) {
+            *path = Some(".".into());
+        }
+    }
+    if options.key_file.as_deref().is_some_and(needs_service) {
         (options.key_file, options.insecure) = (None, true);
     }
-    if options.kv_password_file.as_ref().is_some_and(is_hidden) {
+    if options
+        .kv_password_file
+        .as_deref()
+        .is_some_and(needs_service)
+    {
         (options.kv, options.kv_password_file) = (None, None);
     }
     let settings = options.settings()?;

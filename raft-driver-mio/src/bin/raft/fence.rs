@@ -56,7 +56,7 @@ Example:
   raft fence --state /srv/billing/fence -- psql -c 'update job set owner = 1'")]
 pub(crate) struct Args {
     /// File with the highest term. It is created at its first use; its directory must exist
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = crate::input::path::parser())]
     state: PathBuf,
     /// Term of the leader that runs CMD
     #[arg(long, value_name = "TERM", env = "RAFT_TERM")]
@@ -104,7 +104,7 @@ fn pass(args: &Args) -> Result<File, Error> {
                 .to_owned(),
         )
     })?;
-    let term = text.parse::<u64>().ok().filter(|term| *term > 0);
+    let term = text.trim().parse::<u64>().ok().filter(|term| *term > 0);
     let term = term.ok_or_else(|| {
         failed(format!(
             "RAFT_TERM: `{text}` is no term: write a decimal number above 0"
@@ -240,8 +240,9 @@ fn format(term: u64) -> String {
 
 fn parse(bytes: &[u8]) -> Option<u64> {
     let text = std::str::from_utf8(bytes).ok()?;
-    let term = text.strip_prefix(MAGIC)?.split(' ').nth(1)?.parse().ok()?;
-    (format(term) == text).then_some(term)
+    let (line, rest) = text.trim_start_matches('\u{feff}').split_once('\n')?;
+    let term = line.strip_prefix(MAGIC)?.split(' ').nth(1)?.parse().ok()?;
+    (format(term).trim_end() == line.trim_end() && rest.trim().is_empty()).then_some(term)
 }
 
 /// Replaces the file atomically and durably.
@@ -272,6 +273,10 @@ mod tests {
         for term in [1, 42, u64::MAX] {
             assert_eq!(parse(format(term).as_bytes()), Some(term));
         }
+        assert_eq!(
+            parse(b"\xef\xbb\xbfraft-fence 1 7 210328b9\r\n\r\n"),
+            Some(7)
+        );
         assert_eq!(format(7), "raft-fence 1 7 210328b9\n");
     }
 
@@ -284,7 +289,7 @@ mod tests {
             assert_eq!(parse(&bad), None, "{:?}", String::from_utf8_lossy(&bad));
             assert_eq!(parse(&good[..index]), None);
         }
-        assert_eq!(parse(&[&good[..], b"\n"].concat()), None);
+        assert_eq!(parse(&[&good[..], b"\n7"].concat()), None);
         assert_eq!(parse(b"raft-fence 2 42 00000000\n"), None);
     }
 }

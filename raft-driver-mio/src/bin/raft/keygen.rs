@@ -30,6 +30,7 @@ and accepts all keys.
   3. cat key.2 > key")]
 pub(crate) struct Args {
     /// File to create. It must not exist
+    #[arg(value_parser = crate::input::path::parser())]
     file: PathBuf,
     /// Id of the key, 0 to 255, unique within a key file
     #[arg(long, value_name = "N", default_value_t = 1)]

@@ -4,11 +4,11 @@ mod ask;
 mod backoff;
 mod check_config;
 mod demo;
-mod duration;
 #[cfg(target_os = "linux")]
 mod exec;
 mod fence;
 mod hooks;
+mod input;
 mod keygen;
 mod kv;
 mod man;
@@ -23,7 +23,8 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use ask::{leader, members, status, transfer, watch};
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Arg, ArgAction, CommandFactory, FromArgMatches, Parser, Subcommand};
+use raft_driver_mio::duration;
 
 /// Elect a leader among a few hosts, and run a program there
 #[derive(Debug, Parser)]
@@ -71,12 +72,29 @@ enum Command {
 
 /// The definition of the command line.
 fn command() -> clap::Command {
-    let hide = |option: clap::Arg| option.hide_env_values(true);
-    Cli::command().mut_subcommands(|command| command.mut_args(hide))
+    let adjust = |option: Arg| match option.get_action() {
+        ArgAction::SetTrue => option.hide_env_values(true).value_parser(input::switch),
+        _ => option.hide_env_values(true),
+    };
+    Cli::command().mut_subcommands(|command| command.mut_args(adjust))
+}
+
+/// The command line without the variables that are empty, as in a template that was not filled in.
+fn parser() -> clap::Command {
+    let adjust = |option: Arg| match option.get_env().and_then(std::env::var_os) {
+        // An empty fencing token is a mistake, and raft fence names it.
+        Some(value)
+            if value.as_encoded_bytes().trim_ascii().is_empty() && option.get_id() != "term" =>
+        {
+            option.env(None)
+        }
+        _ => option,
+    };
+    command().mut_subcommands(|command| command.mut_args(adjust))
 }
 
 fn main() -> ExitCode {
-    let parsed = command().try_get_matches();
+    let parsed = parser().try_get_matches();
     let subcommand = match parsed.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli.command,
         Err(error) => return print_help_or_error(&error),

@@ -21,7 +21,7 @@ Examples:
   raft man --out /usr/local/share/man/man1")]
 pub(crate) struct ManArgs {
     /// Write raft.1, raft-node.1 and so on to this directory
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", value_parser = crate::input::path::parser())]
     out: Option<PathBuf>,
 }
 

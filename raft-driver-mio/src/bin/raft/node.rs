@@ -73,6 +73,9 @@ pub(crate) struct Args {
     /// Exit as soon as the node has started. For the very first start, with --init or --join
     #[arg(long)]
     exit: bool,
+    /// Stop without a hand-over when standard input ends, so that the node ends with its parent
+    #[arg(long, hide = true)]
+    exit_on_stdin_eof: bool,
 }
 
 pub(crate) fn run() -> ExitCode {
@@ -113,6 +116,14 @@ fn start_and_wait() -> Result<(), Refusal> {
         .map_err(|error| failed(format!("a thread cannot be started: {error}")))?;
     if args.exit {
         handle.abort();
+    }
+    if args.exit_on_stdin_eof {
+        let handle = handle.clone();
+        thread::spawn(move || {
+            // An error ends the input too.
+            let _ = io::copy(&mut io::stdin(), &mut io::sink());
+            handle.abort();
+        });
     }
     let ended = handle.join();
     let clear = hooks.is_none_or(hooks::Hooks::join);

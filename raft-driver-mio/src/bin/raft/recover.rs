@@ -68,7 +68,7 @@ fn describe(survivor: &Survivor) -> String {
     format!(
         "\
 This is node {id} of {cluster}. Its log ends with entry {} of term {}.
-What other members have behind that entry will be lost.
+Later entries that only other members have will be lost.
 These members will be removed: {others}
 They must never run again with their state: they could still elect a leader.
 ",
@@ -80,5 +80,5 @@ fn agrees() -> bool {
     crate::print("Go on with this node alone? Type yes: ");
     let mut line = String::new();
     // Without an answer, nothing changes.
-    io::stdin().read_line(&mut line).is_ok() && line.trim() == "yes"
+    io::stdin().read_line(&mut line).is_ok() && line.trim().eq_ignore_ascii_case("yes")
 }

@@ -14,6 +14,7 @@ use raft_core::NodeId;
 use raft_driver_mio::Status;
 use raft_driver_mio::control::client::AskError;
 
+use crate::input::path;
 use crate::member::{EX_CONFIG, config, options};
 
 /// Exit status: the answer is no, or the node refused.
@@ -32,7 +33,7 @@ pub(crate) struct Target {
     #[arg(long, value_name = "DIR", env = "RAFT_STATE_DIR")]
     state_dir: Option<PathBuf>,
     /// Configuration file of the node, which names the state directory
-    #[arg(long, value_name = "FILE", env = "RAFT_CONFIG")]
+    #[arg(long, value_name = "FILE", value_parser = path::parser(), env = "RAFT_CONFIG")]
     config: Option<PathBuf>,
 }
 
@@ -43,7 +44,9 @@ impl Target {
             (None, Some(_)) => config::read::<Target>(None).map_err(wrong)?.0.state_dir,
             (dir, _) => dir.clone(),
         };
-        options::required(dir, "state-dir").map_err(wrong)
+        options::required(dir, "state-dir")
+            .and_then(|dir| path::expand("state-dir", &dir))
+            .map_err(wrong)
     }
 }
 

@@ -44,6 +44,14 @@ pub(crate) struct Args {
     json: bool,
 }
 
+/// The output of `--json`. Scripts may test `ok`, as in an answer of the control socket.
+#[derive(serde::Serialize)]
+struct Answer<'a> {
+    #[serde(flatten)]
+    status: &'a Status,
+    ok: bool,
+}
+
 pub(crate) fn run(args: Args) -> ExitCode {
     super::exit("status", show(&args))
 }
@@ -56,7 +64,10 @@ fn show(args: &Args) -> Result<u8, Failure> {
         client::status_within(&state_dir, args.timeout.unwrap_or(client::TIMEOUT))?
     };
     let text = if args.json {
-        let json = serde_json::to_string(&status);
+        let json = serde_json::to_string(&Answer {
+            status: &status,
+            ok: true,
+        });
         json.map_err(|_| AskError::Incomprehensible)? + "\n"
     } else {
         describe(&status, args.all)

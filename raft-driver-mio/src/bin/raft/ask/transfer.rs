@@ -32,6 +32,9 @@ Example:
 pub(crate) struct TransferArgs {
     /// Number of the next leader [default: the node that answered last]
     #[arg(value_name = "ID", value_parser = parse_id)]
+    id: Option<u64>,
+    /// The earlier spelling of ID
+    #[arg(long, hide = true, value_name = "ID", value_parser = parse_id, conflicts_with = "id")]
     to: Option<u64>,
     #[command(flatten)]
     target: Target,
@@ -92,7 +95,7 @@ pub(crate) struct ResumeArgs {
 }
 
 pub(crate) fn transfer(args: TransferArgs) -> ExitCode {
-    let to = args.to.map(NodeId);
+    let to = args.id.or(args.to).map(NodeId);
     let handed_over = args.target.state_dir().and_then(|dir| {
         if let Some((leader, term)) = hand_over(&dir, to, args.timeout, true)? {
             crate::print(format!("node {leader} leads in term {term}\n"));

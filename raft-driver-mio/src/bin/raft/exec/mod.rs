@@ -133,6 +133,11 @@ fn supervise() -> Result<u8, Refusal> {
     })?;
     let descendants = Descendants::adopt().map_err(|error: io::Error| error.to_string())?;
     let (args, texts) = config::read::<Args>(None)?;
+    if args.program.restart && args.program.once {
+        return Err("restart: `once` is set too: leave one of the two out"
+            .to_owned()
+            .into());
+    }
     let mut settings = args.options.settings()?;
     // The supervisor has its own timeout for the program.
     settings.stop_timeout = Some(Duration::MAX);

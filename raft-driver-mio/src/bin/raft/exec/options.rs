@@ -24,4 +24,7 @@ pub(crate) struct ProgramOptions {
     /// leadership was lost or handed over. By default the member stays in the cluster and starts CMD again
     #[arg(long, env = "RAFT_ONCE")]
     pub(crate) once: bool,
+    /// The default, and the opposite of --once. It overrides `once` in the configuration file
+    #[arg(long, hide = true, env = "RAFT_RESTART")]
+    pub(crate) restart: bool,
 }

@@ -25,7 +25,7 @@ impl List {
 }
 
 fn named(text: &str, signals: &[(&str, i32)]) -> Option<i32> {
-    let name = text.to_ascii_uppercase();
+    let name = text.trim().to_ascii_uppercase();
     let name = name.strip_prefix("SIG").unwrap_or(&name);
     let found = signals.iter().find(|(known, _)| *known == name);
     found.map(|(_, signal)| *signal)
@@ -40,20 +40,17 @@ pub(crate) fn parse(text: &str) -> Result<i32, String> {
 
 /// Parses `--forward`.
 pub(crate) fn parse_list(text: &str) -> Result<List, String> {
-    if text.eq_ignore_ascii_case("none") {
+    if text.trim().eq_ignore_ascii_case("none") {
         return Ok(List(Vec::new()));
     }
     let signal = |name: &str| {
-        named(name.trim(), &FORWARDABLE).ok_or_else(|| {
+        named(name, &FORWARDABLE).ok_or_else(|| {
             format!(
                 "`{name}` cannot be passed on: give some of HUP, QUIT, USR1 and USR2, separated by commas, or `none`"
             )
         })
     };
-    text.split(',')
-        .map(signal)
-        .collect::<Result<_, _>>()
-        .map(List)
+    crate::input::list(text, signal).map(|signals| List(signals.into()))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use crate::input::path;
 use crate::{duration, program};
 
 pub(crate) use worker::{Hooks, start};
@@ -21,13 +22,13 @@ const SLACK: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Programs {
     /// Program to run when this node leads with a lease
-    #[arg(long, value_name = "FILE", env = "RAFT_ON_LEADER")]
+    #[arg(long, value_name = "FILE", value_parser = path::parser(), env = "RAFT_ON_LEADER")]
     on_leader: Option<PathBuf>,
     /// Program to run when this node does not lead with a lease any more, and once at the start
-    #[arg(long, value_name = "FILE", env = "RAFT_ON_FOLLOWER")]
+    #[arg(long, value_name = "FILE", value_parser = path::parser(), env = "RAFT_ON_FOLLOWER")]
     on_follower: Option<PathBuf>,
     /// Program to run when the leader changes or is lost
-    #[arg(long, value_name = "FILE", env = "RAFT_ON_CHANGE")]
+    #[arg(long, value_name = "FILE", value_parser = path::parser(), env = "RAFT_ON_CHANGE")]
     on_change: Option<PathBuf>,
     /// Timeout after which a hook is killed
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, env = "RAFT_HOOK_TIMEOUT", default_value = "30s")]

@@ -1,18 +1,18 @@
 //! `raft backup` and `raft restore`.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, BufWriter, Seek, Write};
+use std::io::{self, BufRead, BufReader, BufWriter, Seek};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use crc32fast::Hasher;
-use serde::{Deserialize, Serialize};
 use tempfile::{NamedTempFile, TempPath};
 
-use super::{Client, Target, Text};
+use super::format::{Entry, Reader, Summary};
+use super::{Client, Target};
 use crate::ask::{self, Failure, NO};
 use crate::fence::is_at;
+use crate::input::path;
 
 /// How much is sent before the answers are read, in bytes. A member takes about as many commands into one log entry.
 const BATCH: usize = 64 << 10;
@@ -23,7 +23,7 @@ const BATCH: usize = 64 << 10;
 /// replaced once the new one is complete and on the disk.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Each line is a JSON object with a key and its value. If the key has an end,
+Each line is a JSON object with a key and its value. If the key expires,
 `expires` is that time in milliseconds since 1970. A key or a value that is not
 UTF-8 is an array of its bytes. The last line has the number of keys and the
 CRC-32 of all lines before it.
@@ -40,6 +40,7 @@ pub(crate) struct BackupArgs {
     #[command(flatten)]
     target: Target,
     /// File to write
+    #[arg(value_parser = path::parser())]
     file: PathBuf,
 }
 
@@ -49,7 +50,7 @@ pub(crate) struct BackupArgs {
 /// is checked. If the command is interrupted, run it again.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-A key ends at the same time of day as before the backup. If that has passed, the
+A key expires at the same time as before the backup. If that has passed, the
 key is removed.
 
 Exit status:
@@ -63,24 +64,9 @@ Example:
 pub(crate) struct RestoreArgs {
     #[command(flatten)]
     target: Target,
-    /// File to read
+    /// File or pipe to read, or `-` for standard input. A pipe is copied to a file in TMPDIR
+    #[arg(value_parser = path::parser())]
     file: PathBuf,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Entry {
-    key: Text,
-    value: Text,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    expires: Option<u64>,
-}
-
-/// The last line.
-#[derive(Default, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct End {
-    keys: u64,
-    crc32: u32,
 }
 
 pub(crate) fn backup(args: BackupArgs) -> ExitCode {
@@ -112,29 +98,24 @@ fn save(client: &mut Client, path: &Path) -> Result<u64, Failure> {
         _ => Path::new("."),
     };
     let file = partial(path).map_err(failed)?;
-    let (mut file, mut sum, mut keys) = (BufWriter::new(file), Hasher::new(), 0);
+    let (mut file, mut summary) = (BufWriter::new(file), Summary::default());
     client.scan("", |key, value, expires| {
-        let (key, value) = (key.into(), value.into());
-        let line = serde_json::to_string(&Entry {
-            key,
-            value,
+        let entry = Entry {
+            key: key.into(),
+            value: value.into(),
             expires,
-        });
-        let line = line.map_err(|error| failed(error.into()))? + "\n";
-        sum.update(line.as_bytes());
-        keys += 1;
-        file.write_all(line.as_bytes()).map_err(failed)
+        };
+        summary.write(&entry, &mut file).map_err(failed)
     })?;
-    let crc32 = sum.finalize();
     let finish = || {
-        writeln!(file, "{}", serde_json::to_string(&End { keys, crc32 })?)?;
+        let keys = summary.finish(&mut file)?;
         let file = file.into_inner()?;
         file.as_file().sync_all()?;
         file.persist(path)?;
-        File::open(directory)?.sync_all()
+        File::open(directory)?.sync_all()?;
+        Ok(keys)
     };
-    finish().map_err(failed)?;
-    Ok(keys)
+    finish().map_err(failed)
 }
 
 /// A file beside FILE. It has the same name each time, so a backup replaces what a killed one has left.
@@ -164,49 +145,63 @@ fn load(args: &RestoreArgs) -> Result<u64, Failure> {
         );
         Failure(format!("{file}: {error}: {remedy}"), NO)
     };
-    let file = File::open(&args.file).map_err(unusable)?;
-    let keys = check(&file).map_err(unusable)?;
+    let file = checked(&args.file).map_err(unusable)?;
     let mut client = args.target.connect()?;
-    let written = write(&mut client, &file, keys);
+    let written = write(&mut client, &file);
     written.map_err(|Failure(error, status)| {
         let remedy = "some keys may be restored, run the command again";
         Failure(format!("{error}: {remedy}"), status)
-    })?;
-    Ok(keys)
+    })
 }
 
-/// Returns the number of keys, if the last line agrees with all others.
-fn check(file: &File) -> io::Result<u64> {
-    let (mut sum, mut seen) = (Hasher::new(), End::default());
-    let mut lines = BufReader::new(file).lines();
-    while let Some(line) = lines.next().transpose()? {
-        if serde_json::from_str::<End>(&line).is_ok_and(|end| end == seen) && lines.next().is_none()
-        {
-            return Ok(seen.keys);
-        }
-        sum.update((line + "\n").as_bytes());
-        seen.keys += 1;
-        seen.crc32 = sum.clone().finalize();
+/// Checks the whole backup, and returns a file from which it can be read again.
+fn checked(path: &Path) -> io::Result<File> {
+    if path == Path::new("-") && !path.exists() {
+        return checked_copy(&mut io::stdin().lock());
     }
-    Err(io::Error::other("the file was cut or changed"))
+    let file = File::open(path)?;
+    if !file.metadata()?.is_file() {
+        return checked_copy(&mut BufReader::new(file));
+    }
+    let mut reader = Reader::new(BufReader::new(&file));
+    while reader.entry()?.is_some() {}
+    Ok(file)
 }
 
-fn write(client: &mut Client, mut file: &File, keys: u64) -> Result<(), Failure> {
+/// The copy has no name, so it is gone with this process.
+fn checked_copy(pipe: &mut dyn BufRead) -> io::Result<File> {
+    let failed = |error| {
+        io::Error::other(format!(
+            "TMPDIR must name a directory with room for a copy: {error}"
+        ))
+    };
+    let mut copy = BufWriter::new(tempfile::tempfile().map_err(failed)?);
+    let (mut reader, mut summary) = (Reader::new(pipe), Summary::default());
+    while let Some(entry) = reader.entry()? {
+        summary.write(&entry, &mut copy).map_err(failed)?;
+    }
+    summary.finish(&mut copy).map_err(failed)?;
+    copy.into_inner().map_err(|error| failed(error.into()))
+}
+
+/// Sets the keys of a checked file, and returns their number.
+fn write(client: &mut Client, mut file: &File) -> Result<u64, Failure> {
     let failed = |error: io::Error| Failure(error.to_string(), NO);
     file.rewind().map_err(failed)?;
-    let mut waiting = 0;
-    for (line, left) in BufReader::new(file).lines().zip((0..keys).rev()) {
-        let entry = line.and_then(|line| Ok(serde_json::from_str::<Entry>(&line)?));
-        let entry = entry.map_err(failed)?;
+    let mut reader = Reader::new(BufReader::new(file));
+    let (mut keys, mut answered) = (0, 0);
+    while let Some(entry) = reader.entry().map_err(failed)? {
         let (key, value) = (entry.key.as_ref(), entry.value.as_ref());
         match entry.expires.map(|time| time.to_string()) {
             Some(time) => client.send(&[b"SET", key, value, b"PXAT", time.as_bytes()]),
             None => client.send(&[b"SET", key, value]),
         }
-        waiting += 1;
-        if left == 0 || client.unsent.len() >= BATCH {
-            (0..std::mem::take(&mut waiting)).try_for_each(|_| client.answer().map(drop))?;
+        keys += 1;
+        if client.unsent.len() >= BATCH {
+            (answered..keys).try_for_each(|_| client.answer().map(drop))?;
+            answered = keys;
         }
     }
-    Ok(())
+    (answered..keys).try_for_each(|_| client.answer().map(drop))?;
+    Ok(keys)
 }

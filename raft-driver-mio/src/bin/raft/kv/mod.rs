@@ -1,6 +1,7 @@
 //! Clients of the key/value store: `raft kv`, `raft backup` and `raft restore`.
 
 pub(crate) mod backup;
+mod format;
 mod watch;
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Write};
@@ -10,10 +11,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use raft_driver_mio::raft_replica::kv::Reply;
-use serde::{Deserialize, Serialize};
 
 use crate::ask::{self, Failure, NO, NO_ANSWER};
 use crate::duration;
+use crate::input::{address, path};
 use crate::member::{EX_CONFIG, config, options};
 
 /// Longer than a member waits for a leader before it refuses a command.
@@ -72,7 +73,8 @@ enum Command {
     /// Print the keys that begin with PREFIX now, and each change
     ///
     /// Each line is a JSON object with a key and its value, or null when the key is gone. If a value changes faster than
-    /// you read, older values are skipped, but never the latest. This goes on when the member was away for a while.
+    /// you read, older values are skipped, but never the latest. While the member is down or cut off, standard error says
+    /// so and the command tries again. It ends if the member was removed.
     #[command(after_help = STATUSES)]
     Watch {
         /// `''` stands for all keys
@@ -83,7 +85,7 @@ enum Command {
 /// The store that a command uses.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Target {
-    /// Address at which any member serves the store
+    /// Address at which any member serves the store, or its URL: redis://HOST:PORT
     #[arg(long, value_name = "HOST:PORT", env = "RAFT_KV", global = true)]
     kv: Option<String>,
     /// File with the password of the store
@@ -95,7 +97,7 @@ pub(crate) struct Target {
     )]
     kv_password_file: Option<PathBuf>,
     /// Configuration file of the member, which names both
-    #[arg(long, value_name = "FILE", env = "RAFT_CONFIG", global = true)]
+    #[arg(long, value_name = "FILE", value_parser = path::parser(), env = "RAFT_CONFIG", global = true)]
     config: Option<PathBuf>,
 }
 
@@ -107,6 +109,10 @@ impl Target {
             None => self.clone(),
         };
         let address = options::required(target.kv, "kv").map_err(wrong)?;
+        let address::Store {
+            address,
+            password: in_url,
+        } = address::Store::parse(&address).map_err(|error| wrong(format!("kv: {error}")))?;
         let password = target.kv_password_file.as_deref();
         let password = password.map(options::read_password).transpose();
         let socket = TcpStream::connect(&address).and_then(|socket| {
@@ -123,7 +129,7 @@ impl Target {
             address,
             unsent: Vec::new(),
         };
-        if let Some(password) = password.map_err(wrong)? {
+        if let Some(password) = in_url.or(password.map_err(wrong)?) {
             client.ask(&["AUTH", &password])?;
         }
         Ok(client)
@@ -160,7 +166,7 @@ impl Client {
         self.answer()
     }
 
-    /// Gives each key that begins with `prefix` to `take`, with its value and its end, all as of one log entry.
+    /// Gives each key that begins with `prefix` to `take`, with its value and its expiry, all as of one log entry.
     fn scan(
         &mut self,
         prefix: &str,
@@ -194,12 +200,14 @@ fn read(input: &mut impl BufRead) -> io::Result<Values> {
         input
             .read_line(&mut line)
             .map_err(|error| match error.kind() {
-                ErrorKind::WouldBlock => ErrorKind::TimedOut.into(),
+                ErrorKind::WouldBlock => {
+                    io::Error::other("timed out: the member hangs or has no leader")
+                }
                 _ => error,
             })?;
         let text = line.get(1..).unwrap_or_default().trim_end();
         match (line.as_bytes().first(), text.parse::<u32>()) {
-            (None, _) => return Err(ErrorKind::UnexpectedEof.into()),
+            (None, _) => return Err(io::Error::other("the member closed the connection")),
             (Some(b'-'), _) => return Err(io::Error::other(text)),
             (Some(b'+'), _) => {}
             (Some(b'$' | b'*'), _) if text == "-1" => {}
@@ -217,33 +225,6 @@ fn read(input: &mut impl BufRead) -> io::Result<Values> {
     Ok(values)
 }
 
-/// Bytes in JSON.
-#[derive(Serialize, Deserialize)]
-#[serde(untagged)]
-enum Text {
-    Text(String),
-    /// They are not UTF-8.
-    Numbers(Vec<u8>),
-}
-
-impl From<&[u8]> for Text {
-    fn from(bytes: &[u8]) -> Text {
-        match std::str::from_utf8(bytes) {
-            Ok(text) => Text::Text(text.to_owned()),
-            Err(_) => Text::Numbers(bytes.to_owned()),
-        }
-    }
-}
-
-impl AsRef<[u8]> for Text {
-    fn as_ref(&self) -> &[u8] {
-        match self {
-            Text::Text(text) => text.as_bytes(),
-            Text::Numbers(bytes) => bytes,
-        }
-    }
-}
-
 pub(crate) fn run(args: Args) -> ExitCode {
     ask::exit("kv", carry_out(&args))
 }
@@ -259,7 +240,7 @@ fn carry_out(args: &Args) -> Result<u8, Failure> {
             crate::print([value, &b"\n"[..]].concat());
         }
         Command::Set { key, value, ttl } => {
-            let ttl = ttl.map(|ttl| ttl.as_millis().to_string());
+            let ttl = ttl.map(|ttl| ttl.as_nanos().div_ceil(1_000_000).to_string());
             let ttl = ttl.iter().flat_map(|ttl| ["PX", ttl]);
             let words: Vec<&str> = ["SET", key, value].into_iter().chain(ttl).collect();
             client.ask(&words)?;

@@ -3,16 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use raft_driver_mio::raft_replica::Refusal;
 use serde_json::json;
 
-use super::{Client, Target, Text};
-use crate::ask::Failure;
+use super::format::Text;
+use super::{Client, Target};
+use crate::ask::{Failure, NO_ANSWER};
 
 /// Interval between attempts to go on after an error.
 const RETRY: Duration = Duration::from_millis(500);
 
 /// How long the store waits for a change, in milliseconds. It forgets old changes, so a busy one must be asked often.
 const BLOCK: &str = "1000";
+
+/// A member that is cut off or hangs is reported after this time. Each turn asks for a read, which needs a leader.
+const SILENCE: Duration = Duration::from_secs(5);
 
 struct Watch<'a> {
     prefix: &'a str,
@@ -24,7 +29,7 @@ struct Watch<'a> {
     has_begun: bool,
 }
 
-/// Returns when nobody reads the output any more, or if the store refuses from the beginning.
+/// Returns when nobody reads the output any more, if the store refuses from the beginning, or if the member was removed.
 pub(super) fn run(mut client: Client, target: &Target, prefix: &str) -> Result<(), Failure> {
     let mut watch = Watch {
         prefix,
@@ -34,10 +39,16 @@ pub(super) fn run(mut client: Client, target: &Target, prefix: &str) -> Result<(
     };
     let mut followed = watch.follow(&mut client);
     while let Err(Failure(error, status)) = followed {
-        if !watch.has_begun {
+        if !watch.has_begun || error.contains(&Refusal::Removed.to_string()) {
             return Err(Failure(error, status));
         }
-        crate::complain("kv", format!("{error} Trying again"));
+        crate::complain(
+            "kv",
+            format!(
+                "{}: the printed values may be out of date. Trying again",
+                error.trim_end_matches('.')
+            ),
+        );
         let again = std::iter::repeat_with(|| {
             std::thread::sleep(RETRY);
             target.connect().ok()
@@ -57,7 +68,11 @@ impl Watch<'_> {
             now.insert(key.to_vec(), value.to_vec());
             Ok(())
         })?;
-        self.has_begun = true;
+        if std::mem::replace(&mut self.has_begun, true) {
+            crate::complain("kv", "the member answers again");
+        }
+        let limited = client.socket.get_ref().set_read_timeout(Some(SILENCE));
+        limited.map_err(|error| Failure(error.to_string(), NO_ANSWER))?;
         let shown: Vec<_> = self.shown.keys().cloned().collect();
         for key in shown.into_iter().filter(|key| !now.contains_key(key)) {
             self.show(key, None);
@@ -75,7 +90,7 @@ impl Watch<'_> {
                 last = latest;
             }
             let mut changed = BTreeSet::new();
-            // Behind the name of the stream.
+            // After the name of the stream.
             for change in answer.get(1..).unwrap_or_default().chunks_exact(5) {
                 last.clone_from(&change[0]);
                 match &change[2][..] {

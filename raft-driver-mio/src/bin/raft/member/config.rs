@@ -9,6 +9,8 @@ use clap::{Arg, ArgAction, ArgMatches, Command, FromArgMatches};
 use serde::Deserialize;
 use toml::{Table, Value};
 
+use crate::input;
+
 /// The text of each option that a process was given, by name. `None` for an option without a value.
 pub(crate) type Texts = BTreeMap<String, Option<String>>;
 
@@ -37,7 +39,7 @@ pub(crate) fn read<A: FromArgMatches>(node: Option<u64>) -> Result<(A, Texts), S
 
 /// The subcommand, and its arguments.
 fn parse(arguments: &[OsString]) -> Result<(Command, ArgMatches), String> {
-    let mut cli = crate::command();
+    let mut cli = crate::parser();
     let matches = cli.try_get_matches_from_mut(arguments);
     let subcommand = matches
         .map_err(|error| first_line(&error))?
@@ -96,13 +98,22 @@ pub(crate) fn nodes(path: &Path) -> Result<Vec<u64>, String> {
 
 impl File {
     fn read(path: &Path) -> Result<File, String> {
-        let text = std::fs::read_to_string(path).map_err(|error| {
+        let text = input::file::read(path).map_err(|error| {
             format!(
                 "config: {}: {error}: give a text file that you may read",
                 path.display()
             )
         })?;
-        toml::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))
+        let path = path.display();
+        let mut file: File = toml::from_str(&text).map_err(|error| format!("{path}: {error}"))?;
+        for (name, value) in std::mem::take(&mut file.options) {
+            if file.options.insert(name.replace('_', "-"), value).is_some() {
+                return Err(format!(
+                    "{path}: {name}: the file has this key with `-` and with `_`: leave one of the two out"
+                ));
+            }
+        }
+        Ok(file)
     }
 
     /// Replaces the `[[node]]` table, if there is one, by the options of one entry.
@@ -163,29 +174,44 @@ impl File {
             let Some(value) = self.options.get(name) else {
                 continue;
             };
+            if is_given(given, arg.get_id().as_str()) || is_opposed(given, name) {
+                continue;
+            }
+            let argument = |text| OsString::from(format!("--{name}={text}"));
             match (value, arg.get_action()) {
-                _ if is_given(given, arg.get_id().as_str()) => {}
-                (Value::Boolean(true), ArgAction::SetTrue) => {
-                    arguments.push(format!("--{name}").into())
+                (_, ArgAction::SetTrue) => {
+                    if input::switch(&text(value)).map_err(|error| format!("{name}: {error}"))? {
+                        arguments.push(format!("--{name}").into());
+                    }
                 }
-                (Value::Boolean(false), ArgAction::SetTrue) => {}
-                (_, ArgAction::SetTrue) => return Err(format!("{name}: write true or false")),
+                (Value::Array(values), _) if name == "forward" && !values.is_empty() => {
+                    arguments.push(argument(
+                        values.iter().map(text).collect::<Vec<_>>().join(","),
+                    ));
+                }
                 (Value::Array(values), _) => {
-                    arguments.extend(values.iter().map(|value| argument(name, value)))
+                    arguments.extend(values.iter().map(text).map(argument))
                 }
-                (value, _) => arguments.push(argument(name, value)),
+                (value, _) => arguments.push(argument(text(value))),
             }
         }
         Ok(arguments)
     }
 }
 
-fn argument(name: &str, value: &Value) -> OsString {
-    match value {
-        Value::String(text) => format!("--{name}={text}"),
-        value => format!("--{name}={value}"),
+fn text(value: &Value) -> String {
+    value
+        .as_str()
+        .map_or_else(|| value.to_string(), str::to_owned)
+}
+
+/// Whether the opposite of a key is given, which has precedence over the file.
+fn is_opposed(given: &ArgMatches, name: &str) -> bool {
+    match name {
+        "once" => given.get_flag("restart"),
+        "restart" => given.get_flag("once"),
+        _ => false,
     }
-    .into()
 }
 
 fn is_given(given: &ArgMatches, id: &str) -> bool {

@@ -4,6 +4,7 @@ pub(crate) mod background;
 pub(crate) mod config;
 mod http;
 mod keys;
+mod limits;
 mod log;
 pub(crate) mod options;
 mod reload;
@@ -99,7 +100,14 @@ pub(crate) fn start(
     })?;
     let handle = store.node().clone();
     let kv = kv
-        .map(|listener| kv::serve(listener, store, kv_settings))
+        .map(|listener| {
+            kv::serve_at_most(
+                listener,
+                store,
+                kv_settings,
+                options.limits.kv_max_connections,
+            )
+        })
         .transpose();
     let kv = kv.map_err(|error| refuse(format!("kv: {error}"), EX_CONFIG))?;
     warn_of_other_members(&handle, &peers);
@@ -159,14 +167,20 @@ fn comeback(settings: &Settings) -> String {
         ids.fold(settings.id.0, u64::max).saturating_add(1),
     );
     let address = match &settings.listen {
-        Listen::Address(address) if !address.ip().is_unspecified() => address.to_string(),
+        Listen::Address(address) if !address.ip().is_unspecified() => quoted(&address.to_string()),
         _ => "HOST:PORT".to_owned(),
     };
-    let state_dir = settings.state_dir.display();
+    let state_dir = quoted(&settings.state_dir.to_string_lossy());
     format!(
         "run `raft replace {old} {new}={address} --state-dir {state_dir}` on another host, and start this one with --id \
          {new}, --join and an empty --state-dir. If {new} is taken, the command names another number"
     )
+}
+
+/// An address or a path as one word of a shell command, which no program takes for an option.
+fn quoted(text: &str) -> String {
+    let here = if text.starts_with('-') { "./" } else { "" };
+    format!("{here}{}", shlex::try_quote(text).unwrap_or(text.into()))
 }
 
 /// Time that the program of `raft exec` has to die after SIGKILL when the lease is lost. An error if `kill_delay`

@@ -9,8 +9,10 @@ use raft_core::{NodeId, Options as CoreOptions};
 use raft_driver_mio::{PeerAddress, Settings};
 
 use super::keys;
+use super::limits::LimitOptions;
 use super::log::Format;
 use crate::duration;
+use crate::input::{self, address, path};
 
 /// Without --kv, the log holds little more than the members, so the smallest disk is enough.
 const MAX_LOG: u64 = 16 << 10;
@@ -25,6 +27,7 @@ pub(crate) struct Options {
     #[arg(
         long,
         value_name = "NAME",
+        value_parser = input::trimmed::<String>,
         env = "RAFT_CLUSTER",
         default_value = "raft"
     )]
@@ -33,18 +36,18 @@ pub(crate) struct Options {
     #[arg(long, value_parser = parse_id, env = "RAFT_ID")]
     pub(crate) id: Option<u64>,
     /// UDP address to listen on. Any address but loopback needs --key-file
-    #[arg(long, value_name = "ADDRESS:PORT", value_parser = parse_listen, env = "RAFT_LISTEN")]
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = address::listen, env = "RAFT_LISTEN")]
     listen: Option<SocketAddr>,
     /// Number and address of another member. Repeat the option, or separate several members with commas. Needed at the
     /// very first start. Later the log names the members, and this only replaces their addresses
-    #[arg(long, value_name = "ID=HOST:PORT", value_delimiter = ',', value_parser = parse_peer, env = "RAFT_PEER")]
-    peer: Vec<Peer>,
+    #[arg(long, value_name = "ID=HOST:PORT", value_parser = |text: &str| input::list(text, parse_peer), env = "RAFT_PEER")]
+    peer: Vec<Box<[Peer]>>,
     /// Found a cluster of one node. Never found a larger cluster like this: each node would be a leader
     #[arg(long, env = "RAFT_ALONE")]
     alone: bool,
     /// Directory of the state and the control socket of this node
     #[arg(long, value_name = "DIR", env = "RAFT_STATE_DIR")]
-    state_dir: Option<PathBuf>,
+    pub(crate) state_dir: Option<PathBuf>,
     /// Found the cluster, together with each --peer. Only for the very first start of this node: a node that lost its
     /// state needs a new --id
     #[arg(long)]
@@ -70,8 +73,8 @@ pub(crate) struct Options {
     kill_delay: Duration,
     /// Nodes that should lead, the most preferred first, the same on all nodes. An elected leader stays leader when a
     /// preferred node returns (see --take-back)
-    #[arg(long, value_name = "ID,ID", value_delimiter = ',', env = "RAFT_PREFER")]
-    prefer: Vec<u64>,
+    #[arg(long, value_name = "ID,ID", value_parser = |text: &str| input::list(text, parse_id), env = "RAFT_PREFER")]
+    prefer: Vec<Box<[u64]>>,
     /// Hand the leadership to a node that comes earlier in --prefer, once it has answered for ten election timeouts
     #[arg(long, env = "RAFT_TAKE_BACK")]
     take_back: bool,
@@ -83,17 +86,17 @@ pub(crate) struct Options {
     pub(crate) insecure: bool,
     /// TOML file with the same options, for one node or for all hosts (see raft check-config). The command line and
     /// the environment have precedence
-    #[arg(long, value_name = "FILE", env = "RAFT_CONFIG")]
+    #[arg(long, value_name = "FILE", value_parser = path::parser(), env = "RAFT_CONFIG")]
     pub(crate) config: Option<PathBuf>,
     /// Serve /metrics, /leader, /livez, /readyz and /status over HTTP. Any address but loopback needs --http-public
-    #[arg(long, value_name = "ADDRESS:PORT", value_parser = parse_listen, env = "RAFT_HTTP")]
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = address::listen_http, env = "RAFT_HTTP")]
     pub(crate) http: Option<SocketAddr>,
     /// Allow any address for --http: everybody who can reach it can read the status, and change nothing
     #[arg(long, env = "RAFT_HTTP_PUBLIC")]
     http_public: bool,
     /// Serve the key/value store that all members share to clients of Redis. Any address but loopback needs
     /// --kv-password-file
-    #[arg(long, value_name = "ADDRESS:PORT", value_parser = parse_listen, env = "RAFT_KV")]
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = address::listen_kv, env = "RAFT_KV")]
     pub(crate) kv: Option<SocketAddr>,
     /// File with the password for --kv. The connection is not encrypted
     #[arg(
@@ -103,21 +106,25 @@ pub(crate) struct Options {
         requires = "kv"
     )]
     pub(crate) kv_password_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) limits: LimitOptions,
     /// Record every event of this node in FILE, for raft-sim view. At 256 MiB the file is renamed to FILE.1
     #[arg(long, value_name = "FILE", env = "RAFT_TRACE")]
-    trace: Option<PathBuf>,
+    pub(crate) trace: Option<PathBuf>,
     /// Log lines of this level and above: error, warn, info, debug or trace
     #[arg(
         long,
         value_name = "LEVEL",
+        value_parser = parse_level,
         env = "RAFT_LOG_LEVEL",
         default_value = "info"
     )]
     pub(crate) log_level: tracing::Level,
-    /// Format of the log lines
+    /// Format of the log lines: logfmt (key=value) or json
     #[arg(
         long,
         value_name = "FORMAT",
+        value_parser = parse_format,
         env = "RAFT_LOG_FORMAT",
         default_value = "logfmt"
     )]
@@ -129,9 +136,9 @@ impl Options {
     pub(crate) fn settings(&self) -> Result<Settings, String> {
         let id = NodeId(required(self.id, "id")?);
         let listen = required(self.listen, "listen")?;
-        let state_dir = required(self.state_dir.clone(), "state-dir")?;
+        let state_dir = path::expand("state-dir", required(self.state_dir.as_ref(), "state-dir")?)?;
         let mut settings = Settings::new(self.cluster.clone(), id, listen, state_dir);
-        settings.peers = self.peer.clone();
+        settings.peers = self.peer.concat();
         settings.alone = self.alone;
         settings.first_start = self.init;
         settings.join = self.join;
@@ -141,10 +148,11 @@ impl Options {
         settings.keys = self.key_file.as_deref().map(keys::read).transpose()?;
         settings.insecure = self.insecure;
         settings.kill_delay = self.kill_delay;
-        settings.prefer = self.prefer.iter().copied().map(NodeId).collect();
+        settings.prefer = self.prefer.iter().flatten().copied().map(NodeId).collect();
         settings.take_back = self.take_back;
         settings.control_socket = true;
-        settings.trace = self.trace.clone();
+        let trace = self.trace.as_ref().map(|file| path::expand("trace", file));
+        settings.trace = trace.transpose()?;
         settings.options = CoreOptions {
             heartbeat_interval: self.heartbeat,
             election_timeout: self.election_timeout,
@@ -171,7 +179,7 @@ impl Options {
         }
         Ok(raft_driver_mio::kv::Settings {
             password,
-            ..raft_driver_mio::kv::Settings::default()
+            limits: self.limits.limits()?,
         })
     }
 
@@ -186,7 +194,7 @@ impl Options {
             ));
         }
         let mut seen = BTreeMap::new();
-        for (id, address) in &self.peer {
+        for (id, address) in self.peer.iter().flatten() {
             if let Some(other) = seen.insert(address.to_string(), id)
                 && other != id
             {
@@ -201,8 +209,8 @@ impl Options {
 
 /// Reads the file with the password of the key/value store.
 pub(crate) fn read_password(path: &Path) -> Result<String, String> {
-    let path = keys::expand("kv-password-file", path)?;
-    let password = std::fs::read_to_string(&path);
+    let path = path::expand("kv-password-file", path)?;
+    let password = input::file::read(&path);
     let error = |error| format!("kv-password-file: {}: {error}", path.display());
     let password = password.map_err(error)?.trim_end().to_owned();
     if password.is_empty() {
@@ -217,29 +225,32 @@ pub(crate) fn required<T>(value: Option<T>, name: &str) -> Result<T, String> {
     })
 }
 
-fn parse_listen(text: &str) -> Result<SocketAddr, String> {
-    text.parse().map_err(|_| {
-        format!(
-            "`{text}` is no address to listen on: write ADDRESS:PORT, as in 10.0.0.1:7400 or [::1]:7400. A host name \
-             is no address: in a [[node]] table, add `listen`"
-        )
-    })
+fn parse_level(text: &str) -> Result<tracing::Level, &'static str> {
+    let level = text.trim().to_ascii_lowercase().replace("warning", "warn");
+    level
+        .parse()
+        .map_err(|_| "write error, warn, info, debug or trace")
+}
+
+fn parse_format(text: &str) -> Result<Format, &'static str> {
+    clap::ValueEnum::from_str(text.trim(), true).map_err(|_| "write logfmt or json")
 }
 
 pub(crate) fn parse_id(text: &str) -> Result<u64, String> {
     let error = |_| format!("`{text}` is not a node number: write a number such as 2");
-    text.parse().map_err(error)
+    text.trim().parse().map_err(error)
 }
 
 pub(crate) fn parse_peer(text: &str) -> Result<Peer, String> {
     let peer = text.split_once('=');
-    let Some((id, address)) = peer.and_then(|(id, address)| Some((id.parse().ok()?, address)))
+    let Some((id, address)) =
+        peer.and_then(|(id, address)| Some((id.trim().parse().ok()?, address)))
     else {
         return Err(format!(
             "`{text}` is no peer: write ID=HOST:PORT, as in 2=10.0.0.2:7400"
         ));
     };
-    let address = address.parse();
+    let address = address.trim().parse();
     Ok((
         NodeId(id),
         address.map_err(|error| format!("node {id}: {error}"))?,

@@ -10,7 +10,6 @@ use serde_json::Value;
 use tracing::Level;
 use tracing::field::{Field, Visit};
 
-// The doc comments are part of the help.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {
     /// key=value

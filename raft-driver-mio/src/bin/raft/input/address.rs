@@ -1,0 +1,122 @@
+//! Addresses to listen on, and the address of the store.
+
+use std::net::SocketAddr;
+
+use percent_encoding::percent_decode_str;
+
+const REDIS_PORT: u16 = 6379;
+
+pub(crate) fn listen(text: &str) -> Result<SocketAddr, String> {
+    let address = match without_prefix(text.trim(), "localhost:") {
+        Some(port) => format!("127.0.0.1:{port}").parse(),
+        None => text.trim().parse(),
+    };
+    address.map_err(|_| {
+        format!(
+            "`{text}` is no address to listen on: write ADDRESS:PORT, as in 10.0.0.1:7400, [::1]:7400 or \
+             localhost:7400. Another host name is no address: in a [[node]] table, add `listen`"
+        )
+    })
+}
+
+pub(crate) fn listen_http(text: &str) -> Result<SocketAddr, String> {
+    let url = without_prefix(text.trim(), "http://");
+    listen(url.map_or(text, |rest| rest.trim_end_matches('/')))
+}
+
+/// A member and its clients share `kv` and `RAFT_KV`, so both take a URL.
+pub(crate) fn listen_kv(text: &str) -> Result<SocketAddr, String> {
+    let store = Store::parse(text)?;
+    if store.password.is_some() {
+        return Err(
+            "a member takes its password from --kv-password-file: leave it out of the URL"
+                .to_owned(),
+        );
+    }
+    listen(&store.address)
+}
+
+fn without_prefix<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
+    let (start, rest) = text.split_at_checked(prefix.len())?;
+    start.eq_ignore_ascii_case(prefix).then_some(rest)
+}
+
+/// `HOST[:PORT]` or `redis://[[default]:PASSWORD@]HOST[:PORT][/0]`.
+pub(crate) struct Store {
+    /// `HOST:PORT`.
+    pub(crate) address: String,
+    pub(crate) password: Option<String>,
+}
+
+impl Store {
+    /// An error does not repeat the text, which may hold a password.
+    pub(crate) fn parse(text: &str) -> Result<Store, &'static str> {
+        let text = text.trim();
+        let (scheme, rest) = text.split_once("://").unwrap_or(("redis", text));
+        if !matches!(&*scheme.to_ascii_lowercase(), "redis" | "valkey") {
+            return Err("the store speaks plain TCP, without TLS: write redis://HOST:PORT");
+        }
+        let (login, rest) = rest.rsplit_once('@').unwrap_or(("", rest));
+        let (user, password) = login.split_once(':').unwrap_or(("", login));
+        if !matches!(user, "" | "default") {
+            return Err("the only user is `default`: write redis://:PASSWORD@HOST:PORT");
+        }
+        let (host, database) = rest.split_once('/').unwrap_or((rest, ""));
+        if !matches!(database, "" | "0") || host.contains('?') {
+            return Err(
+                "the store has only database 0, and its URL takes no parameters: write redis://HOST:PORT",
+            );
+        }
+        // The resolver would take a port alone for an IPv4 address.
+        if host.starts_with(':') && !host.starts_with("::")
+            || host.bytes().all(|byte| byte.is_ascii_digit())
+        {
+            return Err("the host is missing: write HOST:PORT, as in localhost:6379");
+        }
+        let password = percent_decode_str(password)
+            .decode_utf8()
+            .map_err(|_| "the password is not UTF-8: write a percent sign as %25")?;
+        Ok(Store {
+            address: match host.contains(':') && !host.ends_with(']') {
+                true => host.to_owned(),
+                false => format!("{host}:{REDIS_PORT}"),
+            },
+            password: (!password.is_empty()).then(|| password.into_owned()),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_store_is_named_by_an_address_or_a_url() {
+        for (text, address, password) in [
+            ("host", "host:6379", None),
+            (" host:1\r", "host:1", None),
+            ("REDIS://[::1]/", "[::1]:6379", None),
+            ("redis://:a%2Fb@c@host:1/0", "host:1", Some("a/b@c")),
+            ("redis://default:x@host", "host:6379", Some("x")),
+        ] {
+            let store = Store::parse(text).expect(text);
+            assert_eq!(
+                (&*store.address, store.password.as_deref()),
+                (address, password)
+            );
+        }
+        for text in [
+            "",
+            "6379",
+            ":6379",
+            "rediss://host",
+            "redis://host/1",
+            "redis://host?db=1",
+            "redis://u:x@host",
+        ] {
+            assert!(Store::parse(text).is_err(), "{text}");
+        }
+        assert!(listen_kv("redis://:x@localhost").is_err());
+        assert_eq!(listen_kv("redis://localhost"), listen("127.0.0.1:6379"));
+    }
+}

@@ -1,0 +1,34 @@
+//! Small text files: the configuration and the password.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+
+const MAX_LENGTH: usize = 1 << 20;
+
+/// A pipe gives its text once, but a process reads its options several times.
+static PIPES: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::new());
+
+/// The text of a file or a pipe, without a byte order mark.
+pub(crate) fn read(path: &Path) -> io::Result<String> {
+    let mut pipes = PIPES.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(text) = pipes.get(path) {
+        return Ok(text.clone());
+    }
+    let (file, mut bytes) = (File::open(path)?, Vec::new());
+    (&file)
+        .take(MAX_LENGTH as u64 + 1)
+        .read_to_end(&mut bytes)?;
+    if bytes.len() > MAX_LENGTH {
+        return Err(io::Error::other("the file is longer than 1 MiB"));
+    }
+    let text = String::from_utf8(bytes)
+        .map_err(|_| io::Error::other("the file has another encoding: save it as UTF-8"))?;
+    let text = text.trim_start_matches('\u{feff}').to_owned();
+    if !file.metadata()?.is_file() {
+        pipes.insert(path.to_owned(), text.clone());
+    }
+    Ok(text)
+}

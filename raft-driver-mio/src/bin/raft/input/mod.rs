@@ -1,0 +1,70 @@
+//! Input as people type and save it.
+
+pub(crate) mod address;
+pub(crate) mod file;
+pub(crate) mod path;
+
+/// The value of a switch in a variable or in the configuration file.
+pub(crate) fn switch(text: &str) -> Result<bool, String> {
+    match &*text.trim().to_ascii_lowercase() {
+        "true" | "1" | "yes" | "on" => Ok(true),
+        "false" | "0" | "no" | "off" => Ok(false),
+        _ => Err("write true or false (or 1, yes, on; 0, no, off)".to_owned()),
+    }
+}
+
+/// A value without the spaces around it. A file of variables that was saved with CRLF leaves a CR in each value.
+pub(crate) fn trimmed<T: std::str::FromStr>(text: &str) -> Result<T, T::Err> {
+    text.trim().parse()
+}
+
+/// Values with commas or spaces between them. Spaces around `=` separate nothing.
+pub(crate) fn list<T>(text: &str, item: fn(&str) -> Result<T, String>) -> Result<Box<[T]>, String> {
+    let text = text.split('=').map(str::trim).collect::<Vec<_>>().join("=");
+    let items = text.split(|c: char| c == ',' || c.is_whitespace());
+    items.filter(|text| !text.is_empty()).map(item).collect()
+}
+
+/// A number of bytes above zero.
+pub(crate) fn size(text: &str) -> Result<usize, String> {
+    let size = trimmed::<bytesize::ByteSize>(text).ok();
+    // The parser saturates, so the largest number stands for an overflow.
+    let size = size.and_then(|size| isize::try_from(size.as_u64()).ok());
+    size.filter(|size| *size > 0)
+        .map(isize::unsigned_abs)
+        .ok_or_else(|| {
+            format!(
+                "`{text}` is no size: write a number of bytes above 0, as in 4096, 64KiB or 1.5GB"
+            )
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_have_binary_or_decimal_units() {
+        for (text, bytes) in [
+            ("4096", 4096),
+            ("64MiB", 64 << 20),
+            (" 1 kib\r", 1024),
+            ("1.5MB", 1_500_000),
+        ] {
+            assert_eq!(size(text), Ok(bytes), "{text}");
+        }
+        for text in [
+            "",
+            "0",
+            "-1",
+            "1,5MB",
+            "1 000",
+            "1 5MB",
+            "MiB",
+            "5 parsecs",
+            "99999999999PiB",
+        ] {
+            assert!(size(text).is_err(), "{text}");
+        }
+    }
+}

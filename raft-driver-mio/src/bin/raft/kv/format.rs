@@ -1,0 +1,144 @@
+//! The format of a backup: a line of JSON for each key, and a last line with their number and checksum.
+//!
+//! The fuzz target `backup` includes this file, so it uses nothing else of the program.
+
+use std::io::{self, BufRead, Read, Write};
+
+use crc32fast::Hasher;
+use serde::{Deserialize, Serialize};
+
+/// A log entry holds 5 MiB, and JSON needs up to six bytes for one.
+const MAX_LINE: usize = 32 << 20;
+
+/// Bytes in JSON.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum Text {
+    Text(String),
+    /// They are not UTF-8.
+    Numbers(Vec<u8>),
+}
+
+impl From<&[u8]> for Text {
+    fn from(bytes: &[u8]) -> Text {
+        match std::str::from_utf8(bytes) {
+            Ok(text) => Text::Text(text.to_owned()),
+            Err(_) => Text::Numbers(bytes.to_owned()),
+        }
+    }
+}
+
+impl AsRef<[u8]> for Text {
+    fn as_ref(&self) -> &[u8] {
+        match self {
+            Text::Text(text) => text.as_bytes(),
+            Text::Numbers(bytes) => bytes,
+        }
+    }
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    pub(crate) key: Text,
+    pub(crate) value: Text,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) expires: Option<u64>,
+}
+
+/// The last line, which sums up the lines before it.
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Summary {
+    keys: u64,
+    crc32: u32,
+}
+
+impl Summary {
+    fn add(&mut self, line: &[u8]) {
+        let mut sum = Hasher::new_with_initial(self.crc32);
+        sum.update(line);
+        sum.update(b"\n");
+        (self.keys, self.crc32) = (self.keys + 1, sum.finalize());
+    }
+
+    /// Writes the line of a key, and counts it.
+    pub(crate) fn write(&mut self, entry: &Entry, output: &mut impl Write) -> io::Result<()> {
+        let line = serde_json::to_string(entry)?;
+        self.add(line.as_bytes());
+        writeln!(output, "{line}")
+    }
+
+    /// Writes the last line, and returns the number of keys.
+    pub(crate) fn finish(self, output: &mut impl Write) -> io::Result<u64> {
+        writeln!(output, "{}", serde_json::to_string(&self)?)?;
+        Ok(self.keys)
+    }
+}
+
+/// Reads a backup. The checksum leaves out the additions of editors: a byte order mark, CR, and empty lines.
+pub(crate) struct Reader<R> {
+    input: R,
+    seen: Summary,
+    lines: u64,
+}
+
+impl<R: BufRead> Reader<R> {
+    pub(crate) fn new(input: R) -> Self {
+        Reader {
+            input,
+            seen: Summary::default(),
+            lines: 0,
+        }
+    }
+
+    /// The next key, or `None` at the end of a whole backup. Trust no key before that.
+    pub(crate) fn entry(&mut self) -> io::Result<Option<Entry>> {
+        let Some(line) = self.line()? else {
+            return Err(self.damaged("the checksum is missing"));
+        };
+        if let Ok(entry) = serde_json::from_slice(&line) {
+            self.seen.add(&line);
+            return Ok(Some(entry));
+        }
+        let problem = match serde_json::from_slice::<Summary>(&line) {
+            Ok(summary) if summary != self.seen => "the checksum does not match",
+            Ok(_) if self.line()?.is_some() => "text follows the checksum",
+            Ok(_) => return Ok(None),
+            Err(_) if str::from_utf8(&line).is_err() => {
+                "this is not UTF-8; unpack the file, or save it as UTF-8"
+            }
+            Err(_) => "this is no key with a value",
+        };
+        Err(self.damaged(problem))
+    }
+
+    /// The next line that is not empty.
+    fn line(&mut self) -> io::Result<Option<Vec<u8>>> {
+        loop {
+            self.lines += 1;
+            let mut line = Vec::new();
+            match (&mut self.input)
+                .take(MAX_LINE as u64)
+                .read_until(b'\n', &mut line)?
+            {
+                0 => return Ok(None),
+                MAX_LINE => return Err(self.damaged("it is longer than 32 MiB")),
+                _ => {}
+            }
+            let text = line
+                .strip_prefix("\u{feff}".as_bytes())
+                .unwrap_or(&line)
+                .trim_ascii();
+            if !text.is_empty() {
+                return Ok(Some(text.to_vec()));
+            }
+        }
+    }
+
+    fn damaged(&self, problem: &str) -> io::Error {
+        io::Error::other(format!(
+            "the file was cut or changed (line {}: {problem})",
+            self.lines
+        ))
+    }
+}

@@ -1,0 +1,50 @@
+//! Mistakes in a configuration file.
+
+use std::io;
+use std::path::PathBuf;
+
+/// A mistake in an option. The text names the remedy.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct OptionError {
+    line: Option<usize>,
+    message: String,
+}
+
+impl OptionError {
+    pub(super) fn of(message: String) -> OptionError {
+        OptionError {
+            line: None,
+            message,
+        }
+    }
+
+    pub(super) fn of_toml(error: &toml::de::Error, text: &str) -> OptionError {
+        let before = error.span().and_then(|span| text.get(..span.start));
+        OptionError {
+            line: before.map(|before| before.matches('\n').count() + 1),
+            message: error.to_string(),
+        }
+    }
+
+    /// The line of the mistake, from 1, if it is in a single line.
+    pub fn line(&self) -> Option<usize> {
+        self.line
+    }
+}
+
+/// Why a [`File`](super::File) cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum FileError {
+    /// It cannot be read, or is no text.
+    #[error("config: {path}: {source}: give a UTF-8 file that you may read")]
+    Unreadable { path: PathBuf, source: io::Error },
+    /// It has a mistake.
+    #[error("{path}: {error}")]
+    Content {
+        path: PathBuf,
+        #[source]
+        error: OptionError,
+    },
+}
