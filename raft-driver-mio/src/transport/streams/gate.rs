@@ -7,6 +7,7 @@
 use quinn_proto::ConnectionId;
 use raft_core::NodeId;
 use ring::hmac;
+use subtle::ConstantTimeEq;
 
 use crate::transport::frame::{BootId, Challenge};
 
@@ -43,9 +44,9 @@ impl Pass {
         let code: &[u8; CODE] = code.try_into().ok()?;
         let fits = |key| {
             let tag = self.tag(key, *counter);
-            // Without an early end: the time must not tell how much of a forged code is right.
-            let differences = code.iter().zip(tag.as_ref()).map(|(a, b)| a ^ b);
-            differences.fold(0, |all, difference| all | difference) == 0
+            // The time must not tell how much of a forged code is right.
+            let expected = tag.as_ref().get(..CODE);
+            expected.is_some_and(|expected| expected.ct_eq(code).into())
         };
         keys.iter()
             .any(fits)
