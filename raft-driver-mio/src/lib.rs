@@ -78,6 +78,7 @@ pub mod control;
 #[cfg(feature = "config-file")]
 pub mod duration;
 mod error;
+mod former;
 mod handle;
 mod identity;
 #[cfg(feature = "kv")]
@@ -102,6 +103,7 @@ pub use raft_replica;
 pub use address::{Listen, PeerAddress, PeerAddressError};
 pub use clock::Instant;
 pub use error::{NodeError, ReplaceError, SettingsError, StartError, Stopped, TransferError};
+pub use former::*;
 pub use handle::{Handle, Subscription, Work};
 pub use identity::Identity;
 pub use node::takeover::{kill_budget, takeover_wait};

@@ -4,6 +4,8 @@
 
 pub mod client;
 
+pub use crate::former::in_control::*;
+
 use std::fs;
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};

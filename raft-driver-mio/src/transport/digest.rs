@@ -33,6 +33,25 @@ impl TimingDigest {
         }]);
         TimingDigest(digest.finalize().to_le_bytes())
     }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `new`")]
+    pub fn of(config: &Config) -> TimingDigest {
+        TimingDigest::new(config, Duration::ZERO)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `new`")]
+    #[must_use]
+    pub fn and(self, takeover_wait: Duration) -> TimingDigest {
+        // A CRC is linear, so the wait can replace the zeros that `of` put before the last byte.
+        let end = |wait: Duration| {
+            let (seconds, nanos) = (wait.as_secs(), wait.subsec_nanos());
+            crc32fast::hash(&[&seconds.to_le_bytes()[..], &nanos.to_le_bytes(), &[0]].concat())
+        };
+        let change = end(takeover_wait) ^ end(Duration::ZERO);
+        TimingDigest((u32::from_le_bytes(self.0) ^ change).to_le_bytes())
+    }
 }
 
 /// A digest of a cluster's founding voters, in ascending order: a CRC-32. It is zero if there are none, because a node
