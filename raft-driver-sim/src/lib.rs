@@ -29,11 +29,13 @@
 
 mod checker;
 pub mod explore;
+mod former;
 pub mod lab;
 mod linearizable;
 mod random;
 mod replicated;
 pub mod scenario;
+pub mod scorecard;
 mod settings;
 pub mod swarm;
 mod time;
@@ -43,6 +45,7 @@ mod world;
 pub use raft_core;
 
 pub use checker::{Invariant, Violation};
+pub use former::*;
 pub use linearizable::{NotLinearizable, Operation, linearizable};
 pub use random::{Chance, Random, Stream};
 pub use replicated::{CheckFailure, check, check_on_disk};

@@ -60,6 +60,7 @@ pub use self::bounds::Bounds;
 pub use self::links::Network;
 pub use self::trace::{Replayed, Trace};
 pub use self::walk::{Walk, Walked, walk};
+pub use crate::former::in_explore::*;
 
 use self::search::{End, Search};
 

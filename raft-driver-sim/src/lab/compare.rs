@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::{Lab, Summary, Test};
 
 /// The variants of the comparison, in the order of the table.
-const VARIANTS: [(&str, Source); 5] = [
+pub(crate) const VARIANTS: [(&str, Source); 5] = [
     ("postponed, the document (Go)", Source::Document(0)),
     ("postponed, plain Raft", Source::Ours(Protocol::Plain, true)),
     (
@@ -23,7 +23,7 @@ const VARIANTS: [(&str, Source); 5] = [
 ];
 
 #[derive(Clone, Copy)]
-enum Source {
+pub(crate) enum Source {
     /// A column of [`DOCUMENT`].
     Document(usize),
     /// The protocol, and whether elections are postponed.

@@ -17,10 +17,10 @@ use crate::timeline::Recording;
 use crate::world::{Observer, World};
 
 /// T of all networks.
-const ELECTION_TIMEOUT: Duration = Duration::from_millis(150);
+pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_millis(150);
 /// The fault begins at the first moment after this that has a leader.
 const BEGIN: Duration = Duration::from_secs(2);
-const MEASURED: Duration = Duration::from_secs(60);
+pub(crate) const MEASURED: Duration = Duration::from_secs(60);
 const RECORDED: Duration = Duration::from_secs(12);
 /// The time between two samples.
 const SAMPLE: Duration = Duration::from_millis(10);
@@ -145,7 +145,7 @@ impl BadNetwork {
         recording
     }
 
-    fn settings(&self, protocol: Protocol) -> Settings {
+    pub(crate) fn settings(&self, protocol: Protocol) -> Settings {
         let ms = Duration::from_millis;
         let heartbeat = self.heartbeat.map(|Span(interval)| interval);
         let delay = if self.same_draws {

@@ -4,13 +4,14 @@ pub mod bad_networks;
 mod fault;
 mod file;
 mod inject;
+mod text;
 mod units;
 
 use core::fmt;
 use core::ops::Range;
 use core::time::Duration;
 
-use raft_core::ConfigError;
+use raft_core::{ConfigError, Term};
 
 use crate::lab::{Lab, Test};
 use crate::settings::Settings;
@@ -18,6 +19,7 @@ use crate::time::{Time, nanos};
 use crate::timeline::{Recorder, Recording, header_of};
 use crate::world::World;
 
+pub use crate::former::in_scenario::*;
 pub(crate) use fault::check_script;
 pub use fault::{Fault, NodeFault, Nodes, Step};
 use units::{Span, Spans};
@@ -73,6 +75,8 @@ enum Run {
         settings: Box<Settings>,
         duration: Duration,
         script: Vec<Step>,
+        /// For each step, the term of `log WHO TERM.INDEX`.
+        terms: Vec<Option<Term>>,
     },
     Lab(Lab, Test),
 }
@@ -131,8 +135,12 @@ impl Scenario {
                 settings,
                 duration,
                 script,
+                terms,
             } => record(settings, seed, |world| {
-                world.run_script(Time::default(), script)?;
+                for (step, term) in script.iter().zip(terms) {
+                    world.run_until(Time::default() + step.at)?;
+                    world.inject_in_term(&step.fault, *term);
+                }
                 world.run_until(Time::default() + *duration)
             }),
         };
@@ -155,7 +163,7 @@ impl Scenario {
     }
 }
 
-/// Reads a duration, such as `50ms` or `1.5s`.
+/// Reads a duration, such as `50ms`, `1.5s` or `1m30s`.
 ///
 /// # Errors
 ///

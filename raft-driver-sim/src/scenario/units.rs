@@ -23,7 +23,7 @@ const MOST_DECIMALS: usize = 9;
 /// Millionths in one percent.
 const PERCENT: u32 = 10_000;
 
-/// A duration, such as `50ms` or `1.5s`.
+/// A duration, such as `50ms`, `1.5s` or `1m30s`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Span(pub(super) Duration);
 
@@ -64,6 +64,14 @@ fn quotient(value: u64, unit: u64) -> String {
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
+/// The nanoseconds of `1m30s` or `2 hours`. Single numbers are left to [`times`], because humantime refuses a
+/// fraction that it cannot divide exactly.
+fn compound(text: &str) -> Option<u64> {
+    // For humantime, `5M` is five months.
+    let duration = humantime::parse_duration(&text.to_ascii_lowercase()).ok()?;
+    u64::try_from(duration.as_nanos()).ok()
+}
+
 impl FromStr for Span {
     type Err = ScenarioError;
 
@@ -74,10 +82,11 @@ impl FromStr for Span {
             .iter()
             .find(|(name, _)| *name == unit)
             .and_then(|(_, nanos)| times(number, *nanos))
+            .or_else(|| compound(text))
             .map(|nanos| Span(Duration::from_nanos(nanos)))
             .ok_or_else(|| {
                 ScenarioError(format!(
-                    "`{text}` is not a duration: write a number and a unit (ns, us, ms, s, m), as in 50ms or 1.5s"
+                    "`{text}` is not a duration: write a number and a unit (ns, us, ms, s, m, h), as in 50ms, 1.5s or 1m30s"
                 ))
             })
     }
@@ -120,7 +129,7 @@ impl FromStr for Percent {
 
     fn from_str(text: &str) -> Result<Self, ScenarioError> {
         text.strip_suffix('%')
-            .and_then(|number| u32::try_from(times(number, u64::from(PERCENT))?).ok())
+            .and_then(|number| u32::try_from(times(number.trim(), u64::from(PERCENT))?).ok())
             .map(Percent)
             .ok_or_else(|| {
                 ScenarioError(format!(
@@ -163,7 +172,16 @@ mod tests {
             assert_eq!(text.parse(), Ok(Span(Duration::from_nanos(nanos))));
             assert_eq!(Span(Duration::from_nanos(nanos)).to_string(), text);
         }
-        assert_eq!("2m".parse(), Ok(Span(Duration::from_secs(120))));
+        for (text, seconds) in [
+            ("2m", 120),
+            ("2M", 120),
+            ("1m30s", 90),
+            ("1m 30s", 90),
+            ("5 s", 5),
+            ("1h", 3_600),
+        ] {
+            assert_eq!(text.parse(), Ok(Span(Duration::from_secs(seconds))));
+        }
         let ms = Duration::from_millis;
         assert_eq!("1ms..5ms".parse(), Ok(Spans(ms(1)..=ms(5))));
         for (text, millionths) in [("0.5%", 5_000), ("400%", 4_000_000), ("99.0001%", 990_001)] {
@@ -182,7 +200,7 @@ mod tests {
             "1.2.3s",
             "1.s",
             "99999999999999m",
-            "5 s",
+            "1m30",
         ] {
             let error = text.parse::<Span>().expect_err(text);
             assert!(

@@ -12,6 +12,9 @@ mod shrink;
 #[cfg(test)]
 mod tests;
 
+pub use crate::former::in_swarm::*;
+#[doc(hidden)]
+pub use crate::scenario::Step;
 pub use shrink::Shrunk;
 
 use core::fmt;
@@ -22,7 +25,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::checker::Violation;
 use crate::random::Chance;
-use crate::scenario::{self, Fault, NodeFault, ScenarioError, Step};
+use crate::scenario::{self, Fault, NodeFault, ScenarioError};
 use crate::settings::{Conditions, Settings};
 use crate::time::Time;
 use crate::timeline::Recording;

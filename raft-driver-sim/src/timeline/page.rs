@@ -20,10 +20,19 @@ impl Timeline {
     /// A page to walk through the run.
     pub fn page(&self) -> String {
         let title = self.header.title.as_deref().unwrap_or("A run of Raft");
-        PAGE.replace("{{title}}", &escaped(title))
-            .replace("{{style}}", STYLE)
-            .replace("{{scripts}}", &SCRIPTS.concat())
-            .replace("{{timeline}}", &self.json())
+        // In one pass, so that the user's text is never searched for placeholders.
+        let mut parts = PAGE.split("{{");
+        let mut page = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            match part.split_once("}}") {
+                Some(("title", rest)) => page.extend([&escaped(title), rest]),
+                Some(("style", rest)) => page.extend([STYLE, rest]),
+                Some(("scripts", rest)) => page.extend([&SCRIPTS.concat(), rest]),
+                Some(("timeline", rest)) => page.extend([&self.json(), rest]),
+                _ => page.extend(["{{", part]),
+            }
+        }
+        page
     }
 
     /// The data for the scripts of the page. It contains no `<`, so it can be part of an HTML page.

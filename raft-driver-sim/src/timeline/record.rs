@@ -45,16 +45,24 @@ pub struct Recording {
 #[derive(Clone, Debug, Default)]
 pub struct Recorder {
     records: Vec<Record>,
+    notes: Vec<(u64, String)>,
 }
 
 impl Recorder {
+    #[doc(hidden)]
+    #[deprecated(note = "add to `Header::notes`")]
+    pub fn note(&mut self, time: Time, text: String) {
+        self.notes.push((time.as_nanos(), text));
+    }
+
     /// Removes and returns the records.
     pub fn take(&mut self) -> Vec<Record> {
         core::mem::take(&mut self.records)
     }
 
     /// The recording of a run that ended at `end`.
-    pub fn finish(self, header: Header, end: Time) -> Recording {
+    pub fn finish(self, mut header: Header, end: Time) -> Recording {
+        header.notes.extend(self.notes);
         Recording {
             header: Header {
                 end: Some(end.as_nanos()),
@@ -110,7 +118,7 @@ impl Observer for Recorder {
 
 /// An error in a trace, with its line, or in a set of traces to be merged.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RecordingError(pub(super) String);
+pub struct RecordingError(pub(crate) String);
 
 impl fmt::Display for RecordingError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -151,6 +159,10 @@ impl Recording {
             let error =
                 |error: &dyn fmt::Display| RecordingError(format!("line {number}: {error}"));
             let line = line.map_err(|cause| error(&cause))?;
+            let line = line.trim_start_matches('\u{feff}').trim();
+            if line.is_empty() {
+                continue;
+            }
             let header = line.find(HEADER);
             if let (Some(_), _) | (_, None) = (header, all.last()) {
                 invalid = None;
@@ -164,9 +176,13 @@ impl Recording {
             if let Some(error) = invalid {
                 return Err(error);
             }
-            match (serde_json::from_str(&line), all.last_mut()) {
+            match (serde_json::from_str(line), all.last_mut()) {
                 (Ok(record), Some(last)) => last.records.push(record),
-                (Err(cause), _) => invalid = Some(error(&cause)),
+                (Err(cause), _) => {
+                    let remedy =
+                        "if the trace is of another release, use the raft-sim of that release";
+                    invalid = Some(error(&format!("{cause}: {remedy}")));
+                }
                 (Ok(_), None) => {}
             }
         }

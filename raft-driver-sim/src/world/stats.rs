@@ -24,6 +24,7 @@ pub struct Stats {
     /// Bytes of delivered responses ([`Settings::meter`](crate::Settings::meter)).
     pub response_bytes: u64,
     sent: [u64; 9],
+    responses_delivered: u64,
 }
 
 impl Stats {
@@ -52,6 +53,11 @@ impl Stats {
         .sum()
     }
 
+    /// The number of responses that arrived, with their duplicates.
+    pub fn responses_delivered(&self) -> u64 {
+        self.responses_delivered
+    }
+
     #[inline]
     pub(crate) fn count_sent(&mut self, message: &Message, meter: bool) {
         self.sent[message.kind() as usize] += 1;
@@ -63,6 +69,7 @@ impl Stats {
     #[inline]
     pub(crate) fn count_delivered(&mut self, message: &Message, meter: bool) {
         self.delivered += 1;
+        self.responses_delivered += u64::from(!message.kind().is_request());
         if meter && !message.kind().is_request() {
             self.response_bytes += encoded_len(message);
         }

@@ -12,6 +12,8 @@ use raft_driver_sim::explore::{
 };
 use serde_json::json;
 
+use crate::files::{self, in_file, quoted, read_json};
+
 /// The exit status of this subcommand, for its help.
 pub(crate) const EXIT_STATUS: &str = "Exit status: 0 the search or walk is complete without a violation, 1 a violation was found or \
      replayed, 2 the command line or a file is wrong, 3 the search stopped at a limit without a violation.";
@@ -70,6 +72,9 @@ pub(crate) struct Arguments {
     /// The number of threads [default: the number of cores].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1024))]
     threads: Option<u64>,
+    /// Accepted for older scripts. The hash function never changed a result.
+    #[arg(long = "sip-hash", hide = true)]
+    _sip_hash: bool,
     /// Stop the search at this number of states.
     #[arg(long, value_name = "N")]
     max_states: Option<u64>,
@@ -87,17 +92,23 @@ pub(crate) struct Arguments {
     #[arg(long)]
     json: bool,
     /// Write the graph, one JSON object a line. To compare it state by state, add --no-symmetry --no-forget.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = files::path())]
     dump: Option<PathBuf>,
     /// The file for the trace of a violation.
-    #[arg(long, value_name = "FILE", default_value = "raft-sim-violation.json")]
+    #[arg(long, value_name = "FILE", value_parser = files::path(), default_value = "raft-sim-violation.json")]
     trace: PathBuf,
     /// Replay a trace instead of searching.
-    #[arg(long, value_name = "FILE", exclusive = true)]
+    #[arg(long, value_name = "FILE", value_parser = files::path(), exclusive = true)]
     replay: Option<PathBuf>,
 }
 
 fn network(name: &str) -> Result<Network, String> {
+    // Each former kind is a part of one of today's.
+    let name = match name {
+        "chain" | "star" | "ring" | "bridge" | "cut" => Network::TwoWay.name(),
+        "deaf" | "mute" => Network::OneWay.name(),
+        name => name,
+    };
     let named = |network: &Network| network.name() == name;
     Network::ALL.into_iter().find(named).ok_or_else(|| {
         let names = Network::ALL.map(Network::name).join(", ");
@@ -168,7 +179,13 @@ fn search(arguments: &Arguments) -> Result<ExitCode, String> {
     };
     let report = report.map_err(|error| error.to_string())?;
     if arguments.json {
-        say!("{}", json!(report));
+        let mut json = json!(report);
+        // The former names of `recoveries`.
+        let in_turn = |turn: usize| json!(report.recoveries.get(turn).unwrap_or(&0));
+        json["recoveries_in_one_round"] = in_turn(0);
+        json["recoveries_in_two_rounds"] = in_turn(1);
+        json["recoveries_in_turns"] = json!(report.recoveries);
+        say!("{json}");
     } else {
         say!("{bounds}: {}", counts(&report));
         say!(
@@ -225,6 +242,8 @@ fn walk_for(arguments: &Arguments, steps: u64) -> Result<ExitCode, String> {
         let mut report = json!(walked);
         report["box"] = json!(bounds);
         report["seed"] = json!(seed);
+        // The former name of `runs`.
+        report["lives"] = json!(walked.runs);
         say!("{report}");
     } else {
         say!("{bounds}, seed {seed}: {}", walk_counts(&walked));
@@ -266,15 +285,13 @@ fn violated(arguments: &Arguments, trace: &Trace) -> Result<ExitCode, String> {
     if !arguments.json {
         print_trace(trace)?;
     }
-    eprintln!("to replay it: raft-sim explore --replay {}", file.display());
+    eprintln!("to replay it: raft-sim explore --replay {}", quoted(file));
     Ok(ExitCode::FAILURE)
 }
 
 fn replay(file: &Path) -> Result<ExitCode, String> {
-    let named = |error: &dyn std::fmt::Display| format!("{}: {error}", file.display());
-    let text = fs::read_to_string(file).map_err(|error| named(&error))?;
-    let trace: Trace = serde_json::from_str(&text).map_err(|error| named(&error))?;
-    if print_trace(&trace).map_err(|error| named(&error))? {
+    let trace: Trace = read_json(file)?;
+    if print_trace(&trace).map_err(|error| in_file(file, &error))? {
         Ok(ExitCode::FAILURE)
     } else {
         say!("no violation");

@@ -7,10 +7,13 @@ macro_rules! say {
     };
 }
 
+mod bench;
 mod explore;
+mod files;
 mod lab;
 mod run;
 mod scenarios;
+mod scorecard;
 mod swarm;
 mod view;
 
@@ -60,6 +63,11 @@ enum Command {
     /// Run the known bad networks and machines, with plain Raft and with the defaults.
     #[command(after_help = EXIT_STATUS)]
     Scenarios(scenarios::Arguments),
+    /// Measure elections: failover, needless changes of the leader, messages, bad networks.
+    Scorecard(scorecard::Arguments),
+    /// Measure how many events a second the simulator handles on this machine.
+    #[command(hide = true)]
+    Bench(bench::Arguments),
 }
 
 const EXIT_STATUS: &str =
@@ -78,6 +86,8 @@ fn main() -> ExitCode {
         Command::Run(arguments) => run::run(&arguments),
         Command::View(arguments) => view::run(&arguments),
         Command::Scenarios(arguments) => scenarios::run(&arguments),
+        Command::Scorecard(arguments) => scorecard::run(&arguments),
+        Command::Bench(arguments) => bench::run(&arguments),
     }
 }
 

@@ -11,6 +11,7 @@ use raft_driver_sim::scenario::{NAMED, Scenario};
 use raft_driver_sim::swarm::Swarm;
 use raft_driver_sim::timeline::{Recording, Timeline};
 
+use crate::files::{self, in_file, quoted, read_json, read_text};
 use crate::lab;
 
 /// The exit status of this subcommand and of `view`, for their help.
@@ -40,8 +41,8 @@ pub(crate) struct Arguments {
 #[group(required = true, multiple = false)]
 struct Source {
     /// A scenario: a name (see --list) or a TOML file.
-    #[arg(long, value_name = "NAME|FILE")]
-    scenario: Option<String>,
+    #[arg(long, value_name = "NAME|FILE", value_parser = files::path())]
+    scenario: Option<PathBuf>,
     /// The first twelve seconds of a row of `raft-sim scenarios`, such as S6.
     #[arg(long, value_name = "ID")]
     row: Option<String>,
@@ -49,13 +50,13 @@ struct Source {
     #[arg(long, requires = "seed")]
     swarm: bool,
     /// A failure that `raft-sim swarm` wrote.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = files::path())]
     failure: Option<PathBuf>,
     /// The run of `raft-sim lab3a --test TEST --seed N`.
     #[arg(long, value_name = "TEST", value_parser = lab::tests(Part::A))]
     lab3a: Option<Test>,
     /// A violation that `raft-sim explore` wrote.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = files::path())]
     explored: Option<PathBuf>,
     /// List the built-in scenarios.
     #[arg(long)]
@@ -66,16 +67,16 @@ struct Source {
 #[derive(Debug, Args)]
 pub(crate) struct Output {
     /// Write a page to walk through the run.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = files::path())]
     html: Option<PathBuf>,
     /// Write a still picture.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = files::path())]
     svg: Option<PathBuf>,
     /// The time window of the still picture, such as 500ms..2s [default: that of the scenario, or the whole run].
     #[arg(long, value_name = "FROM..TO", requires = "svg")]
     window: Option<String>,
     /// Write a trace: one JSON object a line (raft-driver-sim/docs/trace.md).
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = files::path())]
     trace: Option<PathBuf>,
 }
 
@@ -118,7 +119,7 @@ fn record(arguments: &Arguments) -> Result<(Recording, core::ops::Range<u64>), S
     if let Some(name) = &source.scenario {
         let scenario = scenario(name)?;
         let seed = arguments.seed.unwrap_or(scenario.seed);
-        let command = format!("raft-sim run --scenario {name} --seed {seed}");
+        let command = format!("raft-sim run --scenario {} --seed {seed}", quoted(name));
         return Ok((scenario.record(seed, &command), scenario.picture));
     }
     let seed = arguments.seed.unwrap_or(1);
@@ -144,13 +145,13 @@ fn record(arguments: &Arguments) -> Result<(Recording, core::ops::Range<u64>), S
         let command = command.replace("raft-sim lab3a --test", "--lab3a");
         (recording, command)
     } else if let Some(file) = &source.explored {
-        let trace: raft_driver_sim::explore::Trace = read(file)?;
+        let trace: raft_driver_sim::explore::Trace = read_json(file)?;
         let recording = trace.record().map_err(|error| in_file(file, &error))?;
-        (recording, format!("--explored {}", file.display()))
+        (recording, format!("--explored {}", quoted(file)))
     } else if let Some(file) = &source.failure {
-        let swarm: Swarm = read(file)?;
+        let swarm: Swarm = read_json(file)?;
         swarm.check().map_err(|error| in_file(file, &error))?;
-        (swarm.record(), format!("--failure {}", file.display()))
+        (swarm.record(), format!("--failure {}", quoted(file)))
     } else {
         (Swarm::new(seed).record(), format!("--swarm --seed {seed}"))
     };
@@ -159,23 +160,12 @@ fn record(arguments: &Arguments) -> Result<(Recording, core::ops::Range<u64>), S
     Ok((recording, 0..end))
 }
 
-/// Reads a JSON file.
-fn read<T: serde::de::DeserializeOwned>(file: &Path) -> Result<T, String> {
-    let text = std::fs::read_to_string(file).map_err(|error| in_file(file, &error))?;
-    serde_json::from_str(&text).map_err(|error| in_file(file, &error))
-}
-
-pub(crate) fn in_file(file: &Path, error: &dyn std::fmt::Display) -> String {
-    format!("{}: {error}", file.display())
-}
-
 /// A built-in scenario, or a file if the name has a dot or a slash.
-fn scenario(name: &str) -> Result<Scenario, String> {
-    if !name.contains(['.', '/']) {
-        return Scenario::named(name).map_err(|error| error.to_string());
+fn scenario(file: &Path) -> Result<Scenario, String> {
+    match file.to_str().filter(|name| !name.contains(['.', '/'])) {
+        Some(name) => Scenario::named(name).map_err(|error| error.to_string()),
+        None => Scenario::parse(&read_text(file)?).map_err(|error| in_file(file, &error)),
     }
-    let text = std::fs::read_to_string(name).map_err(|error| format!("{name}: {error}"))?;
-    Scenario::parse(&text).map_err(|error| format!("{name}: {error}"))
 }
 
 fn draw(

@@ -11,6 +11,8 @@ use raft_driver_sim::Trace;
 use raft_driver_sim::swarm::{Failure, Passed, Swarm};
 use serde_json::json;
 
+use crate::files::{self, in_file, quoted, read_json};
+
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     /// The seed, or the first of several.
@@ -29,10 +31,10 @@ pub(crate) struct Arguments {
     #[arg(long)]
     json: bool,
     /// The file for the first failure, which is shortened first.
-    #[arg(long, value_name = "FILE", default_value = "raft-sim-failure.json")]
+    #[arg(long, value_name = "FILE", value_parser = files::path(), default_value = "raft-sim-failure.json")]
     failure: PathBuf,
     /// Repeat the run of such a file.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "runs", "nodes", "json", "failure"])]
+    #[arg(long, value_name = "FILE", value_parser = files::path(), conflicts_with_all = ["seed", "runs", "nodes", "json", "failure"])]
     replay: Option<PathBuf>,
 }
 
@@ -146,7 +148,7 @@ fn cpu_time() -> Option<Duration> {
 /// Shortens a failing run, prints it and writes it to a file.
 fn shrink(swarm: &Swarm, failure: &Failure, file: &Path) -> Result<(), String> {
     let mut shrunk = swarm.shrink(failure);
-    shrunk.swarm.settings.replay = Some(format!("raft-sim swarm --replay {}", file.display()));
+    shrunk.swarm.settings.replay = Some(format!("raft-sim swarm --replay {}", quoted(file)));
     let text = serde_json::to_string_pretty(&shrunk.swarm).map_err(|error| error.to_string())?;
     fs::write(file, text + "\n").map_err(|error| format!("{}: {error}", file.display()))?;
     eprintln!(
@@ -155,15 +157,13 @@ fn shrink(swarm: &Swarm, failure: &Failure, file: &Path) -> Result<(), String> {
     );
     eprintln!("{}", shrunk.swarm);
     eprintln!("{}", shrunk.failure);
-    eprintln!("to repeat it: raft-sim swarm --replay {}", file.display());
+    eprintln!("to repeat it: raft-sim swarm --replay {}", quoted(file));
     Ok(())
 }
 
 fn replay(file: &Path, trace: bool) -> Result<bool, String> {
-    let named = |error: &dyn std::fmt::Display| format!("{}: {error}", file.display());
-    let text = fs::read_to_string(file).map_err(|error| named(&error))?;
-    let swarm: Swarm = serde_json::from_str(&text).map_err(|error| named(&error))?;
-    swarm.check().map_err(|error| named(&error))?;
+    let swarm: Swarm = read_json(file)?;
+    swarm.check().map_err(|error| in_file(file, &error))?;
     say!("{swarm}");
     match run_one(&swarm, trace) {
         Ok(_) => {

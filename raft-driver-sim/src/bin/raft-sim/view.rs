@@ -8,12 +8,13 @@ use std::process::ExitCode;
 use clap::Args;
 use raft_driver_sim::timeline::{Recording, merge};
 
-use crate::run::{Output, finish, in_file};
+use crate::files::{self, in_file, quoted};
+use crate::run::{Output, finish};
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     /// The traces of the nodes of a cluster (raft node --trace), or one trace of raft-sim.
-    #[arg(required = true, value_name = "FILE")]
+    #[arg(required = true, value_name = "FILE", value_parser = files::path())]
     files: Vec<PathBuf>,
     #[command(flatten)]
     output: Output,
@@ -30,7 +31,7 @@ fn read(files: &[PathBuf]) -> Result<(Recording, core::ops::Range<u64>), String>
         let input = File::open(file).map_err(|error| in_file(file, &error))?;
         let traces = Recording::read_all(BufReader::new(input));
         recordings.extend(traces.map_err(|error| in_file(file, &error))?);
-        command += &format!(" {}", file.display());
+        command += &format!(" {}", quoted(file));
     }
     let mut recording = merge(recordings).map_err(|error| error.to_string())?;
     let header = &mut recording.header;
