@@ -12,6 +12,8 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 
 use tempfile::TempDir;
 
+use crate::common::Subnet;
+
 /// The example and the number of a member, for the process that runs it.
 const MEMBER: &str = "TEST_MEMBER";
 /// Its address.
@@ -41,14 +43,12 @@ struct Member {
 }
 
 impl Member {
-    fn start(example: &str, id: u64, test: u8, directory: &Path) -> Member {
-        // No other test has this address.
-        let [.., high, low] = std::process::id().to_be_bytes();
+    fn start(example: &str, id: u64, subnet: &Subnet, directory: &Path) -> Member {
         let mut command = Command::new(std::env::current_exe().expect("a path"));
         command
             .args(["--exact", "examples::member", "--nocapture"])
             .env(MEMBER, format!("{example}-{id}"))
-            .env(HOST, format!("127.{high}.{low}.{test}"))
+            .env(HOST, subnet.host(1).to_string())
             .current_dir(directory)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped());
@@ -75,15 +75,16 @@ impl Drop for Member {
     }
 }
 
-fn start_all(example: &str, test: u8, directory: &TempDir) -> Vec<Member> {
-    let start = |id| Member::start(example, id, test, directory.path());
+fn start_all(example: &str, subnet: &Subnet, directory: &TempDir) -> Vec<Member> {
+    let start = |id| Member::start(example, id, subnet, directory.path());
     (1..=3).map(start).collect()
 }
 
 #[test]
 fn three_members_count_visits() {
+    let subnet = Subnet::claim();
     let directory = TempDir::new().expect("a directory");
-    let mut members = start_all("visits", 250, &directory);
+    let mut members = start_all("visits", &subnet, &directory);
     assert!(
         members[0]
             .visit("home")
@@ -100,9 +101,10 @@ fn three_members_count_visits() {
 
 #[test]
 fn a_database_survives_the_death_of_all_members() {
+    let subnet = Subnet::claim();
     let directory = TempDir::new().expect("a directory");
     for start in 0..3 {
-        let mut members = start_all("database", 251, &directory);
+        let mut members = start_all("database", &subnet, &directory);
         for count in 1..=20 {
             let (count, member) = (start * 20 + count, &mut members[count % 3]);
             // A command that ran twice, or was lost, changes the count.

@@ -118,7 +118,10 @@ pub(crate) fn leader(nodes: &[Handle]) -> (Handle, Term) {
             .find_map(|node| Some((node.clone(), led(node)?)));
         found.is_some()
     });
-    found.expect("a leader")
+    let (node, term) = found.expect("a leader");
+    // The lease shows in the middle of a step. The node answers after that step has published the rest.
+    status(&node);
+    (node, term)
 }
 
 /// The term in which `node` leads with a lease now.

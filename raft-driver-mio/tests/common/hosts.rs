@@ -1,13 +1,9 @@
 //! Nodes as processes of the program `raft`, each on a loopback address of its own, with real signals.
 
-use std::cell::{Cell, RefCell};
 use std::ffi::OsStr;
-use std::io::{BufRead, BufReader, Read};
+use std::io::Read;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
-use std::time::Instant;
 
 use raft_driver_mio::control::{Request, client};
 use raft_driver_mio::raft_core::Term;
@@ -15,7 +11,8 @@ use raft_driver_mio::{Keyring, Member, Status};
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tempfile::TempDir;
 
-use super::{PATIENCE, wait_until};
+pub(crate) use super::lines::Lines;
+use super::{Subnet, wait_until};
 
 /// The same port on every address: no other test has the address.
 const PORT: u16 = 7400;
@@ -111,96 +108,23 @@ impl Drop for Process {
     }
 }
 
-/// The lines that a process writes. They can be read one by one, and all at any time.
-pub(crate) struct Lines {
-    pipe: Receiver<String>,
-    all: RefCell<Vec<String>>,
-    /// How many were read one by one.
-    read: Cell<usize>,
-}
-
-impl Lines {
-    pub(crate) fn of(pipe: impl Read + Send + 'static) -> Lines {
-        let (sender, receiver) = channel();
-        std::thread::spawn(move || {
-            for line in BufReader::new(pipe).lines().map_while(Result::ok) {
-                let _ = sender.send(line);
-            }
-        });
-        Lines {
-            pipe: receiver,
-            all: RefCell::default(),
-            read: Cell::default(),
-        }
-    }
-
-    /// The next line, or `None` after the last.
-    pub(crate) fn next(&self) -> Option<String> {
-        self.next_until(Instant::now() + PATIENCE)
-    }
-
-    fn next_until(&self, deadline: Instant) -> Option<String> {
-        let (mut all, index) = (self.all.borrow_mut(), self.read.get());
-        if index == all.len() {
-            let patience = deadline.saturating_duration_since(Instant::now());
-            match self.pipe.recv_timeout(patience) {
-                Ok(line) => all.push(line),
-                Err(RecvTimeoutError::Disconnected) => return None,
-                Err(RecvTimeoutError::Timeout) => {
-                    let lines = all.join("\n");
-                    drop(all);
-                    panic!("no such line came after:\n{lines}");
-                }
-            }
-        }
-        self.read.set(index + 1);
-        all.get(index).cloned()
-    }
-
-    /// Waits for a line that contains all of `parts`.
-    pub(crate) fn find(&self, parts: &[&str]) -> String {
-        let deadline = Instant::now() + PATIENCE;
-        let mut lines = std::iter::from_fn(|| self.next_until(deadline));
-        let found = lines.find(|line| parts.iter().all(|part| line.contains(part)));
-        found.unwrap_or_else(|| panic!("no line contains {parts:?}:\n{}", self.text()))
-    }
-
-    /// Waits for the last line.
-    fn wait_for_end(&self) {
-        let mut all = self.all.borrow_mut();
-        while let Ok(line) = self.pipe.recv_timeout(PATIENCE) {
-            all.push(line);
-        }
-    }
-
-    /// All lines so far.
-    pub(crate) fn text(&self) -> String {
-        let mut all = self.all.borrow_mut();
-        all.extend(self.pipe.try_iter());
-        all.iter().map(|line| format!("{line}\n")).collect()
-    }
-}
-
 /// What the nodes of one cluster have in common.
 pub(crate) struct Hosts {
     pub(crate) dir: TempDir,
-    test: u8,
+    subnet: Subnet,
     count: u64,
     /// The option for nodes that name no election timeout.
     pub(crate) election_timeout: &'static str,
 }
 
 impl Hosts {
-    /// At most three nodes. A fourth one can join them.
+    /// The founders are 1 to `count`. Further nodes can join them.
     pub(crate) fn new(count: u64) -> Hosts {
-        static TESTS: AtomicU8 = AtomicU8::new(0);
         let dir = tempfile::tempdir().expect("a directory");
         Keyring::write_new(&dir.path().join("key")).expect("a key");
-        let test = TESTS.fetch_add(1, Ordering::Relaxed);
-        assert!(test < 240, "the addresses are used up");
         Hosts {
             dir,
-            test,
+            subnet: Subnet::claim(),
             count,
             election_timeout: "--election-timeout=1s",
         }
@@ -214,15 +138,9 @@ impl Hosts {
         }
     }
 
-    /// A loopback address that no other test has. It depends on the process (ids have at most 22 bits, and processes
-    /// that run at the same time differ in the lower 14), on the test and on the node.
+    /// A loopback address that no other test has.
     pub(crate) fn address(&self, id: u64) -> String {
-        let [.., high, low] = std::process::id().to_be_bytes();
-        let high = high % 64 + self.test / 60 * 64;
-        format!(
-            "127.{high}.{low}.{}:{PORT}",
-            u64::from(self.test % 60) * 4 + id
-        )
+        format!("{}:{PORT}", self.subnet.host(id))
     }
 
     pub(crate) fn path(&self, name: impl ToString) -> String {
@@ -276,7 +194,7 @@ impl Hosts {
     }
 
     pub(crate) fn start_all(&self) -> Vec<Node> {
-        (1..=self.count).map(|id| self.start(id, &[])).collect()
+        ready((1..=self.count).map(|id| self.start(id, &[])))
     }
 
     /// Runs `raft node`, which is expected to refuse. Returns its exit status and its error.
@@ -318,9 +236,10 @@ impl Node {
         }
     }
 
-    /// Waits for the next line of the log that contains all of `parts`.
+    /// Waits for another line of the log that contains all of `parts`. Several threads write the log, so it may
+    /// precede the lines of earlier calls.
     pub(crate) fn line(&self, parts: &[&str]) -> String {
-        self.lines.find(parts)
+        self.lines.take(parts)
     }
 
     /// The lines of the log after the last that was read, up to the end.
@@ -372,6 +291,15 @@ impl Drop for Node {
             eprintln!("node {}:\n{}", self.id, self.log());
         }
     }
+}
+
+/// Waits until all nodes take requests and signals. Two of three can elect a leader before the third has started.
+pub(crate) fn ready(nodes: impl Iterator<Item = Node>) -> Vec<Node> {
+    let nodes: Vec<Node> = nodes.collect();
+    for node in &nodes {
+        node.wait_for_log("event=ready");
+    }
+    nodes
 }
 
 /// Waits until one of all nodes is active, and the others follow it and have its log.

@@ -1,11 +1,13 @@
 //! What the integration tests share: nodes as processes ([`hosts`]), and nodes in the process of the test
 //! ([`cluster`]).
-#![allow(dead_code, reason = "each test program uses a part of it")]
+#![allow(dead_code, reason = "each set of features uses a part of it")]
 
 pub(crate) mod cluster;
 #[cfg(feature = "cli")]
 pub(crate) mod hosts;
+pub(crate) mod lines;
 
+use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -14,10 +16,34 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Waits until `condition` holds, and fails with `what` if it never does.
 pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let began = Instant::now();
     while !condition() {
-        assert!(Instant::now() < deadline, "never: {what}");
-        std::thread::sleep(Duration::from_millis(1));
+        let waited = began.elapsed();
+        assert!(waited < PATIENCE, "never: {what}");
+        // A condition may ask three nodes or start a process. Frequent polls take the processors from the nodes.
+        let pause = (waited / 4).clamp(Duration::from_micros(200), Duration::from_millis(40));
+        std::thread::sleep(pause);
+    }
+}
+
+/// Loopback addresses that no other test has, in any process, so that a test can name ports before it binds them.
+///
+/// They contain the number of an ephemeral port, which the system gives to one socket at a time.
+pub(crate) struct Subnet(UdpSocket);
+
+impl Subnet {
+    pub(crate) fn claim() -> Subnet {
+        Subnet(UdpSocket::bind("127.0.0.1:0").expect("the loopback"))
+    }
+
+    pub(crate) fn host(&self, id: u64) -> Ipv4Addr {
+        let [high, low] = self
+            .0
+            .local_addr()
+            .expect("an address")
+            .port()
+            .to_be_bytes();
+        Ipv4Addr::new(127, high, low, id.try_into().expect("a small id"))
     }
 }
 

@@ -153,6 +153,7 @@ fn all_members_survive_a_program_that_fails_once() {
     let mut members = [1, 2, 3].map(|id| hosts.start_program(id, &[], &["sh", "-c", program]));
     wait_until("it runs again", || hosts.written() == "start\nstart\n");
     for member in &mut members {
+        member.wait_for_log("event=ready");
         let status = member.ask(&Request::Status);
         assert_eq!(status["ok"], true, "{status}");
     }

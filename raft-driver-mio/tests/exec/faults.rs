@@ -5,11 +5,11 @@ use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 
 use super::ledger::Active;
 use super::members::runs;
-use crate::common::hosts::{Hosts, Node};
+use crate::common::hosts::{Hosts, Node, ready};
 use crate::common::wait_until;
 
 fn three(hosts: &Hosts) -> Vec<Node> {
-    (1..=3).map(|id| hosts.start_instance(id, &[])).collect()
+    ready((1..=3).map(|id| hosts.start_instance(id, &[])))
 }
 
 fn of<'a>(members: &'a mut [Node], active: &Active) -> &'a mut Node {
@@ -60,7 +60,7 @@ fn a_leader_that_is_cut_off_kills_its_instance_before_another_starts() {
 
 #[test]
 fn a_stopped_keeper_does_not_keep_the_instance_alive() {
-    let (_, mut members, first, _) = after(|leader| {
+    let (_hosts, mut members, first, _) = after(|leader| {
         kill_process(leader.keeper(), Signal::STOP).expect("it runs");
         leader.ask(&Request::Isolate { on: true });
     });

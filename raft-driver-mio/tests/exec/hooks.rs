@@ -14,10 +14,11 @@ use crate::common::wait_until;
 fn hook(hosts: &Hosts, id: u64, name: &str, then: &str) -> String {
     let path = hosts.path(format!("{name}-{id}"));
     let ledger = hosts.path("ledger");
+    // The ledger comes last: a test that has seen the line may end the hook.
     let script = format!(
         "#!/bin/sh\nread -r json\ntest on-{name} = $RAFT_HOOK || exit 1\n\
-         echo \"{name} $RAFT_NODE_ID $RAFT_EVENT $RAFT_TERM\" >> {ledger}\n\
-         echo \"$json\" >> {ledger}.json\n{then}\n"
+         echo \"$json\" >> {ledger}.json\n\
+         echo \"{name} $RAFT_NODE_ID $RAFT_EVENT $RAFT_TERM\" >> {ledger}\n{then}\n"
     );
     // Another process writes it: a file that this process has open for writing cannot be executed.
     let written = Command::new("sh")
@@ -111,6 +112,11 @@ fn a_hand_over_waits_for_on_follower_and_the_next_node_starts_at_once() {
             .collect();
         Some((words[0], words[1]))
     };
+    wait_until("each node could take over", || {
+        nodes
+            .iter()
+            .all(|node| node.status().is_some_and(|status| status.fit))
+    });
     wait_until("a leader", || leads(&hosts).is_some());
     let (first, term) = leads(&hosts).expect("a leader");
     let index = usize::try_from(first - 1).expect("an index");

@@ -231,7 +231,7 @@ fn the_log_is_synced_after_each_write() {
     }
 }
 
-/// The log will begin behind the snapshot, so a crash must not take its name away.
+/// The log will begin after the snapshot, so a crash must not take its name away.
 #[test]
 fn the_name_of_a_snapshot_is_synced_before_the_node_hears_of_it() {
     let hosts = Hosts::new(1);
@@ -264,7 +264,16 @@ fn a_leader_stays_when_the_disk_of_its_log_hangs_for_an_election_timeout() {
     let hosts = Hosts::new(3);
     // After twice this time, another node may lead. So the test may be late by as much.
     let timeout = Duration::from_secs(4);
-    let start = |id| hosts.start(id, &["--kv=127.0.0.1:0", "--election-timeout=4s"]);
+    let start = |id| {
+        hosts.start(
+            id,
+            &[
+                "--kv=127.0.0.1:0",
+                "--election-timeout=4s",
+                "--prefer=1,2,3",
+            ],
+        )
+    };
     let nodes: Vec<Node> = (1..=3).map(start).collect();
     let leader = &nodes[leader(&nodes) as usize - 1];
     let led = || leader.status().map(|status| (status.active, status.term));

@@ -40,7 +40,10 @@ pub(crate) struct Active {
 /// one.
 pub(crate) fn read(path: &Path) -> Vec<Active> {
     let mut all: Vec<Active> = Vec::new();
-    for line in fs::read_to_string(path).unwrap_or_default().lines() {
+    let text = fs::read_to_string(path).unwrap_or_default();
+    // An instance may be in the middle of the last line.
+    let (whole, _) = text.rsplit_once('\n').unwrap_or_default();
+    for line in whole.lines() {
         let numbers: Vec<u64> = line
             .split(' ')
             .map_while(|word| word.parse().ok())

@@ -4,11 +4,11 @@ use raft_driver_mio::control::Request;
 use raft_driver_mio::raft_core::NodeId;
 use rustix::process::Signal;
 
-use crate::common::hosts::{Hosts, Node};
+use crate::common::hosts::{Hosts, Node, ready};
 use crate::common::wait_until;
 
 fn three(hosts: &Hosts) -> Vec<Node> {
-    (1..=3).map(|id| hosts.start_instance(id, &[])).collect()
+    ready((1..=3).map(|id| hosts.start_instance(id, &[])))
 }
 
 #[test]

@@ -97,8 +97,8 @@ impl Duel {
             while !known && let Ok(length) = self.socket.recv(&mut buffer) {
                 match self.peer.0.open(&buffer[..length]) {
                     Opened::Stale { answer, .. } => {
-                        let to = self.node.local_address();
-                        self.socket.send_to(answer, to).expect("sent");
+                        // An answer still on its way would count as the datagram of the next `deliver`.
+                        deliver(&self.node, &self.socket, &[answer.to_vec()]);
                     }
                     Opened::Message { .. }
                     | Opened::Empty { .. }

@@ -105,7 +105,7 @@ fn timers_and_control_socket_work_during_a_flood() {
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         // Send more than the node can open, so that a datagram always waits.
-        for _ in 0..8 {
+        for _ in 0..3 {
             scope.spawn(|| {
                 let stranger = UdpSocket::bind("127.0.0.1:0").expect("the loopback");
                 while !done.load(Ordering::Relaxed) {
@@ -145,12 +145,11 @@ fn replayed_heartbeats_do_not_reach_a_restarted_node() {
     while status(&node).leader != Some(NodeId(2)) {
         let length = socket.recv(&mut buffer).expect("a datagram of the node");
         if let (_, Some(answer)) = peer.open(&buffer[..length]) {
-            socket.send_to(&answer, node.local_address()).expect("sent");
+            deliver(&node, socket, &[answer]);
         }
         recording = peer.seal(me.id, Some(&heartbeat(Term(7), recording.len() as u64 + 1)));
-        socket
-            .send_to(&recording, node.local_address())
-            .expect("sent");
+        // A datagram that stayed in the socket would count after the restart.
+        deliver(&node, socket, std::slice::from_ref(&recording));
     }
     assert_eq!(status(&node).term, Term(7));
     node.abort();

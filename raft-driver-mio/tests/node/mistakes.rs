@@ -87,14 +87,17 @@ fn a_flood_of_mistakes_is_no_flood_of_lines() {
 }
 
 /// Copies the files of a node, as a copy of its virtual machine does.
-fn copy_state(hosts: &Hosts, from: u64, to: u64) {
-    let (from, to) = (hosts.state_dir(from), hosts.state_dir(to));
+fn copy_state(hosts: &Hosts, node: &Node, to: u64) {
+    // A running node may write between the copies of two files.
+    node.signal(Signal::STOP);
+    let (from, to) = (&node.state_dir, hosts.state_dir(to));
     fs::create_dir_all(to.join("log")).expect("a directory");
     fs::copy(from.join("state"), to.join("state")).expect("a copy");
     for entry in fs::read_dir(from.join("log")).expect("a log") {
         let entry = entry.expect("a file");
         fs::copy(entry.path(), to.join("log").join(entry.file_name())).expect("a copy");
     }
+    node.signal(Signal::CONT);
 }
 
 /// Forwards each datagram to both nodes, as a network does in which two hosts have one address.
@@ -128,7 +131,7 @@ fn two_nodes_with_one_id_and_address_are_reported() {
         first.line(&["event=ready"]);
         node.line(&["event=transition", "leader="]);
         // A copy of the state, as in a copied virtual machine.
-        copy_state(&hosts, 2, 4);
+        copy_state(&hosts, &first, 4);
         let state_dir = format!("--state-dir={}", hosts.path("4"));
         let second = start(&hosts, 2, 4, &[listen(&clone), state_dir]);
         second.line(&["event=ready"]);
@@ -144,7 +147,7 @@ fn a_copy_of_a_node_at_another_address_is_reported_and_not_heard() {
     let mut nodes = hosts.start_all();
     let (first, term) = take_leader(&mut nodes);
     let meant = &nodes[0];
-    copy_state(&hosts, meant.id, 4);
+    copy_state(&hosts, meant, 4);
     let elsewhere = hosts.address(meant.id).replace(":7400", ":7401");
     let options = [
         format!("--listen={elsewhere}"),
@@ -177,7 +180,11 @@ fn another_list_of_peers_at_a_restart_changes_no_members() {
     options.retain(|option| !option.starts_with("--peer"));
     options.push(hosts.election_timeout.to_owned());
     let mut command = raft(&options);
-    command.arg(format!("--peer=2={},4=127.0.0.1:7400", hosts.address(2)));
+    command.arg(format!(
+        "--peer=2={},4={}",
+        hosts.address(2),
+        hosts.address(4)
+    ));
     let mut first = Node::spawn(command, 1, hosts.state_dir(1));
     let line = first.line(&["event=other_members", "members=1,2,3", "named=1,2,4"]);
     assert!(line.contains("raft members"), "{line}");

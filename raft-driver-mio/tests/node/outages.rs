@@ -57,6 +57,7 @@ fn a_crash_of_the_leader_is_a_pause_for_callers() {
     });
     let leader = leader.expect("a leader");
     let (dead, alive): (Vec<_>, Vec<_>) = members.iter().partition(|member| member.id() == leader);
+    let before = dead[0].applied();
     std::thread::scope(|scope| {
         for member in alive {
             scope.spawn(move || {
@@ -65,7 +66,7 @@ fn a_crash_of_the_leader_is_a_pause_for_callers() {
                 }
             });
         }
-        dead[0].wait(dead[0].applied(), Duration::from_secs(60));
+        dead[0].wait(before, Duration::from_secs(60));
         dead[0].abort();
     });
     let survivor = members
@@ -116,6 +117,8 @@ fn catches_up_between_heartbeats(window: u32, length: usize) {
             let mut settings = cluster.member(id).settings(first_start);
             settings.options.heartbeat_interval = Duration::from_millis(2_500);
             settings.options.election_timeout = Duration::from_millis(7_500);
+            // The first election comes early in its interval.
+            settings.prefer = [1, 2, 3].map(NodeId).into();
             settings.options.window = window;
             replicate(settings, Visits::default())
         })
@@ -162,7 +165,7 @@ fn a_member_that_was_away_for_long_gets_a_snapshot() {
     away.abort();
     away.join().expect("an orderly end");
     drop(away);
-    // The log keeps some megabytes behind a snapshot.
+    // The log keeps some megabytes before a snapshot.
     for page in 0..12 {
         let page = format!("{page}{}", "x".repeat(1_000_000));
         members[page.len() % 2].propose(page).expect("an answer");
@@ -175,7 +178,7 @@ fn a_member_that_was_away_for_long_gets_a_snapshot() {
     let back = start(3, false);
     assert_eq!(back.read(|visits| visits.0.len()), Ok(13));
     assert!(has_snapshot(&back), "it came through the log");
-    // The log goes on behind the snapshot, also after a restart.
+    // The log goes on after the snapshot, also after a restart.
     assert_eq!(back.propose("home".to_owned()), Ok(2));
     back.abort();
     back.join().expect("an orderly end");

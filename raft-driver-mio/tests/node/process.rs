@@ -59,7 +59,7 @@ fn a_killed_leader_is_replaced_and_sigterm_hands_over() {
 #[test]
 fn a_second_signal_ends_a_node_that_waits_for_a_successor() {
     let hosts = Hosts::new(3);
-    let start = |id| hosts.start(id, &["--init", "--election-timeout=5s"]);
+    let start = |id| hosts.start(id, &["--init", "--election-timeout=5s", "--prefer=1,2,3"]);
     let mut nodes: Vec<_> = (1..=3).map(start).collect();
     let (mut first, _) = take_leader(&mut nodes);
     // The successor never answers, so the node would wait for the election timeout.

@@ -115,6 +115,7 @@ fn a_misspelt_variable_causes_a_warning() {
         "variable=RAFT_KEY_FIEL",
         "remedy=\"correct the name",
     ]);
+    node.wait_for_log("event=ready");
     node.signal(Signal::TERM);
     assert_eq!(node.wait(), Some(0));
     let more = node.rest();

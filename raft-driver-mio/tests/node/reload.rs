@@ -12,7 +12,7 @@ use rustix::process::Signal;
 
 use super::impostor::Impostor;
 use crate::common::cluster::{Cluster, leader};
-use crate::common::hosts::{Hosts, Node, finish, raft, stderr, take_leader};
+use crate::common::hosts::{Hosts, Node, finish, raft, ready, stderr, take_leader};
 use crate::common::{Done, wait_until};
 
 /// Long enough that a busy machine does not cost the leadership.
@@ -76,7 +76,7 @@ impl Files {
     }
 
     fn start_all(&self) -> Vec<Node> {
-        (1..=3).map(|id| self.start(id, &["--init"])).collect()
+        ready((1..=3).map(|id| self.start(id, &["--init"])))
     }
 }
 
@@ -138,7 +138,8 @@ fn a_key_rotation_under_load_keeps_the_leader_and_ends_the_old_key() {
                 let replaced = node.line(&["event=keys_replaced"]);
                 let seals_with = format!("seals_with={}", &keys[0][..1]);
                 assert!(replaced.contains(&seals_with), "{replaced}");
-                node.line(&["event=reloaded"]);
+                // This order is certain: the reload waits for the new keys.
+                node.lines.find(&["event=reloaded"]);
                 wait_for_heartbeats(&first, &nodes);
             }
         }
@@ -293,7 +294,11 @@ fn a_credential_of_systemd_is_a_key_file() {
     let command = |key_file: &str, mode| {
         fs::set_permissions(&file, fs::Permissions::from_mode(mode)).expect("a mode");
         let mut command = raft(["node", "--id=1", "--listen", &hosts.address(1), "--init"]);
-        command.args(["--peer=2=127.0.0.1:9", "--key-file", key_file]);
+        command.args([
+            &format!("--peer=2={}", hosts.address(2)),
+            "--key-file",
+            key_file,
+        ]);
         command.args(["--state-dir", &hosts.path("1")]);
         command.env_remove("CREDENTIALS_DIRECTORY");
         command

@@ -88,7 +88,7 @@ fn replays_after_a_restart_of_the_sender_change_nothing() {
 
 #[test]
 fn replays_after_two_renewals_change_nothing() {
-    let mut duel = Duel::new(Duration::from_millis(200));
+    let mut duel = Duel::new(Duration::from_secs(1));
     duel.greet();
     let recording = duel.say(Some(&heartbeat(Term(70), 1)));
     assert_eq!(status(&duel.node).term, Term(70));

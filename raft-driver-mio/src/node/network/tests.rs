@@ -188,7 +188,8 @@ fn a_bulk_transfer_begins_and_ends_beside_frames() {
     nodes[0].network.end_bulk(B);
     let is_end = |received: &Received| matches!(received, Received::BulkEnded { .. });
     run_until("the end", &mut nodes, |[_, b]| {
-        b.received.iter().any(is_end)
+        // A lost packet can make the frame the last to arrive.
+        b.received.iter().any(is_end) && !b.frames().is_empty()
     });
     let (mut bytes, mut frames) = (0, 0);
     for received in &nodes[1].received {
