@@ -3,20 +3,19 @@
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::IpAddr;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use mio::event::Event;
 use mio::net::TcpStream;
 use raft_core::LogIndex;
-use raft_replica::kv::{Command, Connection, Next, Now, Reply, Settings, Store};
+use raft_replica::kv::{Command, Connection, Next, Now, Reply, Stall, Store};
 use raft_replica::{CommandError, Refusal};
 
 use crate::replicate::Replicated;
 
-/// How many steps a client takes before it is the turn of the others.
-const STEPS: usize = 64;
+/// How long a client is served before it is the turn of the others.
+const TURN: Duration = Duration::from_millis(1);
 
 /// How long a command waits for a leader. An election takes about a second.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
@@ -27,7 +26,13 @@ pub(super) struct Client {
     has_input: bool,
     /// The client sends nothing more.
     has_ended: bool,
-    connection: Connection,
+    /// All that it has sent is read.
+    is_drained: bool,
+    /// It takes no output, and may have sent more.
+    is_stalled: bool,
+    /// It is in the queue of clients that have work.
+    pub(super) is_queued: bool,
+    pub(super) connection: Connection,
     waits_for: Option<Work>,
     waits_since: Instant,
     waker: Waker,
@@ -40,8 +45,10 @@ pub(super) struct Client {
 enum Work {
     /// The answer to a proposal.
     Answer,
-    Read(Pin<Box<dyn Future<Output = Result<LogIndex, Refusal>> + Send>>),
+    Read(CatchUp),
 }
+
+pub(super) type CatchUp = Pin<Box<dyn Future<Output = Result<LogIndex, Refusal>> + Send>>;
 
 pub(super) enum Served {
     /// It waits for its client, or for an answer.
@@ -51,20 +58,24 @@ pub(super) enum Served {
     /// It waits for the [answer](Client::answer) to this command.
     Proposes(Command),
     Closed,
+    /// Its pipeline is above the limit `clients`.
+    Stuck,
 }
 
 impl Client {
     pub(super) fn new(
-        id: u64,
+        connection: Connection,
         (socket, host): (TcpStream, Option<IpAddr>),
-        settings: Arc<Settings>,
         waker: Waker,
     ) -> Client {
         Client {
             socket,
             has_input: true,
             has_ended: false,
-            connection: Connection::new(id, settings),
+            is_drained: false,
+            is_stalled: false,
+            is_queued: false,
+            connection,
             waits_for: None,
             waits_since: Instant::now(),
             waker,
@@ -82,14 +93,15 @@ impl Client {
         self.waker.wake_by_ref();
     }
 
-    /// Does everything that is possible now. `buffer` is for bytes from the socket.
+    /// Does everything that is possible now. `buffer` is for bytes from the socket. `others` is the memory of the other clients.
     pub(super) fn serve(
         &mut self,
         store: &Replicated<Store>,
         now: &Now,
         buffer: &mut [u8],
+        others: usize,
     ) -> io::Result<Served> {
-        let served = self.serve_some(store, now, buffer);
+        let served = self.serve_some(store, now, buffer, others);
         self.memory = self.connection.memory();
         served
     }
@@ -99,8 +111,11 @@ impl Client {
         store: &Replicated<Store>,
         now: &Now,
         buffer: &mut [u8],
+        others: usize,
     ) -> io::Result<Served> {
-        for _ in 0..STEPS {
+        let end = Instant::now() + TURN;
+        self.is_stalled = false;
+        while Instant::now() < end {
             if !self.poll(store, now) {
                 // An answer to an earlier command may wait. If the client is gone, its command is abandoned in time.
                 let _ = self.send();
@@ -124,7 +139,10 @@ impl Client {
                 _ => {
                     let had_output = !self.connection.output().is_empty();
                     if !self.send()? {
-                        return Ok(Served::Waits);
+                        match self.read_ahead(now, buffer, others)? {
+                            Served::HasMore => continue,
+                            served => return Ok(served),
+                        }
                     }
                     if had_output {
                         // There is room for more answers now, or nothing is left but to close.
@@ -149,13 +167,52 @@ impl Client {
         Ok(Served::HasMore)
     }
 
-    /// Whether the client follows changes, and there are some or it has waited for long enough.
-    pub(super) fn is_due(&mut self, has_changed: bool, now: &Now) -> bool {
+    /// For a client that takes no output.
+    fn read_ahead(&mut self, now: &Now, buffer: &mut [u8], others: usize) -> io::Result<Served> {
+        self.is_stalled = self.has_input && !self.is_drained;
+        if !self.is_stalled {
+            return Ok(Served::Waits);
+        }
+        let read = match self
+            .connection
+            .stall(others + self.connection.memory(), now)
+        {
+            Stall::Receive => self.receive(buffer),
+            Stall::Close => match self.socket.peek(buffer) {
+                Ok(1..) => return Ok(Served::Stuck),
+                nothing => nothing,
+            },
+            _ => return Ok(Served::Waits),
+        };
+        match read {
+            Ok(length) => self.is_drained = length == 0,
+            Err(error) if error.kind() == ErrorKind::WouldBlock => self.has_input = false,
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+        Ok(Served::HasMore)
+    }
+
+    /// Whether the client waits for changes that have come, or for time that has passed.
+    pub(super) fn is_due(&mut self, has_changed: bool, uptime: Duration) -> bool {
         if has_changed {
             self.connection.changed();
         }
-        let until = self.connection.waits_until();
-        has_changed && self.connection.follows() || until.is_some_and(|until| until <= now.cluster)
+        let is_late = self
+            .connection
+            .waits_until()
+            .is_some_and(|until| until <= uptime);
+        (has_changed && self.connection.follows()) || is_late || self.is_stalled
+    }
+
+    /// Returns whether the client has waited for changes.
+    pub(super) fn cut_off(&mut self, reason: Refusal) -> bool {
+        let is_affected = self.connection.cut_off(reason);
+        if is_affected {
+            self.waits_for = None;
+            self.wake();
+        }
+        is_affected
     }
 
     fn wait(&mut self, work: Work) {
@@ -166,6 +223,7 @@ impl Client {
     /// Drops what the client has left behind, and tells it if no node has led for too long.
     pub(super) fn sweep(&mut self, now: &Now) {
         self.connection.clean(now);
+        self.memory = self.connection.memory();
         if matches!(self.waits_for, Some(Work::Read(_))) && self.waits_since.elapsed() >= PATIENCE {
             self.waits_for = None;
             let error = CommandError::Refused(Refusal::NoLeader);

@@ -1,11 +1,11 @@
 //! The key/value store on three members, for clients of Redis.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::time::Duration;
 
 use raft_driver_mio::kv::{Server, Settings, Store, serve};
-use raft_driver_mio::{Replicated, replicate};
+use raft_driver_mio::{MemberChange, Replicated, Step, replicate};
 
 use crate::common::cluster::Cluster;
 use crate::common::wait_until;
@@ -199,4 +199,53 @@ fn a_crash_of_the_leader_is_a_pause_for_clients_of_other_members() {
     let other = &mut clients[(leads + 1) % 3];
     assert_eq!(other.ask("INCR visits"), ":2");
     assert_eq!(other.ask("GET visits"), "2");
+}
+
+/// Libraries send a whole pipeline before they read. This one is larger than the buffers of the sockets.
+#[test]
+fn a_long_pipeline_is_answered_although_its_client_reads_nothing_before_its_end() {
+    let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
+    let store = replicate(cluster.members[0].settings(true), Store::default()).expect("a member");
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let server = serve(listener, store, Settings::default()).expect("a server");
+    let mut client = Client::of(&server);
+    let patience = Some(Duration::from_secs(60));
+    client
+        .0
+        .get_ref()
+        .set_write_timeout(patience)
+        .expect("a timeout");
+    let value = "v".repeat(100_000);
+    client.send(&format!("*2\r\n$4\r\nECHO\r\n$100000\r\n{value}\r\n").repeat(600));
+    client
+        .0
+        .get_ref()
+        .shutdown(Shutdown::Write)
+        .expect("an end");
+    (0..600).for_each(|_| assert!(client.answer() == value));
+}
+
+#[test]
+fn watches_and_subscriptions_end_on_a_removed_member() {
+    let (_cluster, members) = three();
+    let [mut reader, mut subscriber] = [(); 2].map(|()| Client::of(&members[2].1));
+    reader.send("XREAD BLOCK 0 STREAMS changes: $\r\n");
+    wait_until("the reader waits", || {
+        subscriber.send("INFO clients\r\nPING\r\n");
+        let lines = std::iter::repeat_with(|| subscriber.answer());
+        let lines: Vec<_> = lines.take_while(|line| line != "+PONG").collect();
+        lines.contains(&"blocked_clients:1".to_owned())
+    });
+    subscriber.send("SUBSCRIBE news\r\n");
+    while subscriber.answer() != ":1" {}
+    let remove = MemberChange::Remove(members[2].0.id());
+    wait_until("the member is removed", || {
+        members
+            .iter()
+            .any(|(store, _)| matches!(store.change_members(remove.clone()), Ok(Step::Done)))
+    });
+    for answer in [reader.answer(), subscriber.answer()] {
+        assert!(answer.starts_with("-TRYAGAIN this member"), "{answer}");
+    }
+    assert_eq!(subscriber.answer(), "");
 }

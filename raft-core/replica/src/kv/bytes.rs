@@ -9,8 +9,15 @@ use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Bytes of a client, such as a value. Cloning them copies nothing.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Bytes(Arc<[u8]>);
+
+impl Bytes {
+    /// This clone's part of the memory.
+    pub(crate) fn share(&self) -> usize {
+        self.len() / Arc::strong_count(&self.0)
+    }
+}
 
 impl From<&[u8]> for Bytes {
     fn from(bytes: &[u8]) -> Self {

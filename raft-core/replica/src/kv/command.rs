@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::bytes::{Bytes, Key};
+use super::scripts::Returns;
 
 /// Commands of one client that share a log entry. An empty one removes keys whose time has come.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -114,6 +115,9 @@ pub(crate) enum Write {
         watched: Vec<(Key, Version)>,
         #[serde(rename = "s")]
         steps: Vec<Write>,
+        /// If the steps stand for a lock script: its answers. Only the connection needs them.
+        #[serde(skip)]
+        script: Option<Box<Returns>>,
     },
     /// `RAFT ONCE`: a repeat gets the first answer.
     #[serde(rename = "O")]
@@ -283,6 +287,30 @@ pub(crate) enum Read {
     /// `EXEC` with reads only.
     #[serde(rename = "X")]
     Transaction(Vec<(Key, Version)>, Vec<Read>),
+}
+
+impl Write {
+    /// The bytes of the values that it sets. A lock script names its token once, and sets it for each key.
+    pub(crate) fn values(&self) -> usize {
+        match self {
+            Write::SetMany { pairs, .. } => pairs.iter().map(|(_, value)| value.len()).sum(),
+            Write::Transaction { steps, .. } => steps.iter().map(Write::values).sum(),
+            Write::Once { write, .. } => write.values(),
+            _ => 0,
+        }
+    }
+}
+
+impl Read {
+    /// Whether it stays out of the log when it stands between two writes: all members would do its search, or its answer differs
+    /// between members.
+    pub(crate) fn is_local(&self) -> bool {
+        match self {
+            Read::Scan { .. } | Read::Keys(_) | Read::Info(_) => true,
+            Read::Transaction(_, reads) => reads.iter().any(Read::is_local),
+            _ => false,
+        }
+    }
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -17,9 +17,9 @@ pub struct Limits {
     pub value: usize,
     /// The bytes of a command with its arguments, or of a transaction. 4 MiB.
     pub request: usize,
-    /// The bytes of commands that wait for earlier ones of the same client. Whoever sends more waits. 64 KiB.
+    /// The bytes of commands that wait for earlier ones of the same client. Further commands stay unparsed. 64 KiB.
     pub pipeline: usize,
-    /// The memory for all keys and values. 1 GiB.
+    /// The memory for all keys and values. 1 GiB. The answers of `RAFT ONCE` may take another quarter of it.
     pub memory: u64,
     /// The memory for the commands and answers of all clients of a member. Above it, the client with the most is disconnected. 256 MiB.
     pub clients: usize,
@@ -36,6 +36,11 @@ impl Default for Limits {
             clients: 256 * 1024 * 1024,
         }
     }
+}
+
+/// The memory for the answers of `RAFT ONCE`, beside that for keys and values.
+pub(crate) fn once_memory(memory: u64) -> u64 {
+    memory / 4
 }
 
 /// Names the limit.

@@ -80,14 +80,15 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
         old
     }
 
-    /// Frees about so many entries of a map that nobody reads any more. To drop a million of them at once takes a second.
-    pub(crate) fn free(&mut self, count: usize) {
-        for _ in 0..count.div_ceil(FULL) {
+    /// Frees about `count` entries of a map that nobody reads any more, and returns the rest of `count`.
+    pub(crate) fn free(&mut self, mut count: usize) -> usize {
+        while count > 0 && self.len > 0 {
+            count = count.saturating_sub(self.len.min(FULL / 2));
             if self.root.free_leaf() {
                 *self = Map::default();
-                return;
             }
         }
+        count
     }
 
     pub(crate) fn iter(&self) -> Iter<'_, K, V> {

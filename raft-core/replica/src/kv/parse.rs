@@ -1,84 +1,13 @@
 //! From the arguments of a command to what it does.
 
-use std::time::Duration;
-
-use super::bytes::{Bytes, Key};
+use super::call::{Call, Parsed};
 use super::command::{Expiry, Only, Read, Set, When, Write};
-use super::connection::Members;
 use super::reply::Reply;
-use super::request::{Arguments, integer};
+use super::request::Arguments;
+use super::store::SECTIONS;
 use super::table::{Kind, find};
 
 const SYNTAX: Reply = Reply::error("ERR syntax error");
-
-/// A command with the time at which it arrived.
-pub(crate) struct Call<'a> {
-    pub(crate) arguments: &'a Arguments,
-    /// Since 1970.
-    pub(crate) unix: Duration,
-    pub(crate) members: Option<&'a Members>,
-}
-
-pub(crate) type Parsed<T> = Result<T, Reply>;
-
-impl Call<'_> {
-    fn len(&self) -> usize {
-        self.arguments.len()
-    }
-
-    fn name(&self) -> String {
-        self.word(0).to_ascii_lowercase()
-    }
-
-    /// An option, in upper case.
-    pub(crate) fn word(&self, place: usize) -> String {
-        String::from_utf8_lossy(self.arguments.at(place)).to_ascii_uppercase()
-    }
-
-    pub(crate) fn bytes(&self, place: usize) -> Bytes {
-        self.arguments.at(place).into()
-    }
-
-    pub(crate) fn key(&self, place: usize) -> Key {
-        self.bytes(place).into()
-    }
-
-    pub(crate) fn keys(&self) -> Vec<Key> {
-        (1..self.len()).map(|place| self.key(place)).collect()
-    }
-
-    pub(crate) fn integer(&self, place: usize) -> Parsed<i64> {
-        integer(self.arguments.at(place)).ok_or(Reply::NO_INTEGER)
-    }
-
-    /// The time at `place`. `unit` is one of `EX`, `PX`, `EXAT` and `PXAT`.
-    pub(crate) fn time(&self, place: usize, unit: &str) -> Parsed<Expiry> {
-        let expiry = self.any_time(place, unit)?;
-        if self.integer(place)? <= 0 {
-            return Err(self.invalid_time());
-        }
-        Ok(expiry)
-    }
-
-    /// The time at `place`, also one in the past.
-    fn any_time(&self, place: usize, unit: &str) -> Parsed<Expiry> {
-        let time = self.integer(place)?;
-        let factor = if unit.starts_with('E') { 1_000 } else { 1 };
-        let now = self.unix.as_millis() as u64;
-        let begin = if unit.ends_with("AT") { 0 } else { now as i64 };
-        let time = time.checked_mul(factor);
-        let time = time.and_then(|time| time.checked_add(begin));
-        let time = time.ok_or_else(|| self.invalid_time())?;
-        let unix = time.max(0) as u64;
-        let millis = unix.saturating_sub(now);
-        Ok(Expiry::In { millis, unix })
-    }
-
-    fn invalid_time(&self) -> Reply {
-        let name = self.name();
-        Reply::Error(format!("ERR invalid expire time in '{name}' command").into())
-    }
-}
 
 fn wrong_number(name: &str) -> Reply {
     Reply::Error(format!("ERR wrong number of arguments for '{name}' command").into())
@@ -339,8 +268,15 @@ pub(crate) fn flush(call: &Call) -> Parsed<Write> {
 }
 
 pub(crate) fn info(call: &Call) -> Parsed<Read> {
-    let sections = (1..call.len()).map(|place| call.word(place));
-    Ok(Read::Info(sections.collect()))
+    let is_named = |name: &&str| {
+        call.arguments
+            .iter()
+            .any(|it| it.eq_ignore_ascii_case(name.as_bytes()))
+    };
+    // No section at all would select every one.
+    let unknown = (call.len() > 1).then_some("");
+    let sections = SECTIONS.into_iter().filter(is_named).chain(unknown);
+    Ok(Read::Info(sections.map(String::from).collect()))
 }
 
 pub(crate) fn cursor(text: &[u8]) -> Parsed<u64> {

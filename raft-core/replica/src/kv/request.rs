@@ -12,6 +12,9 @@ const LINE: usize = 64 * 1024;
 /// The longest byte string that Redis takes.
 const LONGEST: i64 = 512 * 1024 * 1024;
 
+/// The name of no command is longer.
+const NAME: usize = 16;
+
 /// The arguments of a request. The first one is the command.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Arguments {
@@ -51,6 +54,18 @@ impl Arguments {
         self.bytes.len() + 4 * self.ends.len()
     }
 
+    /// The memory that they take as a command, in which each one is allocated. The size of a step covers the first few.
+    pub(crate) fn parsed_size(&self) -> usize {
+        self.size() + 96 * self.len().saturating_sub(8)
+    }
+
+    fn name_only(&self) -> Arguments {
+        let mut name = Arguments::default();
+        name.bytes.extend(self.at(0).iter().take(NAME));
+        name.end_argument();
+        name
+    }
+
     fn end_argument(&mut self) {
         self.ends.push(self.bytes.len() as u32);
     }
@@ -60,8 +75,8 @@ impl Arguments {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Request {
     Command(Arguments),
-    /// A request above the limit. It was not kept, and the next one can follow.
-    TooLarge,
+    /// A request above the limit. Only the beginning of its name was kept, and the next one can follow.
+    TooLarge(Vec<u8>),
     /// These bytes are not the protocol. The connection ends after this error.
     Broken(String),
 }
@@ -113,10 +128,13 @@ impl Parser {
             match complete {
                 Ok(false) => {}
                 Ok(true) => {
+                    let is_inline = matches!(self.expected, Expected::Request);
                     self.expected = Expected::Request;
                     let arguments = std::mem::take(&mut self.arguments);
-                    if std::mem::take(&mut self.is_too_large) {
-                        return Some(Request::TooLarge);
+                    if std::mem::take(&mut self.is_too_large)
+                        || (is_inline && arguments.size() > limits.request)
+                    {
+                        return Some(Request::TooLarge(arguments.name_only().bytes));
                     }
                     return Some(Request::Command(arguments));
                 }
@@ -139,7 +157,9 @@ impl Parser {
         *input = rest;
         self.is_too_large |= self.arguments.size() + missing > limits.request;
         if self.is_too_large {
-            self.arguments = Arguments::default();
+            if self.arguments.size() > NAME + 4 {
+                self.arguments = self.arguments.name_only();
+            }
         } else {
             self.arguments.bytes.extend(bytes);
         }
@@ -220,6 +240,10 @@ impl Parser {
 
 /// Reads a number as Redis does: without a plus, spaces or leading zeros.
 pub(crate) fn integer(text: &[u8]) -> Option<i64> {
+    // No number is longer, and a value may have a megabyte.
+    if text.len() > 20 {
+        return None;
+    }
     let digits = text.strip_prefix(b"-").unwrap_or(text);
     let is_plain = digits.first() != Some(&b'0') || text == b"0";
     let number = std::str::from_utf8(text).ok()?.parse().ok()?;

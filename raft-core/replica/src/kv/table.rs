@@ -1,7 +1,8 @@
 //! All commands.
 
+use super::call::Call;
 use super::command::{Read, Write};
-use super::parse::{self, Call};
+use super::parse;
 use super::reply::Reply;
 use super::scripts;
 
@@ -17,6 +18,14 @@ pub(crate) struct Spec {
 }
 
 impl Spec {
+    /// Whether the command belongs to a database.
+    pub(crate) fn uses_keys(&self) -> bool {
+        match self.kind {
+            Kind::Own(own) => matches!(own, Own::Watch | Own::Follow),
+            Kind::Read(_) | Kind::Write(_) => !matches!(self.name, "info" | "publish"),
+        }
+    }
+
     pub(crate) fn has_key_at(&self, place: usize) -> bool {
         let (first, last, step) = self.keys;
         let (first, step) = (first as usize, step.max(1) as usize);
@@ -53,6 +62,7 @@ pub(crate) enum Own {
     Quit,
     Reset,
     Role,
+    Script,
     Select,
     Sentinel,
     Subscribe,
@@ -122,7 +132,8 @@ pub(crate) static COMMANDS: &[Spec] = &[
     write("delifeq", 3, ONE, parse::delete_if_equal),
     own("discard", 1, NONE, Own::Discard),
     own("echo", 2, NONE, Own::Echo),
-    write("evalsha", -3, (3, -1, 1), scripts::run),
+    write("eval", -3, (3, -1, 1), scripts::by_text),
+    write("evalsha", -3, (3, -1, 1), scripts::by_name),
     own("exec", 1, NONE, Own::Exec),
     read("exists", -2, ALL, |call| Ok(Read::Exists(call.keys()))),
     write("expire", -3, ONE, parse::expire),
@@ -158,6 +169,7 @@ pub(crate) static COMMANDS: &[Spec] = &[
     own("reset", 1, NONE, Own::Reset),
     own("role", 1, NONE, Own::Role),
     read("scan", -2, NONE, parse::scan),
+    own("script", -2, NONE, Own::Script),
     own("select", 2, NONE, Own::Select),
     own("sentinel", -2, NONE, Own::Sentinel),
     write("set", -3, ONE, parse::set),
@@ -184,7 +196,10 @@ pub(crate) fn find(name: &[u8]) -> Option<&'static Spec> {
 
 /// Commands of Redis that programs often use and this store lacks, with what does their work.
 static MISSING: &[(&[&str], &str)] = &[
-    (&["eval", "fcall", "script"], "SET with IFEQ, or DELEX"),
+    (
+        &["eval_ro", "evalsha_ro", "fcall", "function"],
+        "SET with IFEQ, or DELEX",
+    ),
     (&["incrbyfloat"], "INCRBY"),
     (
         &["rename", "renamenx", "copy"],

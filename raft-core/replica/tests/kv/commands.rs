@@ -100,7 +100,7 @@ fn a_command_with_a_name_runs_once() {
     assert_eq!(run(&mut member, "RAFT ONCE 7 INCR a"), ":2");
     member.pass(Duration::from_secs(601));
     let memory = run(&mut member, "FLUSHALL\r\nINFO memory");
-    assert!(memory.ends_with("used_memory:0"), "{memory}");
+    assert!(memory.contains("used_memory:0 "), "{memory}");
 }
 
 /// The scripts of redis-py's Lock and of redlock, by their hashes.
@@ -138,9 +138,9 @@ fn an_unknown_command_gets_advice() {
             &format!("{unknown} 'STE', with args beginning with: 'a' '1' (did you mean SET?)"),
         ),
         (
-            "EVAL x 0",
+            "FCALL x 0",
             &format!(
-                "{unknown} 'EVAL', with args beginning with: 'x' '0' (use SET with IFEQ, or DELEX)"
+                "{unknown} 'FCALL', with args beginning with: 'x' '0' (use SET with IFEQ, or DELEX)"
             ),
         ),
         (
@@ -183,4 +183,31 @@ fn each_member_names_the_leader() {
     assert!(run("SENTINEL MASTERS").contains("$4 name $7 billing $2 ip $8 10.0.0.2 "));
     assert!(run("SENTINEL SENTINELS billing").contains("$2 ip $8 10.0.0.1 "));
     assert!(run("SENTINEL MASTER other").starts_with("-ERR"));
+}
+
+#[test]
+fn info_counts_the_clients_and_commands_of_a_member() {
+    let mut member = Member::new();
+    let [mut client, mut reader, mut subscriber, mut gone] = [(); 4].map(|()| member.connect());
+    member.shared.set_uptime(Duration::from_secs(77));
+    member.run(&mut reader, "XREAD BLOCK 0 STREAMS changes: $");
+    member.run(&mut subscriber, "SUBSCRIBE a");
+    member.run(&mut gone, "SET a 1 PX 5\nMGET a b c\nNONSENSE\nSUBSCRIBE a");
+    drop(gone);
+    member.pass(Duration::from_secs(1));
+    let info = member.run(&mut client, "INFO");
+    for field in [
+        "uptime_in_seconds:77",
+        "connected_clients:3",
+        "blocked_clients:1",
+        "pubsub_clients:1",
+        "total_connections_received:4",
+        "total_commands_processed:7",
+        "total_error_replies:1",
+        "keyspace_hits:1",
+        "keyspace_misses:2",
+        "expired_keys:1",
+    ] {
+        assert!(info.lines().any(|line| line == field), "{field}: {info}");
+    }
 }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use raft_replica::kv::Connection;
+use raft_replica::Refusal;
+use raft_replica::kv::{Connection, Contact, Next};
 
 use super::member::Member;
 
@@ -120,6 +121,8 @@ fn a_reader_who_is_too_far_behind_learns_it() {
     for _ in 0..11 {
         member.send(&mut writer, "SET a 1\r\n".repeat(1_000).as_bytes());
     }
+    member.pass(Duration::from_secs(3));
+    member.run(&mut writer, "SET a 1");
     let answer = member.run(&mut reader, "XREAD STREAMS changes:a 1");
     assert!(
         answer.contains("are unknown: read all keys, then go on from"),
@@ -128,7 +131,7 @@ fn a_reader_who_is_too_far_behind_learns_it() {
     let place = answer.trim_end().rsplit(' ').next().unwrap();
     let answer = member.run(&mut reader, &format!("XREAD STREAMS changes:a {place}"));
     assert_eq!(answer, "*-1\r\n");
-    assert_eq!(hear(&mut member, &mut subscriber), "");
+    assert!(hear(&mut member, &mut subscriber).starts_with("-ERR this subscriber lags"));
     assert!(!subscriber.wants_input());
 
     // The store was lost, and founded anew.
@@ -147,8 +150,60 @@ fn a_reader_of_quiet_keys_waits_while_others_change() {
     );
     for _ in 0..11 {
         member.send(&mut writer, "SET a 1\r\n".repeat(1_000).as_bytes());
+        member.pass(Duration::from_secs(3));
         assert_eq!(hear(&mut member, &mut reader), "");
     }
     member.run(&mut writer, "SET quiet 1");
     assert!(hear(&mut member, &mut reader).contains("$5 quiet"));
+}
+
+/// A new leader goes on from the time of the last entry.
+#[test]
+fn a_timeout_holds_when_the_time_of_the_cluster_is_set_back() {
+    let mut member = Member::new();
+    let mut reader = member.connect();
+    member.now.cluster = Duration::from_secs(100);
+    member.shared.set_uptime(Duration::ZERO);
+    member.run(&mut reader, "XREAD BLOCK 3000 STREAMS changes: $");
+    member.now.cluster = Duration::ZERO;
+    for (millis, answer) in [(2_999, ""), (3_000, "*-1\r\n")] {
+        member.shared.set_uptime(Duration::from_millis(millis));
+        assert_eq!(member.run(&mut reader, ""), answer);
+    }
+}
+
+#[test]
+fn a_member_notices_within_30_seconds_that_it_is_cut_off() {
+    let mut contact = Contact::default();
+    let noticed = (0..200).find(|second| {
+        let now = Duration::from_secs(*second);
+        if contact.ask(now) && *second <= 100 {
+            contact.answer(Ok(()));
+        }
+        contact.lost(now).is_some()
+    });
+    assert_eq!(noticed, Some(126));
+    contact.answer(Ok(()));
+    assert_eq!(contact.lost(Duration::from_secs(200)), None);
+}
+
+#[test]
+fn clients_that_wait_on_a_member_without_contact_get_an_error() {
+    let mut member = Member::new();
+    let [mut reader, mut subscriber, mut other] = [(); 3].map(|()| member.connect());
+    member.run(&mut reader, "XREAD BLOCK 0 STREAMS changes: $");
+    member.run(&mut subscriber, "HELLO 3\nSUBSCRIBE news");
+    subscriber.receive(b"INCR a\n");
+    assert!(matches!(subscriber.next(&member.now), Next::Propose(_)));
+    let affected =
+        [&mut reader, &mut subscriber, &mut other].map(|it| it.cut_off(Refusal::NoLeader));
+    assert_eq!(affected, [true, true, false]);
+    let answer = member.run(&mut reader, "PING");
+    assert!(
+        answer.starts_with("-TRYAGAIN") && answer.ends_with("+PONG\r\n"),
+        "{answer}"
+    );
+    let answer = hear(&mut member, &mut subscriber);
+    assert!(answer.contains("may have run or not -TRYAGAIN"), "{answer}");
+    assert_eq!(subscriber.next(&member.now), Next::Close);
 }

@@ -2,15 +2,7 @@
 
 use raft_replica::kv::{Limits, Next, Settings};
 
-use super::member::Member;
-
-fn bulk(words: &[&str]) -> Vec<u8> {
-    let mut bytes = format!("*{}\r\n", words.len());
-    for word in words {
-        bytes += &format!("${}\r\n{word}\r\n", word.len());
-    }
-    bytes.into_bytes()
-}
+use super::member::{Member, bulk};
 
 #[test]
 fn what_is_above_a_limit_is_refused_before_it_enters_the_log() {

@@ -4,11 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::{LogIndex, LogPosition, Term};
-use raft_replica::kv::{Command, Connection, Next, Now, Reply, Settings, Store};
-use raft_replica::{Replica, Session, Stamp};
+use raft_replica::kv::{Command, Connection, Limits, Next, Now, Reply, Settings, Shared, Store};
+use raft_replica::{Replica, Session, Stamp, StateMachine};
+
+pub(crate) fn bulk(words: &[&str]) -> Vec<u8> {
+    let mut bytes = format!("*{}\r\n", words.len());
+    for word in words {
+        bytes += &format!("${}\r\n{word}\r\n", word.len());
+    }
+    bytes.into_bytes()
+}
 
 pub(crate) struct Member<'a> {
     pub(crate) replica: Replica<Store>,
+    pub(crate) shared: Arc<Shared>,
     session: Session<Store>,
     pub(crate) now: Now<'a>,
     /// How many commands were proposed, and how many times the state was read.
@@ -26,6 +35,7 @@ impl Member<'_> {
                 cluster: Duration::from_secs(1),
                 members: None,
             },
+            shared: Arc::default(),
             proposals: 0,
             reads: 0,
         }
@@ -36,7 +46,29 @@ impl Member<'_> {
     }
 
     pub(crate) fn connect_with(&self, settings: Settings) -> Connection {
-        Connection::new(7, Arc::new(settings))
+        Connection::sharing(7, Arc::new(settings), Arc::clone(&self.shared))
+    }
+
+    pub(crate) fn connect_limited(&self, change: impl FnOnce(&mut Limits)) -> Connection {
+        let mut settings = Settings::default();
+        change(&mut settings.limits);
+        self.connect_with(settings)
+    }
+
+    /// Sets so many keys with one command.
+    pub(crate) fn set_many(&mut self, count: usize) {
+        let keys: Vec<_> = (0..count).map(|key| key.to_string()).collect();
+        let mut words = vec!["MSET"];
+        words.extend(keys.iter().flat_map(|key| [key, "1"]));
+        assert_eq!(self.ask(&mut self.connect(), &words), "+OK");
+    }
+
+    /// Runs a command, and returns the answer as one line.
+    pub(crate) fn ask(&mut self, connection: &mut Connection, words: &[&str]) -> String {
+        let output = self.send(connection, &bulk(words));
+        String::from_utf8_lossy(&output)
+            .trim_end()
+            .replace("\r\n", " ")
     }
 
     /// Continues with an image of the state.
@@ -53,6 +85,7 @@ impl Member<'_> {
         while let Some(request) = self.session.request() {
             let stamp = Stamp {
                 time: self.now.cluster,
+                version: Store::VERSION,
                 ..Stamp::default()
             };
             let position = LogPosition {

@@ -8,7 +8,8 @@ use std::process::{Child, Command, Stdio};
 
 use quickcheck::{Arbitrary, Gen, QuickCheck};
 
-use super::member::Member;
+use super::member::{Member, bulk};
+use super::scripts::{LOCKS, STATES};
 
 /// A Redis of its own, without a port and files.
 struct Redis {
@@ -159,7 +160,6 @@ const COMMANDS: &[&str] = &[
     "PTTL k",
     "SCAN 0 COUNT 1000 MATCH p",
     "SELECT 0",
-    "SELECT x",
     "SET k v o*",
     "SET k v o*",
     "SET k v EX",
@@ -293,4 +293,31 @@ fn a_pipeline_gets_the_answers_of_single_commands() {
             assert_eq!(our_reply, their_reply, "command {place}, {:?}", call.words);
         }
     });
+}
+
+#[test]
+fn lock_scripts_get_the_answers_of_redis() {
+    let Some(redis) = Redis::start("scripts") else {
+        return;
+    };
+    let mut member = Member::new();
+    let (mut ours, mut theirs) = (member.connect(), redis.connect());
+    for (script, _) in LOCKS {
+        for state in STATES {
+            for words in [
+                &state.split(' ').collect::<Vec<_>>()[..],
+                &["SCRIPT", "LOAD", script],
+                &["EVAL", script, "1", "lock", "me", "90000", "0"],
+                &["GET", "lock"],
+                &["PERSIST", "lock"],
+            ] {
+                let command = bulk(words);
+                assert_eq!(
+                    member.send(&mut ours, &command),
+                    ask(&mut theirs, &command),
+                    "{state}: {words:?}"
+                );
+            }
+        }
+    }
 }

@@ -1,4 +1,4 @@
-//! Keys end by the time of the log.
+//! Keys expire by the time of the log.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ fn a_key_exists_until_an_entry_removes_it() {
 }
 
 #[test]
-fn a_key_never_ends_too_early() {
+fn a_key_never_expires_early() {
     let mut member = Member::new();
     let mut connection = member.connect();
     member.now.cluster += Duration::from_nanos(999);
@@ -71,11 +71,51 @@ fn a_command_removes_a_bounded_number_of_keys() {
     for key in 0..2_500 {
         member.run(&mut connection, &format!("SET {key} v PX 10"));
     }
-    let mut left = Vec::new();
+    let mut removed = Vec::new();
     for _ in 0..3 {
         member.pass(Duration::from_secs(1));
-        left.push(member.run(&mut connection, "DBSIZE"));
+        let info = member.run(&mut connection, "INFO stats");
+        removed.extend(
+            info.lines()
+                .filter_map(|it| it.strip_prefix("expired_keys:"))
+                .map(String::from),
+        );
     }
-    assert_eq!(left, [":1500\r\n", ":500\r\n", ":0\r\n"]);
+    assert_eq!(removed, ["1000", "2000", "2500"]);
     assert_eq!(member.replica.state().next_expiry(), None);
+}
+
+#[test]
+fn a_key_is_gone_in_time_however_many_others_expire() {
+    let mut member = Member::new();
+    let mut client = member.connect();
+    let others: String = (0..5_000)
+        .map(|key| format!("SET {key} v PX 10\n"))
+        .collect();
+    member.run(
+        &mut client,
+        &format!("{others}SET lock 7 PX 20\nWATCH lock"),
+    );
+    member.pass(Duration::from_secs(1));
+    member.restart();
+    for (line, expected) in [
+        ("MULTI\nEXEC", "+OK *-1"),
+        (
+            "GET lock\nEXISTS lock\nPTTL lock\nDBSIZE\nKEYS *",
+            "$-1 :0 :-2 :0 *0",
+        ),
+        ("SCAN 0 COUNT 9000\nRAFT SCAN 0", "*2 $1 0 *0 *2 $1 0 *0"),
+        (
+            "PERSIST lock\nDEL lock\nSET lock 1 IFEQ 7\nINCR lock\nTTL lock\nDBSIZE",
+            ":0 :0 $-1 :1 :-1 :1",
+        ),
+    ] {
+        assert_eq!(
+            member
+                .run(&mut client, line)
+                .trim_end()
+                .replace("\r\n", " "),
+            expected
+        );
+    }
 }

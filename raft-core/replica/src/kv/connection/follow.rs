@@ -1,80 +1,21 @@
-//! Clients that follow changes: channels with messages and events, and the stream of changes.
+//! `XREAD`: the stream of changes.
 
+use std::task::Poll;
 use std::time::Duration;
 
+use crate::kv::budget::{SLICE, VISIT, too_large};
 use crate::kv::bytes::Bytes;
-use crate::kv::parse::{Call, Parsed};
+use crate::kv::call::{Call, Parsed};
+use crate::kv::limits::ANSWER;
 use crate::kv::reply::Reply;
 use crate::kv::request::integer;
-use crate::kv::store::{Change, Event, Place, Store, matches};
-
-use super::{Client, Connection, Now, UNSENT, Work};
+use crate::kv::store::{Change, Event, Place, Store};
 
 /// The name of the stream of changes, before the beginning of the keys.
 const CHANGES: &[u8] = b"changes:";
 
-/// The channels of a client.
-#[derive(Debug, Default)]
-pub(super) struct Subscriptions {
-    channels: Vec<Bytes>,
-    patterns: Vec<Bytes>,
-    /// The last change that the client knows.
-    seen: Place,
-}
-
-impl Subscriptions {
-    pub(super) fn len(&self) -> usize {
-        self.channels.len() + self.patterns.len()
-    }
-
-    pub(super) fn memory(&self) -> usize {
-        let names = self.channels.iter().chain(&self.patterns);
-        names.map(|name| 32 + name.len()).sum()
-    }
-
-    fn names(&mut self, are_patterns: bool) -> &mut Vec<Bytes> {
-        if are_patterns {
-            &mut self.patterns
-        } else {
-            &mut self.channels
-        }
-    }
-
-    /// The messages about a change for this client.
-    fn messages(&self, change: &Change) -> Vec<Reply> {
-        let (key, event) = (&change.key, change.event.name());
-        let mut messages = Vec::new();
-        let mut send = |channel: Bytes, message: Bytes| {
-            if self.channels.contains(&channel) {
-                let parts = [Reply::text("message"), Reply::Bytes(channel.clone())];
-                messages.push((parts.to_vec(), message.clone()));
-            }
-            for pattern in self.patterns.iter().filter(|it| matches(it, &channel)) {
-                let parts = [Reply::text("pmessage"), Reply::Bytes(pattern.clone())];
-                let channel = [Reply::Bytes(channel.clone())];
-                messages.push(([&parts[..], &channel].concat(), message.clone()));
-            }
-        };
-        match &change.event {
-            Event::Message(message) => send(key.clone(), message.clone()),
-            // Redis has no event for it.
-            Event::Flushed => {}
-            _ => {
-                let space = [b"__keyspace@0__:", &key[..]].concat();
-                send(space.into(), event.into());
-                send(
-                    format!("__keyevent@0__:{event}").as_str().into(),
-                    key.clone(),
-                );
-            }
-        }
-        let messages = messages.into_iter().map(|(mut parts, message)| {
-            parts.push(Reply::Bytes(message));
-            Reply::Push(parts)
-        });
-        messages.collect()
-    }
-}
+/// The most bytes of a change in an answer, beside its key.
+const CHANGE: usize = 96;
 
 /// `XREAD`
 #[derive(Debug)]
@@ -83,8 +24,22 @@ pub(super) struct Follow {
     streams: Vec<(Bytes, Option<Place>)>,
     count: usize,
     block: Option<Duration>,
-    /// The cluster's time at which the client gives up, once it waits.
+    /// The time at which the client gives up, once it waits.
     pub(super) until: Option<Duration>,
+    pass: Option<Box<Pass>>,
+}
+
+/// One look at all streams, which may pause.
+#[derive(Debug, Default)]
+struct Pass {
+    /// The last change that it looks at.
+    last: Place,
+    /// The next stream, and its changes so far.
+    stream: usize,
+    changes: Vec<(Place, Change)>,
+    /// The earlier streams that have changes.
+    found: Vec<(Bytes, Vec<(Place, Change)>)>,
+    size: usize,
 }
 
 impl Follow {
@@ -93,7 +48,10 @@ impl Follow {
         let (mut count, mut block, mut place) = (usize::MAX, None, 1);
         loop {
             match call.word(place).as_str() {
-                "COUNT" => count = call.integer(place + 1)?.max(1) as usize,
+                "COUNT" => {
+                    let wanted = usize::try_from(call.integer(place + 1)?).ok();
+                    count = wanted.filter(|it| *it > 0).unwrap_or(usize::MAX);
+                }
                 "BLOCK" => {
                     let millis = call.integer(place + 1)?;
                     let millis = u64::try_from(millis);
@@ -126,55 +84,127 @@ impl Follow {
             count,
             block,
             until: None,
+            pass: None,
         })
     }
 
-    /// None if the client waits for a change.
-    pub(super) fn read(&mut self, store: &Store, now: &Now, version: u8) -> Option<Reply> {
-        let mut found = Vec::new();
-        for (name, known) in &mut self.streams {
-            let last = store.changes.last();
-            let seen = *known.get_or_insert(last);
-            let Some(changes) = store.changes.after(seen) else {
-                let text = format!(
-                    "ERR the changes behind {seen} are unknown: read all keys, then go on from {last}"
-                );
-                return Some(Reply::Error(text.into()));
-            };
-            let changes = changes.filter(|(_, change)| match &change.event {
-                Event::Message(_) => false,
-                Event::Flushed => true,
-                _ => change.key.starts_with(&name[CHANGES.len()..]),
-            });
-            let entries = changes.take(self.count).map(|(place, change)| {
-                let event = change.event.name();
-                let fields = ["event", event, "key"].map(Reply::text);
-                let key = [Reply::Bytes(change.key.clone())];
-                let fields = Reply::Array([&fields[..], &key].concat());
-                Reply::Array(vec![Reply::text(&place.to_string()), fields])
-            });
-            let entries: Vec<_> = entries.collect();
-            if entries.is_empty() {
-                *known = Some(last);
-            } else {
-                found.push((Reply::Bytes(name.clone()), Reply::Array(entries)));
+    pub(super) fn has_paused(&self) -> bool {
+        self.pass.is_some()
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        self.pass.as_ref().map_or(0, |pass| pass.size)
+    }
+
+    /// Pending if it pauses, or waits for a change. With `BLOCK` the client asks again anyway, so the answer ends at `share` bytes.
+    pub(super) fn go_on(
+        &mut self,
+        store: &Store,
+        now: Duration,
+        share: usize,
+        version: u8,
+    ) -> Poll<Reply> {
+        let last = store.changes.last();
+        let new = || {
+            Box::new(Pass {
+                last,
+                ..Pass::default()
+            })
+        };
+        self.until = self.until.or(self.block.map(|block| match block.is_zero() {
+            true => Duration::MAX,
+            false => now.saturating_add(block),
+        }));
+        let mut pass = self.pass.take().unwrap_or_else(new);
+        match self.collect(&mut pass, store, share) {
+            Err(error) => return Poll::Ready(error),
+            Ok(false) => self.pass = Some(pass),
+            Ok(true) if !pass.found.is_empty() => return Poll::Ready(answer(pass.found, version)),
+            Ok(true) if self.until.is_none_or(|until| until <= now) => {
+                return Poll::Ready(Reply::Aborted);
             }
+            Ok(true) => self.pass = (pass.last != last).then(new),
         }
-        match (found.is_empty(), self.block) {
-            (true, Some(block)) => {
-                let end = now.cluster.saturating_add(block);
-                let end = if block.is_zero() { Duration::MAX } else { end };
-                self.until.get_or_insert(end);
-                None
+        Poll::Pending
+    }
+
+    /// Returns whether the pass is complete.
+    fn collect(&mut self, pass: &mut Pass, store: &Store, share: usize) -> Result<bool, Reply> {
+        let (mut steps, mut is_full) = (0, false);
+        while !is_full && let Some((name, known)) = self.streams.get_mut(pass.stream) {
+            let (seen, prefix) = (known.get_or_insert(pass.last), &name[CHANGES.len()..]);
+            let changes = store.changes.after(*seen).ok_or_else(|| {
+                let last = store.changes.last();
+                let text = format!("ERR the changes after {seen} are unknown: read all keys, then go on from {last}");
+                Reply::Error(text.into())
+            })?;
+            steps += VISIT;
+            for (place, change) in changes.take_while(|(place, _)| *place <= pass.last) {
+                if steps > SLICE {
+                    return Ok(false);
+                }
+                steps += 4 + prefix.len().min(change.key.len()) as u64 / 64;
+                *seen = *place;
+                let is_wanted = match &change.event {
+                    Event::Message(_) => false,
+                    Event::Flushed => true,
+                    _ => change.key.starts_with(prefix),
+                };
+                if !is_wanted {
+                    continue;
+                }
+                let head = if pass.changes.is_empty() {
+                    name.len() + 32
+                } else {
+                    0
+                };
+                let size = pass.size + head + CHANGE + change.key.len();
+                if self.block.is_none() && size > ANSWER {
+                    return Err(too_large());
+                }
+                is_full = self.block.is_some() && pass.size > 0 && size > share;
+                if !is_full {
+                    pass.size = size;
+                    pass.changes.push((*place, change.clone()));
+                }
+                if is_full || pass.changes.len() == self.count {
+                    break;
+                }
             }
-            (true, None) => Some(Reply::Aborted),
-            (false, _) if version >= 3 => Some(Reply::Map(found)),
-            (false, _) => {
-                let pairs = found.into_iter();
-                let pairs = pairs.map(|(name, entries)| Reply::Array(vec![name, entries]));
-                Some(Reply::Array(pairs.collect()))
+            if !pass.changes.is_empty() {
+                pass.found
+                    .push((name.clone(), std::mem::take(&mut pass.changes)));
             }
+            pass.stream += 1;
         }
+        Ok(true)
+    }
+}
+
+fn answer(found: Vec<(Bytes, Vec<(Place, Change)>)>, version: u8) -> Reply {
+    let [event, key] = ["event", "key"].map(Reply::text);
+    let entry = |(place, change): (Place, Change)| {
+        let fields = vec![
+            event.clone(),
+            Reply::text(change.event.name()),
+            key.clone(),
+            Reply::Bytes(change.key),
+        ];
+        Reply::Array(vec![Reply::text(&place.to_string()), Reply::Array(fields)])
+    };
+    let streams = found.into_iter().map(|(name, changes)| {
+        (
+            Reply::Bytes(name),
+            Reply::Array(changes.into_iter().map(entry).collect()),
+        )
+    });
+    match version {
+        3.. => Reply::Map(streams.collect()),
+        _ => Reply::Array(
+            streams
+                .map(|(name, it)| Reply::Array(vec![name, it]))
+                .collect(),
+        ),
     }
 }
 
@@ -193,129 +223,4 @@ fn place_in(id: &[u8]) -> Parsed<Option<Place>> {
     place.map(Some).ok_or(Reply::error(
         "ERR Invalid stream ID specified as stream command argument",
     ))
-}
-
-impl Client {
-    /// `SUBSCRIBE` and `PSUBSCRIBE`
-    pub(super) fn subscribe(
-        &mut self,
-        names: Vec<Bytes>,
-        are_patterns: bool,
-        store: &Store,
-    ) -> Reply {
-        let subscriptions = &mut self.subscriptions;
-        if subscriptions.len() == 0 {
-            subscriptions.seen = store.changes.last();
-        }
-        let answers = names.into_iter().map(|name| {
-            let known = subscriptions.names(are_patterns);
-            if !known.contains(&name) {
-                known.push(name.clone());
-            }
-            let kind = if are_patterns {
-                "psubscribe"
-            } else {
-                "subscribe"
-            };
-            let count = Reply::count(subscriptions.len());
-            Reply::Push(vec![Reply::text(kind), Reply::Bytes(name), count])
-        });
-        Reply::Several(answers.collect())
-    }
-
-    /// `UNSUBSCRIBE` and `PUNSUBSCRIBE`
-    pub(super) fn unsubscribe(&mut self, call: &Call, are_patterns: bool) -> Reply {
-        let subscriptions = &mut self.subscriptions;
-        let kind = if are_patterns {
-            "punsubscribe"
-        } else {
-            "unsubscribe"
-        };
-        let mut names: Vec<Option<Bytes>> = match call.arguments.len() {
-            1 => subscriptions
-                .names(are_patterns)
-                .iter()
-                .cloned()
-                .map(Some)
-                .collect(),
-            _ => call
-                .arguments
-                .iter()
-                .skip(1)
-                .map(|name| Some(name.into()))
-                .collect(),
-        };
-        if names.is_empty() {
-            names.push(None);
-        }
-        let answers = names.into_iter().map(|name| {
-            let known = subscriptions.names(are_patterns);
-            known.retain(|it| Some(it) != name.as_ref());
-            let count = Reply::count(subscriptions.len());
-            Reply::Push(vec![Reply::text(kind), Reply::value(name), count])
-        });
-        Reply::Several(answers.collect())
-    }
-}
-
-impl Connection {
-    /// Whether the client waits for changes. Then tell it of [changes](Connection::changed).
-    pub fn follows(&self) -> bool {
-        self.client.subscriptions.len() > 0 || self.waits_until().is_some()
-    }
-
-    /// The cluster's time at which the client stops waiting for a change. Ask for what is [next](Connection::next) then.
-    pub fn waits_until(&self) -> Option<Duration> {
-        match &self.steps.front()?.work {
-            Work::Follow(follow) => follow.until,
-            _ => None,
-        }
-    }
-
-    /// This member has applied entries.
-    pub fn changed(&mut self) {
-        self.has_changes = self.follows();
-    }
-
-    /// Looks at the state for [`Next::Peek`](super::Next::Peek).
-    pub fn peek(&mut self, store: &Store, now: &Now) {
-        self.has_changes = false;
-        self.send_messages(store);
-        let version = self.client.version;
-        let follow = self.steps.front_mut().map(|step| &mut step.work);
-        if let Some(Work::Follow(follow)) = follow
-            && follow.until.is_some()
-            && let Some(reply) = follow.read(store, now, version)
-        {
-            self.end_waiting(&reply);
-        }
-    }
-
-    fn send_messages(&mut self, store: &Store) {
-        if self.client.subscriptions.len() == 0 {
-            return;
-        }
-        let Some(changes) = store.changes.after(self.client.subscriptions.seen) else {
-            // It has missed messages. When it connects again, it knows.
-            self.is_closing = true;
-            return;
-        };
-        for (place, change) in changes {
-            if self.output.len() - self.sent >= UNSENT {
-                self.has_changes = true;
-                return;
-            }
-            self.client.subscriptions.seen = *place;
-            for message in self.client.subscriptions.messages(change) {
-                message.write(self.client.version, &mut self.output);
-            }
-        }
-    }
-
-    /// Answers the `XREAD` that waits.
-    pub(super) fn end_waiting(&mut self, reply: &Reply) {
-        if let Some(step) = self.steps.pop_front() {
-            self.finish(&step, reply);
-        }
-    }
 }

@@ -1,33 +1,35 @@
 //! The connection of a client, without its socket.
 
+mod buffers;
 mod follow;
 mod own;
+mod reads;
 mod requests;
 mod scan;
 mod sentinel;
+mod subscriptions;
+mod transaction;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::CommandError;
+use crate::{CommandError, Refusal};
 
 use super::bytes::{Bytes, Key};
-use super::command::{Command, Read, Version, Write};
-use super::limits::{ANSWER, Limits};
+use super::command::{Command, Read, Write};
+use super::limits::Limits;
 use super::reply::Reply;
 use super::request::{Arguments, Parser};
-use super::store::{Store, micros};
-use follow::{Follow, Subscriptions};
-use requests::Queue;
-use scan::{Copy, Scan};
+use super::scripts::translate;
+use super::shared::Shared;
+pub use buffers::Stall;
+use buffers::{Input, Output};
+use follow::Follow;
+use scan::{Copy, Scan, Search};
 pub use sentinel::Members;
-
-/// When so many bytes wait to be sent, the next commands wait, too.
-const UNSENT: usize = 64 * 1024;
-
-/// The buffers of a client that does nothing.
-const IDLE: usize = 1024;
+use subscriptions::Subscriptions;
+use transaction::{Queue, Watched};
 
 /// What all connections of a member share.
 #[derive(Clone, Debug, Default)]
@@ -55,7 +57,7 @@ pub struct Now<'a> {
 pub enum Next {
     /// Wait until this member has applied everything that was committed by now. Then call [`Connection::read`].
     Read,
-    /// Call [`Connection::peek`] with the state of this member as it is.
+    /// Call [`Connection::peek`] with the state of this member as it is. Long work takes many of these: serve other clients between them.
     Peek,
     /// Propose the command. Then call [`Connection::answer`].
     Propose(Command),
@@ -73,7 +75,10 @@ pub enum Next {
 pub struct Connection {
     id: u64,
     settings: Arc<Settings>,
-    input: Vec<u8>,
+    shared: Arc<Shared>,
+    /// Whether the counters have it as blocked, and as a subscriber.
+    counted: (bool, bool),
+    input: Input,
     parser: Parser,
     /// A command that changes the connection. It waits until all earlier ones have their answers.
     held: Option<Arguments>,
@@ -81,9 +86,7 @@ pub struct Connection {
     /// The memory of the steps.
     size: usize,
     task: Task,
-    output: Vec<u8>,
-    /// How much of the output is sent.
-    sent: usize,
+    output: Output,
     is_closing: bool,
     /// Entries were applied since a client that follows changes was told.
     has_changes: bool,
@@ -97,7 +100,9 @@ struct Client {
     /// The version of the protocol, 2 or 3.
     version: u8,
     name: Bytes,
-    watched: BTreeMap<Key, Version>,
+    watched: Watched,
+    /// False after a refused `SELECT`.
+    has_database: bool,
     /// The commands since `MULTI`.
     queue: Option<Queue>,
     subscriptions: Subscriptions,
@@ -110,7 +115,8 @@ impl Client {
             is_trusted: settings.password.is_none(),
             version: 2,
             name: Bytes::default(),
-            watched: BTreeMap::new(),
+            watched: Watched::default(),
+            has_database: true,
             queue: None,
             subscriptions: Subscriptions::default(),
             copy: None,
@@ -139,6 +145,7 @@ enum Work {
     },
     Follow(Follow),
     Scan(Scan),
+    Search(Box<Search>),
 }
 
 impl Step {
@@ -146,14 +153,22 @@ impl Step {
         matches!(self.work, Work::Write(_))
     }
 
-    fn complete(&mut self, answer: Reply) -> Reply {
-        let Reply::Array(mut answers) = answer else {
-            return answer;
-        };
-        for (place, own) in self.own.drain(..) {
-            answers.insert(place, own);
+    fn complete(self, mut answer: Reply) -> Reply {
+        if let Work::Write(write) = &self.work {
+            translate(write, &mut answer);
         }
-        Reply::Array(answers)
+        match answer {
+            Reply::Array(answers) if !self.own.is_empty() => {
+                let (mut all, mut answers) = (Vec::new(), answers.into_iter());
+                for (place, own) in self.own {
+                    all.extend(answers.by_ref().take(place - all.len()));
+                    all.push(own);
+                }
+                all.extend(answers);
+                Reply::Array(all)
+            }
+            answer => answer,
+        }
     }
 }
 
@@ -169,64 +184,62 @@ enum Task {
 impl Connection {
     /// A new connection. Its `id` differs from those of other connections.
     pub fn new(id: u64, settings: Arc<Settings>) -> Self {
+        Connection::sharing(id, settings, Arc::default())
+    }
+
+    /// A new connection that shares its loaded scripts and the counters of `INFO` with the others of its member.
+    pub fn sharing(id: u64, settings: Arc<Settings>, shared: Arc<Shared>) -> Self {
+        shared.counters.connections.add(1);
+        shared.counters.connected.add(1);
         Connection {
             id,
             client: Client::new(&settings),
             settings,
-            input: Vec::new(),
+            shared,
+            counted: (false, false),
+            input: Input::default(),
             parser: Parser::default(),
             held: None,
             steps: VecDeque::new(),
             size: 0,
             task: Task::Nothing,
-            output: Vec::new(),
-            sent: 0,
+            output: Output::default(),
             is_closing: false,
             has_changes: false,
         }
     }
 
-    /// Whether there is room for more bytes. If not, leave them in the socket: a greedy client then waits, and costs no memory.
-    pub fn wants_input(&self) -> bool {
-        self.input.len() < self.settings.limits.pipeline && !self.is_closing
-    }
-
     /// The memory that the client takes now, in bytes.
     pub fn memory(&self) -> usize {
         let client = &self.client;
-        let watched = client.watched.keys().map(|key| 64 + key.name().len());
-        self.input.capacity()
-            + self.output.capacity()
+        let found = match self.first() {
+            Some(Work::Search(search)) => search.memory(),
+            Some(Work::Follow(follow)) => follow.memory(),
+            _ => 0,
+        };
+        found
+            + client.name.len()
+            + self.input.memory()
+            + self.output.memory()
             + self.parser.memory()
             + self.held.as_ref().map_or(0, Arguments::size)
             + self.size
             + client.queue.as_ref().map_or(0, |queue| queue.size)
-            + watched.sum::<usize>()
-            + client.subscriptions.memory()
+            + client.watched.memory()
+            + client.subscriptions.memory
     }
 
     /// Drops what the client has left behind. Call it every few seconds.
     pub fn clean(&mut self, now: &Now) {
-        self.client.copy.take_if(|copy| !copy.is_needed(now));
-    }
-
-    /// Takes bytes from the client.
-    pub fn receive(&mut self, bytes: &[u8]) {
-        self.input.extend(bytes);
-    }
-
-    /// The bytes for the client.
-    pub fn output(&self) -> &[u8] {
-        &self.output[self.sent..]
-    }
-
-    /// The socket has taken the first `count` bytes of the output.
-    pub fn sent(&mut self, count: usize) {
-        self.sent += count;
-        if self.sent >= self.output.len() {
-            self.sent = 0;
-            self.output.clear();
-            self.output.shrink_to(IDLE);
+        self.client
+            .copy
+            .take_if(|copy| !copy.is_needed(self.shared.time(now)));
+        if self.steps.is_empty() {
+            self.steps.shrink_to(4);
+        }
+        // No driver can tidy a state that it does not share.
+        if Arc::strong_count(&self.shared) == 1 {
+            self.shared.tidy();
         }
     }
 
@@ -238,18 +251,22 @@ impl Connection {
             return Next::Wait;
         }
         self.take_requests(now);
-        if self.output().len() >= UNSENT {
+        self.count((
+            self.waits_until().is_some(),
+            self.client.subscriptions.len() > 0,
+        ));
+        if self.output.is_full() || (self.has_changes && !self.output.takes_messages()) {
             return Next::Wait;
         }
-        if self.has_changes {
+        if self.has_changes || self.has_paused() || (self.input.len > 0 && self.may_take()) {
             return Next::Peek;
         }
         if let Some(until) = self.waits_until() {
-            if now.cluster < until {
-                return Next::Wait;
-            }
-            self.end_waiting(&Reply::Aborted);
-            return self.next(now);
+            return if self.shared.time(now) < until {
+                Next::Wait
+            } else {
+                Next::Peek
+            };
         }
         match self.steps.front() {
             Some(step) if step.is_write() => Next::Propose(self.propose()),
@@ -257,7 +274,7 @@ impl Connection {
                 self.task = Task::Read;
                 Next::Read
             }
-            None if self.is_closing && self.output.is_empty() => Next::Close,
+            None if self.is_closing && self.output().is_empty() => Next::Close,
             None => Next::Wait,
         }
     }
@@ -292,90 +309,65 @@ impl Connection {
         self.task = Task::Nothing;
         let mut answers = answer.map(Vec::into_iter);
         for _ in 0..count {
-            let Some(mut step) = self.steps.pop_front() else {
-                return;
-            };
-            let reply = match (&mut step.work, &mut answers) {
-                (Work::Done(reply), _) => std::mem::replace(reply, Reply::Nil),
-                (_, Err(error)) => refusal(error),
+            match (self.first(), &mut answers) {
+                (_, Err(error)) => self.fail_first(refusal(error)),
+                (Some(Work::Done(reply)), _) => self.finish_first(reply.clone()),
                 (_, Ok(answers)) => match answers.next() {
-                    Some(answer) => step.complete(answer),
-                    None => {
-                        // The answers were too large to run this one. It is proposed again.
-                        self.steps.push_front(step);
-                        return;
-                    }
+                    Some(answer) => self.finish_first(answer),
+                    // The entry was too costly to run this one. It is proposed again.
+                    None => return,
                 },
-            };
-            self.finish(&step, &reply);
-        }
-    }
-
-    /// Reads the state for [`Next::Read`].
-    pub fn read(&mut self, store: &Store, now: &Now) {
-        let time = micros(now.cluster);
-        self.read_with(|client, work| match work {
-            Work::Read(read) => Some(store.read(read, time, &mut { ANSWER })),
-            Work::Watch(keys) => {
-                for key in keys.drain(..) {
-                    let version = store.version(&key);
-                    client.watched.entry(key).or_insert(version);
-                }
-                Some(Reply::OK)
             }
-            Work::Subscribe {
-                names,
-                are_patterns,
-            } => Some(client.subscribe(std::mem::take(names), *are_patterns, store)),
-            Work::Follow(follow) => follow.read(store, now, client.version),
-            Work::Scan(scan) => Some(scan.read(&mut client.copy, store, now)),
-            Work::Done(reply) => Some(std::mem::replace(reply, Reply::Nil)),
-            Work::Write(_) => None,
-        });
+        }
     }
 
-    /// Tells the client that [`Next::Read`] failed, because there was no leader in time.
-    pub fn refuse(&mut self, error: &CommandError) {
-        self.read_with(|_, work| match work {
-            Work::Done(reply) => Some(std::mem::replace(reply, Reply::Nil)),
-            _ => Some(refusal(error)),
-        });
-    }
-
-    /// Answers the commands before the next write, up to one that has no answer yet. If the client does not take the answers, the rest is
-    /// read later.
-    fn read_with(&mut self, mut read: impl FnMut(&mut Client, &mut Work) -> Option<Reply>) {
-        if self.task != Task::Read {
+    fn finish_first(&mut self, answer: Reply) {
+        let Some(step) = self.steps.pop_front() else {
             return;
+        };
+        let values = match (&step.work, &answer) {
+            (Work::Read(Read::Get(_)), Reply::Nil | Reply::Bytes(_)) => {
+                std::slice::from_ref(&answer)
+            }
+            (Work::Read(Read::GetMany(_)), Reply::Array(values)) => values,
+            _ => &[],
+        };
+        let counters = &self.shared.counters;
+        for value in values {
+            match value {
+                Reply::Nil => counters.misses.add(1),
+                _ => counters.hits.add(1),
+            }
         }
-        self.task = Task::Nothing;
-        while self.output().len() < UNSENT {
-            let Some(mut step) = self.steps.pop_front() else {
-                return;
-            };
-            let answer = match step.is_write() {
-                true => None,
-                false => read(&mut self.client, &mut step.work),
-            };
-            let Some(answer) = answer else {
-                self.steps.push_front(step);
-                return;
-            };
-            let reply = step.complete(answer);
-            self.finish(&step, &reply);
-        }
+        self.size -= step.size;
+        self.write(&step.complete(answer));
     }
 
-    fn finish(&mut self, step: &Step, reply: &Reply) {
-        self.size -= step.size;
-        reply.write(self.client.version, &mut self.output);
+    fn write(&mut self, reply: &Reply) {
+        if matches!(reply, Reply::Error(_)) {
+            self.shared.counters.errors.add(1);
+        }
+        self.output.write(reply, self.client.version);
+    }
+
+    fn count(&mut self, new: (bool, bool)) {
+        let old = std::mem::replace(&mut self.counted, new);
+        self.shared.counters.blocked.change(old.0, new.0);
+        self.shared.counters.subscribed.change(old.1, new.1);
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.count((false, false));
+        self.shared.counters.connected.change(true, false);
     }
 }
 
 fn refusal(error: &CommandError) -> Reply {
     let code = match error {
+        CommandError::Refused(Refusal::TooLarge { .. }) | CommandError::Unknown(_) => "ERR",
         CommandError::Refused(_) => "TRYAGAIN",
-        CommandError::Unknown(_) => "ERR",
     };
     Reply::Error(format!("{code} {error}").into())
 }

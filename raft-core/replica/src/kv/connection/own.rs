@@ -1,13 +1,18 @@
 //! The commands that a connection answers without the state.
 
-use crate::kv::parse::Call;
+use crate::kv::budget::{Budget, too_large};
+use crate::kv::call::Call;
+use crate::kv::limits::ANSWER;
 use crate::kv::reply::Reply;
 use crate::kv::request::integer;
-use crate::kv::store::REDIS_VERSION;
+use crate::kv::store::{REDIS_VERSION, matches};
 use crate::kv::table::{COMMANDS, Kind, Own, Spec, find};
 
-use super::requests::Queue;
+use super::transaction::Queue;
 use super::{Client, Connection, sentinel};
+
+/// The most bytes of a `CONFIG GET`. Each pattern is compared with each option.
+const CONFIG_PATTERNS: usize = 8 * 1024;
 
 impl Connection {
     pub(super) fn run_own(&mut self, own: Own, call: &Call) -> Reply {
@@ -56,11 +61,12 @@ impl Connection {
                 Reply::Array(Vec::new()),
             ]),
             Own::Sentinel => sentinel::answer(call),
-            Own::Select => match integer(call.arguments.at(1)) {
-                Some(0) => Reply::OK,
-                Some(_) => Reply::error("ERR DB index is out of range"),
-                None => Reply::NO_INTEGER,
-            },
+            Own::Script => script(call),
+            // Any other database was refused before.
+            Own::Select => {
+                self.client.has_database = true;
+                Reply::OK
+            }
             Own::Time => {
                 let seconds = call.unix.as_secs().to_string();
                 let micros = call.unix.subsec_micros().to_string();
@@ -68,7 +74,7 @@ impl Connection {
             }
             Own::Unsubscribe => {
                 let are_patterns = call.word(0).starts_with('P');
-                self.client.unsubscribe(call, are_patterns)
+                self.client.subscriptions.remove(call, are_patterns)
             }
             Own::Unwatch => {
                 self.client.watched.clear();
@@ -196,7 +202,9 @@ impl Connection {
             // All events are on, and some frameworks do not begin without this.
             ("SET", "NOTIFY-KEYSPACE-EVENTS") => return Reply::OK,
             ("SET", _) => {
-                return Reply::error("ERR the limits are fixed: see CONFIG GET *");
+                return Reply::error(
+                    "ERR the limits are fixed while a member runs: change its options, and restart it",
+                );
             }
             _ => return unknown_subcommand(call),
         }
@@ -208,10 +216,14 @@ impl Connection {
             ("proto-max-bulk-len", self.settings.limits.value.to_string()),
             ("save", String::new()),
         ];
+        if call.arguments.size() > CONFIG_PATTERNS {
+            return Reply::error("ERR the patterns have more than 8 KiB: use CONFIG GET *");
+        }
+        let patterns = call.arguments.iter().skip(2);
+        let patterns: Vec<_> = patterns.map(<[u8]>::to_ascii_lowercase).collect();
         let is_wanted = |name: &str| {
-            let patterns = call.arguments.iter().skip(2);
-            let mut patterns = patterns.map(<[u8]>::to_ascii_lowercase);
-            patterns.any(|pattern| crate::kv::store::matches(&pattern, name.as_bytes()))
+            let mut patterns = patterns.iter();
+            patterns.any(|it| matches(it, name.as_bytes(), &mut Budget::default()) == Ok(true))
         };
         let wanted = options.into_iter().filter(|(name, _)| is_wanted(name));
         Reply::Map(
@@ -235,6 +247,29 @@ pub(super) fn unknown_subcommand(call: &Call) -> Reply {
     Reply::Error(format!("ERR unknown subcommand '{subcommand}'. Try {name} HELP.").into())
 }
 
+/// `SCRIPT`
+fn script(call: &Call) -> Reply {
+    let mut scripts = call.shared.scripts();
+    match (call.word(1).as_str(), call.len()) {
+        ("LOAD", 3) => scripts
+            .load(call.arguments.at(2))
+            .map_or_else(|error| error, |name| Reply::text(&name)),
+        ("EXISTS", 3..) => {
+            let names = call.arguments.iter().skip(2);
+            Reply::Array(
+                names
+                    .map(|name| Reply::count(scripts.has(name).into()))
+                    .collect(),
+            )
+        }
+        ("FLUSH", 2 | 3) => {
+            scripts.clear();
+            Reply::OK
+        }
+        _ => unknown_subcommand(call),
+    }
+}
+
 /// `COMMAND`
 fn commands(call: &Call) -> Reply {
     let subcommand = call.arguments.at(1).to_ascii_lowercase();
@@ -242,6 +277,7 @@ fn commands(call: &Call) -> Reply {
         b"" => Reply::Array(COMMANDS.iter().map(description).collect()),
         b"count" => Reply::count(COMMANDS.len()),
         b"list" => Reply::Array(COMMANDS.iter().map(|spec| Reply::text(spec.name)).collect()),
+        b"info" if call.len() * description(&COMMANDS[0]).size() > ANSWER => too_large(),
         b"info" => {
             let names = call.arguments.iter().skip(2);
             Reply::Array(

@@ -1,30 +1,31 @@
-//! From requests to steps, and transactions.
+//! From requests to steps.
+
+use std::sync::Arc;
 
 use crate::kv::bytes::Bytes;
-use crate::kv::command::{Read, Write};
+use crate::kv::call::Call;
+use crate::kv::command::Write;
 use crate::kv::limits::above;
-use crate::kv::parse::{Call, once};
+use crate::kv::parse::once;
 use crate::kv::reply::Reply;
-use crate::kv::request::{Arguments, Request};
+use crate::kv::request::{Arguments, Request, integer};
+use crate::kv::shared::Shared;
 use crate::kv::table::{Kind, Own, Spec, find, instead_of};
 
 use super::follow::Follow;
 use super::scan::Scan;
-use super::{Connection, IDLE, Now, Step, Task, UNSENT, Work};
+use super::{Connection, Now, Step, Task, Work};
 
-/// The commands between `MULTI` and `EXEC`.
-#[derive(Debug, Default)]
-pub(super) struct Queue {
-    commands: Vec<(&'static Spec, Arguments)>,
-    pub(super) size: usize,
-    /// A command was refused, so none of them will run.
-    is_broken: bool,
-}
+/// The commands that share a log entry with the largest request must still fit into it, whatever the limit `pipeline` is.
+const SHARED_ENTRY: usize = 512 * 1024;
 
 impl Connection {
-    /// Takes requests until the input ends, or enough commands wait.
+    /// Takes requests until a chunk of the input ends, or enough commands wait.
     pub(super) fn take_requests(&mut self, now: &Now) {
-        let input = std::mem::take(&mut self.input);
+        if self.input.len == 0 && self.held.is_none() {
+            return;
+        }
+        let (input, shared) = (self.input.take_chunk(), Arc::clone(&self.shared));
         let mut rest = &input[..];
         while self.may_take() {
             let request = match self.held.take() {
@@ -36,8 +37,12 @@ impl Connection {
                 }
             };
             match request {
-                Some(Request::Command(arguments)) => self.take_command(arguments, now),
-                Some(Request::TooLarge) => {
+                Some(Request::Command(arguments)) => {
+                    self.take_command(arguments, &shared, now);
+                    shared.counters.commands.add(self.held.is_none().into());
+                }
+                Some(Request::TooLarge(name)) => {
+                    self.miss(&name);
                     let most = self.settings.limits.request;
                     self.reject(above("request", most, "the command"));
                 }
@@ -49,44 +54,49 @@ impl Connection {
             }
         }
         let taken = input.len() - rest.len();
-        self.input = input;
-        self.input.drain(..taken);
-        self.input.shrink_to(IDLE);
+        self.input.give_back(input, taken);
     }
 
-    fn may_take(&self) -> bool {
+    pub(super) fn may_take(&self) -> bool {
         let must_wait = match self.steps.back() {
             // `EXEC` needs the versions of the watched keys, and some commands are not allowed beside subscriptions. None of these enters
             // the log, so no write may share an entry with them.
             Some(step) => {
-                let changes_connection = matches!(
-                    step.work,
-                    Work::Watch(_) | Work::Subscribe { .. } | Work::Follow(_) | Work::Scan(_)
-                );
-                self.held.is_some() || changes_connection
+                let is_last = match &step.work {
+                    Work::Done(_) | Work::Write(_) => false,
+                    Work::Read(read) => read.is_local(),
+                    _ => true,
+                };
+                self.held.is_some() || is_last
             }
             None => false,
         };
-        let has_room = self.size < self.settings.limits.pipeline && self.output().len() < UNSENT;
+        let has_room =
+            self.size < self.settings.limits.pipeline.min(SHARED_ENTRY) && !self.output.is_full();
         debug_assert_eq!(self.task, Task::Nothing);
         !self.is_closing && !must_wait && has_room
     }
 
-    fn push(&mut self, work: Work, size: usize) {
+    pub(super) fn push(&mut self, work: Work, size: usize) {
         self.push_with(work, Vec::new(), size);
     }
 
-    fn push_with(&mut self, work: Work, own: Vec<(usize, Reply)>, size: usize) {
+    pub(super) fn push_with(&mut self, work: Work, own: Vec<(usize, Reply)>, size: usize) {
         match work {
             Work::Done(reply) if self.steps.is_empty() => {
-                reply.write(self.client.version, &mut self.output);
+                self.write(&reply);
+            }
+            Work::Write(write) if write.values() > self.settings.limits.request => {
+                let error = above("request", self.settings.limits.request, "the command");
+                self.push(Work::Done(error), 0);
             }
             work => {
-                let reply = match &work {
-                    Work::Done(reply) => reply.size(),
-                    _ => 0,
-                };
-                let size = size + reply + size_of::<Step>();
+                let size = size_of::<Step>()
+                    + match &work {
+                        Work::Done(reply) => size + reply.size(),
+                        Work::Write(write) => size.max(write.values()),
+                        _ => size,
+                    };
                 self.size += size;
                 self.steps.push_back(Step { work, own, size });
             }
@@ -94,14 +104,20 @@ impl Connection {
     }
 
     /// Refuses a command before it runs. Then the transaction around it does not run, either.
-    fn reject(&mut self, error: Reply) {
+    pub(super) fn reject(&mut self, error: Reply) {
         if let Some(queue) = &mut self.client.queue {
             queue.is_broken = true;
         }
         self.push(Work::Done(error), 0);
     }
 
-    fn take_command(&mut self, arguments: Arguments, now: &Now) {
+    /// Many clients go on after an error. Their next commands must not run as if the refused one had never been sent.
+    fn miss(&mut self, command: &[u8]) {
+        self.client.has_database &= !command.eq_ignore_ascii_case(b"select");
+        self.client.watched.is_broken |= command.eq_ignore_ascii_case(b"watch");
+    }
+
+    fn take_command(&mut self, arguments: Arguments, shared: &Shared, now: &Now) {
         let name = arguments.at(0).to_ascii_lowercase();
         if name == b"post" || name == b"host:" {
             // A web page makes a browser send this, to reach stores that only this host should reach.
@@ -110,13 +126,22 @@ impl Connection {
         }
         let spec = match self.check(&arguments) {
             Ok(spec) => spec,
-            Err(error) => return self.reject(error),
+            Err(error) => {
+                // Database 0 is the present one, and a `WATCH` without keys guards nothing.
+                let is_harmless =
+                    arguments.len() == 1 || (name == b"select" && arguments.at(1) == b"0");
+                if !is_harmless {
+                    self.miss(&name);
+                }
+                return self.reject(error);
+            }
         };
-        let size = arguments.size();
+        let size = arguments.parsed_size();
         let call = Call {
             arguments: &arguments,
             unix: now.unix,
             members: now.members,
+            shared,
         };
         match spec.kind {
             Kind::Own(Own::Hello | Own::Reset) if !self.steps.is_empty() => {
@@ -187,6 +212,14 @@ impl Connection {
         if self.client.queue.is_some() && follows {
             return Err(Reply::error("ERR Command not allowed inside a transaction"));
         }
+        if spec.name == "select" && integer(arguments.at(1)).ok_or(Reply::NO_INTEGER)? != 0 {
+            return Err(Reply::error("ERR DB index is out of range"));
+        }
+        if !self.client.has_database && spec.uses_keys() {
+            return Err(Reply::error(
+                "ERR SELECT was refused, so this connection has no database. The store has only database 0: SELECT 0, and use a prefix for your keys",
+            ));
+        }
         let limits = &self.settings.limits;
         for (place, argument) in arguments.iter().enumerate().skip(1) {
             if spec.has_key_at(place) && argument.len() > limits.key {
@@ -202,7 +235,7 @@ impl Connection {
         Ok(spec)
     }
 
-    fn parse(&mut self, spec: &Spec, call: &Call) -> Work {
+    pub(super) fn parse(&mut self, spec: &Spec, call: &Call) -> Work {
         let work = match spec.kind {
             Kind::Write(parse) => parse(call).map(|write| match write {
                 Write::Read(read) => Work::Read(read),
@@ -212,58 +245,6 @@ impl Connection {
             Kind::Own(own) => Ok(Work::Done(self.run_own(own, call))),
         };
         work.unwrap_or_else(Work::Done)
-    }
-
-    fn enqueue(&mut self, spec: &'static Spec, arguments: Arguments) {
-        let most = self.settings.limits.request;
-        let Some(queue) = &mut self.client.queue else {
-            return;
-        };
-        queue.size += arguments.size() + size_of::<Arguments>();
-        if queue.size > most {
-            queue.commands.clear();
-            return self.reject(above("request", most, "the transaction"));
-        }
-        if !queue.is_broken {
-            queue.commands.push((spec, arguments));
-        }
-        self.push(Work::Done(Reply::Status("QUEUED".into())), 0);
-    }
-
-    /// `EXEC`
-    fn execute(&mut self, call: &Call) {
-        let Some(queue) = self.client.queue.take() else {
-            return self.push(Work::Done(Reply::error("ERR EXEC without MULTI")), 0);
-        };
-        let watched = std::mem::take(&mut self.client.watched);
-        let watched = watched.into_iter().collect();
-        if queue.is_broken {
-            return self.push(
-                Work::Done(Reply::error(
-                    "EXECABORT Transaction discarded because of previous errors.",
-                )),
-                0,
-            );
-        }
-        let (mut own, mut steps) = (Vec::new(), Vec::new());
-        for (place, (spec, arguments)) in queue.commands.iter().enumerate() {
-            let call = Call { arguments, ..*call };
-            match self.parse(spec, &call) {
-                Work::Done(reply) => own.push((place, reply)),
-                Work::Read(read) => steps.push(Write::Read(read)),
-                Work::Write(write) => steps.push(write),
-                Work::Watch(_) | Work::Subscribe { .. } | Work::Follow(_) | Work::Scan(_) => {}
-            }
-        }
-        let only_reads = steps.iter().map(|step| match step {
-            Write::Read(read) => Some(read.clone()),
-            _ => None,
-        });
-        let work = match only_reads.collect() {
-            Some(reads) => Work::Read(Read::Transaction(watched, reads)),
-            None => Work::Write(Write::Transaction { watched, steps }),
-        };
-        self.push_with(work, own, queue.size);
     }
 }
 

@@ -1,14 +1,18 @@
-//! `RAFT SCAN`: all keys as they are at one log entry, although the client takes them in parts.
+//! `RAFT SCAN` and `KEYS`: all keys as they are at one log entry, although they are read in parts.
 
+use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
+use crate::kv::budget::{Budget, SLICE, WORK};
 use crate::kv::bytes::Bytes;
-use crate::kv::parse::{Call, Parsed, cursor};
+use crate::kv::call::{Call, Parsed};
+use crate::kv::limits::ANSWER;
+use crate::kv::parse::cursor;
 use crate::kv::reply::Reply;
-use crate::kv::store::Store;
+use crate::kv::shared::Shared;
+use crate::kv::store::{Keys, Store};
 use crate::kv::table::Spec;
-
-use super::Now;
 
 /// A copy that nobody has used for so long is dropped, because it keeps old values in memory.
 const KEPT: Duration = Duration::from_secs(60);
@@ -16,23 +20,77 @@ const KEPT: Duration = Duration::from_secs(60);
 /// The state that a scan goes through.
 #[derive(Debug)]
 pub(super) struct Copy {
-    store: Store,
-    /// The cluster's time of the latest part.
+    keys: Keys,
+    shared: Arc<Shared>,
+    /// The time of the latest part.
     used: Duration,
 }
 
 impl Copy {
-    pub(super) fn is_needed(&self, now: &Now) -> bool {
-        now.cluster < self.used + KEPT
+    fn new(store: &Store, shared: &Arc<Shared>) -> Self {
+        Copy {
+            keys: store.keys.clone(),
+            shared: Arc::clone(shared),
+            used: Duration::ZERO,
+        }
+    }
+
+    pub(super) fn is_needed(&self, now: Duration) -> bool {
+        now < self.used + KEPT
     }
 }
 
 impl Drop for Copy {
-    /// To free a million keys that have changed since takes a second. Nobody waits for that.
     fn drop(&mut self) {
-        let store = std::mem::take(&mut self.store);
-        let thread = std::thread::Builder::new().name("raft-free".to_owned());
-        let _ = thread.spawn(move || drop(store));
+        self.shared.discard(self.keys.clear());
+    }
+}
+
+/// `KEYS`, once it has begun.
+#[derive(Debug)]
+pub(super) struct Search {
+    copy: Copy,
+    pattern: Bytes,
+    cursor: u64,
+    found: Vec<Reply>,
+    budget: Budget,
+}
+
+impl Search {
+    pub(super) fn new(pattern: Bytes, store: &Store, shared: &Arc<Shared>) -> Self {
+        Search {
+            copy: Copy::new(store, shared),
+            pattern,
+            cursor: 0,
+            found: Vec::new(),
+            // No client waits for it, but it must not keep its copy for hours.
+            budget: Budget::new(Some(100 * WORK)),
+        }
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        ANSWER - self.budget.room + self.found.len() * size_of::<Reply>()
+    }
+
+    pub(super) fn go_on(&mut self) -> Poll<Reply> {
+        let Search {
+            copy,
+            pattern,
+            cursor,
+            found,
+            budget,
+        } = self;
+        match copy
+            .keys
+            .search(*cursor, (u64::MAX, SLICE), pattern, found, budget)
+        {
+            Err(error) => Poll::Ready(error),
+            Ok(0) => Poll::Ready(Reply::Array(std::mem::take(found))),
+            Ok(next) => {
+                *cursor = next;
+                Poll::Pending
+            }
+        }
     }
 }
 
@@ -59,18 +117,23 @@ impl Scan {
     }
 
     /// The first part makes `copy`, and the last one drops it.
-    pub(super) fn read(&self, copy: &mut Option<Copy>, store: &Store, now: &Now) -> Reply {
+    pub(super) fn read(
+        &self,
+        copy: &mut Option<Copy>,
+        store: &Store,
+        shared: &Arc<Shared>,
+        now: Duration,
+    ) -> Reply {
         if self.cursor == 0 {
-            let (store, used) = (store.clone(), now.cluster);
-            *copy = Some(Copy { store, used });
+            *copy = Some(Copy::new(store, shared));
         }
-        let Some(Copy { store, used }) = copy else {
+        let Some(Copy { keys, used, .. }) = copy else {
             return Reply::error(
                 "ERR this connection has not begun a scan, or not gone on for a minute: begin with cursor 0",
             );
         };
-        *used = now.cluster;
-        let (next, entries) = store.part(self.cursor, &self.prefix);
+        *used = now;
+        let (next, entries) = keys.part(self.cursor, &self.prefix);
         if next == 0 {
             *copy = None;
         }

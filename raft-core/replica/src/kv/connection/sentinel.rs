@@ -1,6 +1,6 @@
 //! `SENTINEL`: clients that know one member find the leader, and another member when theirs is gone.
 
-use crate::kv::parse::Call;
+use crate::kv::call::Call;
 use crate::kv::reply::Reply;
 
 /// The members as clients reach them.

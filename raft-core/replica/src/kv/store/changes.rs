@@ -8,9 +8,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::kv::bytes::Bytes;
 
-/// How many changes the members keep, and how many bytes of them. Whoever is further behind reads all keys again.
+/// How many changes an image has, and how many bytes of them. A client that lags further reads all keys again.
 const KEPT: usize = 10_000;
 const KEPT_BYTES: usize = 16 * 1024 * 1024;
+
+/// One command can make more changes than that. So a member also keeps those of the last seconds, in microseconds, while they fit
+/// into this memory. No entry depends on them.
+const RECENT: u64 = 3_000_000;
+const RECENT_MEMORY: usize = 64 * 1024 * 1024;
+
+/// The memory of a change beside its key and its message.
+const CHANGE: usize = 80;
+
+/// The changes and bytes at which a block is full.
+const BLOCK: usize = 256;
+const BLOCK_BYTES: usize = 64 * 1024;
 
 /// The place of a change: its log entry, and its number in there. Clients know it as the id in a stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -81,11 +93,31 @@ impl Change {
     }
 }
 
-/// The latest changes. A clone is cheap, and the next change copies them.
+/// Changes that are shared with clones, and forgotten, together.
+#[derive(Clone, Debug, Default)]
+struct Block {
+    changes: Vec<(Place, Change)>,
+    size: usize,
+    /// The cluster's time of the last one.
+    time: u64,
+}
+
+impl Block {
+    fn last(&self) -> Place {
+        self.changes.last().map_or(Place::default(), |it| it.0)
+    }
+}
+
+/// The latest changes. A clone is cheap.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Changes {
-    kept: Arc<VecDeque<(Place, Change)>>,
+    /// None of them is empty.
+    blocks: VecDeque<Arc<Block>>,
+    count: usize,
     size: usize,
+    time: u64,
+    /// How many keys have expired since the state was loaded.
+    pub(crate) expired: u64,
     last: Place,
     /// The last one that is no longer kept.
     forgotten: Place,
@@ -98,6 +130,7 @@ impl Changes {
         } else {
             0
         };
+        self.expired += u64::from(event == Event::Expired);
         let key = key.clone();
         self.insert(Place(index, number), Change { event, key });
     }
@@ -105,14 +138,46 @@ impl Changes {
     fn insert(&mut self, place: Place, change: Change) {
         self.last = place;
         self.size += change.size();
-        let kept = Arc::make_mut(&mut self.kept);
-        kept.push_back((place, change));
-        while kept.len() > KEPT || self.size > KEPT_BYTES {
-            let Some((first, change)) = kept.pop_front() else {
+        self.count += 1;
+        let is_full = |it: &Arc<Block>| it.changes.len() >= BLOCK || it.size >= BLOCK_BYTES;
+        if self.blocks.back().is_none_or(is_full) {
+            self.blocks.push_back(Arc::default());
+        }
+        if let Some(block) = self.blocks.back_mut().map(Arc::make_mut) {
+            block.size += change.size();
+            block.time = self.time;
+            block.changes.push((place, change));
+        }
+    }
+
+    /// A command begins at this time. Forgets old changes.
+    pub(super) fn advance(&mut self, time: u64) {
+        self.time = time;
+        while let Some(first) = self.blocks.front() {
+            let (count, size) = (self.count - first.changes.len(), self.size - first.size);
+            let is_in_image = count < KEPT && size <= KEPT_BYTES;
+            let fits = self.size + self.count * CHANGE <= RECENT_MEMORY;
+            if is_in_image || (fits && time.saturating_sub(first.time) < RECENT) {
                 return;
-            };
-            self.forgotten = first;
+            }
+            (self.count, self.size, self.forgotten) = (count, size, first.last());
+            self.blocks.pop_front();
+        }
+    }
+
+    /// Takes back the changes of a transaction.
+    pub(super) fn undo_after(&mut self, last: Place) {
+        self.last = last;
+        while let Some(block) = self.blocks.back_mut().map(Arc::make_mut)
+            && let Some((_, change)) = block.changes.pop_if(|(place, _)| *place > last)
+        {
+            block.size -= change.size();
             self.size -= change.size();
+            self.count -= 1;
+            self.expired -= u64::from(change.event == Event::Expired);
+            if block.changes.is_empty() {
+                self.blocks.pop_back();
+            }
         }
     }
 
@@ -123,10 +188,14 @@ impl Changes {
 
     /// The changes behind a place. None if some of them are no longer kept, or if the place belongs to a store that was lost.
     pub(crate) fn after(&self, place: Place) -> Option<impl Iterator<Item = &(Place, Change)>> {
-        let seen = || self.kept.partition_point(|(it, _)| *it <= place);
+        let seen = self.blocks.partition_point(|block| block.last() <= place);
+        let changes = self.blocks.range(seen..).flat_map(move |block| {
+            let seen = block.changes.partition_point(|(it, _)| *it <= place);
+            &block.changes[seen..]
+        });
         (self.forgotten..=self.last)
             .contains(&place)
-            .then(|| self.kept.range(seen()..))
+            .then_some(changes)
     }
 }
 
@@ -141,10 +210,21 @@ pub(super) struct Saved {
 
 impl From<&Changes> for Saved {
     fn from(changes: &Changes) -> Self {
+        let (mut kept, mut size, mut forgotten) = (Vec::new(), 0, changes.forgotten);
+        for (place, change) in changes.blocks.iter().flat_map(|it| &it.changes).rev() {
+            size += change.size();
+            if kept.len() == KEPT || size > KEPT_BYTES {
+                forgotten = *place;
+                break;
+            }
+            kept.push((*place, change.clone()));
+        }
+        kept.reverse();
+        let last = changes.last;
         Saved {
-            kept: changes.kept.iter().cloned().collect(),
-            last: changes.last,
-            forgotten: changes.forgotten,
+            kept,
+            last,
+            forgotten,
         }
     }
 }

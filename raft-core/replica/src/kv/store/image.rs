@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::kv::bytes::{Bytes, Key};
 
-use super::{Answers, Entry, MISSING, NEVER, Store, changes};
+use super::{Answers, Entry, Keys, MISSING, NEVER, Store, changes};
 
 /// An entry in an image. It names its parts, so that a newer program can add some.
 #[derive(Serialize, Deserialize)]
@@ -29,18 +29,22 @@ struct Image<'a> {
     changes: changes::Saved,
     answers: &'a Answers,
     entries: Entries<'a>,
+    /// Not in version 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    horizon: Option<u64>,
 }
 
-struct Entries<'a>(&'a Store);
+struct Entries<'a>(&'a Keys);
 
 impl Serialize for Store {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let created = self.created.iter().copied().enumerate();
+        let created = self.keys.created.iter().copied().enumerate();
         let image = Image {
             created: created.filter(|(_, index)| *index > 0).collect(),
             changes: (&self.changes).into(),
             answers: &self.answers,
-            entries: Entries(self),
+            entries: Entries(&self.keys),
+            horizon: Some(self.keys.horizon).filter(|it| *it > 0),
         };
         image.serialize(serializer)
     }
@@ -81,9 +85,11 @@ struct Restored {
     #[serde(default)]
     answers: Answers,
     entries: RestoredEntries,
+    #[serde(default)]
+    horizon: Option<u64>,
 }
 
-struct RestoredEntries(Store);
+struct RestoredEntries(Keys);
 
 impl<'de> Deserialize<'de> for Store {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -92,11 +98,14 @@ impl<'de> Deserialize<'de> for Store {
         for (place, index) in image.created {
             created[place % MISSING] = index;
         }
+        let mut keys = image.entries.0;
+        keys.created = Arc::new(created);
+        keys.advance(image.horizon.unwrap_or(0));
         Ok(Store {
-            created: Arc::new(created),
+            keys,
             changes: image.changes.into(),
             answers: image.answers,
-            ..image.entries.0
+            ..Store::default()
         })
     }
 }
@@ -112,7 +121,7 @@ impl<'de> Deserialize<'de> for RestoredEntries {
             }
 
             fn visit_seq<A: SeqAccess<'de>>(self, mut entries: A) -> Result<Self::Value, A::Error> {
-                let mut store = Store::default();
+                let mut keys = Keys::default();
                 while let Some(saved) = entries.next_element::<Saved>()? {
                     let (due, unix) = saved.expiry.unwrap_or((NEVER, 0));
                     let entry = Entry {
@@ -120,9 +129,9 @@ impl<'de> Deserialize<'de> for RestoredEntries {
                         due,
                         index: saved.index,
                     };
-                    store.put(saved.key, entry, unix);
+                    keys.put(saved.key, entry, unix);
                 }
-                Ok(RestoredEntries(store))
+                Ok(RestoredEntries(keys))
             }
         }
         deserializer.deserialize_seq(Reader)

@@ -9,19 +9,41 @@ use super::Store;
 /// The version of Redis whose commands behave alike. Clients choose their commands by it.
 pub(crate) const REDIS_VERSION: &str = "7.0.15";
 
+/// The words that select sections.
+pub(crate) const SECTIONS: [&str; 10] = [
+    "ALL",
+    "DEFAULT",
+    "EVERYTHING",
+    "SERVER",
+    "CLIENTS",
+    "MEMORY",
+    "PERSISTENCE",
+    "STATS",
+    "REPLICATION",
+    "KEYSPACE",
+];
+
 impl Store {
-    /// The named sections, or all.
-    pub(super) fn info(&self, sections: &[String]) -> Reply {
-        let (keys, expires) = (self.entries.len(), self.expiring.len());
-        let memory = self.memory();
+    /// The memory of the keys, and that of the answers of `RAFT ONCE`.
+    pub(crate) fn memory(&self) -> (u64, u64) {
+        (self.keys.memory, self.answers.memory())
+    }
+
+    /// The named sections, or all. `local` has the section, name and value of the fields that differ between members. The other
+    /// fields may be the answer to an entry, so they never change.
+    pub(crate) fn info(&self, sections: &[String], local: &[(&str, &str, u64)]) -> Reply {
+        let (keys, expires) = (self.keys.len(), self.keys.with_expiry());
+        let memory = self.keys.memory + self.answers.memory();
         let all = [
             (
                 "Server",
                 format!("redis_version:{REDIS_VERSION}\r\nredis_mode:standalone\r\n"),
             ),
+            ("Clients", String::new()),
             ("Memory", format!("used_memory:{memory}\r\n")),
             // Clients wait until a server has loaded its data. A member that has not does not answer.
             ("Persistence", "loading:0\r\n".into()),
+            ("Stats", String::new()),
             (
                 "Replication",
                 "role:master\r\nconnected_slaves:0\r\n".into(),
@@ -40,8 +62,12 @@ impl Store {
             sections.any(|it| all.contains(&it.as_str()) || it == name.to_ascii_lowercase())
         };
         let mut text = String::new();
-        for (name, content) in all {
-            if sections.is_empty() || is_wanted(name) {
+        for (name, mut content) in all {
+            for (_, field, value) in local.iter().filter(|(section, ..)| *section == name) {
+                content += &format!("{field}:{value}\r\n");
+            }
+            let exists = !content.is_empty() || name == "Keyspace";
+            if exists && (sections.is_empty() || is_wanted(name)) {
                 let gap = if text.is_empty() { "" } else { "\r\n" };
                 // Writing to memory cannot fail.
                 let _ = write!(text, "{gap}# {name}\r\n{content}");

@@ -1,32 +1,45 @@
 //! The state: keys with their values, in memory.
+//!
+//! An entry keeps the meaning that it had when it was committed, so the rules of version 1 stay. From version 2 on:
+//!
+//! - a transaction that reaches a limit is undone;
+//! - the work of a command is limited;
+//! - no command sees a key whose time has passed, even if it is not removed yet;
+//! - the answers of `RAFT ONCE` have a limit of their own;
+//! - a key that `MSET` names twice counts once towards the memory.
 
 mod answers;
 mod changes;
 mod image;
 mod info;
+mod keys;
 mod pattern;
 mod read;
+mod run;
 mod write;
 
 use answers::Answers;
 use changes::Changes;
 pub(crate) use changes::{Change, Event, Place};
-pub(crate) use info::REDIS_VERSION;
+pub(crate) use info::{REDIS_VERSION, SECTIONS};
+use keys::Entry;
+pub(crate) use keys::{Garbage, Keys};
 pub(crate) use pattern::matches;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use crate::{At, StateMachine};
 
 use super::bytes::{Bytes, Key};
-use super::command::{Command, Version};
-use super::map::Map;
+use super::command::Command;
 use super::reply::Reply;
 
 /// How many keys a command removes at most before it runs, because they have expired or were flushed. So no command waits for a million
 /// of them.
 const REMOVED_AT_ONCE: usize = 1_000;
+
+/// More keys than the largest command can add.
+const FREED_AT_MOST: usize = 400_000;
 
 /// The memory of a key beside its name and its value.
 const ENTRY: u64 = 170;
@@ -45,158 +58,74 @@ const MISSING: usize = 1024;
 type Refused = Reply;
 
 /// The key/value store that every member keeps. A clone is cheap.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Store {
-    entries: Map<Key, Entry>,
-    expiring: Expiring,
-    memory: u64,
+    pub(crate) keys: Keys,
     /// The cluster's time at the last entry, in microseconds.
     time: u64,
-    /// For missing keys: the last log entry that created one of those that share the number.
-    created: Arc<Vec<u64>>,
     pub(crate) changes: Changes,
     answers: Answers,
-    /// What `FLUSHALL` has removed, and still takes memory.
-    flushed: (Map<Key, Entry>, Expiring),
-}
-
-/// The keys that expire, by the cluster's time in microseconds. The values are milliseconds since 1970, for clients that ask for them.
-type Expiring = Map<(u64, Key), u64>;
-
-#[derive(Clone, Debug)]
-struct Entry {
-    value: Bytes,
-    /// The cluster's time in microseconds at which the entry ends, or [`NEVER`].
-    due: u64,
-    /// The last log entry that changed it.
-    index: u64,
-}
-
-impl Entry {
-    fn memory(&self, key: &Key) -> u64 {
-        ENTRY + key.name().len() as u64 + self.value.len() as u64
-    }
-}
-
-impl Default for Store {
-    fn default() -> Self {
-        Store {
-            entries: Map::default(),
-            expiring: Map::default(),
-            memory: 0,
-            time: 0,
-            created: Arc::new(vec![0; MISSING]),
-            changes: Changes::default(),
-            answers: Answers::default(),
-            flushed: Default::default(),
-        }
-    }
+    /// The keys that `FLUSHALL` has removed, and that still take memory.
+    flushed: Vec<Garbage>,
+    /// The memory of the keys that the present command has written.
+    written: usize,
 }
 
 impl StateMachine for Store {
     type Command = Command;
     type Answer = Vec<Reply>;
 
+    const VERSION: u32 = 2;
+
     fn apply(&mut self, command: Command, at: &At) -> Vec<Reply> {
+        let is_old = at.version < 2;
         self.time = micros(at.time);
-        self.expire(self.time, at.index.0);
+        if !is_old {
+            self.keys.advance(self.time.saturating_add(1));
+        }
+        self.changes.advance(self.time);
+        self.expire_some(at.index.0);
         self.answers.expire(self.time);
-        self.flushed.0.free(REMOVED_AT_ONCE);
-        self.flushed.1.free(REMOVED_AT_ONCE);
-        self.run(command, at)
+        let answers = self.run(command, at.index.0, is_old);
+        // Garbage must go at least as fast as new keys come.
+        let written = std::mem::take(&mut self.written) / ENTRY as usize;
+        Garbage::free(
+            &mut self.flushed,
+            REMOVED_AT_ONCE + written.min(FREED_AT_MOST),
+        );
+        answers
     }
 }
 
 impl Store {
-    /// The cluster's time at which the leader proposes [`Command::default`], if nobody proposes anything else: a key ends, or the log must
-    /// tell the next leader how much time has passed.
+    /// The cluster's time at which the leader proposes [`Command::default`], if nobody proposes anything else: a key expires, or the log
+    /// must tell the next leader how much time has passed.
     pub fn next_expiry(&self) -> Option<Duration> {
-        let ((due, _), _) = self.expiring.iter().next()?;
+        let ((due, _), _) = self.keys.expiring.iter().next()?;
         Some(Duration::from_micros(*due.min(&(self.time + STAMPED))))
     }
 
-    /// A key exists until an entry of the log removes it. So all members agree on it, and no reader looks at a clock.
-    fn expire(&mut self, now: u64, index: u64) {
+    /// Only the time in the log makes a key expire. So all members agree on it, and no reader looks at a clock.
+    fn expire_some(&mut self, index: u64) {
         for _ in 0..REMOVED_AT_ONCE {
-            match self.expiring.iter().next() {
-                Some(((due, key), _)) if *due <= now => {
-                    let key = key.clone();
-                    self.remove(&key);
-                    self.changes.add(index, Event::Expired, key.name());
-                }
+            match self.keys.expiring.iter().next() {
+                Some(((due, key), _)) if *due <= self.time => self.expire(&key.clone(), index),
                 _ => return,
             };
         }
     }
 
+    fn expire(&mut self, key: &Key, index: u64) {
+        self.keys.remove(key);
+        self.changes.add(index, Event::Expired, key.name());
+    }
+
     fn flush(&mut self, index: u64) {
-        let flushed = std::mem::take(self);
-        self.created = flushed.created;
-        self.changes = flushed.changes;
-        self.answers = flushed.answers;
+        if self.keys.entries.len() > 0 {
+            self.flushed.push(self.keys.clear());
+        }
         self.changes.add(index, Event::Flushed, &Bytes::default());
-        self.flushed = (flushed.entries, flushed.expiring);
     }
-
-    fn memory(&self) -> u64 {
-        self.memory + self.answers.memory()
-    }
-
-    fn remove(&mut self, key: &Key) -> Option<Entry> {
-        let entry = self.entries.remove(key)?;
-        self.memory -= entry.memory(key);
-        if entry.due != NEVER {
-            self.expiring.remove(&(entry.due, key.clone()));
-        }
-        Some(entry)
-    }
-
-    /// Adds or replaces an entry. `unix` is the time at which it ends.
-    fn put(&mut self, key: Key, entry: Entry, unix: u64) {
-        self.memory += entry.memory(&key);
-        if entry.due != NEVER {
-            self.expiring.insert((entry.due, key.clone()), unix);
-        }
-        let (due, index, place) = (entry.due, entry.index, place_of(&key));
-        match self.entries.insert(key.clone(), entry) {
-            Some(old) => {
-                self.memory -= old.memory(&key);
-                if old.due != NEVER && old.due != due {
-                    self.expiring.remove(&(old.due, key));
-                }
-            }
-            None => Arc::make_mut(&mut self.created)[place] = index,
-        }
-    }
-
-    /// When a key ends, in milliseconds since 1970. 0 if it does not.
-    fn unix_expiry(&self, key: &Key, entry: &Entry) -> u64 {
-        let unix = self.expiring.get(&(entry.due, key.clone()));
-        unix.copied().unwrap_or(0)
-    }
-
-    pub(crate) fn version(&self, key: &Key) -> Version {
-        match self.entries.get(key) {
-            Some(entry) => Version {
-                exists: true,
-                index: entry.index,
-            },
-            None => Version {
-                exists: false,
-                index: self.created[place_of(key)],
-            },
-        }
-    }
-
-    fn is_unchanged(&self, watched: &[(Key, Version)]) -> bool {
-        let mut watched = watched.iter();
-        watched.all(|(key, version)| self.version(key) == *version)
-    }
-}
-
-/// The number of a missing key.
-fn place_of(key: &Key) -> usize {
-    key.hash() as usize % MISSING
 }
 
 pub(crate) fn micros(time: Duration) -> u64 {

@@ -1,37 +1,59 @@
 //! Patterns for keys, such as `user:[0-9]*`.
 
-/// Whether a pattern matches a text. It takes time that grows with the product of their lengths at most.
-pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
+use crate::kv::budget::{Budget, TOO_MUCH_WORK};
+
+use super::Refused;
+
+/// Whether a pattern matches a text. The work can grow with the product of their lengths, so it is limited: enough for any pattern
+/// and text of a kilobyte each.
+pub(crate) fn matches(pattern: &[u8], text: &[u8], budget: &mut Budget) -> Result<bool, Refused> {
+    let most = match budget.is_limited() {
+        true => 2_000_000 + 16 * text.len() as u64,
+        false => u64::MAX,
+    };
+    let mut steps = 0;
+    let is_match = compare(pattern, text, &mut steps, most);
+    budget.work(steps)?;
+    is_match.ok_or_else(|| budget.refuse(TOO_MUCH_WORK))
+}
+
+/// None after `most` steps.
+fn compare(pattern: &[u8], text: &[u8], steps: &mut u64, most: u64) -> Option<bool> {
     let (mut pattern, mut text) = (pattern, text);
     // Behind the last star, and the text that it has not taken yet.
     let mut retry: Option<(&[u8], &[u8])> = None;
-    loop {
+    while *steps < most {
+        *steps += 1;
         if let Some(rest) = pattern.strip_prefix(b"*") {
+            if rest.is_empty() {
+                return Some(true);
+            }
             pattern = rest;
             retry = Some((rest, text));
             continue;
         }
         let Some((&byte, behind)) = text.split_first() else {
-            return pattern.is_empty();
+            return Some(pattern.is_empty());
         };
-        if let Some(rest) = match_one(pattern, byte) {
+        if let Some(rest) = match_one(pattern, byte, steps) {
             (pattern, text) = (rest, behind);
             continue;
         }
         // The star takes one more byte.
         let Some((rest, [_, left @ ..])) = retry else {
-            return false;
+            return Some(false);
         };
         (pattern, text) = (rest, left);
         retry = Some((rest, left));
     }
+    None
 }
 
 /// Matches one byte. Returns the rest of the pattern.
-fn match_one(pattern: &[u8], byte: u8) -> Option<&[u8]> {
+fn match_one<'a>(pattern: &'a [u8], byte: u8, steps: &mut u64) -> Option<&'a [u8]> {
     match pattern {
         [b'?', rest @ ..] => Some(rest),
-        [b'[', rest @ ..] => match_class(rest, byte),
+        [b'[', rest @ ..] => match_class(rest, byte, steps),
         [b'\\', escaped, rest @ ..] => (*escaped == byte).then_some(rest),
         [plain, rest @ ..] => (*plain == byte).then_some(rest),
         [] => None,
@@ -39,13 +61,14 @@ fn match_one(pattern: &[u8], byte: u8) -> Option<&[u8]> {
 }
 
 /// Matches the bytes and ranges between brackets. A missing bracket at the end does not matter.
-fn match_class(class: &[u8], byte: u8) -> Option<&[u8]> {
+fn match_class<'a>(class: &'a [u8], byte: u8, steps: &mut u64) -> Option<&'a [u8]> {
     let (is_negated, mut class) = match class.strip_prefix(b"^") {
         Some(rest) => (true, rest),
         None => (false, class),
     };
     let mut is_in = false;
     loop {
+        *steps += 1;
         class = match class {
             [] => break,
             [b']', rest @ ..] => {

@@ -1,12 +1,14 @@
 //! Commands that only look at the state.
 
+use std::convert::Infallible;
+
+use crate::kv::budget::{Budget, SLICE, VISIT};
 use crate::kv::bytes::{Bytes, Key};
 use crate::kv::command::Read;
-use crate::kv::limits::{ANSWER, above};
 use crate::kv::reply::Reply;
 
 use super::pattern::matches;
-use super::{Entry, NEVER, Refused, Store};
+use super::{Entry, Keys, NEVER, Refused, Store};
 
 /// How many keys a `SCAN` looks at, whatever its client asks for. Others wait for it.
 const SCANNED_AT_ONCE: u64 = 10_000;
@@ -15,22 +17,22 @@ const SCANNED_AT_ONCE: u64 = 10_000;
 const PART: usize = 256 * 1024;
 
 impl Store {
-    /// Reads as of `now`, in microseconds of the cluster's time. The answers share `room`.
-    pub(crate) fn read(&self, read: &Read, now: u64, room: &mut usize) -> Reply {
+    /// Reads as of `now`, in microseconds of the cluster's time.
+    pub(crate) fn read(&self, read: &Read, now: u64, budget: &mut Budget) -> Reply {
         match read {
-            Read::Get(key) => self.value(key, room).unwrap_or_else(|refused| refused),
+            Read::Get(key) => self.value(key, budget).unwrap_or_else(|refused| refused),
             Read::GetMany(keys) => {
-                let values = keys.iter().map(|key| self.value(key, room));
+                let values = keys.iter().map(|key| self.value(key, budget));
                 array(values.collect())
             }
             Read::Length(key) => {
-                Reply::count(self.entries.get(key).map_or(0, |entry| entry.value.len()))
+                Reply::count(self.keys.get(key).map_or(0, |entry| entry.value.len()))
             }
             Read::Exists(keys) => {
-                let existing = keys.iter().filter(|key| self.entries.get(key).is_some());
+                let existing = keys.iter().filter(|key| self.keys.get(key).is_some());
                 Reply::count(existing.count())
             }
-            Read::Type(key) => Reply::Status(match self.entries.get(key) {
+            Read::Type(key) => Reply::Status(match self.keys.get(key) {
                 Some(_) => "string".into(),
                 None => "none".into(),
             }),
@@ -39,10 +41,10 @@ impl Store {
                 in_seconds,
                 since_1970,
             } => {
-                let entry = self.entries.get(key);
+                let entry = self.keys.get(key);
                 let millis = entry.map_or(-2, |entry| match (entry.due, since_1970) {
                     (NEVER, _) => -1,
-                    (_, true) => self.unix_expiry(key, entry) as i64,
+                    (_, true) => self.keys.unix_expiry(key, entry) as i64,
                     (due, false) => (due.saturating_sub(now) / 1_000) as i64,
                 });
                 let is_time = *in_seconds && millis >= 0;
@@ -56,56 +58,89 @@ impl Store {
                 cursor,
                 count,
                 pattern,
-            } => self.scan(*cursor, *count, pattern, room),
+            } => self
+                .scan(*cursor, *count, pattern, budget)
+                .unwrap_or_else(|refused| refused),
             Read::Keys(pattern) => {
-                let keys = self.entries.iter().map(|(key, _)| key.name());
-                let keys = keys.filter(|key| matches(pattern, key));
-                array(keys.map(|key| take_room(key, room)).collect())
+                let (all, mut found) = ((u64::MAX, u64::MAX), Vec::new());
+                let end = self.keys.search(0, all, pattern, &mut found, budget);
+                array(end.map(|_| found))
             }
-            Read::Size => Reply::count(self.entries.len()),
-            Read::Info(sections) => self.info(sections),
-            Read::Index(key) => match self.entries.get(key) {
+            Read::Size => Reply::count(self.keys.len()),
+            Read::Info(sections) => self.info(sections, &[]),
+            Read::Index(key) => match self.keys.get(key) {
                 Some(entry) => Reply::Integer(entry.index as i64),
                 None => Reply::Nil,
             },
             Read::Last => Reply::text(&self.changes.last().to_string()),
-            Read::Transaction(watched, reads) if self.is_unchanged(watched) => {
-                let reads = reads.iter().map(|read| self.read(read, now, room));
+            Read::Transaction(watched, _) if !self.keys.is_unchanged(watched) => Reply::Aborted,
+            Read::Transaction(_, reads) if budget.is_limited() => {
+                let answer = budget.all(reads, |read, budget| self.read(read, now, budget));
+                answer.unwrap_or_else(|refused| refused)
+            }
+            Read::Transaction(_, reads) => {
+                let reads = reads.iter().map(|read| self.read(read, now, budget));
                 Reply::Array(reads.collect())
             }
-            Read::Transaction(..) => Reply::Aborted,
         }
     }
 
-    fn value(&self, key: &Key, room: &mut usize) -> Result<Reply, Refused> {
-        let entry = self.entries.get(key);
-        entry.map_or(Ok(Reply::Nil), |entry| take_room(&entry.value, room))
+    fn value(&self, key: &Key, budget: &mut Budget) -> Result<Reply, Refused> {
+        let entry = self.keys.get(key);
+        entry.map_or(Ok(Reply::Nil), |entry| budget.answer(&entry.value))
     }
 
-    fn scan(&self, cursor: u64, count: u64, pattern: &Bytes, room: &mut usize) -> Reply {
-        let (mut seen, mut found) = (0, Vec::new());
-        let next = self.scan_until(cursor, |key, _| {
+    fn scan(
+        &self,
+        cursor: u64,
+        count: u64,
+        pattern: &Bytes,
+        budget: &mut Budget,
+    ) -> Result<Reply, Refused> {
+        let steps = if budget.is_limited() {
+            10 * SLICE
+        } else {
+            u64::MAX
+        };
+        let most = (count.min(SCANNED_AT_ONCE), steps);
+        let mut found = Vec::new();
+        let next = self
+            .keys
+            .search(cursor, most, pattern, &mut found, budget)?;
+        Ok(Reply::Array(vec![
+            Reply::text(&next.to_string()),
+            Reply::Array(found),
+        ]))
+    }
+}
+
+impl Keys {
+    /// Adds the names that match to `found`, until it has seen `count` keys or worked for `steps`. Returns the next cursor.
+    pub(crate) fn search(
+        &self,
+        cursor: u64,
+        (count, steps): (u64, u64),
+        pattern: &[u8],
+        found: &mut Vec<Reply>,
+        budget: &mut Budget,
+    ) -> Result<u64, Refused> {
+        let (mut seen, begin) = (0, budget.steps);
+        self.scan_until(cursor, |key, entry| {
             seen += 1;
-            if matches(pattern, key.name()) {
-                found.push(key.name());
+            budget.work(VISIT)?;
+            if self.is_live(entry) && matches(pattern, key.name(), budget)? {
+                found.push(budget.answer(key.name())?);
             }
-            seen >= count.min(SCANNED_AT_ONCE)
-        });
-        let keys = found.into_iter().map(|key| take_room(key, room));
-        let next = Ok(Reply::text(&next.to_string()));
-        array(
-            [next, keys.collect::<Result<_, _>>().map(Reply::Array)]
-                .into_iter()
-                .collect(),
-        )
+            Ok(seen >= count || budget.steps - begin >= steps)
+        })
     }
 
     /// The next keys that begin with `prefix`, each with its value and its expiry as `PEXPIRETIME` has it, and the next cursor.
     pub(crate) fn part(&self, cursor: u64, prefix: &[u8]) -> (u64, Vec<Reply>) {
         let (mut seen, mut size, mut found) = (0, 0, Vec::new());
-        let next = self.scan_until(cursor, |key, entry| {
+        let Ok(next) = self.scan_until::<Infallible>(cursor, |key, entry| {
             seen += 1;
-            if key.name().starts_with(prefix) {
+            if self.is_live(entry) && key.name().starts_with(prefix) {
                 let expiry = match entry.due {
                     NEVER => -1,
                     _ => self.unix_expiry(key, entry) as i64,
@@ -114,37 +149,30 @@ impl Store {
                 size += name.size() + value.size();
                 found.extend([name, value, Reply::Integer(expiry)]);
             }
-            seen >= SCANNED_AT_ONCE || size >= PART
+            Ok(seen >= SCANNED_AT_ONCE || size >= PART)
         });
         (next, found)
     }
 
     /// Gives keys to `take` until it has enough. Returns the cursor for the next ones, or 0 at the end.
-    fn scan_until<'a>(
-        &'a self,
+    fn scan_until<E>(
+        &self,
         cursor: u64,
-        mut take: impl FnMut(&'a Key, &'a Entry) -> bool,
-    ) -> u64 {
+        mut take: impl FnMut(&Key, &Entry) -> Result<bool, E>,
+    ) -> Result<u64, E> {
         let (mut has_enough, mut last) = (false, None);
         for (key, entry) in self.entries.from(&Key::first(cursor)) {
             // The next scan begins behind all keys with this hash.
             if has_enough && last != Some(key.hash()) {
-                return key.hash();
+                return Ok(key.hash());
             }
             last = Some(key.hash());
-            has_enough = take(key, entry);
+            has_enough = take(key, entry)?;
         }
-        0
+        Ok(0)
     }
 }
 
 fn array(replies: Result<Vec<Reply>, Refused>) -> Reply {
     replies.map_or_else(|refused| refused, Reply::Array)
-}
-
-/// A value in an answer, and its frame.
-fn take_room(value: &Bytes, room: &mut usize) -> Result<Reply, Refused> {
-    let rest = room.checked_sub(value.len() + 16);
-    *room = rest.ok_or_else(|| above("answer", ANSWER, "the answer"))?;
-    Ok(Reply::Bytes(value.clone()))
 }

@@ -1,60 +1,30 @@
 //! Commands that change the state.
 
-use crate::At;
+use crate::kv::budget::Budget;
 use crate::kv::bytes::{Bytes, Key};
-use crate::kv::command::{Command, Expiry, Only, Set, When, Write};
-use crate::kv::limits::{ANSWER, above};
+use crate::kv::command::{Expiry, Only, Set, When, Write};
+use crate::kv::limits::above;
 use crate::kv::reply::Reply;
 use crate::kv::request::integer;
 
-use super::{ENTRY, Entry, Event, NEVER, Refused, Store, micros};
+use super::run::Turn;
+use super::{ENTRY, Entry, Event, NEVER, Refused, Store};
 
-/// The members keep the answers to an entry until they have arrived. So when they have this size, the entry's other commands do not run,
-/// and their client proposes them again.
-const ANSWERS: usize = 1024 * 1024;
-
-/// Where and when a write runs.
-struct Turn {
-    index: u64,
-    now: u64,
-    memory: u64,
-    value: u64,
-}
+/// How many bytes are copied in one step of work.
+const COPIED: usize = 16;
 
 impl Store {
-    /// Returns the answers of the commands that have run.
-    pub(super) fn run(&mut self, command: Command, at: &At) -> Vec<Reply> {
-        let turn = Turn {
-            index: at.index.0,
-            now: micros(at.time),
-            memory: command.memory,
-            value: command.value,
-        };
-        let mut answers = Vec::new();
-        let mut size = 0;
-        for write in command.writes {
-            if size > ANSWERS {
-                break;
-            }
-            let mut room = ANSWER;
-            answers.push(self.write(write, &turn, &mut room));
-            size += ANSWER - room;
-        }
-        answers
-    }
-
-    /// The answer takes its length from `room`.
-    fn write(&mut self, write: Write, turn: &Turn, room: &mut usize) -> Reply {
+    pub(super) fn write(&mut self, write: Write, turn: &Turn, budget: &mut Budget) -> Reply {
         let reply = match write {
-            Write::Set(set) => self.set(set, turn),
+            Write::Set(set) => self.set(set, turn, budget),
             Write::SetMany {
                 pairs,
                 expiry,
                 when,
                 counts,
-            } => self.set_many(pairs, expiry, &when, counts, turn),
-            Write::Add { key, by } => self.add(key, by, turn),
-            Write::Append { key, value } => self.append(key, &value, turn),
+            } => self.set_many(pairs, expiry, &when, counts, turn, budget),
+            Write::Add { key, by } => self.add(key, by, turn, budget),
+            Write::Append { key, value } => self.append(key, &value, turn, budget),
             Write::Delete { keys, when } => {
                 let removes =
                     |key: &&Key| self.allows(key, &when) && self.delete(key, turn).is_some();
@@ -81,55 +51,33 @@ impl Store {
                 // Nobody counts the subscribers of all members.
                 Ok(Reply::Integer(0))
             }
-            Write::Transaction { watched, steps } if self.is_unchanged(&watched) => {
-                return Reply::Array(self.run_steps(steps, turn, room));
+            Write::Transaction { watched, steps, .. } if self.keys.is_unchanged(&watched) => {
+                return self.transact(steps, turn, budget);
             }
             Write::Transaction { .. } => Ok(Reply::Aborted),
-            Write::Once { id, write } => return self.once(id, *write, turn, room),
-            Write::Read(read) => return self.read(&read, turn.now, room),
+            Write::Once { id, write } => return self.once(id, *write, turn, budget),
+            Write::Read(read) => return self.read(&read, turn.now, budget),
         };
         let reply = reply.unwrap_or_else(|refused| refused);
-        *room = room.saturating_sub(reply.size());
+        budget.room = budget.room.saturating_sub(reply.size());
         reply
     }
 
-    /// An error is not kept: the command did nothing, so a repeat may run.
-    fn once(&mut self, id: Key, write: Write, turn: &Turn, room: &mut usize) -> Reply {
-        if let Some(answer) = self.answers.get(&id) {
-            *room = room.saturating_sub(answer.size());
-            return answer.clone();
-        }
-        if let Err(refused) = self.check_memory([(&id, &Bytes::default())], turn) {
-            return refused;
-        }
-        let answer = self.write(write, turn, room);
-        if !matches!(answer, Reply::Error(_)) {
-            self.answers.keep(id, answer.clone(), turn.now);
-        }
-        answer
-    }
-
     fn delete(&mut self, key: &Key, turn: &Turn) -> Option<Bytes> {
-        let entry = self.remove(key)?;
+        if self.keys.is_overdue(key) {
+            return None;
+        }
+        let entry = self.keys.remove(key)?;
         self.changes.add(turn.index, Event::Deleted, key.name());
         Some(entry.value)
     }
 
-    fn run_steps(&mut self, steps: Vec<Write>, turn: &Turn, room: &mut usize) -> Vec<Reply> {
-        let steps = steps.into_iter();
-        let run = |step| match room {
-            0 => above("answer", ANSWER, "the answer"),
-            _ => self.write(step, turn, room),
-        };
-        steps.map(run).collect()
-    }
-
-    fn set(&mut self, set: Set, turn: &Turn) -> Result<Reply, Refused> {
-        let old = set.get.then(|| self.entries.get(&set.key)).flatten();
+    fn set(&mut self, set: Set, turn: &Turn, budget: &mut Budget) -> Result<Reply, Refused> {
+        let old = set.get.then(|| self.keys.get(&set.key)).flatten();
         let old_value = old.map(|old| old.value.clone());
         let is_allowed = self.allows(&set.key, &set.when);
         if is_allowed {
-            self.check_memory([(&set.key, &set.value)], turn)?;
+            self.check_memory([(&set.key, &set.value)], turn, budget)?;
             self.replace(set.key, set.value, set.expiry, Event::Set, turn);
         }
         Ok(match (set.get, is_allowed) {
@@ -146,11 +94,12 @@ impl Store {
         when: &When,
         counts: bool,
         turn: &Turn,
+        budget: &mut Budget,
     ) -> Result<Reply, Refused> {
         if !pairs.iter().all(|(key, _)| self.allows(key, when)) {
             return Ok(Reply::Integer(0));
         }
-        self.check_memory(pairs.iter().map(|(key, value)| (key, value)), turn)?;
+        self.check_memory(pairs.iter().map(|(key, value)| (key, value)), turn, budget)?;
         let count = if counts { pairs.len() } else { 1 };
         for (key, value) in pairs {
             self.replace(key, value, expiry, Event::Set, turn);
@@ -161,38 +110,65 @@ impl Store {
         })
     }
 
-    fn add(&mut self, key: Key, by: i64, turn: &Turn) -> Result<Reply, Refused> {
-        let old = self.entries.get(&key).map(|entry| integer(&entry.value));
+    fn add(
+        &mut self,
+        key: Key,
+        by: i64,
+        turn: &Turn,
+        budget: &mut Budget,
+    ) -> Result<Reply, Refused> {
+        let old = self.keys.get(&key).map(|entry| integer(&entry.value));
         let old = old.unwrap_or(Some(0)).ok_or(Reply::NO_INTEGER)?;
         let overflow = Reply::error("ERR increment or decrement would overflow");
         let new = old.checked_add(by).ok_or(overflow)?;
         let value = new.to_string().as_str().into();
-        self.change(key, value, Event::Increased, turn)?;
+        self.change(key, value, Event::Increased, turn, budget)?;
         Ok(Reply::Integer(new))
     }
 
-    fn append(&mut self, key: Key, more: &[u8], turn: &Turn) -> Result<Reply, Refused> {
-        let old = self.entries.get(&key).map(|entry| &entry.value[..]);
-        let value = [old.unwrap_or_default(), more].concat();
-        let length = value.len();
+    fn append(
+        &mut self,
+        key: Key,
+        more: &[u8],
+        turn: &Turn,
+        budget: &mut Budget,
+    ) -> Result<Reply, Refused> {
+        let old = self.keys.get(&key).map(|entry| &entry.value[..]);
+        let old = old.unwrap_or_default();
+        let length = old.len() + more.len();
         if length as u64 > turn.value {
-            return Err(above("value", turn.value, "the value"));
+            return Err(budget.refuse(above("value", turn.value, "the value")));
         }
-        self.change(key, value.into(), Event::Appended, turn)?;
+        budget.work((length / COPIED) as u64)?;
+        let value = [old, more].concat();
+        self.change(key, value.into(), Event::Appended, turn, budget)?;
         Ok(Reply::count(length))
     }
 
     /// Changes the value, and keeps the expiry.
-    fn change(&mut self, key: Key, value: Bytes, event: Event, turn: &Turn) -> Result<(), Refused> {
-        self.check_memory([(&key, &value)], turn)?;
+    fn change(
+        &mut self,
+        key: Key,
+        value: Bytes,
+        event: Event,
+        turn: &Turn,
+        budget: &mut Budget,
+    ) -> Result<(), Refused> {
+        self.check_memory([(&key, &value)], turn, budget)?;
         self.replace(key, value, Expiry::Keep, event, turn);
         Ok(())
     }
 
     fn replace(&mut self, key: Key, value: Bytes, expiry: Expiry, event: Event, turn: &Turn) {
+        if self.keys.is_overdue(&key) {
+            self.expire(&key, turn.index);
+        }
+        self.written += ENTRY as usize + key.name().len() + value.len();
         let before = || {
-            let old = self.entries.get(&key);
-            old.map_or((NEVER, 0), |old| (old.due, self.unix_expiry(&key, old)))
+            let old = self.keys.get(&key);
+            old.map_or((NEVER, 0), |old| {
+                (old.due, self.keys.unix_expiry(&key, old))
+            })
         };
         let (due, unix) = match expiry {
             Expiry::Never => (NEVER, 0),
@@ -208,9 +184,10 @@ impl Store {
             due,
             index: turn.index,
         };
-        self.put(key.clone(), entry, unix);
+        self.keys.put(key.clone(), entry, unix);
         if due <= turn.now {
-            self.delete(&key, turn);
+            self.keys.remove(&key);
+            self.changes.add(turn.index, Event::Deleted, key.name());
             return;
         }
         let also_expires = event == Event::Set && due != NEVER && expiry != Expiry::Keep;
@@ -228,7 +205,7 @@ impl Store {
         get: bool,
         turn: &Turn,
     ) -> Reply {
-        let Some(old) = self.entries.get(&key) else {
+        let Some(old) = self.keys.get(&key) else {
             return if get { Reply::Nil } else { Reply::Integer(0) };
         };
         let (value, before) = (old.value.clone(), old.due);
@@ -263,7 +240,7 @@ impl Store {
     }
 
     fn allows(&self, key: &Key, when: &When) -> bool {
-        let value = || self.entries.get(key).map(|entry| &entry.value);
+        let value = || self.keys.get(key).map(|entry| &entry.value);
         match when {
             When::Always => true,
             When::Missing => value().is_none(),
@@ -271,32 +248,6 @@ impl Store {
             When::Equal(expected) => value() == Some(expected),
             When::Differs(other) => value() != Some(other),
         }
-    }
-
-    /// At the limit only writes that make the state larger are refused.
-    fn check_memory<'a>(
-        &self,
-        new: impl IntoIterator<Item = (&'a Key, &'a Bytes), IntoIter: Clone>,
-        turn: &Turn,
-    ) -> Result<(), Refused> {
-        let new = new.into_iter();
-        let sizes = new
-            .clone()
-            .map(|(key, value)| key.name().len() + value.len());
-        let grows: u64 = sizes.map(|size| ENTRY + size as u64).sum();
-        if self.memory() + grows <= turn.memory {
-            return Ok(());
-        }
-        let old = new.filter_map(|(key, _)| Some(self.entries.get(key)?.memory(key)));
-        let shrinks: u64 = old.sum();
-        if grows > shrinks && self.memory() + grows - shrinks > turn.memory {
-            let limit = turn.memory;
-            let text = format!(
-                "OOM command not allowed when used memory > 'maxmemory': the limit `memory` is {limit} bytes. Delete keys"
-            );
-            return Err(Reply::Error(text.into()));
-        }
-        Ok(())
     }
 }
 

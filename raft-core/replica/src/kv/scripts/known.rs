@@ -1,13 +1,12 @@
-//! The scripts of lock libraries. There is no interpreter for others.
-//!
-//! A library names its script by the SHA-1 of the text. So these are commands like any other.
+//! Scripts that are known by their SHA-1, so `EVALSHA` works without loading them. Those of redlock loop over several keys, and are
+//! known in no other way.
 
-use super::command::{Expiry, Only, When, Write};
-use super::parse::{Call, Parsed};
-use super::reply::Reply;
+use crate::kv::call::{Call, Parsed};
+use crate::kv::command::{Expiry, Only, When, Write};
+use crate::kv::reply::Reply;
 
 #[derive(Clone, Copy)]
-enum Script {
+pub(super) enum Script {
     /// Takes several locks or none.
     Take,
     /// Sets the time for which locks are held.
@@ -35,11 +34,13 @@ static SCRIPTS: &[(&[u8], Script)] = &[
     (b"e4612211c9f8f51c257e26e056b0a654b3187242", Script::Release),
 ];
 
+pub(super) fn find(sha1: &str) -> Option<Script> {
+    let script = SCRIPTS.iter().find(|(known, _)| *known == sha1.as_bytes());
+    script.map(|(_, script)| *script)
+}
+
 /// `EVALSHA sha1 number-of-keys key... token [milliseconds]`
-pub(crate) fn run(call: &Call) -> Parsed<Write> {
-    let sha1 = call.arguments.at(1).to_ascii_lowercase();
-    let script = SCRIPTS.iter().find(|(known, _)| *known == sha1);
-    let (_, script) = script.ok_or(Reply::error("NOSCRIPT No matching script."))?;
+pub(super) fn write(script: Script, call: &Call) -> Parsed<Write> {
     let keys = usize::try_from(call.integer(2)?).unwrap_or(0);
     let token = keys.saturating_add(3);
     if keys == 0 || token >= call.arguments.len() {

@@ -1,0 +1,192 @@
+//! The bytes from a client and to it.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::kv::bytes::Bytes;
+use crate::kv::reply::Reply;
+
+use super::{Connection, Now};
+
+/// When so many bytes wait to be sent, the next commands wait, too.
+const UNSENT: usize = 64 * 1024;
+
+/// The same for messages. It is less, because one message may go to all clients at once.
+const UNSENT_MESSAGES: usize = 8 * 1024;
+
+/// The output buffer of a client that does nothing.
+const IDLE: usize = 1024;
+
+/// Input is kept in chunks, so that a long pipeline is never moved, and is parsed in parts.
+const CHUNK: usize = 64 * 1024;
+
+/// A client that takes no output for so long may want to send its whole pipeline first.
+const STALLED: Duration = Duration::from_millis(50);
+
+/// After this time it is certain enough to end a connection whose input has no room.
+const STUCK: Duration = Duration::from_secs(5);
+
+/// The next step of a driver for a client that takes no output, and has sent more: see [`Connection::stall`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Stall {
+    /// Ask again in a few milliseconds.
+    Wait,
+    /// [Receive](Connection::receive) more, beyond the limit `pipeline`.
+    Receive,
+    /// Close the socket: each side would wait for the other for ever.
+    Close,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Input {
+    chunks: VecDeque<Vec<u8>>,
+    pub(super) len: usize,
+}
+
+impl Input {
+    fn push(&mut self, mut bytes: &[u8]) {
+        self.len += bytes.len();
+        if let Some(last) = self.chunks.back_mut() {
+            let (fitting, rest) = bytes.split_at(bytes.len().min(CHUNK - last.len()));
+            last.reserve_exact(CHUNK - last.len());
+            last.extend(fitting);
+            bytes = rest;
+        }
+        self.chunks.extend(bytes.chunks(CHUNK).map(<[u8]>::to_vec));
+    }
+
+    pub(super) fn take_chunk(&mut self) -> Vec<u8> {
+        self.chunks.pop_front().unwrap_or_default()
+    }
+
+    /// Takes back a chunk of which the first bytes are used.
+    pub(super) fn give_back(&mut self, mut chunk: Vec<u8>, used: usize) {
+        self.len -= used;
+        if used < chunk.len() {
+            chunk.drain(..used);
+            self.chunks.push_front(chunk);
+        } else if self.chunks.is_empty() {
+            self.chunks.shrink_to(4);
+        }
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        let last = self.chunks.back().map_or(0, Vec::capacity);
+        self.chunks.len().saturating_sub(1) * CHUNK + last
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Output {
+    bytes: Vec<u8>,
+    /// How many of the bytes are sent.
+    sent: usize,
+    /// The rest of a large message, which all its subscribers share, and how much of the first piece was copied.
+    pieces: VecDeque<Bytes>,
+    copied: usize,
+    stalled_since: Option<Duration>,
+}
+
+impl Output {
+    pub(super) fn is_full(&self) -> bool {
+        self.bytes.len() - self.sent >= UNSENT || !self.pieces.is_empty()
+    }
+
+    pub(super) fn takes_messages(&self) -> bool {
+        self.bytes.len() - self.sent < UNSENT_MESSAGES && self.pieces.is_empty()
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        self.bytes.capacity() + self.pieces.iter().map(Bytes::share).sum::<usize>()
+    }
+
+    pub(super) fn write(&mut self, reply: &Reply, version: u8) {
+        if self.pieces.is_empty() {
+            self.bytes.reserve(reply.size());
+            return reply.write(version, &mut self.bytes);
+        }
+        let mut piece = Vec::new();
+        reply.write(version, &mut piece);
+        self.pieces.push_back(piece.into());
+    }
+
+    /// Adds a message for a subscriber.
+    pub(super) fn push(&mut self, parts: &[&Bytes], version: u8) {
+        if parts.iter().map(|part| part.len()).sum::<usize>() < UNSENT_MESSAGES {
+            let parts = parts.iter().map(|&part| Reply::Bytes(part.clone()));
+            return self.write(&Reply::Push(parts.collect()), version);
+        }
+        let kind = if version >= 3 { '>' } else { '*' };
+        self.pieces
+            .push_back(format!("{kind}{}", parts.len()).as_str().into());
+        for &part in parts {
+            let length = format!("\r\n${}\r\n", part.len());
+            self.pieces.extend([length.as_str().into(), part.clone()]);
+        }
+        self.pieces.push_back("\r\n".into());
+        self.refill();
+    }
+
+    fn refill(&mut self) {
+        while let room @ 1.. = UNSENT_MESSAGES.saturating_sub(self.bytes.len() - self.sent)
+            && let Some(piece) = self.pieces.front()
+        {
+            let end = piece.len().min(self.copied + room);
+            self.bytes.extend(&piece[self.copied..end]);
+            self.copied = end;
+            if end == piece.len() {
+                self.pieces.pop_front();
+                self.copied = 0;
+            }
+        }
+    }
+}
+
+impl Connection {
+    /// Whether there is room for more bytes. If not, leave them in the socket: a greedy client then waits, and costs no memory.
+    /// [`stall`](Connection::stall) has the exception.
+    pub fn wants_input(&self) -> bool {
+        self.input.len < self.settings.limits.pipeline && !self.is_closing
+    }
+
+    /// Many libraries send a whole pipeline before they read an answer. So ask this when the socket takes no output and has input.
+    /// `used` is the [memory](Connection::memory) of all clients.
+    pub fn stall(&mut self, used: usize, now: &Now) -> Stall {
+        let time = self.shared.time(now);
+        let waited = time.saturating_sub(*self.output.stalled_since.get_or_insert(time));
+        let has_room = used + CHUNK <= self.settings.limits.clients && self.client.is_trusted;
+        match has_room {
+            true if waited >= STALLED => Stall::Receive,
+            false if waited >= STUCK => Stall::Close,
+            _ => Stall::Wait,
+        }
+    }
+
+    /// Takes bytes from the client.
+    pub fn receive(&mut self, bytes: &[u8]) {
+        self.shared.counters.received.add(bytes.len());
+        if !self.is_closing && !bytes.is_empty() {
+            self.input.push(bytes);
+        }
+    }
+
+    /// The next bytes for the client. More may follow when they are sent.
+    pub fn output(&self) -> &[u8] {
+        &self.output.bytes[self.output.sent..]
+    }
+
+    /// The socket has taken the first `count` bytes of the output.
+    pub fn sent(&mut self, count: usize) {
+        self.shared.counters.sent.add(count);
+        let output = &mut self.output;
+        output.stalled_since.take_if(|_| count > 0);
+        output.sent = output.bytes.len().min(output.sent + count);
+        if output.sent >= output.bytes.len() / 2 {
+            output.bytes.drain(..output.sent);
+            output.sent = 0;
+            output.refill();
+            output.bytes.shrink_to(IDLE);
+        }
+    }
+}

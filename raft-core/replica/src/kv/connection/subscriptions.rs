@@ -1,0 +1,177 @@
+//! Channels with messages, and with the events of keys.
+
+use std::collections::BTreeSet;
+use std::ops::Bound::{Excluded, Unbounded};
+
+use crate::kv::budget::{Budget, SLICE, VISIT};
+use crate::kv::bytes::Bytes;
+use crate::kv::call::Call;
+use crate::kv::limits::{ANSWER, above};
+use crate::kv::reply::Reply;
+use crate::kv::store::{Change, Event, Place, Store, matches};
+
+use super::buffers::Output;
+
+/// The memory of a subscription beside its name, and about its length in an answer.
+const SUBSCRIPTION: usize = 80;
+
+/// The channels of a client.
+#[derive(Debug, Default)]
+pub(super) struct Subscriptions {
+    channels: BTreeSet<Bytes>,
+    patterns: BTreeSet<Bytes>,
+    pub(super) memory: usize,
+    /// False if no name ever could match the events of keys. They are then skipped quickly.
+    wants_events: bool,
+    /// The last change that the client knows.
+    seen: Place,
+    /// One change may match many patterns. These tell how many of its messages are done, and the last pattern that has seen the next.
+    done: usize,
+    pattern: Option<Bytes>,
+}
+
+impl Subscriptions {
+    pub(super) fn len(&self) -> usize {
+        self.channels.len() + self.patterns.len()
+    }
+
+    fn names(&mut self, are_patterns: bool) -> &mut BTreeSet<Bytes> {
+        match are_patterns {
+            true => &mut self.patterns,
+            false => &mut self.channels,
+        }
+    }
+
+    /// `SUBSCRIBE` and `PSUBSCRIBE`
+    pub(super) fn add(&mut self, names: Vec<Bytes>, are_patterns: bool, store: &Store) -> Reply {
+        // `UNSUBSCRIBE` names all of them in one answer.
+        if self.memory + names.iter().map(|name| size(name)).sum::<usize>() > ANSWER {
+            return too_many();
+        }
+        if self.len() == 0 {
+            *self = Subscriptions::default();
+            self.seen = store.changes.last();
+        }
+        let kind = Reply::text(if are_patterns {
+            "psubscribe"
+        } else {
+            "subscribe"
+        });
+        let answers = names.into_iter().map(|name| {
+            if self.names(are_patterns).insert(name.clone()) {
+                self.memory += size(&name);
+                self.wants_events |= name.first().is_some_and(|it| b"_*?[\\".contains(it));
+            }
+            Reply::Push(vec![
+                kind.clone(),
+                Reply::Bytes(name),
+                Reply::count(self.len()),
+            ])
+        });
+        Reply::Several(answers.collect())
+    }
+
+    /// `UNSUBSCRIBE` and `PUNSUBSCRIBE`
+    pub(super) fn remove(&mut self, call: &Call, are_patterns: bool) -> Reply {
+        let named = || call.arguments.iter().skip(1);
+        if named().map(size).sum::<usize>() > ANSWER {
+            return too_many();
+        }
+        let names: Vec<Bytes> = match call.len() {
+            1 => self.names(are_patterns).iter().cloned().collect(),
+            _ => named().map(Bytes::from).collect(),
+        };
+        let kind = Reply::text(if are_patterns {
+            "punsubscribe"
+        } else {
+            "unsubscribe"
+        });
+        if names.is_empty() {
+            return Reply::Push(vec![kind, Reply::Nil, Reply::count(self.len())]);
+        }
+        let answers = names.into_iter().map(|name| {
+            if self.names(are_patterns).remove(&name) {
+                self.memory -= size(&name);
+            }
+            Reply::Push(vec![
+                kind.clone(),
+                Reply::Bytes(name),
+                Reply::count(self.len()),
+            ])
+        });
+        Reply::Several(answers.collect())
+    }
+
+    /// Sends a part of the new messages. Returns whether all are sent, or the error that ends the connection.
+    pub(super) fn send(
+        &mut self,
+        store: &Store,
+        output: &mut Output,
+        version: u8,
+    ) -> Result<bool, Reply> {
+        if self.len() == 0 {
+            return Ok(true);
+        }
+        let changes = store.changes.after(self.seen).ok_or(Reply::error(
+            "ERR this subscriber lags too far and has missed messages: connect again",
+        ))?;
+        let mut budget = Budget::default();
+        for (place, change) in changes {
+            while let Some((channel, message)) = self.next_message(change) {
+                if budget.steps > SLICE || !output.takes_messages() {
+                    return Ok(false);
+                }
+                budget.steps += VISIT;
+                if self.pattern.is_none() && self.channels.contains(&channel) {
+                    output.push(&[&"message".into(), &channel, &message], version);
+                }
+                let begin = self.pattern.take().map_or(Unbounded, Excluded);
+                for pattern in self.patterns.range((begin, Unbounded)) {
+                    if matches(pattern, &channel, &mut budget)? {
+                        output.push(&[&"pmessage".into(), pattern, &channel, &message], version);
+                    }
+                    if budget.steps > SLICE || !output.takes_messages() {
+                        self.pattern = Some(pattern.clone());
+                        return Ok(false);
+                    }
+                }
+                self.done += 1;
+            }
+            (self.seen, self.done) = (*place, 0);
+            budget.steps += 1;
+            if budget.steps > SLICE {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// The channel and the text of the next message about a change.
+    fn next_message(&self, Change { event, key }: &Change) -> Option<(Bytes, Bytes)> {
+        let channel = |kind: &[u8], name: &[u8]| [kind, name].concat().into();
+        match (event, self.done) {
+            (Event::Message(message), 0) => Some((key.clone(), message.clone())),
+            // Redis has no event for a flush.
+            (Event::Message(_) | Event::Flushed, _) => None,
+            _ if !self.wants_events => None,
+            (_, 0) => Some((channel(b"__keyspace@0__:", key), event.name().into())),
+            (_, 1) => Some((
+                channel(b"__keyevent@0__:", event.name().as_bytes()),
+                key.clone(),
+            )),
+            _ => None,
+        }
+    }
+}
+
+fn size(name: &[u8]) -> usize {
+    SUBSCRIPTION + name.len()
+}
+
+fn too_many() -> Reply {
+    above(
+        "answer",
+        ANSWER,
+        "the list of this connection's subscriptions",
+    )
+}

@@ -1,0 +1,135 @@
+//! `WATCH`, `MULTI` and `EXEC`.
+
+use std::collections::BTreeMap;
+
+use crate::kv::budget::{Budget, discarded, too_large};
+use crate::kv::bytes::Key;
+use crate::kv::call::Call;
+use crate::kv::command::{Read, Version, Write};
+use crate::kv::limits::above;
+use crate::kv::reply::Reply;
+use crate::kv::request::Arguments;
+use crate::kv::store::Store;
+use crate::kv::table::Spec;
+
+use super::{Connection, Work};
+
+/// The bytes of a watched key in a log entry, beside its name.
+const WATCHED: usize = 16;
+
+/// The commands between `MULTI` and `EXEC`.
+#[derive(Debug, Default)]
+pub(super) struct Queue {
+    commands: Vec<(&'static Spec, Arguments)>,
+    pub(super) size: usize,
+    /// A command was refused, so none of them will run.
+    pub(super) is_broken: bool,
+}
+
+/// The keys on which the next transaction depends.
+#[derive(Debug, Default)]
+pub(super) struct Watched {
+    keys: BTreeMap<Key, Version>,
+    size: usize,
+    /// A `WATCH` was refused. Its transaction may be in the pipeline already, and must not run unguarded.
+    pub(super) is_broken: bool,
+}
+
+impl Watched {
+    pub(super) fn memory(&self) -> usize {
+        self.size + 80 * self.keys.len()
+    }
+
+    pub(super) fn clear(&mut self) {
+        *self = Watched::default();
+    }
+
+    pub(super) fn add(&mut self, keys: Vec<Key>, store: &Store, most: usize) -> Reply {
+        for key in keys {
+            self.keys.entry(key).or_insert_with_key(|key| {
+                self.size += WATCHED + key.name().len();
+                store.keys.version(key)
+            });
+            if self.size > most {
+                self.clear();
+                self.is_broken = true;
+                return above("request", most, "the list of watched keys");
+            }
+        }
+        Reply::OK
+    }
+}
+
+impl Connection {
+    pub(super) fn enqueue(&mut self, spec: &'static Spec, arguments: Arguments) {
+        let most = self.settings.limits.request;
+        let Some(queue) = &mut self.client.queue else {
+            return;
+        };
+        queue.size += arguments.size() + size_of::<Arguments>();
+        if queue.size > most {
+            (queue.commands, queue.size) = (Vec::new(), most);
+            return self.reject(above("request", most, "the transaction"));
+        }
+        if !queue.is_broken {
+            queue.commands.push((spec, arguments));
+        }
+        self.push(Work::Done(Reply::Status("QUEUED".into())), 0);
+    }
+
+    /// `EXEC`
+    pub(super) fn execute(&mut self, call: &Call) {
+        if let Err(answer) = self.prepare(call) {
+            self.push(Work::Done(answer), 0);
+        }
+    }
+
+    fn prepare(&mut self, call: &Call) -> Result<(), Reply> {
+        let queue = self.client.queue.take();
+        let queue = queue.ok_or(Reply::error("ERR EXEC without MULTI"))?;
+        let watched = std::mem::take(&mut self.client.watched);
+        if queue.is_broken {
+            return Err(Reply::error(
+                "EXECABORT Transaction discarded because of previous errors.",
+            ));
+        }
+        if watched.is_broken {
+            return Err(Reply::Aborted);
+        }
+        let (mut own, mut steps, mut budget) = (Vec::new(), Vec::new(), Budget::default());
+        let mut size = watched.memory();
+        for (place, (spec, arguments)) in queue.commands.iter().enumerate() {
+            size += arguments.parsed_size() + size_of::<Write>();
+            match self.parse(spec, &Call { arguments, ..*call }) {
+                // The other commands may depend on a lock.
+                Work::Done(error) if spec.name.starts_with("eval") => {
+                    return Err(discarded(&error));
+                }
+                Work::Done(reply) => {
+                    let room = budget.room.checked_sub(reply.size());
+                    budget.room = room.ok_or_else(|| discarded(&too_large()))?;
+                    size += reply.size();
+                    own.push((place, reply));
+                }
+                Work::Read(read) => steps.push(Write::Read(read)),
+                Work::Write(write) => steps.push(write),
+                _ => {}
+            }
+        }
+        let watched = watched.keys.into_iter().collect();
+        let only_reads = steps.iter().map(|step| match step {
+            Write::Read(read) => Some(read.clone()),
+            _ => None,
+        });
+        let work = match only_reads.collect() {
+            Some(reads) => Work::Read(Read::Transaction(watched, reads)),
+            None => Work::Write(Write::Transaction {
+                watched,
+                steps,
+                script: None,
+            }),
+        };
+        self.push_with(work, own, size);
+        Ok(())
+    }
+}

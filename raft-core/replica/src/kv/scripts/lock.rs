@@ -1,0 +1,189 @@
+//! A lock script compares a key with a token, and then deletes or extends it. So a table describes it: one effect, and an answer
+//! for each state of the lock.
+
+use crate::kv::bytes::Key;
+use crate::kv::call::{Call, Parsed};
+use crate::kv::command::{Expiry, Only, Read, Set, When, Write};
+use crate::kv::reply::Reply;
+
+use super::recognise::follow;
+use super::tokens::{Token, tokens};
+use super::value::{Effect, Input, Recognised, Roles, Situation, State, Time};
+
+const NO_LOCK: &str = "it does not compare a key with a token, and then delete or extend it";
+
+/// The answers of a script, in the order of [`State`].
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Returns([Reply; 4]);
+
+#[derive(Debug)]
+pub(super) struct Lock {
+    key: Input,
+    token: Input,
+    table: Table,
+    /// The table that holds instead if an input has a certain text.
+    switched: Option<(Input, String, Table)>,
+}
+
+#[derive(Debug)]
+struct Table {
+    effect: Effect,
+    only: Only,
+    returns: Returns,
+}
+
+impl Table {
+    fn of(tokens: &[Token], is_switched: bool, roles: &mut Roles) -> Recognised<Table> {
+        let mut row = |state| -> Recognised<_> {
+            let mut situation = Situation {
+                state,
+                is_switched,
+                roles,
+                effect: None,
+            };
+            let answer = follow(tokens, &mut situation)?.reply()?;
+            Ok((answer, situation.effect))
+        };
+        let (missing, foreign) = (row(State::Missing)?, row(State::Foreign)?);
+        let (held, for_ever) = (row(State::Held)?, row(State::HeldForEver)?);
+        let (effect, only) = match (held.1, for_ever.1) {
+            (Some(effect), Some(same)) if effect == same => (effect, Only::Always),
+            (Some(effect @ (Effect::Expire(_) | Effect::Prolong(_))), None) => (effect, Only::With),
+            _ => return Err(NO_LOCK.into()),
+        };
+        let returns = Returns([missing.0, foreign.0, held.0, for_ever.0]);
+        Ok(Table {
+            effect,
+            only,
+            returns,
+        })
+    }
+}
+
+impl Lock {
+    pub(super) fn recognise(script: &[u8]) -> Recognised<Lock> {
+        let tokens =
+            tokens(script).ok_or("it has tables, escapes or other signs that no lock needs")?;
+        let mut roles = Roles::default();
+        let table = Table::of(&tokens, false, &mut roles)?;
+        let switched = match roles.switch.clone() {
+            Some((input, text)) => Some((input, text, Table::of(&tokens, true, &mut roles)?)),
+            None => None,
+        };
+        let (key, token) = roles.key.zip(roles.token).ok_or(NO_LOCK)?;
+        Ok(Lock {
+            key,
+            token,
+            table,
+            switched,
+        })
+    }
+
+    /// Commands that members of every version know. The first two find the state of the lock for [`translate`].
+    pub(super) fn write(&self, call: &Call) -> Parsed<Write> {
+        let key: Key = call.key(place(self.key, call)?);
+        let value = call.bytes(place(self.token, call)?);
+        let has = |input, text: &str| {
+            place(input, call).is_ok_and(|at| call.arguments.at(at) == text.as_bytes())
+        };
+        let table = match &self.switched {
+            Some((input, text, table)) if has(*input, text) => table,
+            _ => &self.table,
+        };
+        let when = When::Equal(value.clone());
+        let expire = |expiry, only, get| Write::Expire {
+            key: key.clone(),
+            expiry,
+            when: when.clone(),
+            only,
+            get,
+        };
+        // No expiry is earlier than itself, so this only compares.
+        let is_held = expire(Expiry::Keep, Only::Earlier, true);
+        let change = match table.effect {
+            Effect::Delete => Write::Delete {
+                keys: vec![key.clone()],
+                when,
+            },
+            Effect::Expire(time) => expire(
+                call.expiry(millis(time, i64::MIN, call)?, "PX")?,
+                table.only,
+                false,
+            ),
+            Effect::Prolong(time) => {
+                let millis = millis(time, 0, call)?;
+                call.expiry(millis, "PX")?;
+                expire(Expiry::Later(millis as u64), table.only, false)
+            }
+            Effect::Renew(time) => Write::Set(Set {
+                key: key.clone(),
+                value,
+                expiry: call.expiry(millis(time, 1, call)?, "PX")?,
+                when,
+                get: false,
+            }),
+        };
+        let left = Write::Read(Read::Expiry {
+            key,
+            in_seconds: false,
+            since_1970: false,
+        });
+        Ok(Write::Transaction {
+            watched: Vec::new(),
+            steps: vec![left, is_held, change],
+            script: Some(Box::new(table.returns.clone())),
+        })
+    }
+}
+
+/// The place of an input among the arguments of `EVAL`.
+fn place(input: Input, call: &Call) -> Parsed<usize> {
+    let keys = usize::try_from(call.integer(2)?);
+    let keys = keys.map_err(|_| Reply::error("ERR Number of keys can't be negative"))?;
+    let inputs = call.len() - 3;
+    match input {
+        _ if keys > inputs => Err(Reply::error(
+            "ERR Number of keys can't be greater than number of args",
+        )),
+        Input::Key(index) if index < keys => Ok(3 + index),
+        Input::Argument(index) if index < inputs - keys => Ok(3 + keys + index),
+        _ => Err(Reply::error("ERR the script needs more keys or arguments")),
+    }
+}
+
+fn millis(Time(factor, input): Time, least: i64, call: &Call) -> Parsed<i64> {
+    let number = input.map_or(Ok(1), |input| call.integer(place(input, call)?))?;
+    let millis = number.checked_mul(factor).filter(|it| *it >= least);
+    millis.ok_or_else(|| call.invalid_time())
+}
+
+/// Replaces the answers of the commands that stand for scripts by the answers of the scripts.
+pub(crate) fn translate(write: &Write, answer: &mut Reply) {
+    match (write, &mut *answer) {
+        (Write::Once { write, .. }, _) => translate(write, answer),
+        (
+            Write::Transaction {
+                script: Some(returns),
+                ..
+            },
+            Reply::Array(answers),
+        ) => {
+            let of = |state: State| &returns.0[state as usize];
+            *answer = match &answers[..] {
+                [.., error @ Reply::Error(_)] => error,
+                [Reply::Integer(-2), ..] => of(State::Missing),
+                [Reply::Integer(-1), Reply::Bytes(_), _] => of(State::HeldForEver),
+                [_, Reply::Bytes(_), _] => of(State::Held),
+                _ => of(State::Foreign),
+            }
+            .clone();
+        }
+        (Write::Transaction { steps, .. }, Reply::Array(answers)) => {
+            steps
+                .iter()
+                .zip(answers)
+                .for_each(|(step, answer)| translate(step, answer));
+        }
+        _ => {}
+    }
+}

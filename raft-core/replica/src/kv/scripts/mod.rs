@@ -1,0 +1,114 @@
+//! The scripts of lock libraries. No script runs: a member recognises it, and proposes commands with the same effect.
+
+mod known;
+mod lock;
+mod recognise;
+mod tokens;
+mod value;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::call::{Call, Parsed};
+use super::command::Write;
+use super::reply::Reply;
+use lock::Lock;
+pub(crate) use lock::{Returns, translate};
+
+/// The longest script, in bytes.
+const LONGEST: usize = 8 * 1024;
+
+/// How many scripts a member remembers. Libraries load one again after `NOSCRIPT`.
+const REMEMBERED: usize = 1_000;
+
+/// How many refused scripts wait for the log.
+const UNREPORTED: usize = 8;
+
+/// A script that is no lock script.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RefusedScript {
+    /// The name of the script. Its text may hold secrets.
+    pub sha1: String,
+    /// The part that was not recognised.
+    pub reason: String,
+}
+
+/// The scripts that the clients of a member have sent, by their SHA-1.
+#[derive(Debug, Default)]
+pub(crate) struct Scripts {
+    locks: BTreeMap<String, Lock>,
+    by_age: VecDeque<String>,
+    pub(crate) refused: u64,
+    pub(crate) unreported: Vec<RefusedScript>,
+}
+
+impl Scripts {
+    pub(crate) fn len(&self) -> usize {
+        self.locks.len()
+    }
+
+    pub(crate) fn has(&self, name: &[u8]) -> bool {
+        let name = String::from_utf8_lossy(name).to_ascii_lowercase();
+        self.locks.contains_key(&name) || known::find(&name).is_some()
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.locks.clear();
+        self.by_age.clear();
+    }
+
+    /// Returns the name of the script.
+    pub(crate) fn load(&mut self, text: &[u8]) -> Parsed<String> {
+        let sha1 = sha1_smol::Sha1::from(text).digest().to_string();
+        if self.has(sha1.as_bytes()) {
+            return Ok(sha1);
+        }
+        let lock = match text.len() {
+            ..=LONGEST => Lock::recognise(text),
+            _ => Err(format!("it has more than {LONGEST} bytes")),
+        };
+        let lock = lock.map_err(|reason| self.refuse(sha1.clone(), reason))?;
+        if self.by_age.len() == REMEMBERED
+            && let Some(oldest) = self.by_age.pop_front()
+        {
+            self.locks.remove(&oldest);
+        }
+        self.by_age.push_back(sha1.clone());
+        self.locks.insert(sha1.clone(), lock);
+        Ok(sha1)
+    }
+
+    fn refuse(&mut self, sha1: String, reason: String) -> Reply {
+        let text = format!(
+            "ERR this store runs no Lua, and this script is no known lock script: {reason}. Use SET with IFEQ, DELEX or a transaction"
+        );
+        let script = RefusedScript { sha1, reason };
+        self.refused += 1;
+        if self.unreported.len() < UNREPORTED && !self.unreported.contains(&script) {
+            self.unreported.push(script);
+        }
+        Reply::Error(text.into())
+    }
+
+    fn write(&self, name: &str, call: &Call) -> Parsed<Write> {
+        match (self.locks.get(name), known::find(name)) {
+            (Some(lock), _) => lock.write(call),
+            (_, Some(script)) => known::write(script, call),
+            _ => Err(Reply::error("NOSCRIPT No matching script.")),
+        }
+    }
+}
+
+/// `EVAL script number-of-keys key... argument...`
+pub(crate) fn by_text(call: &Call) -> Parsed<Write> {
+    let mut scripts = call.shared.scripts();
+    let name = scripts.load(call.arguments.at(1))?;
+    scripts.write(&name, call)
+}
+
+/// `EVALSHA sha1 number-of-keys key... argument...`
+pub(crate) fn by_name(call: &Call) -> Parsed<Write> {
+    call.shared
+        .scripts()
+        .write(&call.word(1).to_ascii_lowercase(), call)
+}

@@ -1,0 +1,66 @@
+//! The tokens of a script, without its spacing, quotes and comments.
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Token<'a> {
+    /// A keyword, a name or an operator.
+    Word(&'a str),
+    Text(&'a str),
+    Number(i64),
+}
+
+/// The longer ones come first.
+const SIGNS: [&str; 17] = [
+    "==", "~=", "<=", ">=", "<", ">", "=", "(", ")", "[", "]", ",", ".", ";", "+", "-", "*",
+];
+
+/// None if the script has a token that no lock needs.
+pub(super) fn tokens(script: &[u8]) -> Option<Vec<Token<'_>>> {
+    let mut rest = std::str::from_utf8(script)
+        .ok()?
+        .trim_start_matches('\u{feff}');
+    let mut tokens = Vec::new();
+    let is_word = |it: char| it.is_ascii_alphanumeric() || it == '_';
+    loop {
+        rest = rest.trim_ascii_start();
+        let Some(first) = rest.chars().next() else {
+            return Some(tokens);
+        };
+        let token;
+        if let Some(comment) = rest.strip_prefix("--") {
+            rest = match long_bracket(comment) {
+                Some(end) => comment.split_once(&end)?.1,
+                None => comment.trim_start_matches(|it| it != '\n' && it != '\r'),
+            };
+            continue;
+        } else if let Some(end) = long_bracket(rest) {
+            (token, rest) = text(&rest[end.len()..], &end)?;
+        } else if first == '"' || first == '\'' {
+            (token, rest) = text(&rest[1..], &rest[..1])?;
+        } else if is_word(first) {
+            let word;
+            (word, rest) = rest.split_at(rest.find(|it| !is_word(it)).unwrap_or(rest.len()));
+            token = match first.is_ascii_digit() {
+                // Lua rounds longer numbers.
+                true => Token::Number(word.parse().ok().filter(|_| word.len() < 15)?),
+                false => Token::Word(word),
+            };
+        } else {
+            let sign = SIGNS.into_iter().find(|sign| rest.starts_with(sign))?;
+            (token, rest) = (Token::Word(sign), &rest[sign.len()..]);
+        }
+        tokens.push(token);
+    }
+}
+
+/// If `text` begins with a bracket such as `[[` or `[=[`: the bracket that closes it.
+fn long_bracket(text: &str) -> Option<String> {
+    let inner = text.strip_prefix('[')?;
+    let rest = inner.trim_start_matches('=');
+    rest.starts_with('[')
+        .then(|| format!("]{}]", &inner[..inner.len() - rest.len()]))
+}
+
+fn text<'a>(rest: &'a str, end: &str) -> Option<(Token<'a>, &'a str)> {
+    let (text, rest) = rest.split_once(end)?;
+    (!text.contains(['\\', '\n', '\r'])).then_some((Token::Text(text), rest))
+}

@@ -1,0 +1,168 @@
+//! The state that the connections of one member share. None of it is replicated.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use super::connection::Now;
+use super::limits::{Limits, once_memory};
+use super::scripts::{RefusedScript, Scripts};
+use super::store::{Garbage, Store, micros};
+
+/// How many keys one call of [`Shared::tidy`] frees.
+const FREED_AT_ONCE: usize = 5_000;
+
+/// How many copies of the keys may wait to be freed. A further one is freed at once.
+const COPIES: usize = 16;
+
+/// The clock, the counters and the scripts of one member: see [`Connection::sharing`](super::Connection::sharing).
+#[derive(Debug, Default)]
+pub struct Shared {
+    /// In microseconds, plus one. 0 if the driver does not tell it.
+    uptime: AtomicU64,
+    pub(crate) counters: Counters,
+    load: Mutex<Load>,
+    scripts: Mutex<Scripts>,
+    garbage: Mutex<Vec<Garbage>>,
+}
+
+/// The figures of `INFO` that only a driver knows.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Load {
+    /// The limit of connections.
+    pub most_connections: usize,
+    /// The connections that were refused at that limit.
+    pub rejected: u64,
+    /// The memory of all clients.
+    pub memory: usize,
+    /// The clients that were disconnected at the limit `clients`.
+    pub evicted: u64,
+    /// The [version](crate::Replica::version) that all members know.
+    pub version: u32,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Counters {
+    pub(crate) connected: Counter,
+    pub(crate) blocked: Counter,
+    pub(crate) subscribed: Counter,
+    pub(crate) connections: Counter,
+    pub(crate) commands: Counter,
+    pub(crate) errors: Counter,
+    pub(crate) received: Counter,
+    pub(crate) sent: Counter,
+    pub(crate) hits: Counter,
+    pub(crate) misses: Counter,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Counter(AtomicU64);
+
+impl Counter {
+    pub(crate) fn add(&self, count: usize) {
+        self.0.fetch_add(count as u64, Relaxed);
+    }
+
+    /// Counts a client that has entered a state or left it.
+    pub(crate) fn change(&self, was_in: bool, is_in: bool) {
+        match (was_in, is_in) {
+            (false, true) => self.add(1),
+            (true, false) => drop(self.0.fetch_sub(1, Relaxed)),
+            _ => {}
+        }
+    }
+
+    pub(crate) fn get(&self) -> u64 {
+        self.0.load(Relaxed)
+    }
+}
+
+impl Shared {
+    /// Tells the time since the server started, by a monotonic clock, before a connection is served. Without it, timeouts run by
+    /// [`Now::cluster`], which a new leader sets back.
+    pub fn set_uptime(&self, uptime: Duration) {
+        self.uptime.store(micros(uptime) + 1, Relaxed);
+    }
+
+    /// Tells the figures for `INFO`.
+    pub fn set_load(&self, load: Load) {
+        *lock(&self.load) = load;
+    }
+
+    /// The scripts that were refused since the last call, for the log. Of a flood, only the first few.
+    pub fn take_refused_scripts(&self) -> Vec<RefusedScript> {
+        std::mem::take(&mut self.scripts().unreported)
+    }
+
+    /// Frees a part of the old values that finished scans have left. Call it every few milliseconds.
+    pub fn tidy(&self) {
+        Garbage::free(&mut lock(&self.garbage), FREED_AT_ONCE);
+    }
+
+    pub(crate) fn discard(&self, keys: Garbage) {
+        let mut garbage = lock(&self.garbage);
+        garbage.push(keys);
+        Garbage::free(&mut garbage, FREED_AT_ONCE);
+        garbage.truncate(COPIES);
+    }
+
+    pub(crate) fn scripts(&self) -> MutexGuard<'_, Scripts> {
+        lock(&self.scripts)
+    }
+
+    /// The time for timeouts.
+    pub(crate) fn time(&self, now: &Now) -> Duration {
+        let uptime = self.uptime.load(Relaxed).checked_sub(1);
+        uptime.map_or(now.cluster, Duration::from_micros)
+    }
+
+    /// This member's own fields of `INFO`, with their sections.
+    pub(crate) fn info(
+        &self,
+        store: &Store,
+        limits: &Limits,
+        now: &Now,
+    ) -> Vec<(&'static str, &'static str, u64)> {
+        let (counters, load) = (&self.counters, *lock(&self.load));
+        let (uptime, (keys, answers)) = (self.time(now).as_secs(), store.memory());
+        let scripts = self.scripts();
+        vec![
+            ("Server", "uptime_in_seconds", uptime),
+            ("Server", "uptime_in_days", uptime / 86_400),
+            ("Server", "store_version", load.version.into()),
+            ("Clients", "connected_clients", counters.connected.get()),
+            ("Clients", "blocked_clients", counters.blocked.get()),
+            ("Clients", "pubsub_clients", counters.subscribed.get()),
+            ("Clients", "maxclients", load.most_connections as u64),
+            ("Memory", "used_memory_dataset", keys),
+            ("Memory", "used_memory_once", answers),
+            ("Memory", "maxmemory", limits.memory),
+            ("Memory", "maxmemory_once", once_memory(limits.memory)),
+            ("Memory", "mem_clients_normal", load.memory as u64),
+            ("Memory", "number_of_cached_scripts", scripts.len() as u64),
+            (
+                "Stats",
+                "total_connections_received",
+                counters.connections.get(),
+            ),
+            ("Stats", "total_commands_processed", counters.commands.get()),
+            ("Stats", "total_net_input_bytes", counters.received.get()),
+            ("Stats", "total_net_output_bytes", counters.sent.get()),
+            ("Stats", "total_error_replies", counters.errors.get()),
+            ("Stats", "rejected_connections", load.rejected),
+            ("Stats", "evicted_clients", load.evicted),
+            ("Stats", "expired_keys", store.changes.expired),
+            // A full store refuses writes instead.
+            ("Stats", "evicted_keys", 0),
+            ("Stats", "keyspace_hits", counters.hits.get()),
+            ("Stats", "keyspace_misses", counters.misses.get()),
+            ("Stats", "refused_scripts", scripts.refused),
+        ]
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

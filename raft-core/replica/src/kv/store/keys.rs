@@ -1,0 +1,170 @@
+//! The keys with their values and expiries.
+
+use std::sync::Arc;
+
+use crate::kv::bytes::{Bytes, Key};
+use crate::kv::command::Version;
+use crate::kv::map::Map;
+
+use super::{ENTRY, MISSING, NEVER};
+
+/// All keys. A clone is cheap.
+#[derive(Clone, Debug)]
+pub(crate) struct Keys {
+    /// Includes the keys that are overdue.
+    pub(super) entries: Map<Key, Entry>,
+    /// The keys that expire, by the cluster's time in microseconds. The values are milliseconds since 1970, for clients that ask for them.
+    pub(super) expiring: Map<(u64, Key), u64>,
+    pub(super) memory: u64,
+    /// For missing keys: the last log entry that created one of those that share the number.
+    pub(super) created: Arc<Vec<u64>>,
+    /// Keys that were due before this time are overdue: no command sees them, though they are not removed yet. 0 in version 1.
+    pub(super) horizon: u64,
+    overdue: usize,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Entry {
+    pub(super) value: Bytes,
+    /// The cluster's time in microseconds at which the entry expires, or [`NEVER`].
+    pub(super) due: u64,
+    /// The last log entry that changed it.
+    pub(super) index: u64,
+}
+
+impl Entry {
+    fn memory(&self, key: &Key) -> u64 {
+        ENTRY + key.name().len() as u64 + self.value.len() as u64
+    }
+}
+
+/// Keys that nobody reads any more. They are freed in parts, because a million of them take a second.
+#[derive(Clone, Debug)]
+pub(crate) struct Garbage(Map<Key, Entry>, Map<(u64, Key), u64>);
+
+impl Garbage {
+    /// Frees about so many keys of a heap.
+    pub(crate) fn free(heap: &mut Vec<Garbage>, mut count: usize) {
+        while count > 0
+            && let Some(Garbage(entries, expiring)) = heap.last_mut()
+        {
+            count = entries.free(count).min(expiring.free(count));
+            if entries.len() + expiring.len() == 0 {
+                heap.pop();
+            }
+        }
+    }
+}
+
+impl Default for Keys {
+    fn default() -> Self {
+        Keys {
+            entries: Map::default(),
+            expiring: Map::default(),
+            memory: 0,
+            created: Arc::new(vec![0; MISSING]),
+            horizon: 0,
+            overdue: 0,
+        }
+    }
+}
+
+impl Keys {
+    pub(super) fn get(&self, key: &Key) -> Option<&Entry> {
+        self.entries.get(key).filter(|entry| self.is_live(entry))
+    }
+
+    pub(super) fn is_live(&self, entry: &Entry) -> bool {
+        entry.due >= self.horizon
+    }
+
+    pub(super) fn is_overdue(&self, key: &Key) -> bool {
+        self.overdue > 0 && self.entries.get(key).is_some_and(|it| !self.is_live(it))
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.entries.len() - self.overdue
+    }
+
+    pub(super) fn with_expiry(&self) -> usize {
+        self.expiring.len() - self.overdue
+    }
+
+    pub(super) fn memory_of(&self, key: &Key) -> u64 {
+        self.entries.get(key).map_or(0, |entry| entry.memory(key))
+    }
+
+    /// Hides the keys that were due before `horizon`.
+    pub(super) fn advance(&mut self, horizon: u64) {
+        let live = self.expiring.from(&(self.horizon, Key::first(0)));
+        self.overdue += live.take_while(|((due, _), _)| *due < horizon).count();
+        self.horizon = self.horizon.max(horizon);
+    }
+
+    pub(crate) fn clear(&mut self) -> Garbage {
+        (self.memory, self.overdue) = (0, 0);
+        Garbage(
+            std::mem::take(&mut self.entries),
+            std::mem::take(&mut self.expiring),
+        )
+    }
+
+    pub(super) fn remove(&mut self, key: &Key) -> Option<Entry> {
+        let entry = self.entries.remove(key)?;
+        self.memory -= entry.memory(key);
+        self.overdue -= usize::from(!self.is_live(&entry));
+        if entry.due != NEVER {
+            self.expiring.remove(&(entry.due, key.clone()));
+        }
+        Some(entry)
+    }
+
+    /// Adds or replaces an entry. `unix` is the time at which it expires.
+    pub(super) fn put(&mut self, key: Key, entry: Entry, unix: u64) {
+        self.memory += entry.memory(&key);
+        self.overdue += usize::from(!self.is_live(&entry));
+        if entry.due != NEVER {
+            self.expiring.insert((entry.due, key.clone()), unix);
+        }
+        let (due, index, place) = (entry.due, entry.index, place_of(&key));
+        match self.entries.insert(key.clone(), entry) {
+            Some(old) => {
+                self.memory -= old.memory(&key);
+                self.overdue -= usize::from(!self.is_live(&old));
+                if old.due != NEVER && old.due != due {
+                    self.expiring.remove(&(old.due, key));
+                }
+            }
+            None => Arc::make_mut(&mut self.created)[place] = index,
+        }
+    }
+
+    /// When a key expires, in milliseconds since 1970. 0 if it does not.
+    pub(super) fn unix_expiry(&self, key: &Key, entry: &Entry) -> u64 {
+        let unix = self.expiring.get(&(entry.due, key.clone()));
+        unix.copied().unwrap_or(0)
+    }
+
+    pub(crate) fn version(&self, key: &Key) -> Version {
+        match self.get(key) {
+            Some(entry) => Version {
+                exists: true,
+                index: entry.index,
+            },
+            None => Version {
+                exists: false,
+                index: self.created[place_of(key)],
+            },
+        }
+    }
+
+    pub(super) fn is_unchanged(&self, watched: &[(Key, Version)]) -> bool {
+        let mut watched = watched.iter();
+        watched.all(|(key, version)| self.version(key) == *version)
+    }
+}
+
+/// The number of a missing key.
+fn place_of(key: &Key) -> usize {
+    key.hash() as usize % MISSING
+}

@@ -1,0 +1,103 @@
+//! New rules begin at one entry, once all members know them.
+
+use raft_core::{LogIndex, LogPosition, NodeId, Term};
+use raft_replica::kv::{Command, Next, Reply, Store};
+use raft_replica::{At, Replica, Session, Stamp, StateMachine, Storage};
+use serde::{Deserialize, Serialize};
+
+use super::member::Member;
+
+/// A program that knows only version 1. `replay.rs` shows that it equals the released one.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+struct Old(Store);
+
+impl StateMachine for Old {
+    type Command = Command;
+    type Answer = Vec<Reply>;
+
+    fn apply(&mut self, command: Command, at: &At) -> Vec<Reply> {
+        self.0.apply(command, &At { version: 1, ..*at })
+    }
+}
+
+type Log = Vec<(LogPosition, Vec<u8>)>;
+
+fn commit<S: StateMachine<Answer = Vec<Reply>>>(
+    session: &mut Session<S>,
+    leader: &mut Replica<Store>,
+    log: &mut Log,
+) {
+    while let Some(request) = session.request() {
+        let stamp = Stamp {
+            version: leader.known_to([NodeId(1), NodeId(2)]),
+            ..Stamp::default()
+        };
+        let position = LogPosition {
+            term: Term(1),
+            index: LogIndex(log.len() as u64 + 1),
+        };
+        let entry = stamp.entry(&request);
+        session.receive(&leader.apply(position, &entry).unwrap());
+        log.push((position, entry));
+    }
+}
+
+fn replay<S: Storage + Serialize>(
+    replica: &mut Replica<S>,
+    log: &[(LogPosition, Vec<u8>)],
+) -> Vec<u8> {
+    for (position, entry) in log {
+        replica.apply(*position, entry).unwrap();
+    }
+    rmp_serde::to_vec_named(replica.state()).unwrap()
+}
+
+#[test]
+fn old_and_new_members_agree_through_an_upgrade() {
+    let (mut leader, mut log) = (Member::new(), Log::new());
+    let mut client = leader.connect_limited(|limits| limits.value = 3);
+    let mut session = Session::<Store>::new(Some(NodeId(1)), 1);
+    let mut count = |leader: &mut Member, log: &mut Log| {
+        client.receive(b"MULTI\nINCR n\nAPPEND n 000\nEXEC\n");
+        let Next::Propose(command) = client.next(&leader.now) else {
+            panic!("no change")
+        };
+        let ticket = session.submit(command);
+        commit(&mut session, &mut leader.replica, log);
+        client.answer(session.answer(ticket).unwrap());
+        leader
+            .run(&mut client, "GET n")
+            .lines()
+            .last()
+            .unwrap()
+            .to_owned()
+    };
+    commit(
+        &mut Session::<Old>::new(Some(NodeId(2)), 2),
+        &mut leader.replica,
+        &mut log,
+    );
+    assert_eq!(count(&mut leader, &mut log), "1", "the old rule holds");
+    let mut old = Replica::open(Old::default()).unwrap();
+    assert_eq!(replay(&mut old, &log), replay(&mut leader.replica, &[]));
+    let mut image = Vec::new();
+    leader.replica.image().unwrap()(&mut image).unwrap();
+    old.restore(&image[..]).unwrap();
+
+    commit(
+        &mut Session::<Store>::new(Some(NodeId(2)), 3),
+        &mut leader.replica,
+        &mut log,
+    );
+    assert_eq!(
+        count(&mut leader, &mut log),
+        "1",
+        "the transaction is undone"
+    );
+    let [mut from_log, mut from_image] = [(); 2].map(|()| Replica::open(Store::default()).unwrap());
+    from_image.restore(&image[..]).unwrap();
+    let state = replay(&mut leader.replica, &[]);
+    assert_eq!(replay(&mut from_log, &log), state);
+    assert_eq!(replay(&mut from_image, &log), state);
+}
