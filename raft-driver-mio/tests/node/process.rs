@@ -168,10 +168,10 @@ fn a_file_gives_the_same_options_and_the_command_line_wins() {
         ("heartbeat = 10", ["`10`", "a number and a unit"]),
         ("election-timeout = 1.5", ["`1.5`", "as in 50ms"]),
         (
-            "listen = \"localhost:7401\"",
-            ["`localhost:7401`", "A host name is no address"],
+            "listen = \"host.example:7401\"",
+            ["`host.example:7401`", "A host name is no address"],
         ),
-        ("alone = 1", ["alone", "node.toml"]),
+        ("alone = 2", ["alone", "node.toml"]),
     ] {
         fs::write(&file, text).expect("a file");
         let output = output(&command);

@@ -65,7 +65,7 @@ fn wrong_options_are_named_with_a_remedy() {
     );
     for (option, part) in [
         ("--heartbeat=50", "50ms"),
-        ("--listen=localhost:7401", "A host name is no address"),
+        ("--listen=host.example:7401", "A host name is no address"),
     ] {
         let output = output(&["node", option]);
         assert_eq!(output.status.code(), Some(2));

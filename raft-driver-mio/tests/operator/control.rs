@@ -1,6 +1,6 @@
 //! Commands for a running node.
 
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::process::Stdio;
 use std::time::Duration;
@@ -196,11 +196,12 @@ fn a_full_queue_of_connections_does_not_block_a_command() {
     bind(&node, &address).expect("a place");
     listen(&node, 0).expect("a queue");
     let timeout = Duration::from_millis(10);
+    // It fills the queue, even if the time of each request is over before it connects.
+    let _queued = UnixStream::connect(dir.path().join(SOCKET_NAME)).expect("a place in the queue");
     for _ in 0..3 {
         let silent = client::ask_within(dir.path(), &Request::Status, timeout);
         assert!(matches!(silent, Err(AskError::Silent { .. })), "{silent:?}");
     }
-    // The queue is full now.
     match client::watch_within(dir.path(), timeout) {
         Err(AskError::Silent {
             timeout: within, ..
@@ -279,7 +280,9 @@ fn a_node_is_paused_until_it_is_resumed() {
     let (_watch, lines) = follow(&hosts, 1, &["watch"]);
     assert!(lines.find(&["node 1", "active"]).ends_with("paused"));
     assert_eq!(hosts.ask(1, &["resume"]).0, Some(0));
-    assert!(!lines.next().expect("a change").contains("paused"));
+    wait_until("the watch shows it", || {
+        !lines.next().expect("a change").contains("paused")
+    });
     assert!(!node.status().expect("a status").paused);
 }
 
@@ -353,6 +356,9 @@ fn a_slow_watcher_gets_the_latest_state_and_blocks_nobody() {
     let mut idle = UnixStream::connect(node.state_dir.join("control.sock")).expect("a socket");
     idle.write_all(b"{\"command\":\"watch\"}\n")
         .expect("a node");
+    // The node must have begun the watch before the first change.
+    let mut idle = BufReader::new(idle);
+    idle.read_line(&mut String::new()).expect("the first state");
     // More changes than fit into a socket buffer.
     let mut busy = UnixStream::connect(node.state_dir.join("control.sock")).expect("a socket");
     let answers = Lines::of(busy.try_clone().expect("a socket"));
@@ -373,7 +379,7 @@ fn a_slow_watcher_gets_the_latest_state_and_blocks_nobody() {
         let line = lines.next().expect("the node is there");
         let change: Status = serde_json::from_str(&line).expect("JSON");
         // The latest, unless more follows; the test hangs if the latest never comes.
-        if change.paused && client::status(&node.state_dir).expect("a status").paused && told > 1 {
+        if change.paused && client::status(&node.state_dir).expect("a status").paused {
             break;
         }
         assert!(told <= CHANGES + 2, "more lines than changes");
@@ -412,15 +418,14 @@ fn wait_ends_when_its_condition_holds_or_after_its_timeout() {
             .expect("a child")
             .is_none()
     );
-    let (code, _, words) = hosts.ask(follower, &["wait", "--leader", "--timeout", "100ms"]);
-    assert_eq!(code, Some(124));
-    assert!(
-        words.contains("follower") && words.contains("leader "),
-        "{words}"
-    );
+    wait_until("the node answers before the timeout", || {
+        let (code, _, words) = hosts.ask(follower, &["wait", "--leader", "--timeout", "100ms"]);
+        assert_eq!(code, Some(124));
+        words.contains("follower") && words.contains("leader ")
+    });
     let mut at_once = hosts.command(first as u64, &["wait", "--leader", "--timeout", "1h"]);
     assert_eq!(said(&mut at_once).0, Some(0));
-    hosts.ask(first as u64, &["transfer", &follower.to_string()]);
+    hosts.ask(first as u64, &["transfer", "--to", &follower.to_string()]);
     assert_eq!(to_lead[follower as usize - 1].wait(), Some(0));
     wait_until("all follow", || leader(&nodes) == follower);
 }

@@ -5,6 +5,9 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 
+use raft_driver_mio::control::Request;
+
+use super::QUICK;
 use crate::common::hosts::{Hosts, Lines, Node, Process, leader, raft, said, take_leader};
 
 /// The option of a node and of its clients. TCP and UDP may have the same address.
@@ -22,7 +25,7 @@ fn run(arguments: &[&str]) -> (i32, String) {
 fn one() -> (Hosts, Node, String) {
     let hosts = Hosts::steady(1);
     let at = at(&hosts, 1);
-    let node = hosts.start(1, &[&at]);
+    let node = hosts.start(1, &[&at, QUICK]);
     node.line(&["kv_ready"]);
     (hosts, node, at)
 }
@@ -44,7 +47,7 @@ fn an_operator_reads_and_changes_keys() {
         command.env("CREDENTIALS_DIRECTORY", hosts.dir.path());
         command
     };
-    let command = hosts.member("node", 1, &["--config", &config]);
+    let command = hosts.member("node", 1, &["--config", &config, QUICK]);
     let node = Node::spawn(with_credentials(command), 1, hosts.state_dir(1));
     node.line(&["kv_ready"]);
     let kv = |arguments: &[&str]| {
@@ -58,7 +61,7 @@ fn an_operator_reads_and_changes_keys() {
     assert_eq!(kv(&["del", "a"]), done(""));
     assert_eq!(kv(&["get", "a"]), (1, String::new()));
     assert_eq!(kv(&["set", "a", "1", "--ttl=1ms"]), done(""));
-    crate::common::wait_until("the key has ended", || kv(&["get", "a"]).0 == 1);
+    crate::common::wait_until("the key has expired", || kv(&["get", "a"]).0 == 1);
 
     for command in ["get", "watch"] {
         let (status, error) = run(&["kv", command, "a", &at(&hosts, 1)]);
@@ -98,8 +101,9 @@ fn a_restored_store_is_the_one_of_the_backup() {
     ] {
         send(command);
     }
-    for key in 0..5_000 {
-        send(&format!("SET key:{key} {key}\r\n"));
+    for first in (0..5_000).step_by(500) {
+        let pairs = (first..first + 500).map(|key| format!(" key:{key} {key}"));
+        send(&format!("MSET{}\r\n", pairs.collect::<String>()));
     }
     let [first, second] = ["first", "second"].map(|name| hosts.path(name));
     fs::write(&first, "an older backup").expect("a file");
@@ -182,7 +186,8 @@ fn a_backup_replaces_what_a_killed_one_has_left() {
     for _ in 0..2 {
         let mut backup = Process(raft(["backup", &file, &silent]).spawn().expect("a process"));
         let (socket, _) = store.accept().expect("a client");
-        assert_eq!(request(&mut BufReader::new(socket))[1], "SCAN");
+        // The socket stays open, or the command would end and clean up before it is killed.
+        assert_eq!(request(&mut BufReader::new(&socket))[1], "SCAN");
         backup.kill();
     }
     let names = || {
@@ -195,7 +200,7 @@ fn a_backup_replaces_what_a_killed_one_has_left() {
     assert_eq!(names(), ["backup"]);
 }
 
-/// The store forgets old changes. Whoever waits for quiet keys must not ask for changes behind an old one.
+/// The store forgets old changes. So a watch of quiet keys must not keep an old position.
 #[test]
 fn a_watch_of_quiet_keys_goes_on_from_the_latest_change() {
     let store = TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -226,8 +231,8 @@ fn a_watch_of_quiet_keys_goes_on_from_the_latest_change() {
 /// Without files, it could not write its state, and would end.
 #[test]
 fn a_member_keeps_files_for_itself() {
-    let hosts = Hosts::steady(1);
-    let node = hosts.member("node", 1, &[&at(&hosts, 1)]);
+    let hosts = Hosts::new(1);
+    let node = hosts.member("node", 1, &[&at(&hosts, 1), QUICK]);
     let mut limited = Command::new("sh");
     limited.args(["-c", "ulimit -n 210; exec \"$0\" \"$@\""]);
     limited.arg(node.get_program()).args(node.get_args());
@@ -250,8 +255,8 @@ fn a_member_keeps_files_for_itself() {
 
 #[test]
 fn a_watch_goes_on_after_a_failover_and_a_restart() {
-    let hosts = Hosts::steady(3);
-    let start = |id| hosts.start(id, &[&at(&hosts, id)]);
+    let hosts = Hosts::new(3);
+    let start = |id| hosts.start(id, &[&at(&hosts, id), "--election-timeout=500ms"]);
     let mut nodes: Vec<Node> = (1..=3).map(start).collect();
     leader(&nodes);
     let set = |id, key: &str, value: &str| {
@@ -280,4 +285,66 @@ fn a_watch_goes_on_after_a_failover_and_a_restart() {
     assert_eq!(next(), r#"{"key":"c/a","value":"3"}"#);
     set(other, "c/c", "1");
     assert_eq!(next(), r#"{"key":"c/c","value":"1"}"#);
+}
+
+#[test]
+fn a_watch_reports_a_member_that_is_cut_off_and_ends_on_a_removed_one() {
+    let hosts = Hosts::new(3);
+    let nodes = [1, 2, 3].map(|id| hosts.start(id, &[&at(&hosts, id), "--election-timeout=500ms"]));
+    leader(&nodes);
+    let set = |value| assert_eq!(run(&["kv", "set", "a", value, &at(&hosts, 1)]), done(""));
+    set("old");
+    let mut command = raft(["kv", "watch", "a", &at(&hosts, 3)]);
+    let child = command
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn();
+    let mut watch = Process(child.expect("the program runs"));
+    let values = Lines::of(watch.0.stdout.take().expect("a pipe"));
+    let errors = Lines::of(watch.0.stderr.take().expect("a pipe"));
+    values.find(&["old"]);
+    nodes[2].ask(&Request::Isolate { on: true });
+    set("new");
+    errors.find(&["may be out of date"]);
+    nodes[2].ask(&Request::Isolate { on: false });
+    errors.find(&["answers again"]);
+    values.find(&["new"]);
+    assert_eq!(hosts.ask(1, &["remove", "3"]).0, Some(0));
+    errors.find(&["removed"]);
+    assert_eq!(watch.wait(), Some(3));
+}
+
+#[test]
+fn the_limits_of_the_store_are_options() {
+    let hosts = Hosts::new(1);
+    let (at, file) = (at(&hosts, 1), hosts.path("file"));
+    let (code, words) = hosts.refusal(1, &["--init", &at, "--kv-max-request=64MiB"]);
+    assert!(code == Some(78) && !hosts.state_dir(1).exists(), "{words}");
+    fs::write(&file, "kv-max-key = 3").expect("a file");
+    let mut command = hosts.member(
+        "node",
+        1,
+        &[&at, QUICK, "--config", &file, "--kv-max-connections=1"],
+    );
+    command.env("RAFT_KV_MAX_VALUE", "2MiB");
+    let node = Node::spawn(command, 1, hosts.state_dir(1));
+    node.line(&["kv_ready"]);
+    let connect = || TcpStream::connect(hosts.address(1)).expect("a server");
+    let mut client = connect();
+    let answers = Lines::of(client.try_clone().expect("a socket"));
+    for (key, size, part) in [
+        ("abc", 2 << 20, "+OK"),
+        ("abcd", 1, "`key`, 3 "),
+        ("a", (2 << 20) + 1, "`value`"),
+    ] {
+        let (length, value) = (key.len(), "v".repeat(size));
+        write!(
+            client,
+            "*3\r\n$3\r\nSET\r\n${length}\r\n{key}\r\n${size}\r\n{value}\r\n"
+        )
+        .expect("sent");
+        let answer = answers.next().expect("an answer");
+        assert!(answer.contains(part), "{answer}");
+    }
+    Lines::of(connect()).find(&["-ERR 1 client"]);
 }

@@ -28,6 +28,13 @@ fn voters(hosts: &Hosts, id: u64) -> Vec<u64> {
     voters.map(|member| member.id.0).collect()
 }
 
+/// A change is done when a majority has it, so this member may still lag.
+fn wait_for_voters(hosts: &Hosts, id: u64, expected: &[u64]) {
+    wait_until("the member knows the voters", || {
+        voters(hosts, id) == expected
+    });
+}
+
 #[test]
 fn a_host_that_lost_its_disk_comes_back_with_the_command_that_its_error_names() {
     let hosts = Hosts::steady(3);
@@ -51,10 +58,12 @@ fn a_host_that_lost_its_disk_comes_back_with_the_command_that_its_error_names() 
     let _fourth = join(&hosts, 4, &hosts.address(3));
     // The hosts have the same state directory, except in this test.
     let command = command.replace(&hosts.path(3), &hosts.path(1));
-    let (code, text, words) = said(&mut raft(command.split(' ')));
+    let (code, text, words) = said(&mut raft(shlex::split(&command).expect("words")));
     assert_eq!(code, Some(0), "{words}");
     assert_eq!(text, "node 4 votes\nnode 3 is no member\n");
-    assert_eq!(voters(&hosts, 4), [1, 2, 4]);
+    for id in [2, 4] {
+        wait_for_voters(&hosts, id, &[1, 2, 4]);
+    }
     let (_, table, _) = hosts.ask(2, &["members"]);
     let row = table
         .lines()
@@ -105,7 +114,7 @@ fn a_change_goes_on_when_it_is_repeated_on_another_member() {
     let again = hosts.ask(4, &["replace", &first.to_string(), &fourth]);
     assert_eq!(again.0, Some(0), "{}", again.2);
     let left: Vec<u64> = (1..=4).filter(|id| *id != first).collect();
-    assert_eq!(voters(&hosts, 4), left);
+    wait_for_voters(&hosts, 4, &left);
     nodes[first as usize - 1].line(&["event=removed", "stop it"]);
     let (_, text, _) = hosts.ask(first, &["status"]);
     assert!(text.contains("removed from the cluster"), "{text}");
@@ -146,14 +155,15 @@ fn a_member_stays_while_the_others_have_no_majority() {
     let first = leader(&nodes);
     let (dead, other) = (first % 3 + 1, (first + 1) % 3 + 1);
     nodes[dead as usize - 1].kill();
-    wait_until("the leader misses the dead node", || {
-        let status = nodes[first as usize - 1].status().expect("a status");
-        let peer = status.peers.iter().find(|peer| peer.id.0 == dead);
-        peer.and_then(|peer| peer.last_ack_seconds) > Some(4.0)
+    // The leader counts rounds, not seconds: an election timeout has 40.
+    let round = || nodes[first as usize - 1].status().expect("a status").round.0;
+    let killed = round();
+    wait_until("the leader misses the dead node", || round() > killed + 45);
+    wait_until("the command has the reason before its timeout", || {
+        let (code, _, words) = hosts.ask(first, &["remove", &other.to_string(), "--timeout=200ms"]);
+        assert_eq!(code, Some(124), "{words}");
+        words.contains("too few of the voters")
     });
-    let (code, _, words) = hosts.ask(first, &["remove", &other.to_string(), "--timeout=200ms"]);
-    assert_eq!(code, Some(124), "{words}");
-    assert!(words.contains("too few of the voters"), "{words}");
     // The dead one can go.
     let (code, _, words) = hosts.ask(first, &["remove", &dead.to_string()]);
     assert_eq!(code, Some(0), "{words}");
@@ -193,7 +203,7 @@ fn a_survivor_goes_on_alone_and_others_join_it() {
     let _fourth = join(&hosts, 4, &hosts.address(4));
     let (code, _, words) = hosts.ask(1, &["add", &format!("4={}", hosts.address(4))]);
     assert_eq!(code, Some(0), "{words}");
-    assert_eq!(voters(&hosts, 4), [1, 4]);
+    wait_for_voters(&hosts, 4, &[1, 4]);
     // The lost nodes may have voted since.
     let (code, _, words) = hosts.ask(1, &["add", &format!("2={}", hosts.address(2))]);
     assert_eq!(code, Some(1), "{words}");

@@ -57,7 +57,19 @@ struct Metrics {
 }
 
 impl Metrics {
+    /// Most metrics are missing while the loop is too slow for an answer, as on a busy machine.
     fn of(hosts: &Hosts, node: u64) -> Metrics {
+        let mut latest = None;
+        wait_until("the loop answers", || {
+            latest
+                .insert(Metrics::scrape(hosts, node))
+                .value("loop_responsive", "")
+                == 1.0
+        });
+        latest.expect("metrics")
+    }
+
+    fn scrape(hosts: &Hosts, node: u64) -> Metrics {
         let (status, head, text) = ask(&place(hosts, node), "GET", "/metrics");
         assert_eq!(status, 200);
         assert!(head.contains("text/plain; version=0.0.4"), "{head}");

@@ -4,8 +4,13 @@ mod config;
 mod control;
 mod fence;
 mod http;
+mod input;
+mod interface;
 mod kv;
 mod members;
 mod metrics;
 mod status;
 mod systemd;
+
+/// For tests that do not mind another election.
+const QUICK: &str = "--election-timeout=200ms";

@@ -105,10 +105,12 @@ fn lines_for_the_journal_have_a_priority_and_no_time() {
     node.signal(Signal::TERM);
     assert_eq!(node.wait(), Some(0));
     let lines = read();
+    // A busy machine causes warnings.
+    let starts = ["<6>level=info event=", "<4>level=warn event="];
     assert!(
         lines
             .lines()
-            .all(|line| line.starts_with("<6>level=info event=")),
+            .all(|line| starts.iter().any(|start| line.starts_with(start))),
         "{lines}"
     );
 

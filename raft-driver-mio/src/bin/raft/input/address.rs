@@ -14,7 +14,7 @@ pub(crate) fn listen(text: &str) -> Result<SocketAddr, String> {
     address.map_err(|_| {
         format!(
             "`{text}` is no address to listen on: write ADDRESS:PORT, as in 10.0.0.1:7400, [::1]:7400 or \
-             localhost:7400. Another host name is no address: in a [[node]] table, add `listen`"
+             localhost:7400. A host name is no address: in a [[node]] table, add `listen`"
         )
     })
 }

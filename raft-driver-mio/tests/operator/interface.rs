@@ -1,0 +1,231 @@
+//! No command, flag, key, variable, route, metric or JSON field of a release goes. `interface/` lists them.
+
+use std::fs;
+use std::net::UdpSocket;
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use super::QUICK;
+use super::http::{ask, place};
+use crate::common::hosts::{Hosts, Node, Process, raft, said};
+use crate::common::{PATIENCE, wait_until};
+
+/// Each release adds a list.
+const LISTS: [&str; 2] = [
+    include_str!("interface/first.txt"),
+    include_str!("interface/second.txt"),
+];
+
+/// The owners and names in the lines `KIND OWNER: NAME NAME`.
+fn released(kind: &str) -> Vec<(&'static str, &'static str)> {
+    let lines = LISTS.iter().flat_map(|list| list.lines());
+    let lines = lines.filter_map(|line| line.strip_prefix(kind)?.split_once(": "));
+    let names = lines.flat_map(|(owner, names)| names.split(' ').map(|name| (owner.trim(), name)));
+    let names: Vec<_> = names.collect();
+    assert!(!names.is_empty(), "no list has {kind}");
+    names
+}
+
+/// Whether the value has the field `a.b`. An array has the fields of its elements.
+fn has(value: &Value, path: &str) -> bool {
+    match (value, path.split_once('.')) {
+        (Value::Array(items), _) => items.iter().any(|item| has(item, path)),
+        (_, Some((first, rest))) => has(&value[first], rest),
+        (_, None) => value.get(path).is_some(),
+    }
+}
+
+/// Waits until `fetch` has shown each name for its owner. Some appear only after an event.
+fn find_all<T>(kind: &str, fetch: impl Fn(&str) -> T, shows: impl Fn(&T, &str) -> bool) {
+    let (mut missing, began) = (released(kind), Instant::now());
+    while let Some((asked, _)) = missing.first().copied() {
+        assert!(began.elapsed() < PATIENCE, "{kind}: gone: {missing:?}");
+        let answer = fetch(asked);
+        missing.retain(|(owner, name)| *owner != asked || !shows(&answer, name));
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+#[test]
+fn no_command_or_flag_goes() {
+    for (_, command) in released("commands") {
+        let (code, _, words) = said(raft(command.split('/')).arg("-h"));
+        assert_eq!(code, Some(0), "{words}");
+    }
+    let is_known = |command: &str, flag: &str| {
+        let (code, _, words) =
+            said(raft(command.split('/')).args([flag.trim_end_matches('='), "-V"]));
+        if flag.ends_with('=') {
+            words.contains("a value is required")
+        } else {
+            code == Some(0)
+        }
+    };
+    for (commands, flag) in released("flags") {
+        for command in commands.split(' ') {
+            assert!(is_known(command, flag), "{command} {flag}");
+        }
+    }
+    assert!(!is_known("node", "--none") && !is_known("node", "--none="));
+}
+
+#[test]
+fn no_key_or_variable_goes() {
+    let hosts = Hosts::new(1);
+    let line = |(_, key)| match key {
+        "id" => "id = 1\n".to_owned(),
+        "witness" => "witness = true\n".to_owned(),
+        key => format!("{key} = {:?}\n", hosts.path(1)),
+    };
+    let [keys, of_node] =
+        ["keys", "node keys"].map(|kind| released(kind).into_iter().map(line).collect::<String>());
+    fs::write(hosts.path("all"), format!("{keys}[[node]]\n{of_node}")).expect("a file");
+    // An unknown key would be status 78.
+    let (code, _, words) = said(&mut raft(["status", "--config", &hosts.path("all")]));
+    assert_eq!(code, Some(3), "{words}");
+
+    let mut node = hosts.member("node", 1, &["--exit"]);
+    node.envs(released("variables").iter().map(|(_, name)| (name, "")));
+    let (code, _, log) = said(node.env("RAFT_NONE", ""));
+    let unknown = log.matches("event=unknown_variable").count();
+    assert_eq!((code, unknown), (Some(0), 1), "{log}");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn no_route_metric_or_field_goes() {
+    let hosts = Hosts::new(2);
+    // The program fails, so each member gains and loses the leadership.
+    let _nodes = [1, 2].map(|id| {
+        let mut command = hosts.member("exec", id, &[QUICK, "--http", &place(&hosts, id)]);
+        command.args(["--", "false"]);
+        let node = Node::spawn(command, id, hosts.state_dir(id));
+        node.wait_for_log("event=http");
+        node
+    });
+    let json = |text: String| serde_json::from_str(&text).unwrap_or_default();
+    let run = |command: &str| {
+        json(
+            said(
+                hosts
+                    .command(1, &command.split(' ').collect::<Vec<_>>())
+                    .arg("--json"),
+            )
+            .1,
+        )
+    };
+    find_all("json", run, has);
+    let get = |route: &str| ask(&place(&hosts, 1), "GET", route).2;
+    find_all("route", |route| json(get(route)), has);
+    let noise = UdpSocket::bind("127.0.0.1:0").expect("the loopback");
+    noise.send_to(b"12345", hosts.address(1)).expect("sent");
+    let has_metric = |text: &String, name: &str| {
+        let (name, label) = name.split_once('.').unwrap_or((name, "node"));
+        let (name, label) = (format!("{name}{{cluster="), format!(",{label}="));
+        text.lines()
+            .any(|line| line.starts_with(&name) && line.contains(&label))
+    };
+    find_all("metrics", |_| get("/metrics"), has_metric);
+}
+
+#[test]
+fn no_variable_or_field_of_a_hook_goes_and_a_node_can_end_with_its_input() {
+    let hosts = Hosts::new(1);
+    let output = fs::File::create(hosts.path("output")).expect("a file");
+    let options = [
+        QUICK,
+        "--on-follower=env",
+        "--on-change=cat",
+        "--exit-on-stdin-eof",
+    ];
+    let mut command = hosts.member("node", 1, &options);
+    command
+        .stdin(Stdio::piped())
+        .stdout(output)
+        .stderr(Stdio::null());
+    let mut node = Process(command.spawn().expect("a process"));
+    let read = |_: &str| fs::read_to_string(hosts.path("output")).expect("a file");
+    find_all("hook variables", read, |text, name| {
+        text.contains(&format!("{name}="))
+    });
+    find_all("hook fields", read, |text, name| {
+        text.contains(&format!("{name:?}:"))
+    });
+    drop(node.0.stdin.take());
+    assert_eq!(node.wait(), Some(0));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn restart_is_the_opposite_of_once() {
+    let hosts = Hosts::new(1);
+    let exec = |file: &str, more: &[&str]| {
+        fs::write(hosts.path("file"), file).expect("a file");
+        let mut command = hosts.member("exec", 1, &[QUICK, "--config", &hosts.path("file")]);
+        command.args(more).args(["--", "false"]);
+        command
+    };
+    let (code, _, words) = said(exec("", &["--once"]).env("RAFT_RESTART", "1"));
+    assert_eq!(code, Some(78), "{words}");
+    // A busy machine may lose the lease first.
+    wait_until("the member ends with its program", || {
+        said(&mut exec("restart = true", &["--once"])).0 == Some(1)
+    });
+    let node = Node::spawn(exec("once = true", &["--restart"]), 1, hosts.state_dir(1));
+    node.wait_for_log("event=program_waits");
+}
+
+#[test]
+fn the_demo_takes_its_size_and_timing_and_prints_json() {
+    for nodes in [1, 2, 4] {
+        let options = [
+            "demo",
+            "--kills=1",
+            "--heartbeat=20ms",
+            QUICK,
+            "--plain",
+            "--json",
+        ];
+        let (code, text, words) = said(raft(options).arg(format!("--nodes={nodes}")));
+        assert_eq!(code, Some(0), "{words}");
+        let report: Value = serde_json::from_str(&text).expect("JSON");
+        for (_, field) in released("demo") {
+            assert!(has(&report, field), "{text} lacks {field}");
+        }
+        assert!(report["ok"] == true && report["nodes"] == nodes, "{text}");
+        let number = |name: &str| report["failovers"][0][name].as_f64().expect(name);
+        assert!(number("new_term") > number("old_term"), "{text}");
+        assert!(
+            number("to_active_seconds") >= number("to_gained_seconds"),
+            "{text}"
+        );
+        assert_eq!(number("without_majority_seconds") > 0.0, nodes < 3);
+    }
+    assert_eq!(said(&mut raft(["demo", "--heartbeat=1s"])).0, Some(2));
+}
+
+#[test]
+#[allow(deprecated, reason = "it tests the deprecated module")]
+fn a_program_reads_the_configuration_file_through_the_library() {
+    use raft_driver_mio::config_file::{File, parse_peer};
+
+    let text = "heartbeat = '1.5s'\nnode = [{ id = 1, address = '10.0.0.1:1', host = 'a' }, { id = 2, address = 'b:1' }]";
+    let mut file = File::parse(text).expect("a file");
+    assert_eq!(file.heartbeat, Some(Duration::from_millis(1500)));
+    assert_eq!(file.pick(None, "A.example"), Ok(1));
+    assert!(file.narrow(2, None).is_err(), "it cannot listen on a name");
+    assert_eq!(file.narrow(1, None), Ok(()));
+    assert_eq!(
+        parse_peer(&file.peer[0]).expect("a peer").1.to_string(),
+        "b:1"
+    );
+    assert!(File::parse(&text.replace("id = 2", "id = 1")).is_err());
+    assert_eq!(
+        File::parse("id = 1\ncolour = 1")
+            .expect_err("no key")
+            .line(),
+        Some(2)
+    );
+}
