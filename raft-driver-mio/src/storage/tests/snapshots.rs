@@ -180,3 +180,19 @@ fn a_snapshot_travels_in_pieces() {
     received.image().unwrap().read_to_end(&mut rest).unwrap();
     assert!(file.ends_with(&rest));
 }
+
+/// `tests/released` holds the image in this file.
+#[test]
+fn golden_header() {
+    let released = include_bytes!("../../../tests/released/c35adea/members/4/snapshots/53-1");
+    let directory = TempDir::new().unwrap();
+    let (snapshots, _) = Snapshots::open(directory.path(), at(0, 0)).unwrap();
+    let mut incoming = snapshots.receive(at(1, 53), None).unwrap();
+    incoming.append(released).unwrap();
+    let read = incoming.finish().unwrap();
+    assert!(read.members.voters().eq([1, 2, 3].map(NodeId)));
+    let mut image = read.image().unwrap();
+    let copy = Box::new(move |to: &mut dyn io::Write| io::copy(&mut image, to).map(drop));
+    let written = snapshots.write(read.position, read.members, read.extra, copy);
+    assert_eq!(fs::read(written.unwrap().path).unwrap(), released);
+}

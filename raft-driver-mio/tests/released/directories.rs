@@ -1,0 +1,147 @@
+//! State directories and backups that the program of c35adea wrote (`.ci/freeze`).
+
+use std::fs::{self, DirBuilder};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+
+use raft_driver_mio::raft_core::Term;
+
+use super::frozen;
+use crate::common::PATIENCE;
+use crate::common::hosts::{Hosts, Node, leader, raft, said};
+
+fn copy(from: &Path, to: &Path) {
+    if from.is_file() {
+        fs::copy(from, to).expect("a copy");
+        return;
+    }
+    let made = DirBuilder::new().mode(0o700).create(to);
+    made.expect("a directory");
+    for entry in from.read_dir().expect("a directory") {
+        let name = entry.expect("an entry").file_name();
+        copy(&from.join(&name), &to.join(&name));
+    }
+}
+
+/// Starts a member. `--peer` replaces every address in the log by an address of this test.
+fn start(hosts: &Hosts, id: u64) -> Node {
+    let kv = format!("--kv={}", hosts.address(id));
+    let node = hosts.start(id, &[&kv, "--election-timeout=300ms"]);
+    node.wait_for_log("kv_ready");
+    node
+}
+
+struct Client(BufReader<TcpStream>);
+
+impl Client {
+    fn of(hosts: &Hosts, id: u64) -> Client {
+        let socket = TcpStream::connect(hosts.address(id)).expect("a server");
+        socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        Client(BufReader::new(socket))
+    }
+
+    /// The bytes of the answer, escaped as in `answers.tsv`.
+    fn ask(&mut self, command: &str) -> String {
+        let line = format!("{command}\r\n");
+        self.0.get_mut().write_all(line.as_bytes()).expect("sent");
+        let (mut answer, mut parts) = (Vec::new(), 1);
+        while parts > 0 {
+            let mut line = String::new();
+            self.0.read_line(&mut line).expect("an answer");
+            answer.extend(line.bytes());
+            match (&line[..1], line[1..].trim_end().parse::<u64>()) {
+                ("*", Ok(count)) => parts += count,
+                ("$", Ok(length)) => {
+                    let mut value = self.0.by_ref().take(length + 2);
+                    value.read_to_end(&mut answer).expect("a value");
+                }
+                _ => {}
+            }
+            parts -= 1;
+        }
+        answer.escape_ascii().to_string()
+    }
+}
+
+fn run(hosts: &Hosts, id: u64, subcommand: &str, file: &Path) {
+    let (status, _, error) = said(raft([subcommand, "--kv", &hosts.address(id)]).arg(file));
+    assert_eq!(status, Some(0), "{error}");
+}
+
+fn assert_same_backup(hosts: &Hosts, id: u64, released: &Path) {
+    let file = hosts.dir.path().join("backup");
+    run(hosts, id, "backup", &file);
+    let read = |path| fs::read_to_string(path).expect("a backup");
+    assert_eq!(read(&*file), read(released));
+}
+
+/// Compares all keys with their values, expiries and indexes, the history of changes, and the answers of `RAFT ONCE`.
+fn assert_whole(hosts: &Hosts, id: u64, stored: &Path) {
+    let mut client = Client::of(hosts, id);
+    let answers = fs::read_to_string(stored.join("answers.tsv")).expect("a file");
+    for line in answers.lines() {
+        let (command, answer) = line.split_once('\t').expect("two columns");
+        assert_eq!(client.ask(command), answer, "member {id}: {command}");
+    }
+    // It was set to 4,000,000,000 seconds, and the cluster's time stood still since.
+    let left = client.ask("TTL a:expires");
+    let left: u64 = left[1..left.len() - 4].parse().expect("a number");
+    assert!((3_999_990_000..=4_000_000_000).contains(&left), "{left}");
+    assert_same_backup(hosts, id, &stored.join("backup.jsonl"));
+}
+
+/// `ever` is the highest id that was a member.
+fn opens_whole(name: &str, ever: u64, voters: &[u64]) {
+    let (hosts, stored) = (Hosts::new(ever), frozen(name));
+    for id in voters {
+        copy(&stored.join(id.to_string()), &hosts.state_dir(*id));
+    }
+    // The second start reads old and new entries in one log.
+    for is_second in [false, true] {
+        let nodes: Vec<Node> = voters.iter().map(|id| start(&hosts, *id)).collect();
+        for node in &nodes {
+            assert_whole(&hosts, node.id, &stored);
+            let status = node.status().expect("a status");
+            assert!(status.term > Term(1), "the stored term is kept");
+            let members = status.log.expect("a log").members;
+            assert!(members.iter().all(|member| member.votes));
+            let ids: Vec<u64> = members.iter().map(|member| member.id.0).collect();
+            assert_eq!(ids, voters);
+        }
+        if is_second {
+            let id = leader(&nodes);
+            assert_eq!(Client::of(&hosts, id).ask("INCR a:count"), r":10\r\n");
+            for removed in (1..=ever).filter(|id| !voters.contains(id)) {
+                let member = format!("{removed}={}", hosts.address(removed));
+                let (_, _, error) = hosts.ask(id, &["add", &member]);
+                assert!(error.contains("was removed"), "{error}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_log_opens_whole() {
+    opens_whole("log", 1, &[1]);
+}
+
+#[test]
+fn a_snapshot_and_the_log_after_it_open_whole() {
+    opens_whole("snapshot", 2, &[1]);
+}
+
+/// Member 2 took a snapshot, 3 has only its log, and 4 received the snapshot when it replaced 1.
+#[test]
+fn a_cluster_with_changed_members_opens_whole() {
+    opens_whole("members", 4, &[2, 3, 4]);
+}
+
+#[test]
+fn a_backup_is_restored_and_written_again_byte_for_byte() {
+    let (hosts, backup) = (Hosts::new(1), frozen("snapshot/backup.jsonl"));
+    let _node = start(&hosts, 1);
+    run(&hosts, 1, "restore", &backup);
+    assert_same_backup(&hosts, 1, &backup);
+}
