@@ -21,6 +21,9 @@ const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
 type Commands = Vec<Option<u32>>;
 
+/// The snapshots that the node was told of, and may still install.
+type Received = BTreeMap<LogPosition, (State, Membership)>;
+
 /// The state machine: a set of numbers. A command adds one.
 #[derive(Clone, Default)]
 struct State {
@@ -54,7 +57,12 @@ impl Host {
         let _ = self.outboxes[&to].send(input);
     }
 
-    fn carry_out(&mut self, change: LogAction, node: &mut Node<impl Rng, Instant, Commands>) {
+    fn carry_out(
+        &mut self,
+        change: LogAction,
+        node: &mut Node<impl Rng, Instant, Commands>,
+        received: &mut Received,
+    ) {
         match change {
             LogAction::Commit { through } => {
                 let commands = self.log.commands(self.state.applied.index, through.index);
@@ -73,13 +81,16 @@ impl Host {
                 self.send(from, Input::FetchSnapshot(self.id));
             }
             LogAction::InstallSnapshot { position } => {
-                let (state, members) = self.snapshot.clone().expect("it was received");
+                // Not the latest to arrive: others, older or newer, may have come since the node chose this one.
+                let (state, members) = received.remove(&position).expect("it was received");
+                self.snapshot = Some((state.clone(), members.clone()));
                 self.log = MemoryLog::behind(position, members);
                 self.state = state;
             }
             // `Next::Write` has it, with the commands.
             LogAction::Append(_) => {}
         }
+        received.retain(|position, _| *position > self.state.applied);
     }
 
     /// Runs the node until it is killed. A leader reports with each round of heartbeats.
@@ -89,11 +100,14 @@ impl Host {
         let state = HardState::first_boot();
         let mut node = Node::restore_with_log(config, state, log, UnwrapErr(SysRng))
             .expect("nothing is stored");
+        let mut received = Received::new();
         loop {
             match node.next(Instant::now) {
                 Next::Write(append, commands) => self.log.write(&append, commands),
                 Next::Sync => node.synced(),
-                Next::CarryOut(Action::Log(change)) => self.carry_out(change, &mut node),
+                Next::CarryOut(Action::Log(change)) => {
+                    self.carry_out(change, &mut node, &mut received)
+                }
                 Next::CarryOut(Action::Send { to, message }) => {
                     if let Some(commands) = self.log.read(&message) {
                         self.send(to, Input::Message(self.id, message, commands));
@@ -113,11 +127,9 @@ impl Host {
                             self.send(to, Input::Snapshot(state, members));
                         }
                     }
-                    // A repeated one may be older than what this node has by now.
-                    Ok(Input::Snapshot(state, _)) if state.applied < self.state.applied => {}
                     Ok(Input::Snapshot(state, members)) => {
                         let position = state.applied;
-                        self.snapshot = Some((state, members.clone()));
+                        received.insert(position, (state, members.clone()));
                         let members = Box::new(members);
                         node.step(Event::SnapshotReceived { position, members });
                     }
@@ -184,4 +196,51 @@ pub(crate) fn main() -> Result<(), Box<dyn Error>> {
     outboxes[&NodeId(1)].send(Input::Kill)?;
     println!("node 1 is killed");
     ask(Input::Propose(vec![Some(101)]), 101, &|_| true)
+}
+
+#[test]
+fn snapshots_that_arrive_together_are_installed_by_their_position() {
+    use raft_core::{LogIndex, Term};
+    for order in [[120, 100], [100, 120]] {
+        let (id, members) = (NODES[1], Membership::new(&NODES).unwrap());
+        let mut host = Host {
+            id,
+            log: MemoryLog::new(members.clone()),
+            state: State::default(),
+            snapshot: None,
+            outboxes: BTreeMap::new(),
+        };
+        let (config, log) = (
+            Config::new(id, Options::default()).unwrap(),
+            host.log.stored().unwrap(),
+        );
+        let mut node =
+            Node::restore_with_log(config, HardState::first_boot(), log, UnwrapErr(SysRng))
+                .unwrap();
+        let mut received = Received::new();
+        for last in order {
+            let position = LogPosition {
+                term: Term(1),
+                index: LogIndex(last.into()),
+            };
+            let state = State {
+                applied: position,
+                numbers: (1..=last).collect(),
+            };
+            received.insert(position, (state, members.clone()));
+            let members = Box::new(members.clone());
+            node.step(Event::SnapshotReceived { position, members });
+        }
+        loop {
+            match node.next(Instant::now) {
+                Next::CarryOut(Action::Log(change)) => {
+                    host.carry_out(change, &mut node, &mut received)
+                }
+                Next::Wait(_) => break,
+                _ => {}
+            }
+            assert_eq!(host.state.applied, host.log.base());
+        }
+        assert_eq!((host.state.numbers.len(), received.len()), (120, 0));
+    }
 }
