@@ -218,3 +218,39 @@ fn a_panic_is_found_and_named() {
     let failure = check(Divisor::default(), |random| random.below(9), 0..12).unwrap_err();
     assert!(failure.to_string().contains("divide by zero"), "{failure}");
 }
+
+/// Serde reads no 128-bit number inside a tagged enum.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(tag = "type")]
+enum Balance {
+    Empty,
+    Of { amount: u128 },
+}
+
+/// A command tells whether the state gets an amount, or the answer.
+impl StateMachine for Balance {
+    type Command = Option<Option<bool>>;
+    type Answer = Balance;
+
+    fn apply(&mut self, to_state: Self::Command, _: &At) -> Balance {
+        let large = Balance::Of { amount: u128::MAX };
+        if to_state == Some(Some(true)) {
+            *self = large;
+            return Balance::Empty;
+        }
+        large
+    }
+}
+
+#[test]
+fn commands_states_and_answers_that_do_not_read_back_are_found() {
+    for (initial, command, expected) in [
+        (Balance::Empty, Some(None), "does not read it back"),
+        (Balance::Empty, Some(Some(true)), "cannot read back"),
+        (Balance::Empty, Some(Some(false)), "cannot read back"),
+        (Balance::Of { amount: u128::MAX }, None, "cannot read back"),
+    ] {
+        let failure = check(initial, |_| command, 0..1).unwrap_err();
+        assert!(failure.to_string().contains(expected), "{failure}");
+    }
+}

@@ -132,7 +132,7 @@ impl<R: Read> Read for ChunkReader<R> {
     }
 }
 
-/// Reads a part of a chunk. The image ends with a whole chunk, or something is missing behind `checked`.
+/// Reads a part of a chunk. The image ends with a whole chunk, or something is missing after `checked`.
 fn read(from: &mut impl Read, part: &mut [u8], checked: u64) -> io::Result<()> {
     from.read_exact(part).map_err(|error| match error.kind() {
         io::ErrorKind::UnexpectedEof => damaged(checked),
@@ -142,7 +142,7 @@ fn read(from: &mut impl Read, part: &mut [u8], checked: u64) -> io::Result<()> {
 
 fn damaged(at: u64) -> io::Error {
     let text =
-        format!("the image is incomplete or damaged behind byte {at}: fetch it from there on");
+        format!("the image is incomplete or damaged after byte {at}: fetch it from there on");
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
@@ -155,7 +155,7 @@ pub fn check_image(image: impl Read) -> io::Result<()> {
     check(image, &mut 0)
 }
 
-/// The length of the part of an image that is neither missing nor damaged. A transfer goes on behind it, also from another member: if its
+/// The length of the part of an image that is neither missing nor damaged. A transfer goes on after it, also from another member: if its
 /// image differs, the next chunk counts as damaged.
 ///
 /// # Errors

@@ -61,23 +61,43 @@
 //! ```
 //!
 //! A caller that has waited for too long [gives up](Session::give_up), and learns what to conclude: the command will never run, or it
-//! may have run. For the second case there is a ticket to ask again. Who will not ask [abandons](Session::abandon) it.
+//! may have run. For the second case there is a ticket to ask again. A caller that will not ask [abandons](Session::abandon) it.
+//!
+//! A [`Caller`] wraps the session of a member. It decides when to send and repeat requests, keeps commands in order, and limits them.
 //!
 //! # Images
 //!
-//! An image is a replica as bytes, for a member that is too far behind the log. [`Replica::image`] is quick. The image can then be
-//! written on another thread while the replica goes on. Each part has a checksum, so a transfer that was interrupted goes on behind
+//! An image is a replica as bytes, for a member that lags too far behind. [`Replica::image`] is quick. The image can then be
+//! written on another thread while the replica goes on. Each part has a checksum, so a transfer that was interrupted goes on from
 //! [`checked_length`].
 //!
 //! A state machine with serde's traits is in memory. One that keeps itself on disk implements [`Storage`].
 //!
+//! # Types
+//!
+//! A value reads back equal, as far as its `Serialize` shows, or it is not stored. `raft_driver_sim::check` finds the types that fail.
+//!
+//! | value | in a command | in a state or an answer |
+//! |---|---|---|
+//! | `Some(None)`, `Some(())` | [`Refusal::NotReadable`] | kept |
+//! | an `IpAddr` or the like, inside `tag`, `untagged` or `flatten` | [`Refusal::NotReadable`] | kept |
+//! | a 128-bit number inside those | [`Refusal::NotReadable`] | images fail |
+//! | nested lists, maps, structs and variants | up to 256 levels, then [`Refusal::TooDeep`] | up to 2,048 levels, then images fail |
+//!
+//! A refusal concerns only its own command. While images fail, the log keeps all commands and grows.
+//!
 //! # When types change
 //!
-//! Entries and images name their fields, so a new program reads old ones: give a new field `#[serde(default)]`, and never
-//! change the meaning of an old one.
+//! Entries and images name their fields, so a new program reads old ones: give a new field `#[serde(default)]`. Never remove a field
+//! of a command, or change its meaning. To rename it, use `#[serde(alias)]`.
 //!
-//! An old program cannot run a *new command*, so it must wait until all members know it. Raise [`StateMachine::VERSION`], and let
-//! [`StateMachine::needs`] name the version of each command. Then upgrade one member after another:
+//! An old program cannot run a *new command*: a new variant, or a command that uses a new field. It never applies a part of it. As the
+//! leader it does not propose the request, and the sender's callers get no answers. As a follower it stops with
+//! [`ApplyError::UnknownPart`] or [`ApplyError::Unreadable`] until it is upgraded. A new field is unused while it has its default, if that is zero,
+//! false, `None` or empty. With another default, leave it out by `#[serde(skip_serializing_if)]`.
+//!
+//! So a new command must wait until all members know it. Raise [`StateMachine::VERSION`], and let [`StateMachine::needs`] name the
+//! version of each command. To change the effect of an old command, look at [`At::version`]. Then upgrade one member after another:
 //!
 //! 1. The session of each member tells its version in the log.
 //! 2. The leader puts the version that all members know on its entries ([`Replica::known_to`]).
@@ -85,24 +105,35 @@
 //!
 //! Until then an upgrade can be undone. After it, an older program stops with [`ApplyError::TooOld`].
 //!
+//! A new cluster also begins at version 1. A member that has never started, or is not upgraded, holds the version back until it is
+//! removed.
+//!
 //! # When `apply` panics
 //!
 //! Every member would panic at the same entry, also after a restart. So [`Replica::apply`] catches the panic, and the replica stops.
 //! [`ApplyError::Panicked`] has the command: keep it in a file, mend `apply`, and start the members again. A program that is built
 //! with `panic = "abort"` ends without that file.
 
+mod caller;
+mod error;
 mod image;
 #[cfg(feature = "kv")]
 pub mod kv;
 pub mod log;
+mod progress;
 mod replica;
+mod request;
 mod session;
 mod stamp;
 mod storage;
+mod value;
 
+pub use caller::{Caller, MAX_COMMAND};
+pub use error::{ApplyError, CommandError, Refusal};
 pub use image::{IMAGE_CHUNK, check_image, checked_length};
-pub use replica::{ApplyError, Outcome, Replica};
-pub use session::{CommandError, Refusal, Session, SessionId, Ticket};
+pub use replica::{Outcome, Replica};
+pub use request::Prepared;
+pub use session::{Session, SessionId, Ticket};
 pub use stamp::{Clock, Stamp};
 pub use storage::{Storage, WriteImage};
 

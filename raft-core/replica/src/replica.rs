@@ -3,25 +3,21 @@
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::fmt;
 use std::io::{self, Read, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use raft_core::{LogIndex, LogPosition, NodeId};
+use raft_core::{LogPosition, NodeId};
 use serde::{Deserialize, Serialize};
 
+use crate::error::ApplyError;
 use crate::image::{ChunkReader, ChunkWriter};
-use crate::session::{Request, Sender, SessionId};
+use crate::progress::Progress;
+use crate::request::{Request, Sender};
+use crate::session::SessionId;
 use crate::stamp::Stamp;
 use crate::storage::{Storage, WriteImage, decode, encode};
 use crate::{At, StateMachine};
-
-/// How long the members remember a session without requests, in the cluster's time.
-const REMEMBERED: Duration = Duration::from_secs(3_600);
-
-/// How many sessions the members remember. A new one replaces the one that was idle for longest.
-const SESSIONS: usize = 10_000;
 
 /// A state machine with everything that all members must agree on beside it.
 #[derive(Debug)]
@@ -29,27 +25,6 @@ pub struct Replica<S: StateMachine> {
     progress: Progress<S::Answer>,
     state: S,
     stopped: Option<ApplyError>,
-}
-
-/// What all members agree on beside the state.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-struct Progress<A> {
-    applied: LogPosition,
-    time: Duration,
-    version: u32,
-    /// The version that each member knows.
-    known: BTreeMap<NodeId, u32>,
-    sessions: BTreeMap<SessionId, Answers<A>>,
-}
-
-/// The answers that the owner of a session may still ask for.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-struct Answers<A> {
-    /// The time of the latest request.
-    used: Duration,
-    /// The owner has all answers below this number.
-    answered: u64,
-    answers: BTreeMap<u64, A>,
 }
 
 /// The outcome of a part of an entry, for the session that waits for it.
@@ -84,12 +59,17 @@ pub enum Outcome<A> {
         /// The session.
         session: SessionId,
     },
+    /// A member has begun with another founding state than this replica. Tell the operator.
+    FoundersDiffer {
+        /// That member.
+        member: NodeId,
+    },
 }
 
 impl<S: Storage> Replica<S> {
     /// A replica of a state machine that has just started. All founding members begin with an equal state.
     ///
-    /// The members apply the log from behind [`applied`](Replica::applied). For a state machine in memory this is the start of the log: restore
+    /// The members apply the log after [`applied`](Replica::applied). For a state machine in memory this is the start of the log: restore
     /// the latest image first.
     ///
     /// # Errors
@@ -104,6 +84,7 @@ impl<S: Storage> Replica<S> {
                 version: 1,
                 known: BTreeMap::new(),
                 sessions: BTreeMap::new(),
+                founded: None,
             },
         };
         Ok(Replica {
@@ -113,7 +94,40 @@ impl<S: Storage> Replica<S> {
         })
     }
 
-    /// The state.
+    /// Declares the present state to be the founding state, before the first entry is applied. Store an [`image`](Replica::image) then,
+    /// and restore it at each start that has no later one.
+    ///
+    /// The member's [`Caller`](crate::Caller) tells the [fingerprint](Storage::fingerprint) in the log. The first entry decides: a founder
+    /// with another state stops with [`ApplyError::FoundersDiffer`].
+    ///
+    /// # Errors
+    ///
+    /// The state cannot be written, or an entry was applied.
+    pub fn found(&mut self) -> io::Result<()> {
+        if self.has_begun() {
+            return Err(io::Error::other(
+                "it has applied entries of another log: remove the progress that it has saved",
+            ));
+        }
+        self.progress.founded = self.state.fingerprint()?;
+        Ok(())
+    }
+
+    pub(crate) fn founded(&self) -> Option<u64> {
+        self.progress.founded
+    }
+
+    /// Whether an entry was applied. Until then the state may differ from that of other founders, so answer no read.
+    pub fn has_begun(&self) -> bool {
+        self.progress.applied != LogPosition::default()
+    }
+
+    /// The error that has stopped the replica.
+    pub fn stopped(&self) -> Option<&ApplyError> {
+        self.stopped.as_ref()
+    }
+
+    /// The state. After [`ApplyError::Panicked`] it may be half changed: ask [`stopped`](Replica::stopped) first.
     pub fn state(&self) -> &S {
         &self.state
     }
@@ -133,12 +147,12 @@ impl<S: Storage> Replica<S> {
         self.progress.version
     }
 
-    /// Whether the members can read a request. A leader checks this first: an unreadable entry would stop them all.
+    /// Whether this program understands all of a request. A leader checks this first: an unreadable entry would stop them all.
     pub fn can_read(request: &[u8]) -> bool {
-        decode::<Request<S::Command>>(request).is_ok()
+        Request::<S::Command>::is_understood(request)
     }
 
-    /// Whether an image of this state machine can be restored. Check this before the log behind it is deleted.
+    /// Whether an image of this state machine can be restored. Check this before the log before it is deleted.
     ///
     /// # Errors
     ///
@@ -183,23 +197,26 @@ impl<S: Storage> Replica<S> {
         entry: &[u8],
     ) -> Result<Vec<Outcome<S::Answer>>, ApplyError> {
         let index = position.index;
-        let unreadable = |error: io::Error| ApplyError::Unreadable {
-            index,
-            reason: error.to_string(),
-        };
-        let mut rest = entry;
-        let stamp: Stamp = decode(&mut rest).map_err(unreadable)?;
-        let progress = &mut self.progress;
+        let (stamp, request) = self.read_entry(position, entry)?;
         let mut outcomes = Vec::new();
+        if let Sender::New {
+            member: Some(member),
+            founded: Some(theirs),
+            ..
+        } = request.from
+            && self.founded().is_some_and(|own| own != theirs)
+        {
+            if !self.has_begun() {
+                return Err(ApplyError::FoundersDiffer { member });
+            }
+            outcomes.push(Outcome::FoundersDiffer { member });
+        }
+        let progress = &mut self.progress;
         if stamp.version > progress.version {
             let version = stamp.version;
-            if version > S::VERSION {
-                return Err(ApplyError::TooOld { version });
-            }
             progress.version = version;
             outcomes.push(Outcome::Upgraded { version });
         }
-        let request: Request<S::Command> = decode(rest).map_err(unreadable)?;
         progress.applied = position;
         progress.time = progress.time.max(stamp.time);
         let at = At {
@@ -217,6 +234,7 @@ impl<S: Storage> Replica<S> {
                 nonce,
                 member,
                 version,
+                ..
             } => {
                 progress
                     .known
@@ -225,6 +243,26 @@ impl<S: Storage> Replica<S> {
             }
         }
         Ok(outcomes)
+    }
+
+    fn read_entry(
+        &self,
+        position: LogPosition,
+        mut entry: &[u8],
+    ) -> Result<(Stamp, Request<S::Command>), ApplyError> {
+        let index = position.index;
+        let unreadable = |reason| ApplyError::Unreadable { index, reason };
+        let stamp: Stamp = decode(&mut entry).map_err(|error| unreadable(error.to_string()))?;
+        let version = stamp.version;
+        if version > self.progress.version.max(S::VERSION) {
+            return Err(ApplyError::TooOld { version });
+        }
+        let request: Request<S::Command> =
+            rmp_serde::from_slice(entry).map_err(|error| unreadable(error.to_string()))?;
+        match request.ignored_part(entry) {
+            Some(name) => Err(ApplyError::UnknownPart { index, name }),
+            None => Ok((stamp, request)),
+        }
     }
 
     fn run_commands(
@@ -265,11 +303,12 @@ impl<S: Storage> Replica<S> {
     /// An error of the state machine's files, or the [`ApplyError`] that stopped the replica.
     pub fn image(&self) -> io::Result<WriteImage> {
         self.check()?;
-        let progress = encode(&self.progress);
+        // An answer that cannot be stored fails this image, and not the member.
+        let progress = self.progress.write();
         let state = self.state.image()?;
         Ok(Box::new(move |to| {
             let mut chunks = ChunkWriter::new(to)?;
-            chunks.write_all(&progress)?;
+            chunks.write_all(&progress?)?;
             state(&mut chunks)?;
             chunks.finish()
         }))
@@ -299,67 +338,17 @@ impl<S: Storage> Replica<S> {
     /// An error of the state machine's files, or the [`ApplyError`] that stopped the replica.
     pub fn save(&mut self) -> io::Result<bool> {
         self.check()?;
-        self.state.save(&encode(&self.progress))
+        match self.progress.write() {
+            Ok(progress) => self.state.save(&progress),
+            // An answer cannot be stored. The log has its command, and the session's next request ends the need for it.
+            Err(_) => Ok(false),
+        }
     }
 
     /// The state may be half changed after an error.
     fn check(&self) -> io::Result<()> {
         let error = self.stopped.clone();
         error.map_or(Ok(()), |error| Err(io::Error::other(error)))
-    }
-}
-
-impl<A: Serialize + for<'a> Deserialize<'a>> Progress<A> {
-    fn read<S: StateMachine>(from: impl Read) -> io::Result<Self> {
-        let progress: Self = decode(from)?;
-        if progress.version > S::VERSION {
-            let version = progress.version;
-            return Err(io::Error::other(ApplyError::TooOld { version }));
-        }
-        Ok(progress)
-    }
-
-    /// The answers to a session that the members remember.
-    fn answers_of(&mut self, session: SessionId, answered: u64) -> Option<&mut Answers<A>> {
-        let now = self.time;
-        let known = self.sessions.get_mut(&session)?;
-        if now - known.used > REMEMBERED {
-            return None;
-        }
-        known.used = now;
-        known.answered = known.answered.max(answered);
-        known.answers = known.answers.split_off(&known.answered);
-        Some(known)
-    }
-
-    fn open_session(&mut self, nonce: u64) -> Outcome<A> {
-        self.forget_sessions();
-        let session = SessionId(self.applied.index);
-        let answers = Answers {
-            used: self.time,
-            answered: 0,
-            answers: BTreeMap::new(),
-        };
-        self.sessions.insert(session, answers);
-        Outcome::Opened {
-            nonce,
-            session,
-            version: self.version,
-        }
-    }
-
-    /// Makes room for a new session. Only the log's order and time decide, so all members forget the same ones.
-    fn forget_sessions(&mut self) {
-        let now = self.time;
-        self.sessions
-            .retain(|_, session| now - session.used <= REMEMBERED);
-        if self.sessions.len() >= SESSIONS {
-            let sessions = self.sessions.iter();
-            let idle = sessions.min_by_key(|(id, session)| (session.used, **id));
-            if let Some(id) = idle.map(|(id, _)| *id) {
-                self.sessions.remove(&id);
-            }
-        }
     }
 }
 
@@ -395,55 +384,3 @@ fn text_of(panic: &(dyn Any + Send)) -> String {
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
     text.unwrap_or("no message").to_owned()
 }
-
-/// A committed entry that cannot be applied.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum ApplyError {
-    /// The state machine panicked.
-    Panicked {
-        /// The place of the command.
-        at: At,
-        /// The command. `rmp_serde::from_slice` reads it.
-        command: Vec<u8>,
-        /// The message of the panic.
-        reason: String,
-    },
-    /// The members have agreed on a version that this program does not know.
-    TooOld {
-        /// The version.
-        version: u32,
-    },
-    /// The entry has another format.
-    Unreadable {
-        /// The entry.
-        index: LogIndex,
-        /// The reason.
-        reason: String,
-    },
-}
-
-impl fmt::Display for ApplyError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ApplyError::Panicked { at, reason, .. } => {
-                let index = at.index;
-                write!(
-                    f,
-                    "the state machine panicked at entry {index} ({reason}): correct it on all members, and start them again"
-                )
-            }
-            ApplyError::TooOld { version } => {
-                write!(
-                    f,
-                    "the members have agreed on version {version}, which this program does not know: upgrade it"
-                )
-            }
-            ApplyError::Unreadable { index, reason } => {
-                write!(f, "entry {index} is not readable: {reason}")
-            }
-        }
-    }
-}
-
-impl std::error::Error for ApplyError {}

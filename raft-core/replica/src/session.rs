@@ -1,14 +1,16 @@
 //! The client's side of exactly-once (thesis section 6.3): commands are numbered, and repeated until their answers arrive.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
+use std::mem::take;
 
 use raft_core::{LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::StateMachine;
+use crate::error::{CommandError, Refusal};
 use crate::replica::Outcome;
-use crate::storage::{encode, encode_to};
+use crate::request::{Prepared, Request, Sender};
+use crate::value::MeantFields;
 
 /// How many answers a session keeps for callers that have given up.
 const KEPT_ANSWERS: usize = 10_000;
@@ -16,34 +18,10 @@ const KEPT_ANSWERS: usize = 10_000;
 /// The size at which a request takes no further command, in bytes.
 const MAX_REQUEST: usize = 1 << 20;
 
-/// What a command takes in memory beside its content, about, in bytes.
-const COST: usize = 200;
-
 /// The identity of a session: the entry that opened it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct SessionId(pub(crate) LogIndex);
-
-/// Commands of one session.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Request<C> {
-    pub(crate) from: Sender,
-    /// All answers below this number have arrived. The members may forget them.
-    pub(crate) answered: u64,
-    pub(crate) commands: Vec<(u64, C)>,
-}
-
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) enum Sender {
-    Session(SessionId),
-    New {
-        /// The owner recognizes its session by this number.
-        nonce: u64,
-        /// The member on which the session is, and the version that its program knows.
-        member: Option<NodeId>,
-        version: u32,
-    },
-}
 
 /// A command under way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -52,7 +30,8 @@ pub struct Ticket(u64);
 /// The commands of one client. Each of them runs once, however often it is proposed.
 ///
 /// A member has one session for all callers on its host. Send each [`request`](Session::request) to the leader. After a while without
-/// answers, or when another node leads, call [`repeat`](Session::repeat): requests or answers may be lost.
+/// answers, or when another node leads, call [`repeat`](Session::repeat): requests or answers may be lost. A
+/// [`Caller`](crate::Caller) does that, and keeps the commands in order.
 #[derive(Clone, Debug)]
 pub struct Session<S: StateMachine> {
     id: Option<SessionId>,
@@ -62,10 +41,15 @@ pub struct Session<S: StateMachine> {
     opens: bool,
     /// Whether the next request may be empty: a command waits for a newer version, and answers tell the version.
     asks: bool,
+    /// Whether a request is due in any case, because its stamp will begin a new version.
+    pub(crate) wants_stamp: bool,
+    /// The fingerprint of the member's founding state.
+    pub(crate) founded: Option<u64>,
+    meant: MeantFields,
     /// The version that all members know.
     version: u32,
     next: u64,
-    waiting: BTreeMap<u64, Waiting<S::Command>>,
+    waiting: BTreeMap<u64, Waiting<S>>,
     /// The commands in `waiting` that were in no request since the last [`Session::repeat`].
     new: BTreeSet<u64>,
     /// The size of all commands in `waiting`.
@@ -74,12 +58,18 @@ pub struct Session<S: StateMachine> {
 }
 
 #[derive(Clone, Debug)]
-struct Waiting<C> {
-    command: C,
-    /// The size of the command in an entry.
-    size: usize,
+struct Waiting<S> {
+    command: Prepared<S>,
     /// Whether it was ever in a request.
     may_have_run: bool,
+}
+
+/// The commands of a request.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Sent {
+    numbers: Vec<u64>,
+    /// Whether one of them must run before all later commands.
+    pub(crate) keeps_order: bool,
 }
 
 impl<S: StateMachine> Session<S> {
@@ -91,6 +81,9 @@ impl<S: StateMachine> Session<S> {
             nonce,
             opens: true,
             asks: false,
+            wants_stamp: false,
+            founded: None,
+            meant: MeantFields::default(),
             version: 1,
             next: 1,
             waiting: BTreeMap::new(),
@@ -115,26 +108,33 @@ impl<S: StateMachine> Session<S> {
         self.bytes
     }
 
-    /// Takes a command for the next [`request`](Session::request).
+    /// Takes a command for the next [`request`](Session::request). If it would not read back equal, its
+    /// [`answer`](Session::answer) is a refusal, at once.
     pub fn submit(&mut self, command: S::Command) -> Ticket {
+        self.submit_prepared(Prepared::new(&command))
+    }
+
+    pub(crate) fn submit_prepared(&mut self, command: Result<Prepared<S>, Refusal>) -> Ticket {
         if self.answers.len() > KEPT_ANSWERS {
             self.answers.pop_first();
         }
         let number = self.next;
         self.next += 1;
-        let mut bytes = Vec::new();
-        if encode_to(&mut bytes, &command).is_err() {
-            let refused = CommandError::Refused(Refusal::NotWritable);
-            self.answers.insert(number, Err(refused));
-            return Ticket(number);
-        }
-        self.asks |= S::needs(&command) > self.version;
+        let command = match command {
+            Ok(command) => command,
+            Err(refusal) => {
+                self.answers
+                    .insert(number, Err(CommandError::Refused(refusal)));
+                return Ticket(number);
+            }
+        };
+        self.meant.learn::<S::Command>(&command.written);
+        self.asks |= command.needs > self.version;
+        self.bytes += command.size();
         let waiting = Waiting {
-            size: bytes.len() + COST,
             command,
             may_have_run: false,
         };
-        self.bytes += waiting.size;
         self.waiting.insert(number, waiting);
         self.new.insert(number);
         Ticket(number)
@@ -146,42 +146,70 @@ impl<S: StateMachine> Session<S> {
     /// The first request opens the session: a command that may be repeated needs a session that remembers its answer. Commands that not
     /// all members know yet wait.
     pub fn request(&mut self) -> Option<Vec<u8>> {
-        let mut commands = Vec::new();
-        let from = match self.id {
-            Some(id) => Sender::Session(id),
-            None => Sender::New {
-                nonce: self.nonce,
-                member: self.member,
-                version: S::VERSION,
-            },
-        };
-        if self.id.is_some() {
-            let mut size = 0;
-            let (waiting, version) = (&mut self.waiting, self.version);
-            self.new.retain(|number| {
-                let Some(waiting) = waiting.get_mut(number) else {
-                    return false;
+        self.next_request().map(|(request, _)| request)
+    }
+
+    pub(crate) fn next_request(&mut self) -> Option<(Vec<u8>, Sent)> {
+        let (from, sent, is_due) = match self.id {
+            Some(id) => {
+                let sent = self.take_new();
+                let asks = take(&mut self.asks) && !self.new.is_empty();
+                let is_due = take(&mut self.wants_stamp) || asks || !sent.numbers.is_empty();
+                (Sender::Session(id), sent, is_due)
+            }
+            None => {
+                let from = Sender::New {
+                    nonce: self.nonce,
+                    member: self.member,
+                    version: S::VERSION,
+                    founded: self.founded,
                 };
-                let fits = size == 0 || size + waiting.size <= MAX_REQUEST;
-                if !fits || S::needs(&waiting.command) > version {
-                    return true;
-                }
-                size += waiting.size;
-                waiting.may_have_run = true;
-                commands.push((*number, waiting.command.clone()));
-                false
-            });
+                self.asks = false;
+                (from, Sent::default(), take(&mut self.opens))
+            }
+        };
+        if !is_due {
+            return None;
         }
-        let answered = self.waiting.keys().next().copied().unwrap_or(self.next);
-        let asks = std::mem::take(&mut self.asks) && self.id.is_some() && !self.new.is_empty();
-        let opens = std::mem::take(&mut self.opens);
-        (opens || asks || !commands.is_empty()).then(|| {
-            encode(&Request {
-                from,
-                answered,
-                commands,
-            })
-        })
+        let bytes = |number: &u64| (*number, &*self.waiting[number].command.written.bytes);
+        let commands: Vec<_> = sent.numbers.iter().map(bytes).collect();
+        let meant = self.meant.names.iter().map(ToString::to_string);
+        let request = Request {
+            from,
+            answered: self.oldest().map_or(self.next, |oldest| oldest.0),
+            strict: (!commands.is_empty()).then(|| meant.collect()),
+            commands: Vec::new(),
+        };
+        Some((request.with_commands(&commands), sent))
+    }
+
+    /// The oldest new commands that all members know, as far as they fit into a request.
+    fn take_new(&mut self) -> Sent {
+        let (mut sent, mut size) = (Sent::default(), 0);
+        for number in &self.new {
+            let waiting = self.waiting.get_mut(number);
+            let Some(waiting) = waiting.filter(|it| it.command.needs <= self.version) else {
+                continue;
+            };
+            size += waiting.command.size();
+            if size > MAX_REQUEST && !sent.numbers.is_empty() {
+                break;
+            }
+            waiting.may_have_run = true;
+            sent.keeps_order |= waiting.command.keeps_order;
+            sent.numbers.push(*number);
+        }
+        for number in &sent.numbers {
+            self.new.remove(number);
+        }
+        sent
+    }
+
+    /// Whether a command of a request still waits for its answer.
+    pub(crate) fn awaits(&self, sent: &mut Sent) -> bool {
+        let has_ended = |number: &mut u64| !self.waiting.contains_key(number);
+        while sent.numbers.pop_if(has_ended).is_some() {}
+        !sent.numbers.is_empty()
     }
 
     /// Puts everything that has no answer into the next request again.
@@ -203,9 +231,9 @@ impl<S: StateMachine> Session<S> {
                 } if self.id.is_none() && *nonce == self.nonce => {
                     self.id = Some(*session);
                     self.opens = false;
-                    self.version = *version;
+                    self.know(*version);
                 }
-                Outcome::Upgraded { version } => self.version = *version,
+                Outcome::Upgraded { version } => self.know(*version),
                 Outcome::Answered {
                     session,
                     number,
@@ -219,7 +247,10 @@ impl<S: StateMachine> Session<S> {
                 Outcome::Forgotten { session } if self.id == Some(*session) => {
                     answered.extend(self.begin_anew());
                 }
-                Outcome::Opened { .. } | Outcome::Answered { .. } | Outcome::Forgotten { .. } => {}
+                Outcome::Opened { .. }
+                | Outcome::Answered { .. }
+                | Outcome::Forgotten { .. }
+                | Outcome::FoundersDiffer { .. } => {}
             }
         }
         answered
@@ -254,7 +285,7 @@ impl<S: StateMachine> Session<S> {
     /// Ends the wait for a command. Whether it was waited for.
     fn forget(&mut self, number: u64) -> bool {
         let waiting = self.waiting.remove(&number);
-        self.bytes -= waiting.as_ref().map_or(0, |waiting| waiting.size);
+        self.bytes -= waiting.as_ref().map_or(0, |waiting| waiting.command.size());
         self.new.remove(&number);
         waiting.is_some()
     }
@@ -274,7 +305,7 @@ impl<S: StateMachine> Session<S> {
     pub fn give_up(&mut self, ticket: Ticket) -> CommandError {
         match self.waiting.get(&ticket.0) {
             Some(waiting) if !waiting.may_have_run => {
-                let (needs, version) = (S::needs(&waiting.command), self.version);
+                let (needs, version) = (waiting.command.needs, self.version);
                 self.forget(ticket.0);
                 CommandError::Refused(if needs > version {
                     Refusal::TooNew { needs, version }
@@ -294,93 +325,3 @@ impl<S: StateMachine> Session<S> {
         error
     }
 }
-
-/// Why a command has no answer, told apart by what its caller may conclude.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum CommandError {
-    /// The command has not run, and never will.
-    Refused(Refusal),
-    /// The command may have run. Ask for its [answer](Session::answer) later, with the ticket. There is none if the members have forgotten
-    /// the session, because it was idle for an hour.
-    Unknown(Option<Ticket>),
-}
-
-/// Why a command will never run.
-#[derive(Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Refusal {
-    /// There was no leader in time.
-    NoLeader,
-    /// Serde cannot write the command.
-    NotWritable,
-    /// Too many commands wait already.
-    Busy,
-    /// The command is larger than an entry may be.
-    TooLarge {
-        /// The size of the command in bytes.
-        size: usize,
-        /// The largest size.
-        limit: usize,
-    },
-    /// The disk of the leader is full.
-    Full,
-    /// This member has stopped.
-    Stopped,
-    /// This node is no member any more.
-    Removed,
-    /// Not all members know the command.
-    TooNew {
-        /// The version that the command needs.
-        needs: u32,
-        /// The version that all members know.
-        version: u32,
-    },
-}
-
-// `main` prints the error that it returns with `Debug`, so that is the message, too.
-impl fmt::Debug for CommandError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
-
-impl fmt::Debug for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
-
-impl fmt::Display for CommandError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            CommandError::Refused(refusal) => write!(f, "the command has not run: {refusal}"),
-            CommandError::Unknown(_) => f.write_str("the command may have run or not"),
-        }
-    }
-}
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Refusal::NoLeader => f.write_str("there was no leader in time"),
-            Refusal::NotWritable => f.write_str("serde cannot write it"),
-            Refusal::Busy => f.write_str("too many commands wait: try again later"),
-            Refusal::TooLarge { size, limit } => {
-                write!(f, "it has {size} bytes, and at most {limit} are possible")
-            }
-            Refusal::Full => {
-                f.write_str("the disk of this member or of the leader is full: free it")
-            }
-            Refusal::Stopped => f.write_str("this member has stopped"),
-            Refusal::Removed => f.write_str("this node was removed from the cluster: stop it"),
-            Refusal::TooNew { needs, version } => write!(
-                f,
-                "it needs version {needs}, and not all members know more than {version}"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for CommandError {}
-
-impl std::error::Error for Refusal {}

@@ -6,6 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::StateMachine;
+use crate::value::{self, ByteCounts};
 
 /// Writes an image. It may run on another thread, while the state machine goes on.
 pub type WriteImage = Box<dyn FnOnce(&mut dyn Write) -> io::Result<()> + Send>;
@@ -40,6 +41,20 @@ pub trait Storage: StateMachine {
         Ok(())
     }
 
+    /// A number that is the same for equal states, by which founders compare theirs. With None they are not compared.
+    ///
+    /// The default counts the bytes of an image and ignores their order, because an image may list a `HashMap`. Replace it for an exact
+    /// comparison, or if images of equal states can have different bytes.
+    ///
+    /// # Errors
+    ///
+    /// An error of its files.
+    fn fingerprint(&self) -> io::Result<Option<u64>> {
+        let mut counts = ByteCounts::default();
+        self.image()?(&mut counts)?;
+        Ok(Some(counts.0))
+    }
+
     /// Makes the state durable, together with the progress of the replica: after a crash there are both or neither. Returns whether it
     /// has done so. A state machine in memory does not.
     ///
@@ -66,16 +81,22 @@ where
 {
     fn image(&self) -> io::Result<WriteImage> {
         let state = self.clone();
-        Ok(Box::new(move |mut to| encode_to(&mut to, &state)))
+        Ok(Box::new(move |to| value::write(to, &state)))
     }
 
     fn restore(&mut self, image: &mut dyn Read) -> io::Result<()> {
-        *self = decode(image)?;
+        *self = value::read(image)?;
         Ok(())
     }
 
     fn check(image: &mut dyn Read) -> io::Result<()> {
-        decode::<S>(image).map(drop)
+        value::read::<S>(image)
+            .map(drop)
+            .map_err(value::not_read_back)
+    }
+
+    fn fingerprint(&self) -> io::Result<Option<u64>> {
+        value::fingerprint(self).map(Some)
     }
 }
 

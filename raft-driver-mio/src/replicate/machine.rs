@@ -3,19 +3,19 @@
 use std::io::{self, Read};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use raft_core::{LogIndex, LogPosition, Membership, NodeId, Term};
-use raft_replica::{ApplyError, Refusal, Replica, Storage, WriteImage};
+use raft_core::{LogIndex, LogPosition, Membership, NodeId};
+use raft_replica::{ApplyError, Outcome, Refusal, Replica, Storage, WriteImage};
 use tracing::{error, info};
 
 use super::calls::Calls;
-use super::promise::{Promise, Supplier, promise};
+use super::progress::Progress;
 use crate::error::NodeError;
 use crate::handle::{Command, Requests};
 use crate::storage::snapshots::Snapshot;
@@ -23,8 +23,8 @@ use crate::storage::snapshots::Snapshot;
 /// How often a state machine on disk makes its state durable. After a crash, it applies the entries since then again.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long new commands are refused after the leader has told that its disk is full.
-const FULL: Duration = Duration::from_secs(1);
+/// The stack of threads that read or write a state, in bytes. Serde recurses, and only the pages in use take memory.
+const STACK: usize = 64 << 20;
 
 /// Work for the thread, in order.
 pub(crate) enum Work {
@@ -54,141 +54,8 @@ pub(crate) struct Committed {
     pub(crate) members: Option<Membership>,
 }
 
-/// How far the state machine is, for threads that wait for it, and for the stamps of a leader.
-pub(crate) struct Progress {
-    reached: Mutex<Reached>,
-    /// The size of the committed entries that are not applied yet.
-    backlog: AtomicUsize,
-    /// Whether this node is no member any more.
-    is_removed: AtomicBool,
-}
-
-#[derive(Default)]
-struct Reached {
-    applied: LogIndex,
-    waiting: Vec<(LogIndex, Supplier<LogIndex>)>,
-    time: Duration,
-    /// When the last entry with a time was applied, or when this node began to lead: the time stands still while nobody leads.
-    at: Option<Instant>,
-    version: u32,
-    /// While this node leads: its term, and its last committed entry.
-    led: Option<(Term, LogIndex)>,
-    has_stopped: bool,
-}
-
-impl Progress {
-    pub(crate) fn new() -> Progress {
-        let reached = Reached {
-            version: 1,
-            ..Reached::default()
-        };
-        Progress {
-            reached: Mutex::new(reached),
-            backlog: AtomicUsize::new(0),
-            is_removed: AtomicBool::new(false),
-        }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Reached> {
-        self.reached.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn applied(&self) -> LogIndex {
-        self.lock().applied
-    }
-
-    /// The cluster's time: that of the last entry, and what has passed since it was applied.
-    pub(super) fn time(&self) -> Duration {
-        let reached = self.lock();
-        reached.time + reached.at.map_or(Duration::ZERO, |at| at.elapsed())
-    }
-
-    /// The cluster's time, and the version that all members know, as of the last applied entry.
-    pub(crate) fn time_and_version(&self) -> (Duration, u32) {
-        let reached = self.lock();
-        (reached.time, reached.version)
-    }
-
-    /// This node begins to lead.
-    pub(crate) fn begin_to_lead(&self) {
-        self.lock().at = Some(Instant::now());
-    }
-
-    pub(crate) fn remove(&self) {
-        self.is_removed.store(true, Ordering::Relaxed);
-    }
-
-    pub(crate) fn is_removed(&self) -> bool {
-        self.is_removed.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn backlog(&self) -> usize {
-        self.backlog.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn add_to_backlog(&self, bytes: usize) {
-        self.backlog.fetch_add(bytes, Ordering::Relaxed);
-    }
-
-    /// What this node has committed as the leader of a term, before anybody else learns of it.
-    pub(crate) fn lead(&self, led: Option<(Term, LogIndex)>) {
-        self.lock().led = led;
-    }
-
-    /// The term that this node leads, if everything is applied that it has committed.
-    pub(super) fn latest(&self) -> Option<Term> {
-        let reached = self.lock();
-        let (term, committed) = reached.led?;
-        (reached.applied >= committed).then_some(term)
-    }
-
-    /// Promises the index of the last applied entry, once that is `index` or a later one.
-    pub(crate) fn reaches(&self, index: LogIndex) -> Promise<LogIndex> {
-        let (supplier, promise) = promise();
-        self.supply_at(index, supplier);
-        promise
-    }
-
-    pub(crate) fn supply_at(&self, index: LogIndex, supplier: Supplier<LogIndex>) {
-        let mut reached = self.lock();
-        let applied = reached.applied;
-        if applied >= index {
-            drop(reached);
-            supplier.supply(applied);
-        } else if !reached.has_stopped {
-            reached.waiting.push((index, supplier));
-        }
-    }
-
-    /// The state has started from a snapshot.
-    pub(super) fn begin(&self, applied: LogIndex) {
-        self.lock().applied = applied;
-    }
-
-    fn set(&self, applied: LogIndex, time: Duration, version: u32) {
-        let mut reached = self.lock();
-        if time != reached.time {
-            reached.at = Some(Instant::now());
-        }
-        (reached.applied, reached.time, reached.version) = (applied, time, version);
-        let ready: Vec<_> = reached
-            .waiting
-            .extract_if(.., |(index, _)| *index <= applied)
-            .collect();
-        drop(reached);
-        for (_, supplier) in ready {
-            supplier.supply(applied);
-        }
-    }
-
-    fn stop(&self) {
-        let mut reached = self.lock();
-        reached.has_stopped = true;
-        reached.waiting.clear();
-    }
-}
-
 pub(crate) struct Machine<S: Storage> {
+    pub(crate) id: NodeId,
     pub(crate) replica: Arc<RwLock<Replica<S>>>,
     pub(crate) calls: Arc<Calls<S>>,
     pub(crate) progress: Arc<Progress>,
@@ -231,7 +98,7 @@ where
     pub(crate) fn start(self) -> io::Result<MachineThread> {
         let (sender, work) = channel();
         let thread = std::thread::Builder::new().name("raft-state".to_owned());
-        let thread = thread.spawn(move || {
+        let thread = thread.stack_size(STACK).spawn(move || {
             // `apply` catches its panics. Others come from the traits that the state derives.
             let run = catch_unwind(AssertUnwindSafe(|| self.run(&work)));
             if run.is_err() {
@@ -252,7 +119,7 @@ where
     /// Runs until the node has stopped.
     fn run(&self, work: &Receiver<Work>) {
         let mut members = Vec::new();
-        let (mut looked, mut saved) = (Instant::now(), Instant::now());
+        let mut saved = Instant::now();
         let mut unsaved = false;
         loop {
             let result = match work.recv_timeout(self.patience.min(SAVE_INTERVAL)) {
@@ -266,11 +133,11 @@ where
                     self.load(&snapshot, &members)
                 }
                 Ok(Work::LeaderChanged) => {
-                    self.calls.repeat();
+                    self.calls.with(|caller, _| caller.repeat());
                     Ok(())
                 }
                 Ok(Work::Full) => {
-                    self.calls.refuse_for(FULL);
+                    self.calls.with(|caller, now| caller.disk_is_full(now));
                     Ok(())
                 }
                 Ok(Work::Removed) => {
@@ -281,10 +148,8 @@ where
                 Err(RecvTimeoutError::Timeout) => Ok(()),
                 Err(RecvTimeoutError::Disconnected) => break,
             };
-            if looked.elapsed() >= self.patience {
-                looked = Instant::now();
-                self.calls.repeat_if_old();
-            }
+            // Sends the repeats that are due.
+            self.calls.with(|_, _| ());
             let result = match unsaved && saved.elapsed() >= SAVE_INTERVAL {
                 true => {
                     (saved, unsaved) = (Instant::now(), false);
@@ -309,22 +174,47 @@ where
         let bytes = batch.entries.iter().map(|(_, entry)| entry.len()).sum();
         let mut replica = write(&self.replica);
         let mut outcomes = Vec::with_capacity(batch.entries.len());
-        for (position, entry) in batch.entries {
-            match replica.apply(position, &entry) {
-                Ok(applied) => outcomes.push(applied),
-                Err(error) => return Err(self.refuse(error)),
-            }
-        }
-        let (time, version) = (replica.time(), replica.known_to(members.iter().copied()));
-        self.calls.know(replica.version());
+        let applied = batch.entries.iter().try_for_each(|(position, entry)| {
+            outcomes.push(replica.apply(*position, entry)?);
+            Ok(())
+        });
         drop(replica);
         self.progress.backlog.fetch_sub(bytes, Ordering::Relaxed);
-        // Before the answers: a caller that has one may read its own write.
-        self.progress.set(batch.through, time, version);
+        if applied.is_ok() {
+            // Before the answers: a caller that has one may read its own write.
+            self.publish(batch.through, members);
+        }
         for outcomes in &outcomes {
+            outcomes.iter().for_each(|outcome| self.report(outcome));
             self.calls.receive(outcomes);
         }
-        Ok(())
+        applied.map_err(|error| self.refuse(error))
+    }
+
+    /// Tells readers, the node and the caller how far the replica is.
+    fn publish(&self, applied: LogIndex, members: &[NodeId]) {
+        let (replica, members) = (read(&self.replica), members.iter().copied());
+        // Reads wait for the first entry, at which the founders compare their states.
+        if replica.has_begun() {
+            let version = replica.known_to(members.clone());
+            self.progress.set(applied, replica.time(), version);
+        }
+        // After the node has the version for its stamps.
+        self.calls
+            .with(|caller, _| caller.follow(&replica, members));
+    }
+
+    fn report(&self, outcome: &Outcome<S::Answer>) {
+        let node = self.id.0;
+        match outcome {
+            Outcome::Upgraded { version } => info!(event = "version_raised", node, version),
+            Outcome::FoundersDiffer { member } => {
+                let remedy =
+                    "replace the member with the wrong founding state by a node that joins";
+                error!(event = "founders_differ", node, peer = member.0, remedy);
+            }
+            _ => {}
+        }
     }
 
     /// Keeps the command that made the state machine panic in a file.
@@ -349,7 +239,7 @@ where
         let thread = std::thread::Builder::new().name("raft-image".to_owned());
         let check: CheckImage = |image| Replica::<S>::check_image(image);
         let requests = self.requests.clone();
-        let started = thread.spawn(move || {
+        let started = thread.stack_size(STACK).spawn(move || {
             let written = catch_unwind(AssertUnwindSafe(|| writer(image, check)));
             if written.is_err() {
                 let panicked = io::Error::other("the state machine panicked");
@@ -360,13 +250,10 @@ where
     }
 
     fn load(&self, snapshot: &Snapshot, members: &[NodeId]) -> Result<(), NodeError> {
-        let mut replica = write(&self.replica);
-        load(&mut replica, snapshot).map_err(NodeError::State)?;
-        let (time, version) = (replica.time(), replica.known_to(members.iter().copied()));
-        drop(replica);
-        self.progress.set(snapshot.position.index, time, version);
+        load(&mut write(&self.replica), snapshot).map_err(NodeError::State)?;
+        self.publish(snapshot.position.index, members);
         // The answers may be in the snapshot.
-        self.calls.repeat();
+        self.calls.with(|caller, _| caller.repeat());
         Ok(())
     }
 

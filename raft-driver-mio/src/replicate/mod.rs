@@ -2,34 +2,42 @@
 //! [`read`](Replicated::read) it on any member.
 
 mod calls;
+mod founding;
 mod machine;
 mod open;
+mod progress;
 mod promise;
 mod proposal;
 mod recover;
 
 use std::fmt;
 use std::ops::Deref;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use raft_core::LogIndex;
-use raft_replica::{CommandError, Refusal, Replica, StateMachine, Storage, Ticket};
+use raft_replica::{
+    ApplyError, CommandError, Prepared, Refusal, Replica, StateMachine, Storage, Ticket,
+};
+use tracing::warn;
 
 use crate::error::StartError;
 use crate::handle::{Command, Handle};
 use crate::settings::Settings;
 use crate::start::start_with;
 
-use calls::{Calls, Submitted};
+use calls::Calls;
 use open::open;
 use promise::{promise, wait};
 
-pub use calls::MAX_COMMAND;
-pub(crate) use machine::{CheckImage, Committed, MachineThread, Progress, Work};
+pub(crate) use machine::{CheckImage, Committed, MachineThread, Work};
+pub(crate) use progress::Progress;
 pub(crate) use promise::Supplier;
 pub use proposal::Proposal;
 pub use recover::{Survivor, recover};
+
+/// The largest command, in bytes.
+pub const MAX_COMMAND: usize = raft_replica::MAX_COMMAND;
 
 /// How long [`propose`](Replicated::propose) and [`read`](Replicated::read) wait for a leader. An election takes about a second.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -49,8 +57,11 @@ struct Shared<S: StateMachine> {
     progress: Arc<Progress>,
 }
 
-/// Starts a node that keeps `state` equal on all members. All founding members start with an equal state. Later starts continue with
-/// the stored one.
+/// Starts a node that keeps `state` equal on all members.
+///
+/// The first start stores `state` as the founding state. Later starts continue with the stored state, and a node that joins gets that of
+/// the cluster, whatever they pass. All founders must pass equal states: a founder whose state differs from that of the first one in the log
+/// stops with [`ApplyError::FoundersDiffer`], which [`join`](Handle::join) returns.
 ///
 /// ```no_run
 /// use std::collections::BTreeMap;
@@ -98,12 +109,17 @@ where
 {
     settings.has_log = true;
     let replica = Replica::open(state).map_err(StartError::State)?;
-    let mut shared = None;
+    let (id, state_dir) = (settings.id, settings.state_dir.clone());
+    let (mut shared, mut unstored) = (None, None);
     let node = start_with(settings, |start| {
-        let (opened, core, log) = open(start, replica)?;
-        shared = Some(opened);
+        let (opened, core, log, image) = open(start, replica)?;
+        (shared, unstored) = (Some(opened), image);
         Ok((core, Some(log)))
     })?;
+    if let Some(Err(error)) = unstored.map(|image| founding::store::<S>(&state_dir, image)) {
+        let remedy = "pass the same state at the next start";
+        warn!(event = "founding_state_not_stored", node = id.0, %error, remedy);
+    }
     // A node that has started has opened its log.
     let shared =
         shared.ok_or_else(|| StartError::State(std::io::Error::other("there is no log")))?;
@@ -126,9 +142,13 @@ impl<S: Storage> Replicated<S> {
         self.proposal(command).wait(PATIENCE)
     }
 
-    /// The same as a future, for any runtime. The command is proposed when the future is polled first.
+    /// The same as a future, for any runtime. The command is proposed when the future is polled first. The future has no time limit: see
+    /// [`Proposal`].
+    ///
+    /// Commands run in the order in which a thread or task proposes them on one member, also across a change of the leader. Later ones may
+    /// overtake only a command that has timed out, waits for a newer [version](StateMachine::needs), or [allows it](Proposal::in_any_order).
     pub fn proposal(&self, command: S::Command) -> Proposal<S> {
-        Proposal::new(Arc::clone(&self.shared.calls), command)
+        Proposal::new(Arc::clone(&self.shared.calls), &command)
     }
 
     /// Proposes a command unless too many wait already. The answer is a future, which need not be polled for the command to run.
@@ -137,18 +157,17 @@ impl<S: Storage> Replicated<S> {
     ///
     /// The command, if 16 MiB of commands wait on this member.
     pub fn try_propose(&self, command: S::Command) -> Result<Proposal<S>, S::Command> {
-        match self.shared.calls.submit(command) {
-            Submitted::Full(command, _) => Err(command),
-            submitted => Ok(Proposal::submitted(
-                Arc::clone(&self.shared.calls),
-                submitted,
-            )),
+        let calls = &self.shared.calls;
+        match Prepared::new(&command).and_then(|prepared| calls.submit(prepared, false)) {
+            Err(Refusal::Busy) => Err(command),
+            call => Ok(Proposal::submitted(Arc::clone(calls), call)),
         }
     }
 
     /// The answer to a command that [may have run](CommandError::Unknown). It never runs again.
     pub fn resume(&self, ticket: Ticket) -> Proposal<S> {
-        Proposal::resume(Arc::clone(&self.shared.calls), ticket)
+        let calls = &self.shared.calls;
+        Proposal::submitted(Arc::clone(calls), Ok(calls.resume(ticket)))
     }
 
     /// Looks at the state. It includes every command that was answered on any member before this call.
@@ -160,11 +179,11 @@ impl<S: Storage> Replicated<S> {
     /// [`Refusal::NoLeader`] after 30 seconds, [`Refusal::Stopped`], [`Refusal::Removed`].
     pub fn read<T>(&self, look: impl FnOnce(&S) -> T) -> Result<T, Refusal> {
         if self.is_latest() {
-            return Ok(self.peek(look));
+            return self.try_peek(look);
         }
         let latest = wait(&mut Box::pin(self.catch_up()), PATIENCE);
         latest.unwrap_or(Err(Refusal::NoLeader))?;
-        Ok(self.peek(look))
+        self.try_peek(look)
     }
 
     /// Whether this member leads and its state includes everything that was committed. Nobody else can have committed more while it
@@ -176,6 +195,7 @@ impl<S: Storage> Replicated<S> {
     }
 
     /// Waits until this member's state includes every command that was answered before this call. Then [`peek`](Replicated::peek).
+    /// The future has no time limit, and may be dropped at any time.
     ///
     /// # Errors
     ///
@@ -185,18 +205,36 @@ impl<S: Storage> Replicated<S> {
         // Dropped with the command if the node has stopped.
         let _ = self.node.requests().send(Command::Read(reader));
         let progress = Arc::clone(&self.shared.progress);
-        async move {
-            applied.await.ok_or_else(|| match progress.is_removed() {
-                true => Refusal::Removed,
-                false => Refusal::Stopped,
-            })
+        async move { applied.await.ok_or_else(|| progress.refusal()) }
+    }
+
+    /// Looks at the state of this member, which may lag behind the others.
+    ///
+    /// # Panics
+    ///
+    /// If the state machine has panicked, because its state may be half changed. [`try_peek`](Replicated::try_peek) returns an error
+    /// instead.
+    pub fn peek<T>(&self, look: impl FnOnce(&S) -> T) -> T {
+        let seen = self.try_peek(look);
+        seen.expect("the state machine has panicked, and its state may be half changed")
+    }
+
+    /// The same as [`peek`](Replicated::peek), without its panic.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::Stopped`] if the state machine has panicked. [`join`](Handle::join) tells where.
+    pub fn try_peek<T>(&self, look: impl FnOnce(&S) -> T) -> Result<T, Refusal> {
+        let replica = self.shared.replica.read().map_err(|_| Refusal::Stopped)?;
+        match replica.stopped() {
+            Some(ApplyError::Panicked { .. }) => Err(Refusal::Stopped),
+            _ => Ok(look(replica.state())),
         }
     }
 
-    /// Looks at the state of this member, which may be behind the others.
-    pub fn peek<T>(&self, look: impl FnOnce(&S) -> T) -> T {
-        let replica = self.shared.replica.read();
-        look(replica.unwrap_or_else(PoisonError::into_inner).state())
+    /// The [version](StateMachine::VERSION) that all members know, as far as this member has applied the log.
+    pub fn version(&self) -> u32 {
+        machine::read(&self.shared.replica).version()
     }
 
     /// The time of the cluster, as this member knows it ([`At::time`](raft_replica::At::time)).
@@ -209,10 +247,22 @@ impl<S: Storage> Replicated<S> {
         self.shared.progress.applied()
     }
 
-    /// Waits until this member has applied something behind `seen`, and returns its last applied entry. `None` after the timeout.
+    /// Waits until this member has applied an entry after `seen`, and returns its last applied entry. `None` after the timeout, and at
+    /// once if the member has stopped: [`try_wait`](Replicated::try_wait) tells these apart.
     pub fn wait(&self, seen: LogIndex, timeout: Duration) -> Option<LogIndex> {
-        let next = LogIndex(seen.0.saturating_add(1));
-        wait(&mut self.shared.progress.reaches(next), timeout).flatten()
+        self.try_wait(seen, timeout).ok().flatten()
+    }
+
+    /// The same as [`wait`](Replicated::wait), with `None` only after the timeout.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::Stopped`], [`Refusal::Removed`]: no entry will follow.
+    pub fn try_wait(&self, seen: LogIndex, timeout: Duration) -> Result<Option<LogIndex>, Refusal> {
+        let (progress, next) = (&self.shared.progress, LogIndex(seen.0.saturating_add(1)));
+        let ended = wait(&mut progress.reaches(next), timeout);
+        let applied = ended.map(|applied| applied.ok_or_else(|| progress.refusal()));
+        applied.transpose()
     }
 
     /// The node: who leads, who is a member, and leadership transfer.

@@ -1,17 +1,18 @@
 //! Opens the log and the snapshots of a node.
 
 use std::sync::{Arc, RwLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use getrandom::SysRng;
 use raft_core::{LogIndex, MemoryLog};
-use raft_replica::{Replica, Storage};
+use raft_replica::{Caller, Replica, Storage, WriteImage};
 use rand_core::{Rng, UnwrapErr};
 use tracing::warn;
 
-use super::Shared;
 use super::calls::Calls;
-use super::machine::{Machine, Progress, load};
+use super::machine::{Machine, load};
+use super::{Progress, Shared, founding};
 use crate::error::StartError;
 use crate::node::{Core, Images, Log};
 use crate::start::{Start, membership};
@@ -21,16 +22,22 @@ use crate::storage::log_thread::LogThread;
 use crate::storage::snapshots::Snapshots;
 
 /// Opens the log of a node, gives the newest snapshot to the state machine, and starts its thread.
+///
+/// The image is a founding state that the directory lacks. Store it once the start has succeeded: a refused directory stays unchanged.
 pub(super) fn open<S>(
     start: &Start<'_>,
     mut replica: Replica<S>,
-) -> Result<(Shared<S>, Core, Log), StartError>
+) -> Result<(Shared<S>, Core, Log, Option<WriteImage>), StartError>
 where
     S: Storage + Send + Sync + 'static,
     S::Command: Send,
     S::Answer: Send + Sync,
 {
     let settings = start.settings;
+    // Before the log, which rests on it.
+    if settings.first_start && !settings.join {
+        founding::store::<S>(&settings.state_dir, founding::found(&mut replica)?)?;
+    }
     let (disk, entries) = open_log(start)?;
     let (snapshots, newest) =
         Snapshots::open(&settings.state_dir, entries.base()).map_err(StartError::Store)?;
@@ -54,17 +61,28 @@ where
         }
         progress.begin(newest.position.index);
     }
-    let requests = start.requests;
+    // A node that joins has no founders yet, and will get a snapshot.
+    let replays_all = newest.is_none() && !founders.is_empty() && !replica.has_begun();
+    let mut unstored = None;
+    if replays_all
+        && !settings.first_start
+        && !founding::restore(&settings.state_dir, &mut replica)?
+    {
+        unstored = Some(founding::found(&mut replica)?);
+    }
+    let (requests, patience) = (start.requests, 4 * start.config.election_timeout());
     let nonce = UnwrapErr(SysRng).next_u64();
-    let calls = Arc::new(Calls::new(settings.id, nonce, requests.clone()));
+    let caller = Caller::new(settings.id, &replica, nonce, patience, Duration::ZERO);
+    let calls = Arc::new(Calls::new(caller, requests.clone()));
     let replica = Arc::new(RwLock::new(replica));
     let machine = Machine {
+        id: settings.id,
         replica: Arc::clone(&replica),
         calls: Arc::clone(&calls),
         progress: Arc::clone(&progress),
         requests: requests.clone(),
         state_dir: settings.state_dir.clone(),
-        patience: 4 * start.config.election_timeout(),
+        patience,
     };
     let thread = |error| StartError::System("a thread", error);
     let machine = machine.start().map_err(thread)?;
@@ -86,7 +104,7 @@ where
         calls,
         progress,
     };
-    Ok((shared, core, log))
+    Ok((shared, core, log, unstored))
 }
 
 fn open_log(start: &Start<'_>) -> Result<(DiskLog, MemoryLog<Bytes>), StartError> {

@@ -1,72 +1,55 @@
 //! A value that another thread will supply: a future, which can also be waited for without a runtime.
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, Wake, Waker};
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
 
+use futures_channel::oneshot;
+
 /// The receiving end.
 #[derive(Debug)]
-pub(crate) struct Promise<T>(Arc<Mutex<Slot<T>>>);
+pub(crate) struct Promise<T>(oneshot::Receiver<T>);
 
 /// The supplying end. If it is dropped, the promise yields `None`.
 #[derive(Debug)]
-pub(crate) struct Supplier<T>(Arc<Mutex<Slot<T>>>);
-
-#[derive(Debug)]
-struct Slot<T> {
-    value: Option<T>,
-    ended: bool,
-    waker: Option<Waker>,
-}
-
-fn lock<T>(slot: &Mutex<Slot<T>>) -> MutexGuard<'_, Slot<T>> {
-    slot.lock().unwrap_or_else(PoisonError::into_inner)
-}
+pub(crate) struct Supplier<T>(oneshot::Sender<T>);
 
 pub(crate) fn promise<T>() -> (Supplier<T>, Promise<T>) {
-    let slot = Arc::new(Mutex::new(Slot {
-        value: None,
-        ended: false,
-        waker: None,
-    }));
-    (Supplier(Arc::clone(&slot)), Promise(slot))
+    let (sender, receiver) = oneshot::channel();
+    (Supplier(sender), Promise(receiver))
 }
 
 impl<T> Supplier<T> {
     pub(crate) fn supply(self, value: T) {
-        lock(&self.0).value = Some(value);
+        // The receiver may have left.
+        let _ = self.0.send(value);
     }
 
     /// Whether somebody still has the promise.
     pub(crate) fn is_awaited(&self) -> bool {
-        Arc::strong_count(&self.0) > 1
+        !self.0.is_canceled()
     }
 }
 
-impl<T> Drop for Supplier<T> {
-    fn drop(&mut self) {
-        let mut slot = lock(&self.0);
-        slot.ended = true;
-        let waker = slot.waker.take();
-        drop(slot);
-        if let Some(waker) = waker {
-            waker.wake();
-        }
+impl<T> Promise<T> {
+    /// The value, if it has arrived.
+    pub(crate) fn take(&mut self) -> Option<T> {
+        self.0.try_recv().ok().flatten()
     }
 }
+
+// Public types hold promises. The channel moves a value whole, so no panic leaves it half changed.
+impl<T> UnwindSafe for Promise<T> {}
+impl<T> RefUnwindSafe for Promise<T> {}
 
 impl<T> Future for Promise<T> {
     type Output = Option<T>;
 
-    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<T>> {
-        let mut slot = lock(&self.0);
-        if slot.ended {
-            return Poll::Ready(slot.value.take());
-        }
-        slot.waker = Some(context.waker().clone());
-        Poll::Pending
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<T>> {
+        Pin::new(&mut self.0).poll(context).map(Result::ok)
     }
 }
 

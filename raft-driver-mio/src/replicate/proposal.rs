@@ -6,14 +6,17 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use raft_replica::{CommandError, Refusal, Session, StateMachine, Ticket};
+use raft_replica::{Caller, CommandError, Prepared, Refusal, StateMachine};
 
-use super::calls::{Calls, Submitted};
-use super::promise::{Promise, wait};
+use super::calls::{Answer, Call, Calls, Conclude};
+use super::promise::wait;
 
 /// The answer to a command: a future for any runtime. [`wait`](Proposal::wait) needs none.
 ///
-/// If it is dropped after the command was proposed, the command runs all the same.
+/// **The future has no time limit:** without a majority it waits until the member stops. To limit it, give `&mut proposal` to the
+/// timeout of your runtime, and then call [`give_up`](Proposal::give_up), which tells whether the command may have run.
+///
+/// If it is dropped after the command was proposed, the command runs all the same, unless it still waits for room.
 #[must_use = "the command may have run or not until this has an answer"]
 pub struct Proposal<S: StateMachine> {
     calls: Arc<Calls<S>>,
@@ -21,9 +24,9 @@ pub struct Proposal<S: StateMachine> {
 }
 
 enum Stage<S: StateMachine> {
-    /// Too many commands wait, or this one was not polled yet.
-    New(Option<S::Command>, Option<Promise<()>>),
-    Proposed(Ticket, Promise<Result<S::Answer, CommandError>>),
+    /// It was not polled yet.
+    New(Prepared<S>),
+    Proposed(Call<S>),
     Refused(Refusal),
 }
 
@@ -31,19 +34,28 @@ enum Stage<S: StateMachine> {
 impl<S: StateMachine> Unpin for Proposal<S> {}
 
 impl<S: StateMachine> Proposal<S> {
-    pub(super) fn new(calls: Arc<Calls<S>>, command: S::Command) -> Self {
-        let stage = Stage::New(Some(command), None);
+    pub(super) fn new(calls: Arc<Calls<S>>, command: &S::Command) -> Self {
+        let stage = Prepared::new(command).map_or_else(Stage::Refused, Stage::New);
         Proposal { calls, stage }
     }
 
-    pub(super) fn submitted(calls: Arc<Calls<S>>, submitted: Submitted<S>) -> Self {
-        let stage = submitted.into();
+    pub(super) fn submitted(calls: Arc<Calls<S>>, call: Result<Call<S>, Refusal>) -> Self {
+        let stage = call.map_or_else(Stage::Refused, Stage::Proposed);
         Proposal { calls, stage }
     }
 
-    pub(super) fn resume(calls: Arc<Calls<S>>, ticket: Ticket) -> Self {
-        let stage = Stage::Proposed(ticket, calls.resume(ticket));
-        Proposal { calls, stage }
+    /// Lets later commands of this member run before this one, so that they are sent without waiting for its answer. Call it before the
+    /// first poll.
+    pub fn in_any_order(mut self) -> Self {
+        self.stage = match self.take_stage() {
+            Stage::New(command) => Stage::New(command.in_any_order()),
+            stage => stage,
+        };
+        self
+    }
+
+    fn take_stage(&mut self) -> Stage<S> {
+        std::mem::replace(&mut self.stage, Stage::Refused(Refusal::Busy))
     }
 
     /// Waits for the answer on this thread.
@@ -51,17 +63,19 @@ impl<S: StateMachine> Proposal<S> {
     /// # Errors
     ///
     /// The errors of [`Replicated::propose`](crate::Replicated::propose), also after the timeout.
-    pub fn wait(mut self, timeout: Duration) -> Result<S::Answer, CommandError> {
-        wait(&mut self, timeout).unwrap_or_else(|| self.give_up())
+    pub fn wait(self, timeout: Duration) -> Result<S::Answer, CommandError> {
+        // This thread proposes nothing meanwhile, and other threads expect no order.
+        let mut proposal = self.in_any_order();
+        wait(&mut proposal, timeout).unwrap_or_else(|| proposal.give_up())
     }
 
     /// Does not wait any longer, and learns what to conclude.
     ///
     /// # Errors
     ///
-    /// There is none if the answer has just arrived.
+    /// There is none if the answer has arrived.
     pub fn give_up(self) -> Result<S::Answer, CommandError> {
-        self.end(Session::give_up)
+        self.end(Caller::give_up)
     }
 
     /// The same, and never [resumes](crate::Replicated::resume) it. A command that has not run soon after this never will. One that is only
@@ -69,29 +83,29 @@ impl<S: StateMachine> Proposal<S> {
     ///
     /// # Errors
     ///
-    /// There is none if the answer has just arrived.
+    /// There is none if the answer has arrived.
     pub fn abandon(self) -> Result<S::Answer, CommandError> {
-        self.end(Session::abandon)
+        self.end(Caller::abandon)
     }
 
-    fn end(
-        self,
-        conclude: fn(&mut Session<S>, Ticket) -> CommandError,
-    ) -> Result<S::Answer, CommandError> {
-        match self.stage {
-            Stage::New(..) => Err(CommandError::Refused(Refusal::Busy)),
-            Stage::Proposed(ticket, _) => self.calls.give_up(ticket, conclude),
-            Stage::Refused(refusal) => Err(CommandError::Refused(refusal)),
-        }
+    fn end(mut self, conclude: Conclude<S>) -> Answer<S> {
+        let refusal = match self.take_stage() {
+            Stage::New(_) => Refusal::Busy,
+            Stage::Proposed(call) if !call.had_room && self.calls.withdraw(&call) => Refusal::Busy,
+            Stage::Proposed(mut call) => return self.calls.end(&mut call, conclude),
+            Stage::Refused(refusal) => refusal,
+        };
+        Err(CommandError::Refused(refusal))
     }
 }
 
-impl<S: StateMachine> From<Submitted<S>> for Stage<S> {
-    fn from(submitted: Submitted<S>) -> Self {
-        match submitted {
-            Submitted::Taken(ticket, answer) => Stage::Proposed(ticket, answer),
-            Submitted::Full(command, room) => Stage::New(Some(command), Some(room)),
-            Submitted::Refused(refusal) => Stage::Refused(refusal),
+impl<S: StateMachine> Drop for Proposal<S> {
+    fn drop(&mut self) {
+        // Beyond the limit, a command takes memory only while its owner waits.
+        if let Stage::Proposed(call) = &self.stage
+            && !call.had_room
+        {
+            self.calls.withdraw(call);
         }
     }
 }
@@ -100,35 +114,20 @@ impl<S: StateMachine> Future for Proposal<S> {
     type Output = Result<S::Answer, CommandError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        loop {
-            let Proposal { calls, stage } = &mut *self;
-            match stage {
-                Stage::New(command, room) => {
-                    if let Some(room) = room
-                        && Pin::new(room).poll(context).is_pending()
-                    {
-                        return Poll::Pending;
-                    }
-                    let Some(command) = command.take() else {
-                        return Poll::Pending;
-                    };
-                    *stage = calls.submit(command).into();
-                }
-                Stage::Refused(refusal) => {
-                    return Poll::Ready(Err(CommandError::Refused(*refusal)));
-                }
-                Stage::Proposed(ticket, answer) => {
-                    let Poll::Ready(answer) = Pin::new(answer).poll(context) else {
-                        return Poll::Pending;
-                    };
-                    // Without an answer, the member has stopped.
-                    let ticket = *ticket;
-                    return Poll::Ready(
-                        answer.unwrap_or_else(|| calls.give_up(ticket, Session::give_up)),
-                    );
-                }
-            }
-        }
+        let mut call = match self.take_stage() {
+            Stage::New(command) => self.calls.submit(command, true),
+            Stage::Proposed(call) => Ok(call),
+            Stage::Refused(refusal) => Err(refusal),
+        };
+        let answer = match &mut call {
+            Ok(call) => Pin::new(&mut call.answer).poll(context).map(|answer| {
+                // Without an answer, another proposal has resumed the same ticket.
+                answer.unwrap_or_else(|| self.calls.end(call, Caller::give_up))
+            }),
+            Err(refusal) => Poll::Ready(Err(CommandError::Refused(*refusal))),
+        };
+        self.stage = call.map_or_else(Stage::Refused, Stage::Proposed);
+        answer
     }
 }
 

@@ -56,17 +56,18 @@ impl<'a, D: Default, S: Storage> Members<'a, D, S> {
             }
         };
         let nodes: Vec<_> = (0..nodes).map(|_| start()).collect();
-        let first = image_of(&nodes[0].replica).expect("an image of the initial state");
+        let first = image_of(&nodes[0].replica);
+        let failure = first.as_ref().err().cloned();
         Members {
             open,
             nodes,
             contents: Vec::new(),
             committed: Vec::new(),
             image_every,
-            images: BTreeMap::from([(LogIndex(0), first)]),
+            images: BTreeMap::from([(LogIndex(0), first.unwrap_or_default())]),
             ran: BTreeMap::new(),
             applied: Vec::new(),
-            failure: None,
+            failure,
         }
     }
 
@@ -124,8 +125,7 @@ impl<'a, D: Default, S: Storage> Members<'a, D, S> {
                 answer,
             } = outcome
             {
-                let answer =
-                    postcard::to_extend(answer, Vec::new()).map_err(|error| error.to_string())?;
+                let answer = rmp_serde::to_vec_named(answer).map_err(|error| error.to_string())?;
                 let ran = self.ran.entry((*session, *number));
                 let (first, known) = ran.or_insert((index, answer.clone()));
                 if *known != answer && *first == index {
@@ -177,7 +177,9 @@ impl<'a, D: Default, S: Storage> Members<'a, D, S> {
         let image = &self.images[&index];
         let mut other = start(self.open, &mut D::default());
         let restored = other.restore(&**image);
-        restored.map_err(|error| error.to_string())?;
+        restored.map_err(|error| {
+            format!("an image of the state after entry {index} does not read back: {error}")
+        })?;
         if image_of(&other)? == *image {
             Ok(())
         } else {

@@ -32,7 +32,7 @@ const PATIENCE: Duration = Duration::from_millis(700);
 /// repeats and reorders messages. It checks that
 ///
 /// - the state is the same on all nodes after each entry, byte for byte;
-/// - an image of the state reads back as the same state;
+/// - each command reads back equal, and so does an image of the state with its answers;
 /// - each command runs once and gets one answer, however often it is repeated;
 /// - the history is linearizable: a command that began after another was answered runs after it.
 ///
@@ -237,6 +237,9 @@ impl<D: Default, S: Storage, O: Observer> Run<'_, D, S, O> {
                     let command = command(&mut self.random);
                     let client = &mut self.clients[node];
                     let ticket = client.session.submit(command);
+                    if let Some(Err(refused)) = client.session.answer(ticket) {
+                        return Err(refused.to_string());
+                    }
                     client.calls.insert(ticket, self.world.now());
                 }
                 self.propose(node);

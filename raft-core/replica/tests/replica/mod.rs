@@ -1,10 +1,13 @@
 //! Commands run once, images read back, and all members agree.
 
+mod caller;
+mod values;
+
 use std::time::Duration;
 
 use raft_core::{LogIndex, LogPosition, NodeId, Term};
 use raft_replica::{
-    ApplyError, At, Clock, CommandError, IMAGE_CHUNK, Refusal, Replica, Session, Stamp,
+    ApplyError, At, Clock, CommandError, IMAGE_CHUNK, Outcome, Refusal, Replica, Session, Stamp,
     StateMachine, Storage, Ticket, checked_length,
 };
 use serde::{Deserialize, Serialize};
@@ -37,8 +40,11 @@ fn position(index: usize) -> LogPosition {
     }
 }
 
-impl<S: Storage + Default> Log<S> {
-    fn new() -> Self {
+impl<S: Storage> Log<S> {
+    fn new() -> Self
+    where
+        S: Default,
+    {
         Log {
             entries: Vec::new(),
             replica: Replica::open(S::default()).unwrap(),

@@ -1,12 +1,14 @@
 //! Commands and reads while all is well.
 
+mod founding;
+
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
 use raft_driver_mio::raft_core::LogIndex;
-use raft_driver_mio::raft_replica::{At, StateMachine, Storage, WriteImage};
+use raft_driver_mio::raft_replica::{At, Refusal, StateMachine, Storage, WriteImage};
 use raft_driver_mio::{Replicated, replicate};
 use serde::{Deserialize, Serialize};
 
@@ -90,21 +92,41 @@ fn a_caller_can_wait_for_the_changes_of_others() {
     }
     let far = LogIndex(seen.0 + 1_000);
     assert_eq!(reader.wait(far, Duration::from_millis(10)), None);
+    assert_eq!(reader.try_wait(far, Duration::ZERO), Ok(None));
+    reader.abort();
+    assert_eq!(reader.try_wait(far, PATIENCE), Err(Refusal::Stopped));
+}
+
+#[test]
+fn commands_run_in_order_and_an_answer_that_has_arrived_is_not_given_up() {
+    let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
+    let member = start(&cluster.members[0], true);
+    let [first, second] = [(); 2].map(|()| member.try_propose("home".to_owned()).expect("room"));
+    assert_eq!(member.propose("home".to_owned()), Ok(3));
+    assert_eq!((first.give_up(), second.abandon()), (Ok(1), Ok(2)));
 }
 
 /// Its snapshot tells when it begins, and when it may end.
-struct Large(SyncSender<()>);
+struct Large {
+    told: SyncSender<()>,
+    is_empty: bool,
+}
 
 impl StateMachine for Large {
     type Command = String;
     type Answer = ();
 
-    fn apply(&mut self, _: String, _: &At) {}
+    fn apply(&mut self, _: String, _: &At) {
+        self.is_empty = false;
+    }
 }
 
 impl Storage for Large {
     fn image(&self) -> io::Result<WriteImage> {
-        let told = self.0.clone();
+        if self.is_empty {
+            return Ok(Box::new(|_| Ok(())));
+        }
+        let told = self.told.clone();
         let write = move |_: &mut dyn io::Write| told.send(()).and_then(|()| told.send(()));
         Ok(Box::new(move |to| write(to).map_err(io::Error::other)))
     }
@@ -120,7 +142,11 @@ fn nothing_waits_for_a_snapshot_that_takes_long() {
     let mut settings = cluster.members[0].settings(true);
     settings.max_log = 100_000;
     let (sender, told) = sync_channel(0);
-    let member = replicate(settings, Large(sender)).expect("a member");
+    let large = Large {
+        told: sender,
+        is_empty: true,
+    };
+    let member = replicate(settings, large).expect("a member");
     let snapshot = || {
         member
             .status()
@@ -159,6 +185,10 @@ fn a_panic_stops_the_member_and_keeps_the_command() {
     assert_eq!(picky.propose("food".to_owned()), Ok(()));
     assert!(picky.propose("poison".to_owned()).is_err());
     let error = picky.join().expect_err("it has stopped").to_string();
+    assert_eq!(picky.try_peek(|_| ()), Err(Refusal::Stopped));
+    assert_eq!(picky.read(|_| ()), Err(Refusal::Stopped));
+    let peek = std::panic::AssertUnwindSafe(|| picky.peek(|_| ()));
+    assert!(std::panic::catch_unwind(peek).is_err());
     let files = std::fs::read_dir(&member.state_dir).expect("its directory");
     let mut names = files.map(|file| file.expect("a file").file_name().into_string());
     let kept = names.find_map(|name| Some(name.ok()?.strip_prefix("panicked-")?.to_owned()));

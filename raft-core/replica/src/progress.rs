@@ -1,0 +1,108 @@
+//! The record that all members keep beside the state: position, time, versions, and the answers of sessions.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+use std::time::Duration;
+
+use raft_core::{LogPosition, NodeId};
+use serde::{Deserialize, Serialize};
+
+use crate::error::ApplyError;
+use crate::replica::Outcome;
+use crate::session::SessionId;
+use crate::{StateMachine, value};
+
+/// How long the members remember a session without requests, in the cluster's time.
+const REMEMBERED: Duration = Duration::from_secs(3_600);
+
+/// How many sessions the members remember. A new one replaces the one that was idle for longest.
+const SESSIONS: usize = 10_000;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Progress<A> {
+    pub(crate) applied: LogPosition,
+    pub(crate) time: Duration,
+    pub(crate) version: u32,
+    /// The version that each member knows.
+    pub(crate) known: BTreeMap<NodeId, u32>,
+    pub(crate) sessions: BTreeMap<SessionId, Answers<A>>,
+    /// The fingerprint of the founding state from which this state descends. Images of older releases have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) founded: Option<u64>,
+}
+
+/// The answers that the owner of a session may still ask for.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Answers<A> {
+    /// The time of the latest request.
+    used: Duration,
+    /// The owner has all answers below this number.
+    pub(crate) answered: u64,
+    pub(crate) answers: BTreeMap<u64, A>,
+}
+
+impl<A: Serialize + for<'a> Deserialize<'a>> Progress<A> {
+    pub(crate) fn read<S: StateMachine>(from: impl Read) -> io::Result<Self> {
+        let progress: Self = value::read(from)?;
+        if progress.version > S::VERSION {
+            let version = progress.version;
+            return Err(io::Error::other(ApplyError::TooOld { version }));
+        }
+        Ok(progress)
+    }
+
+    /// Bytes that [`Progress::read`] takes.
+    pub(crate) fn write(&self) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        value::write(&mut bytes, self)?;
+        value::read::<Self>(&*bytes).map_err(value::not_read_back)?;
+        Ok(bytes)
+    }
+
+    /// The answers to a session that the members remember.
+    pub(crate) fn answers_of(
+        &mut self,
+        session: SessionId,
+        answered: u64,
+    ) -> Option<&mut Answers<A>> {
+        let now = self.time;
+        let known = self.sessions.get_mut(&session)?;
+        if now - known.used > REMEMBERED {
+            return None;
+        }
+        known.used = now;
+        known.answered = known.answered.max(answered);
+        known.answers = known.answers.split_off(&known.answered);
+        Some(known)
+    }
+
+    pub(crate) fn open_session(&mut self, nonce: u64) -> Outcome<A> {
+        self.forget_sessions();
+        let session = SessionId(self.applied.index);
+        let answers = Answers {
+            used: self.time,
+            answered: 0,
+            answers: BTreeMap::new(),
+        };
+        self.sessions.insert(session, answers);
+        Outcome::Opened {
+            nonce,
+            session,
+            version: self.version,
+        }
+    }
+
+    /// Makes room for a new session. Only the log's order and time decide, so all members forget the same ones.
+    fn forget_sessions(&mut self) {
+        let now = self.time;
+        self.sessions
+            .retain(|_, session| now - session.used <= REMEMBERED);
+        if self.sessions.len() >= SESSIONS {
+            let sessions = self.sessions.iter();
+            let idle = sessions.min_by_key(|(id, session)| (session.used, **id));
+            if let Some(id) = idle.map(|(id, _)| *id) {
+                self.sessions.remove(&id);
+            }
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! Finds the parts of a command that this program ignores.
+//!
+//! Serde skips unknown fields in silence, and inside a tagged enum or a flattened struct no deserializer sees that. So the command is
+//! written again. A name that is missing then was either ignored or renamed. It was ignored if another content changes nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use rmp::Marker;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::walk::Field;
+use super::{Written, fingerprint_in};
+use crate::storage::encode_to;
+
+/// Contents that no command has, in the plain form.
+const ODD_NUMBER: &[u8] = b"\xcb\x41\x23\x45\x67\x89\xab\xcd\xef";
+const ODD_TEXT: &[u8] = b"\xa3\0?\0";
+
+/// In how many places an empty field is tried. Each trial reads the whole command.
+const TRIALS: usize = 16;
+
+/// A leaf of the plain form, or the beginning of a list or map.
+struct Token<'a> {
+    place: Range<usize>,
+    /// The number of lists and maps around it.
+    depth: usize,
+    is_key: bool,
+    /// Whether it is zero, false, nil or empty.
+    is_empty: bool,
+    text: Option<&'a [u8]>,
+}
+
+/// Reads tokens without recursion, up to the end of the bytes or the first malformed token.
+fn tokens(bytes: &[u8]) -> impl Iterator<Item = Token<'_>> {
+    use Marker::*;
+    // For each open list or map: the number of tokens left, and whether it is a map.
+    let (mut open, mut at) = (Vec::<(u64, bool)>::new(), 0);
+    std::iter::from_fn(move || {
+        while open.pop_if(|(left, _)| *left == 0).is_some() {}
+        let (start, depth, marker) = (at, open.len(), Marker::from_u8(*bytes.get(at)?));
+        let is_key = open.last_mut().is_some_and(|(left, is_map)| {
+            *left -= 1;
+            *is_map && *left % 2 == 1
+        });
+        // A number, or a length, is in the marker or in the bytes after it.
+        let (number, width) = match marker {
+            FixPos(number) | FixStr(number) | FixArray(number) | FixMap(number) => (number, 0),
+            Null | False => (0, 0),
+            True | FixNeg(_) | FixExt1 => (1, 0),
+            FixExt2 => (2, 0),
+            FixExt4 => (4, 0),
+            FixExt8 => (8, 0),
+            FixExt16 => (16, 0),
+            U8 | I8 | Str8 | Bin8 | Ext8 => (0, 1),
+            U16 | I16 | Str16 | Bin16 | Ext16 | Array16 | Map16 => (0, 2),
+            U32 | I32 | F32 | Str32 | Bin32 | Ext32 | Array32 | Map32 => (0, 4),
+            U64 | I64 | F64 => (0, 8),
+            Reserved => return None,
+        };
+        let head = bytes.get(at + 1..)?.get(..width)?.iter();
+        let number = head.fold(number.into(), |number: u64, byte| {
+            number << 8 | u64::from(*byte)
+        });
+        let is_text = matches!(marker, FixStr(_) | Str8 | Str16 | Str32);
+        let mut length = 0;
+        match marker {
+            FixArray(_) | Array16 | Array32 => open.push((number, false)),
+            FixMap(_) | Map16 | Map32 => open.push((2 * number, true)),
+            FixStr(_) | Str8 | Str16 | Str32 | Bin8 | Bin16 | Bin32 => length = number,
+            FixExt1 | FixExt2 | FixExt4 | FixExt8 | FixExt16 | Ext8 | Ext16 | Ext32 => {
+                length = number + 1
+            }
+            _ => {}
+        }
+        let content = bytes
+            .get(at + 1 + width..)?
+            .get(..length.try_into().ok()?)?;
+        at += 1 + width + content.len();
+        Some(Token {
+            place: start..at,
+            depth,
+            is_key,
+            is_empty: number == 0,
+            text: is_text.then_some(content),
+        })
+    })
+}
+
+/// How deep the lists and maps of a value are nested.
+pub(crate) fn depth(bytes: &[u8]) -> usize {
+    tokens(bytes).map(|token| token.depth).max().unwrap_or(0)
+}
+
+/// The place of the value that begins at `start`.
+fn value_at(bytes: &[u8], start: usize) -> Range<usize> {
+    let next = tokens(&bytes[start..])
+        .filter(|token| token.depth == 0)
+        .nth(1);
+    start..next.map_or(bytes.len(), |next| start + next.place.start)
+}
+
+fn is_empty_at(bytes: &[u8], start: usize) -> bool {
+    let first = tokens(&bytes[start..]).next();
+    first.is_some_and(|token| token.is_empty)
+}
+
+fn replaced(bytes: &[u8], place: Range<usize>, by: &[u8]) -> Vec<u8> {
+    [&bytes[..place.start], by, &bytes[place.end..]].concat()
+}
+
+/// The name of a field or variant in `bytes` that `read` has lost, at `depth` or deeper. An empty field counts only if it is `meant`:
+/// otherwise it has its default, so the writer would read the same value without it.
+pub(crate) fn ignored_part<T: Serialize + DeserializeOwned>(
+    bytes: &[u8],
+    read: &T,
+    depth: usize,
+    meant: &[String],
+) -> Option<String> {
+    let mut again = Vec::with_capacity(bytes.len());
+    if encode_to(&mut again, read).is_ok() && again == bytes {
+        return None;
+    }
+    // For each text: how often it was read, and how often written again.
+    let mut counts = BTreeMap::<_, [usize; 2]>::new();
+    for (side, bytes) in [bytes, &again].into_iter().enumerate() {
+        for token in names(bytes, depth, meant) {
+            counts.entry((token.text, token.is_key)).or_default()[side] += 1;
+        }
+    }
+    counts.retain(|_, [read, written]| read > written);
+    if counts.is_empty() {
+        return None;
+    }
+    let whole = fingerprint_in::<T>(bytes)?;
+    for token in names(bytes, depth, meant) {
+        let name = (token.text, token.is_key);
+        let Some([_, written]) = counts.get(&name) else {
+            continue;
+        };
+        let trial = match token.is_key {
+            true => replaced(bytes, value_at(bytes, token.place.end), ODD_NUMBER),
+            false => replaced(bytes, token.place, ODD_TEXT),
+        };
+        if fingerprint_in::<T>(&trial) == Some(whole) {
+            return Some(String::from_utf8_lossy(token.text?).into_owned());
+        }
+        // It was renamed everywhere, so one trial is enough.
+        if *written == 0 {
+            counts.remove(&name);
+        }
+    }
+    None
+}
+
+/// The texts that may name a field or variant that matters.
+fn names<'a>(bytes: &'a [u8], depth: usize, meant: &[String]) -> impl Iterator<Item = Token<'a>> {
+    let texts = tokens(bytes)
+        .filter(move |token| token.depth >= depth && token.text.is_some() && !token.is_empty);
+    texts.filter(move |token| {
+        let is_meant = |name: &String| token.text == Some(name.as_bytes());
+        !token.is_key || !is_empty_at(bytes, token.place.end) || meant.iter().any(is_meant)
+    })
+}
+
+/// The fields of a session's commands whose default is not empty. For them even zero, false or `None` says something.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MeantFields {
+    tried: BTreeSet<Field>,
+    pub(crate) names: BTreeSet<&'static str>,
+}
+
+impl MeantFields {
+    /// Reads the command without each empty field that is new.
+    pub(crate) fn learn<C: Serialize + DeserializeOwned>(&mut self, command: &Written) {
+        let bytes = &command.bytes;
+        for &(owner, name) in &command.empty_fields {
+            if !self.tried.insert((owner, name)) {
+                continue;
+            }
+            let keys = tokens(bytes).filter(|key| key.is_key && key.text == Some(name.as_bytes()));
+            let empty = keys.filter(|key| is_empty_at(bytes, key.place.end));
+            let without =
+                |key: Token<'_>| fingerprint_in::<C>(&replaced(bytes, key.place, ODD_TEXT));
+            let mut trials = empty.take(TRIALS).filter_map(without);
+            if trials.any(|read| read != command.fingerprint) {
+                self.names.insert(name);
+            }
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Compares values that have no `PartialEq`. Founders of different releases compare these numbers, so the functions never change.
+
+use std::io::{self, Write};
+
+use super::walk::{Fold, Group, Leaf};
+
+/// A hash that ignores the order of maps and sets. It is 0 for zero, false, `None` and all that is empty. Such a field does not count,
+/// so a program can add it to its state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Fingerprint(pub(super) u64);
+
+#[inline]
+fn mix(hash: u64, word: u64) -> u64 {
+    let spread = |word: u64| {
+        let product = u128::from(word ^ 0x2545_f491_4f6c_dd1d) * 0x9e37_79b9_7f4a_7c15;
+        product as u64 ^ (product >> 64) as u64
+    };
+    spread(spread(hash).wrapping_add(word))
+}
+
+#[inline]
+fn of_bytes(bytes: &[u8]) -> u64 {
+    let content = match bytes.len() {
+        0 => return 0,
+        1..=8 => bytes
+            .iter()
+            .fold(0, |word, byte| word << 8 | u64::from(*byte)),
+        _ => crc32fast::hash(bytes).into(),
+    };
+    mix((bytes.len() as u64) << 8, content)
+}
+
+impl Fold for Fingerprint {
+    #[inline]
+    fn leaf(leaf: Leaf<'_>) -> Self {
+        let of_number = |number: u128| match number {
+            0 => 0,
+            _ => mix((number >> 64) as u64, number as u64),
+        };
+        Fingerprint(match leaf {
+            Leaf::Unit | Leaf::None => 0,
+            Leaf::Bool(value) => value.into(),
+            Leaf::Signed(number) => of_number(number as u128),
+            Leaf::Unsigned(number) => of_number(number),
+            Leaf::Float(number) => number.to_bits(),
+            Leaf::Text(text) => of_bytes(text.as_bytes()),
+            Leaf::Bytes(bytes) => of_bytes(bytes),
+        })
+    }
+
+    #[inline]
+    fn some(self) -> Self {
+        Fingerprint(mix(1, self.0))
+    }
+
+    fn begin(_: Group) -> Self {
+        Fingerprint(0)
+    }
+
+    #[inline]
+    fn push(&mut self, group: Group, key: Option<Self>, value: Self) {
+        let key = key.map_or(2, |key| key.0);
+        self.0 = match group {
+            Group::Struct if value.is_empty() => self.0,
+            Group::List => mix(self.0, value.0),
+            Group::Set | Group::Map | Group::Struct => self.0.wrapping_add(mix(key, value.0)),
+        };
+    }
+
+    fn is_empty(&self) -> bool {
+        self.0 == 0
+    }
+}
+
+/// A hash of how often each byte occurs in an image of unknown form.
+#[derive(Default)]
+pub(crate) struct ByteCounts(pub(crate) u64);
+
+impl Write for ByteCounts {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let hashes = bytes.iter().map(|byte| mix(0, u64::from(*byte)));
+        self.0 = hashes.fold(self.0, u64::wrapping_add);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,134 @@
+//! The values of users as bytes: commands, answers and states. A value reads back equal, or it is refused.
+//!
+//! The plain form is MessagePack with named fields. It loses `Some(None)`, and serde cannot read its compact `IpAddr` inside a tagged
+//! enum. A state or an answer of that kind is stored as a [`Tree`]. A command is refused, because older members read only the plain
+//! form.
+
+mod fields;
+mod fingerprint;
+mod tree;
+mod walk;
+
+use std::io::{self, Read, Write};
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::error::Refusal;
+use crate::storage::{decode, encode_to};
+
+pub(crate) use fields::{MeantFields, depth, ignored_part};
+pub(crate) use fingerprint::ByteCounts;
+use fingerprint::Fingerprint;
+use tree::Tree;
+use walk::{Field, Walk, WalkError};
+
+/// How deep lists, maps, structs and variants may be nested in a command. Serde reads them by recursion, which can exhaust the stack.
+pub(crate) const COMMAND_DEPTH: usize = 256;
+
+/// The same for a state.
+const STATE_DEPTH: usize = 2_048;
+
+/// The first byte of a [`Tree`]. No value of MessagePack begins with it.
+const TREE: u8 = 0xc1;
+
+/// A command in the plain form, which reads back equal.
+#[derive(Clone, Debug)]
+pub(crate) struct Written {
+    pub(crate) bytes: Vec<u8>,
+    fingerprint: Fingerprint,
+    empty_fields: Vec<Field>,
+}
+
+pub(crate) fn write_command<C: Serialize + DeserializeOwned>(
+    command: &C,
+) -> Result<Written, Refusal> {
+    let mut walk = Walk::new(COMMAND_DEPTH);
+    let fingerprint = walk.fold(command).map_err(|error| match error {
+        WalkError::TooDeep(limit) => Refusal::TooDeep { limit },
+        WalkError::Other(_) => Refusal::NotWritable,
+    })?;
+    let mut bytes = Vec::with_capacity(128);
+    encode_to(&mut bytes, command).map_err(|_| Refusal::NotWritable)?;
+    if fingerprint_in::<C>(&bytes) != Some(fingerprint) {
+        return Err(Refusal::NotReadable);
+    }
+    Ok(Written {
+        bytes,
+        fingerprint,
+        empty_fields: walk.empty_fields,
+    })
+}
+
+/// The fingerprint of the value that these bytes give. None if they give none.
+fn fingerprint_in<T: Serialize + DeserializeOwned>(plain: &[u8]) -> Option<Fingerprint> {
+    let value: T = rmp_serde::from_slice(plain).ok()?;
+    Walk::new(STATE_DEPTH).fold(&value).ok()
+}
+
+/// A number that is the same for equal states, in every program and release.
+pub(crate) fn fingerprint(state: &impl Serialize) -> io::Result<u64> {
+    let mut walk = Walk::new(STATE_DEPTH);
+    walk.keeps_order = true;
+    Ok(walk.fold::<Fingerprint>(state)?.0)
+}
+
+/// Writes a state or answers, in the plain form if that keeps them.
+pub(crate) fn write<T: Serialize + DeserializeOwned>(
+    mut to: &mut dyn Write,
+    value: &T,
+) -> io::Result<()> {
+    let mut walk = Walk::new(STATE_DEPTH);
+    let fingerprint: Fingerprint = walk.fold(value)?;
+    // The trial below needs two more copies of the state in memory.
+    if !walk.is_doubtful {
+        return encode_to(&mut to, value);
+    }
+    let reads_back = |bytes: &[u8]| {
+        let read: Fingerprint = Walk::new(STATE_DEPTH).fold(&read::<T>(bytes)?)?;
+        match read == fingerprint {
+            true => Ok(()),
+            false => Err(invalid("it changes")),
+        }
+    };
+    let mut bytes = Vec::new();
+    encode_to(&mut bytes, value)?;
+    if reads_back(&bytes).is_err() {
+        // Serde expects the readable form of a value inside a tagged enum or a flattened struct.
+        walk.is_human_readable = true;
+        bytes = vec![TREE];
+        encode_to(&mut bytes, &walk.fold::<Tree>(value)?)?;
+        reads_back(&bytes).map_err(not_read_back)?;
+    }
+    to.write_all(&bytes)
+}
+
+/// Reads a value in either form, and leaves the bytes after it.
+pub(crate) fn read<T: DeserializeOwned>(mut from: impl Read) -> io::Result<T> {
+    let mut first = [0];
+    from.read_exact(&mut first).map_err(invalid)?;
+    if first != [TREE] {
+        return decode(first.chain(from));
+    }
+    let mut reader = rmp_serde::Deserializer::new(from);
+    // A map of a tree is a list of pairs, so it takes two levels.
+    reader.set_max_depth(2 * STATE_DEPTH + 2);
+    let tree: Tree = serde::Deserialize::deserialize(&mut reader).map_err(invalid)?;
+    T::deserialize(tree).map_err(invalid)
+}
+
+pub(crate) fn not_read_back(error: io::Error) -> io::Error {
+    invalid(format!(
+        "serde cannot read back the state or an answer ({error}): change the type, and test it with raft_driver_sim::check"
+    ))
+}
+
+fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, error)
+}
+
+impl From<WalkError> for io::Error {
+    fn from(error: WalkError) -> Self {
+        invalid(error)
+    }
+}

@@ -1,0 +1,346 @@
+//! Visits all parts of a value through serde, and folds them into a fingerprint or a tree.
+
+use std::any::type_name;
+use std::fmt::Display;
+use std::marker::PhantomData;
+
+use serde::ser::{self, Serialize, Serializer};
+
+/// A part without parts.
+#[derive(Clone, Copy)]
+pub(super) enum Leaf<'a> {
+    Unit,
+    None,
+    Bool(bool),
+    Signed(i128),
+    Unsigned(u128),
+    Float(f64),
+    Text(&'a str),
+    Bytes(&'a [u8]),
+}
+
+/// A part with parts. A variant with content is a map with one key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Group {
+    List,
+    /// A list whose order may differ between equal values.
+    Set,
+    Map,
+    Struct,
+}
+
+/// The result of a walk.
+pub(super) trait Fold: Sized {
+    fn leaf(leaf: Leaf<'_>) -> Self;
+    fn some(self) -> Self;
+    fn begin(group: Group) -> Self;
+    fn push(&mut self, group: Group, key: Option<Self>, value: Self);
+    /// Whether it belongs among [`Walk::empty_fields`].
+    fn is_empty(&self) -> bool {
+        false
+    }
+}
+
+/// The names of a struct or variant, and of its field.
+pub(super) type Field = (&'static str, &'static str);
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum WalkError {
+    #[error("a value is nested more than {0} levels deep: keep its parts in a flat list or map")]
+    TooDeep(usize),
+    #[error("serde cannot write a value: {0}")]
+    Other(String),
+}
+
+impl ser::Error for WalkError {
+    fn custom<T: Display>(message: T) -> Self {
+        WalkError::Other(message.to_string())
+    }
+}
+
+/// The depth from which the plain form may exceed the limit of its reader.
+const DOUBTFUL_DEPTH: usize = 1_000;
+
+/// The options of a walk, and its findings.
+#[derive(Default)]
+pub(super) struct Walk {
+    pub(super) is_human_readable: bool,
+    /// Whether a `Vec` is a [`Group::List`].
+    pub(super) keeps_order: bool,
+    /// Whether the plain form may fail to keep some part.
+    pub(super) is_doubtful: bool,
+    /// The fields that are zero, false, `None` or empty somewhere.
+    pub(super) empty_fields: Vec<Field>,
+    limit: usize,
+    groups: usize,
+    /// The depth with options and newtypes, through which a type can also contain itself.
+    calls: usize,
+    /// Whether the latest part is nil in the plain form.
+    was_nil: bool,
+    /// Whether a type has asked which of its two forms to write.
+    has_two_forms: std::cell::Cell<bool>,
+}
+
+impl Walk {
+    pub(super) fn new(limit: usize) -> Self {
+        Walk {
+            limit,
+            ..Walk::default()
+        }
+    }
+
+    pub(super) fn fold<F: Fold>(
+        &mut self,
+        value: &(impl Serialize + ?Sized),
+    ) -> Result<F, WalkError> {
+        if self.groups > self.limit || self.calls > 4 * self.limit {
+            return Err(WalkError::TooDeep(self.limit));
+        }
+        self.calls += 1;
+        let folded = value.serialize(Part(self, PhantomData));
+        self.calls -= 1;
+        self.is_doubtful |= self.has_two_forms.get() || self.groups > DOUBTFUL_DEPTH;
+        folded
+    }
+}
+
+struct Part<'a, F>(&'a mut Walk, PhantomData<F>);
+
+impl<'a, F: Fold> Part<'a, F> {
+    fn leaf(self, leaf: Leaf<'_>) -> Result<F, WalkError> {
+        self.0.was_nil = matches!(leaf, Leaf::Unit | Leaf::None);
+        Ok(F::leaf(leaf))
+    }
+
+    fn begin(self, group: Group, name: &'static str, is_variant: bool) -> Parts<'a, F> {
+        self.0.groups += 1 + usize::from(is_variant);
+        Parts {
+            walk: self.0,
+            group,
+            name,
+            is_variant,
+            key: None,
+            folded: F::begin(group),
+        }
+    }
+}
+
+macro_rules! leaves {
+    ($($method:ident($type:ty) $leaf:ident,)*) => {$(
+        fn $method(self, value: $type) -> Result<F, WalkError> {
+            self.leaf(Leaf::$leaf(value.into()))
+        }
+    )*};
+}
+
+type Name = &'static str;
+type Begun<'a, F> = Result<Parts<'a, F>, WalkError>;
+
+impl<'a, F: Fold> Serializer for Part<'a, F> {
+    type Ok = F;
+    type Error = WalkError;
+    type SerializeSeq = Parts<'a, F>;
+    type SerializeTuple = Parts<'a, F>;
+    type SerializeTupleStruct = Parts<'a, F>;
+    type SerializeTupleVariant = Parts<'a, F>;
+    type SerializeMap = Parts<'a, F>;
+    type SerializeStruct = Parts<'a, F>;
+    type SerializeStructVariant = Parts<'a, F>;
+
+    leaves! {
+        serialize_i8(i8) Signed, serialize_i16(i16) Signed, serialize_i32(i32) Signed, serialize_i64(i64) Signed,
+        serialize_u8(u8) Unsigned, serialize_u16(u16) Unsigned, serialize_u32(u32) Unsigned, serialize_u64(u64) Unsigned,
+        serialize_f32(f32) Float, serialize_f64(f64) Float,
+        serialize_bool(bool) Bool, serialize_str(&str) Text, serialize_bytes(&[u8]) Bytes,
+    }
+
+    fn is_human_readable(&self) -> bool {
+        self.0.has_two_forms.set(true);
+        self.0.is_human_readable
+    }
+
+    fn serialize_i128(self, value: i128) -> Result<F, WalkError> {
+        self.0.is_doubtful = true;
+        self.leaf(Leaf::Signed(value))
+    }
+
+    fn serialize_u128(self, value: u128) -> Result<F, WalkError> {
+        self.0.is_doubtful = true;
+        self.leaf(Leaf::Unsigned(value))
+    }
+
+    fn serialize_char(self, value: char) -> Result<F, WalkError> {
+        self.leaf(Leaf::Text(value.encode_utf8(&mut [0; 4])))
+    }
+
+    fn serialize_none(self) -> Result<F, WalkError> {
+        self.leaf(Leaf::None)
+    }
+
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<F, WalkError> {
+        let inner: F = self.0.fold(value)?;
+        self.0.is_doubtful |= self.0.was_nil;
+        Ok(inner.some())
+    }
+
+    fn serialize_unit(self) -> Result<F, WalkError> {
+        self.leaf(Leaf::Unit)
+    }
+
+    fn serialize_unit_struct(self, _: Name) -> Result<F, WalkError> {
+        // Its plain form is an empty list, which an untagged enum does not take for it.
+        self.0.is_doubtful = true;
+        self.leaf(Leaf::Unit)
+    }
+
+    fn serialize_unit_variant(self, _: Name, _: u32, variant: Name) -> Result<F, WalkError> {
+        self.leaf(Leaf::Text(variant))
+    }
+
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(
+        self,
+        _: Name,
+        value: &T,
+    ) -> Result<F, WalkError> {
+        self.0.fold(value)
+    }
+
+    fn serialize_newtype_variant<T: Serialize + ?Sized>(
+        self,
+        _: Name,
+        _: u32,
+        variant: Name,
+        value: &T,
+    ) -> Result<F, WalkError> {
+        self.collect_map([(variant, value)])
+    }
+
+    fn serialize_seq(self, _: Option<usize>) -> Begun<'a, F> {
+        Ok(self.begin(Group::Set, "", false))
+    }
+
+    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> Result<F, WalkError> {
+        let group = match self.0.keeps_order && is_ordered(type_name::<I>()) {
+            true => Group::List,
+            false => Group::Set,
+        };
+        let mut parts = self.begin(group, "", false);
+        items.into_iter().try_for_each(|item| parts.push(&item))?;
+        Ok(parts.finish())
+    }
+
+    fn serialize_tuple(self, _: usize) -> Begun<'a, F> {
+        Ok(self.begin(Group::List, "", false))
+    }
+
+    fn serialize_tuple_struct(self, name: Name, _: usize) -> Begun<'a, F> {
+        Ok(self.begin(Group::List, name, false))
+    }
+
+    fn serialize_tuple_variant(self, _: Name, _: u32, variant: Name, _: usize) -> Begun<'a, F> {
+        Ok(self.begin(Group::List, variant, true))
+    }
+
+    fn serialize_map(self, _: Option<usize>) -> Begun<'a, F> {
+        Ok(self.begin(Group::Map, "", false))
+    }
+
+    fn serialize_struct(self, name: Name, _: usize) -> Begun<'a, F> {
+        Ok(self.begin(Group::Struct, name, false))
+    }
+
+    fn serialize_struct_variant(self, _: Name, _: u32, variant: Name, _: usize) -> Begun<'a, F> {
+        Ok(self.begin(Group::Struct, variant, true))
+    }
+}
+
+/// Serde writes a `Vec` and a `HashSet` alike, so only the name of the type tells whether the order counts. A list of references was
+/// collected from something else, perhaps from a `HashMap`.
+fn is_ordered(collection: &str) -> bool {
+    let name = collection.trim_start_matches('&');
+    let (outer, items) = name.split_once(['<', '[']).unwrap_or((name, ""));
+    let outer = outer.rsplit("::").next();
+    matches!(outer, Some("" | "Vec" | "VecDeque" | "LinkedList")) && !items.contains('&')
+}
+
+struct Parts<'a, F> {
+    walk: &'a mut Walk,
+    group: Group,
+    name: Name,
+    is_variant: bool,
+    key: Option<F>,
+    folded: F,
+}
+
+impl<F: Fold> Parts<'_, F> {
+    fn push(&mut self, value: &(impl Serialize + ?Sized)) -> Result<(), WalkError> {
+        let value = self.walk.fold(value)?;
+        self.folded.push(self.group, self.key.take(), value);
+        Ok(())
+    }
+
+    fn field(&mut self, name: Name, value: &(impl Serialize + ?Sized)) -> Result<(), WalkError> {
+        let value: F = self.walk.fold(value)?;
+        if value.is_empty() && !self.walk.empty_fields.contains(&(self.name, name)) {
+            self.walk.empty_fields.push((self.name, name));
+        }
+        let key = F::leaf(Leaf::Text(name));
+        self.folded.push(self.group, Some(key), value);
+        Ok(())
+    }
+
+    fn finish(self) -> F {
+        self.walk.groups -= 1 + usize::from(self.is_variant);
+        self.walk.was_nil = false;
+        if !self.is_variant {
+            return self.folded;
+        }
+        let (mut variant, name) = (F::begin(Group::Map), F::leaf(Leaf::Text(self.name)));
+        variant.push(Group::Map, Some(name), self.folded);
+        variant
+    }
+}
+
+macro_rules! groups {
+    ($($trait:ident::$method:ident($($name:ident)?) $own:ident,)*) => {$(
+        impl<F: Fold> ser::$trait for Parts<'_, F> {
+            type Ok = F;
+            type Error = WalkError;
+
+            fn $method<T: Serialize + ?Sized>(&mut self, $($name: Name,)? value: &T) -> Result<(), WalkError> {
+                self.$own($($name,)? value)
+            }
+
+            fn end(self) -> Result<F, WalkError> {
+                Ok(self.finish())
+            }
+        }
+    )*};
+}
+
+groups! {
+    SerializeSeq::serialize_element() push,
+    SerializeTuple::serialize_element() push,
+    SerializeTupleStruct::serialize_field() push,
+    SerializeTupleVariant::serialize_field() push,
+    SerializeStruct::serialize_field(name) field,
+    SerializeStructVariant::serialize_field(name) field,
+}
+
+impl<F: Fold> ser::SerializeMap for Parts<'_, F> {
+    type Ok = F;
+    type Error = WalkError;
+
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), WalkError> {
+        self.key = Some(self.walk.fold(key)?);
+        Ok(())
+    }
+
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), WalkError> {
+        self.push(value)
+    }
+
+    fn end(self) -> Result<F, WalkError> {
+        Ok(self.finish())
+    }
+}

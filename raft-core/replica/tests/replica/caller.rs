@@ -1,0 +1,233 @@
+//! A member's commands keep their order and their limits, whatever happens to requests.
+
+use raft_replica::{Caller, MAX_COMMAND, Prepared};
+
+use super::*;
+
+pub(super) const PATIENCE: Duration = Duration::from_secs(2);
+pub(super) const START: Duration = Duration::ZERO;
+
+/// A list of numbers. The text gives a command its size.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Notes(Vec<usize>);
+
+impl StateMachine for Notes {
+    type Command = (usize, String);
+    type Answer = ();
+
+    fn apply(&mut self, (number, _): Self::Command, _: &At) {
+        self.0.push(number);
+    }
+}
+
+fn note(number: usize, size: usize) -> Prepared<Notes> {
+    Prepared::new(&(number, "x".repeat(size))).unwrap()
+}
+
+pub(super) struct Member<S: Storage> {
+    pub(super) replica: Replica<S>,
+    pub(super) caller: Caller<S>,
+}
+
+impl<S: Storage> Member<S> {
+    pub(super) fn found(id: u64, state: S) -> Self {
+        let mut replica = Replica::open(state).unwrap();
+        replica.found().unwrap();
+        let caller = Caller::new(NodeId(id), &replica, id << 32, PATIENCE, START);
+        Member { replica, caller }
+    }
+
+    /// Applies a request with the stamp of a leader of members 1 and 2.
+    pub(super) fn commit(&mut self, request: &[u8]) -> Result<Vec<Outcome<S::Answer>>, ApplyError> {
+        let members = [1, 2].map(NodeId);
+        let stamp = Stamp {
+            version: self.replica.known_to(members),
+            ..at(0)
+        };
+        let next = position(self.replica.applied().index.0 as usize + 1);
+        let outcomes = self.replica.apply(next, &stamp.entry(request))?;
+        self.caller.follow(&self.replica, members);
+        self.caller.receive(&outcomes);
+        Ok(outcomes)
+    }
+
+    pub(super) fn requests(&mut self, now: Duration) -> Vec<Vec<u8>> {
+        std::iter::from_fn(|| self.caller.request(now)).collect()
+    }
+
+    pub(super) fn settle(&mut self, now: Duration) {
+        while let Some(request) = self.caller.request(now) {
+            self.commit(&request).unwrap();
+        }
+    }
+}
+
+fn opened() -> Member<Notes> {
+    let mut member = Member::found(1, Notes::default());
+    member.settle(START);
+    member
+}
+
+#[test]
+fn a_small_command_does_not_overtake_a_large_one() {
+    let mut member = opened();
+    for (number, size) in [600_000, 600_000, 1].into_iter().enumerate() {
+        member.caller.submit(note(number, size), START).unwrap();
+    }
+    member.settle(START);
+    assert_eq!(member.replica.state().0, [0, 1, 2]);
+}
+
+#[test]
+fn commands_keep_their_order_while_requests_are_lost_repeated_and_delayed() {
+    fn holds(steps: Vec<(u8, usize)>) -> bool {
+        let (mut member, mut sent, mut count) = (opened(), Vec::<Vec<u8>>::new(), 0);
+        for (step, which) in steps {
+            match step % 5 {
+                0 => member.caller.repeat(),
+                1 | 2 if !sent.is_empty() => {
+                    member.commit(&sent[which % sent.len()]).unwrap();
+                }
+                _ => {
+                    member.caller.submit(note(count, 1), START).unwrap();
+                    count += 1;
+                }
+            }
+            sent.extend(member.requests(START));
+        }
+        member.settle(PATIENCE);
+        member.replica.state().0.iter().copied().eq(0..count)
+    }
+    quickcheck::quickcheck(holds as fn(_) -> bool);
+}
+
+#[test]
+fn commands_in_any_order_fill_a_window_and_then_share_a_request() {
+    let (mut member, mut sent) = (opened(), Vec::new());
+    for number in 0..7 {
+        member
+            .caller
+            .submit(note(number, 1).in_any_order(), START)
+            .unwrap();
+        sent.extend(member.requests(START));
+    }
+    assert_eq!(sent.len(), 4);
+    member.commit(&sent[2]).unwrap();
+    let shared = member.caller.request(START).unwrap();
+    member.commit(&shared).unwrap();
+    assert_eq!(member.replica.state().0, [2, 4, 5, 6]);
+}
+
+#[test]
+fn the_wait_doubles_with_each_repeat_up_to_a_limit() {
+    let mut member = opened();
+    assert_eq!(member.caller.deadline(), None);
+    member.caller.submit(note(0, 1), START).unwrap();
+    let sends = |time: &u32| !member.requests(PATIENCE * *time).is_empty();
+    let times: Vec<u32> = (0..100).filter(sends).collect();
+    assert_eq!(times, [0, 1, 3, 7, 15, 31, 63, 95]);
+}
+
+#[test]
+fn a_full_disk_refuses_commands_for_a_second_or_until_the_leader_changes() {
+    let (mut caller, second) = (opened().caller, Duration::from_secs(1));
+    caller.disk_is_full(START);
+    assert_eq!(caller.submit(note(0, 1), second / 2), Err(Refusal::Full));
+    caller.submit(note(0, 1), second).unwrap();
+    caller.disk_is_full(second);
+    caller.repeat();
+    caller.submit(note(0, 1), second).unwrap();
+}
+
+#[test]
+fn commands_and_their_sum_have_limits() {
+    let mut caller = opened().caller;
+    let refused = caller.submit(note(0, MAX_COMMAND), START);
+    assert!(matches!(refused, Err(Refusal::TooLarge { .. })));
+    let large = note(0, 4 << 20);
+    let tickets = [(); 4].map(|()| caller.submit(large.clone(), START).unwrap());
+    caller.request(START).unwrap();
+    assert!(!caller.withdraw(tickets[0]) && !caller.has_room());
+    assert!(caller.withdraw(tickets[3]) && caller.has_room());
+}
+
+#[test]
+fn a_stop_tells_whether_each_command_may_have_run() {
+    let mut caller = opened().caller;
+    let sent = caller.submit(note(0, 1), START).unwrap();
+    caller.request(START).unwrap();
+    let unsent = caller.submit(note(1, 1), START).unwrap();
+    caller.stop(Refusal::Removed);
+    assert_eq!(caller.give_up(sent), Err(CommandError::Unknown(Some(sent))));
+    assert_eq!(
+        caller.give_up(unsent),
+        Err(CommandError::Refused(Refusal::Removed))
+    );
+    assert_eq!(caller.request(PATIENCE), None);
+}
+
+#[test]
+fn a_command_after_a_long_pause_gets_a_new_session() {
+    let (mut member, late) = (opened(), at(7_200));
+    let other = Session::<Notes>::new(None, 9).request().unwrap();
+    member
+        .replica
+        .apply(position(2), &late.entry(&other))
+        .unwrap();
+    let ticket = member.caller.submit(note(0, 1), late.time).unwrap();
+    member.settle(late.time);
+    assert_eq!(member.caller.answer(ticket), Some(Ok(())));
+}
+
+#[test]
+fn an_idle_member_raises_the_version_though_its_requests_are_lost() {
+    let mut member = Member::found(1, New::default());
+    assert_eq!(member.requests(START).len(), 1);
+    member.settle(PATIENCE);
+    assert_eq!(member.replica.version(), 1, "member 2 has never started");
+    assert_eq!(member.caller.deadline(), None);
+    member.commit(&opening::<New>(2)).unwrap();
+    assert_eq!(member.requests(PATIENCE).len(), 1);
+    member.settle(2 * PATIENCE);
+    assert_eq!(member.replica.version(), 2);
+    assert_eq!(member.caller.deadline(), None);
+}
+
+fn opening<S: StateMachine>(id: u64) -> Vec<u8> {
+    Session::<S>::new(Some(NodeId(id)), 7).request().unwrap()
+}
+
+#[test]
+fn the_latest_program_of_each_member_counts() {
+    let mut member = Member::found(1, New::default());
+    // Member 2 is downgraded again.
+    member.commit(&opening::<New>(2)).unwrap();
+    member.commit(&opening::<Old>(2)).unwrap();
+    member.settle(START);
+    // A request of this member's old program arrives late.
+    member.commit(&opening::<Old>(1)).unwrap();
+    member.settle(START);
+    assert_eq!(member.replica.version(), 1);
+    member.commit(&opening::<New>(2)).unwrap();
+    member.settle(START);
+    assert_eq!(member.replica.version(), 2);
+}
+
+#[test]
+fn the_first_entry_stops_a_founder_with_another_state_and_both_name_the_other() {
+    let mut first = Member::found(1, List(vec![1, 2]));
+    let mut second = Member::found(2, List(vec![2, 1]));
+    let openings = [&mut first, &mut second].map(|it| it.caller.request(START).unwrap());
+    let member = NodeId(1);
+    assert_eq!(
+        second.commit(&openings[0]),
+        Err(ApplyError::FoundersDiffer { member })
+    );
+    first.commit(&openings[0]).unwrap();
+    let member = NodeId(2);
+    assert_eq!(
+        first.commit(&openings[1]).unwrap()[0],
+        Outcome::FoundersDiffer { member }
+    );
+    assert!(first.replica.found().is_err());
+}

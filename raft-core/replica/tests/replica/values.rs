@@ -1,0 +1,293 @@
+//! A value reads back equal or is refused, and no member applies a part of a command.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::fmt::Debug;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use raft_replica::Prepared;
+use serde::de::DeserializeOwned;
+
+use super::*;
+
+trait Value: Clone + Debug + PartialEq + Serialize + DeserializeOwned + Send + 'static {}
+impl<T: Clone + Debug + PartialEq + Serialize + DeserializeOwned + Send + 'static> Value for T {}
+
+macro_rules! values {
+    ($($item:item)*) => {$(#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)] $item)*};
+}
+
+values! {
+    /// A command adds values, and its answer has all of them.
+    struct Stack<T>(Vec<T>);
+    #[serde(tag = "type")]
+    enum Tagged<T> { With { value: T }, Inline(T), Without }
+    #[serde(untagged)]
+    enum Untagged<T> { Value(T), Flag(bool) }
+    struct Flat<T> { #[serde(flatten)] inner: T }
+    struct Field<T> { value: T }
+    enum Shape { Unit, Wrapped(Box<Shape>), Pair(i8, f32), Named { letter: char } }
+    struct Chain(Option<Box<Chain>>);
+}
+
+impl<T: Value> StateMachine for Stack<T> {
+    type Command = Vec<T>;
+    type Answer = Vec<T>;
+
+    fn apply(&mut self, values: Vec<T>, _: &At) -> Vec<T> {
+        self.0.extend(values);
+        self.0.clone()
+    }
+}
+
+const IP: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
+fn flat<T>(value: T) -> Flat<Field<T>> {
+    Flat {
+        inner: Field { value },
+    }
+}
+
+fn nested(depth: usize) -> Shape {
+    (0..depth).fold(Shape::Unit, |inner, _| Shape::Wrapped(Box::new(inner)))
+}
+
+fn log_of<T: Value>(values: Vec<T>) -> Log<Stack<T>> {
+    Log {
+        entries: Vec::new(),
+        replica: Replica::open(Stack(values)).unwrap(),
+    }
+}
+
+fn request_of<T: Value>(values: Vec<T>) -> Vec<u8> {
+    let mut session = log_of(Vec::new()).session(1);
+    session.submit(values);
+    session.request().unwrap()
+}
+
+/// Puts the value into an image, as a state and as an answer, and expects it back.
+fn through_image<T: Value>(value: T) -> std::io::Result<()> {
+    let mut log = log_of(vec![value]);
+    log.session(1);
+    let entry = at(0).entry(&request_of::<T>(Vec::new()));
+    let answered = log.replica.apply(position(2), &entry);
+    assert!(log.replica.save().is_ok());
+    let mut image = Vec::new();
+    log.replica.image().unwrap()(&mut image)?;
+    let mut restored = log_of(Vec::new()).replica;
+    restored.restore(&*image).unwrap();
+    assert_eq!(restored.state(), log.replica.state());
+    assert_eq!(restored.apply(position(3), &entry), answered);
+    Ok(())
+}
+
+#[test]
+fn states_and_answers_read_back_equal() {
+    through_image(Tagged::With { value: IP }).unwrap();
+    let shapes = vec![
+        nested(2),
+        Shape::Pair(-1, 0.1),
+        Shape::Named { letter: 'é' },
+    ];
+    let address = Untagged::Value(SocketAddr::new(IP, 1));
+    let numbers = (
+        u128::MAX,
+        i128::MIN,
+        1_u128,
+        HashMap::from([((1, 2), 3), ((4, 5), 6)]),
+    );
+    through_image((shapes, address, numbers, flat(IP), flat(Some(None::<u8>)))).unwrap();
+    through_image([None, Some(None), Some(Some(()))]).unwrap();
+}
+
+#[test]
+fn a_state_that_serde_cannot_read_gives_no_image() {
+    let error = through_image(flat(u128::MAX)).unwrap_err().to_string();
+    assert!(error.contains("cannot read back"), "{error}");
+}
+
+#[test]
+fn a_state_may_be_deep_up_to_a_limit() {
+    let test = || {
+        through_image(nested(2_000)).unwrap();
+        through_image(nested(2_100)).unwrap_err().to_string()
+    };
+    let thread = std::thread::Builder::new().stack_size(64 << 20);
+    let error = thread.spawn(test).unwrap().join().unwrap();
+    assert!(error.contains("2048 levels"), "{error}");
+}
+
+/// Members of older releases must read it.
+#[test]
+fn a_state_keeps_the_plain_form_where_that_reads_back() {
+    let (state, mut image) = (Stack(vec![IP]), Vec::new());
+    state.image().unwrap()(&mut image).unwrap();
+    assert_eq!(image, rmp_serde::to_vec_named(&state).unwrap());
+}
+
+#[test]
+fn a_command_that_would_not_read_back_is_refused() {
+    fn refusal<T: Value>(value: T) -> Option<Refusal> {
+        Prepared::<Stack<T>>::new(&vec![value]).err()
+    }
+    let (unreadable, deep) = (
+        Some(Refusal::NotReadable),
+        Some(Refusal::TooDeep { limit: 256 }),
+    );
+    assert_eq!(refusal(Tagged::With { value: IP }), unreadable);
+    assert_eq!(refusal(Some(None::<u8>)), unreadable);
+    assert_eq!(refusal(flat(u128::MAX)), unreadable);
+    assert_eq!(refusal(nested(256)), deep);
+    assert_eq!(
+        refusal((0..1_000).fold(Chain(None), |it, _| Chain(Some(Box::new(it))))),
+        deep
+    );
+    assert_eq!(
+        refusal((IP, (0..99).collect::<HashSet<_>>(), f64::NAN)),
+        None
+    );
+    assert!(Replica::<Stack<Shape>>::can_read(&request_of(vec![
+        nested(255)
+    ])));
+}
+
+#[test]
+fn a_refusal_concerns_only_its_own_command() {
+    let mut log = log_of(Vec::new());
+    let mut session = log.session(1);
+    let values = [Tagged::With { value: IP }, Tagged::Without];
+    let [bad, good] = values.map(|value| session.submit(vec![value]));
+    log.run(&mut session, at(0));
+    assert_eq!(
+        session.answer(bad),
+        Some(Err(CommandError::Refused(Refusal::NotReadable)))
+    );
+    assert_eq!(session.answer(good), Some(Ok(vec![Tagged::Without])));
+}
+
+#[test]
+fn a_leader_refuses_a_deep_request_without_recursion() {
+    let request = request_of(vec![Shape::Unit]);
+    let (head, unit) = request.split_at(request.len() - b"\xa4Unit".len());
+    let deep = |depth| [head, &b"\x81\xa7Wrapped".repeat(depth), unit].concat();
+    assert!(Replica::<Stack<Shape>>::can_read(&deep(10)));
+    assert!(!Replica::<Stack<Shape>>::can_read(&deep(100_000)));
+}
+
+values! {
+    struct Take { worker: u8 }
+    struct TakeMany { worker: u8, #[serde(default)] more: u8, #[serde(default = "yes")] remove: bool }
+    struct Renamed { #[serde(alias = "worker")] owner: u8 }
+    enum Lenient { Other, #[serde(other)] Unknown }
+    enum Aliased { #[serde(alias = "Unit")] Point }
+
+    /// A request, as older releases write and read it.
+    struct OldRequest<C> { from: OldSender, answered: u64, commands: Vec<(u64, C)> }
+    enum OldSender { Session(u64), New { nonce: u64, member: Option<NodeId>, version: u32 } }
+}
+
+fn yes() -> bool {
+    true
+}
+
+fn take(more: u8, remove: bool) -> TakeMany {
+    TakeMany {
+        worker: 1,
+        more,
+        remove,
+    }
+}
+
+/// The part of a request at which a program with commands of type `T` stops.
+fn unknown_part<T: Value>(request: &[u8]) -> Option<String> {
+    let mut log = log_of(Vec::<T>::new());
+    log.session(1);
+    let applied = log.replica.apply(position(2), &at(0).entry(request));
+    assert_eq!(Replica::<Stack<T>>::can_read(request), applied.is_ok());
+    assert_eq!(log.replica.state().0.is_empty(), applied.is_err());
+    applied.err().map(|error| match error {
+        ApplyError::UnknownPart { name, .. } => name,
+        error => panic!("{error}"),
+    })
+}
+
+#[test]
+fn no_member_applies_a_command_that_it_understands_in_part() {
+    let inner = take(2, true);
+    let found = [
+        unknown_part::<Take>(&request_of(vec![inner.clone()])),
+        unknown_part::<Tagged<Take>>(&request_of(vec![Tagged::Inline(inner.clone())])),
+        unknown_part::<Flat<Take>>(&request_of(vec![Flat { inner }])),
+        unknown_part::<Take>(&request_of(vec![take(0, false)])),
+        unknown_part::<Lenient>(&request_of(vec![Shape::Unit])),
+    ];
+    assert_eq!(
+        found.map(Option::unwrap),
+        ["more", "more", "more", "remove", "Unit"]
+    );
+}
+
+#[test]
+fn unused_added_and_renamed_fields_stop_no_member() {
+    values! { struct Unused { worker: u8, #[serde(default)] more: u8, note: Option<String> } }
+    let unused = Unused {
+        worker: 1,
+        more: 0,
+        note: None,
+    };
+    assert_eq!(unknown_part::<Take>(&request_of(vec![unused])), None);
+    let old = request_of(vec![Take { worker: 1 }]);
+    assert_eq!(unknown_part::<TakeMany>(&old), None);
+    assert_eq!(unknown_part::<Renamed>(&old), None);
+    assert_eq!(
+        unknown_part::<Aliased>(&request_of(vec![Shape::Unit])),
+        None
+    );
+    let map: HashMap<_, _> = (0..50).map(|it| (it.to_string(), it)).collect();
+    assert_eq!(
+        unknown_part::<HashMap<String, u8>>(&request_of(vec![map])),
+        None
+    );
+}
+
+#[test]
+fn older_releases_read_new_requests_and_their_entries_keep_their_meaning() {
+    let mut founder = super::caller::Member::found(1, List(vec![1]));
+    let opening = founder.caller.request(Duration::ZERO).unwrap();
+    rmp_serde::from_slice::<OldRequest<i64>>(&opening).unwrap();
+    let command = vec![take(2, true)];
+    let old: OldRequest<Vec<TakeMany>> =
+        rmp_serde::from_slice(&request_of(command.clone())).unwrap();
+    assert_eq!(old.commands, [(1, command)]);
+    assert_eq!(
+        unknown_part::<Take>(&rmp_serde::to_vec_named(&old).unwrap()),
+        None
+    );
+}
+
+#[test]
+fn equal_founding_states_have_one_fingerprint_in_every_release() {
+    fn of<T: Value>(value: T) -> u64 {
+        Stack(vec![value]).fingerprint().unwrap().unwrap()
+    }
+    let set = || (0..99).collect::<HashSet<u8>>();
+    let pairs = || (0..99_u8).zip(1..100_u8);
+    assert_eq!(of(set()), of(set()));
+    assert_eq!(
+        of(pairs().collect::<HashMap<_, _>>()),
+        of(pairs().collect::<BTreeMap<_, _>>())
+    );
+    assert_eq!(of(Take { worker: 1 }), of(take(0, false)));
+    assert_ne!(
+        of(BTreeMap::from([(1, 2), (3, 4)])),
+        of(BTreeMap::from([(1, 4), (3, 2)]))
+    );
+    assert_ne!(of(vec![0]), of(vec![0, 0]));
+    let all = (
+        set(),
+        vec![1, 2],
+        take(2, true),
+        Shape::Pair(-1, 0.5),
+        Some("a longer text".to_owned()),
+    );
+    assert_eq!(of(all), 15_749_803_218_358_441_059);
+}

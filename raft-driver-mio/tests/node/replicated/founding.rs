@@ -1,0 +1,122 @@
+//! All members begin from one state, and reach one version.
+
+use std::net::UdpSocket;
+
+use raft_driver_mio::raft_core::NodeId;
+use raft_driver_mio::{MemberChange, Settings, Step};
+
+use super::*;
+
+/// Jobs, in version `V` of a program. The answer is the version under which a job was added.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Jobs<const V: u32>(Vec<u32>);
+
+impl<const V: u32> StateMachine for Jobs<V> {
+    type Command = u32;
+    type Answer = u32;
+    const VERSION: u32 = V;
+
+    fn apply(&mut self, job: u32, at: &At) -> u32 {
+        self.0.push(job * at.version);
+        at.version
+    }
+}
+
+/// Member 3 is a witness.
+fn start<const V: u32>(member: &Member, first_start: bool, jobs: &[u32]) -> Replicated<Jobs<V>> {
+    when_free(|| {
+        let mut settings = member.settings(first_start);
+        settings.options.witness = member.id == NodeId(3);
+        replicate(settings, Jobs(jobs.to_vec()))
+    })
+}
+
+fn jobs<const V: u32>(member: &Replicated<Jobs<V>>) -> Vec<u32> {
+    member.read(|jobs| jobs.0.clone()).expect("a leader")
+}
+
+fn stop<const V: u32>(member: &Replicated<Jobs<V>>) {
+    member.abort();
+    member.join().expect("an orderly end");
+}
+
+#[test]
+fn a_restart_and_a_new_member_continue_from_the_founding_state() {
+    let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
+    let host = &cluster.members[0];
+    let founder = start::<1>(host, true, &[1, 2]);
+    assert_eq!(founder.propose(3), Ok(1));
+    stop(&founder);
+    let founder = start::<1>(host, false, &[]);
+    assert_eq!(jobs(&founder), [1, 2, 3]);
+
+    let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
+    let address = socket.local_addr().expect("an address").to_string();
+    let mut settings = Settings::new(
+        "test",
+        NodeId(2),
+        socket,
+        host.state_dir.with_file_name("2"),
+    );
+    let like = host.settings(false);
+    (settings.keys, settings.options, settings.join) = (like.keys, like.options, true);
+    settings.peers = vec![(
+        host.id,
+        host.socket.local_addr().expect("an address").into(),
+    )];
+    let joined = replicate(settings, Jobs::<1>::default()).expect("a member");
+    wait_until("it is added", || {
+        let step = founder.change_members(MemberChange::Add(NodeId(2), address.clone()));
+        matches!(step, Ok(Step::Done))
+    });
+    assert_eq!(jobs(&joined), [1, 2, 3]);
+}
+
+#[test]
+fn a_directory_without_the_founding_state_gets_it_and_damage_is_refused() {
+    let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
+    let host = &cluster.members[0];
+    let file = host.state_dir.join("founding");
+    stop(&start::<1>(host, true, &[1]));
+    std::fs::remove_file(&file).expect("a file");
+    stop(&start::<1>(host, false, &[1]));
+    let member = start::<1>(host, false, &[]);
+    assert_eq!(member.peek(|jobs| jobs.0.clone()), [1]);
+    stop(&member);
+    std::fs::write(&file, "raftimg1").expect("a file");
+    wait_until("the lock is free, and the error names the file", || {
+        let error = replicate(host.settings(false), Jobs::<1>::default()).expect_err("damage");
+        error.to_string().contains("founding")
+    });
+}
+
+#[test]
+fn a_founder_with_another_state_stops_before_it_answers_a_read() {
+    let cluster = Cluster::bind(3, "127.0.0.1").expect("the loopback");
+    let equal = [0, 1].map(|index| start::<1>(&cluster.members[index], true, &[1, 2]));
+    assert_eq!(equal[0].propose(3), Ok(1));
+    let other = start::<1>(&cluster.members[2], true, &[]);
+    assert_eq!(other.read(|_| ()), Err(Refusal::Stopped));
+    let error = other.join().expect_err("it differs").to_string();
+    assert!(error.contains("differs from that of member"), "{error}");
+    assert_eq!(jobs(&equal[1]), [1, 2, 3]);
+}
+
+#[test]
+fn the_version_rises_without_a_command_when_the_last_member_is_upgraded() {
+    let cluster = Cluster::bind(3, "127.0.0.1").expect("the loopback");
+    let [first, second] = [0, 1].map(|index| start::<2>(&cluster.members[index], true, &[]));
+    let old = start::<1>(&cluster.members[2], true, &[]);
+    assert_eq!((first.propose(1), old.propose(3)), (Ok(1), Ok(1)));
+    stop(&old);
+    let new = start::<2>(&cluster.members[2], false, &[]);
+    wait_until("version 2", || {
+        [&first, &second, &new].iter().all(|it| it.version() == 2)
+    });
+    assert_eq!(second.propose(5), Ok(2));
+    assert_eq!(jobs(&new), [1, 3, 10], "the replay keeps the old meaning");
+    stop(&new);
+    let downgraded = start::<1>(&cluster.members[2], false, &[]);
+    let error = downgraded.join().expect_err("it is too old").to_string();
+    assert!(error.contains("upgrade it"), "{error}");
+}
