@@ -5,9 +5,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use raft_core::{ConfigError, NodeId, RestoreError, TransferRefusal};
-
-use crate::storage::StoreError;
+use raft_core::{ConfigError, RestoreError};
+use raft_replica::files::StoreError;
+use raft_replica::member::{Failure, OpenError};
 
 /// `main` prints the error that it returns with `Debug`. The message names the remedy, so it is the same.
 macro_rules! debug_as_display {
@@ -20,15 +20,7 @@ macro_rules! debug_as_display {
     )*};
 }
 
-debug_as_display!(
-    StartError,
-    SettingsError,
-    StoreError,
-    NodeError,
-    Stopped,
-    ReplaceError,
-    TransferError
-);
+debug_as_display!(StartError, SettingsError, NodeError, Stopped, ReplaceError);
 
 /// Why a node does not start. Nothing was changed, except that a first start may have created the state.
 #[derive(thiserror::Error)]
@@ -60,11 +52,9 @@ pub enum StartError {
     )]
     Trace(PathBuf, io::Error),
     /// The log cannot be used.
-    #[cfg(feature = "replication")]
     #[error("{0}")]
     Log(raft_core::LogError),
     /// The state machine cannot be opened, or its snapshot cannot be read.
-    #[cfg(feature = "replication")]
     #[error(
         "the state cannot be opened: {0}; if its type has a new field, mark the field with #[serde(default)]"
     )]
@@ -106,15 +96,12 @@ pub enum NodeError {
     #[error("the state cannot be written: {0}")]
     Persist(StoreError),
     /// The log could not be written. The node can start again from what the disk holds.
-    #[cfg(feature = "replication")]
     #[error("the log cannot be written: {0}")]
     Log(io::Error),
     /// The files of the state machine, or its thread.
-    #[cfg(feature = "replication")]
     #[error("the state cannot be saved: {0}")]
     State(io::Error),
     /// A committed entry cannot be applied.
-    #[cfg(feature = "replication")]
     #[error("{0}")]
     Apply(raft_replica::ApplyError),
     /// Waiting for events failed.
@@ -148,23 +135,27 @@ pub enum ReplaceError {
     Stopped,
 }
 
-/// Why a leadership transfer did not begin.
-#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum TransferError {
-    /// The node refused.
-    #[error("{0}")]
-    Refused(TransferRefusal),
-    /// The named voter was silent for an election timeout.
-    #[error("node {0} is not heard: see that it runs and can be reached, or name another")]
-    Silent(NodeId),
-    /// The named voter would not campaign.
-    #[error(
-        "node {0} would not campaign, being paused, unfit or a witness: run raft resume there if it is paused, or name \
-         another"
-    )]
-    WouldNotCampaign(NodeId),
-    /// The node has stopped.
-    #[error("the node has stopped")]
-    Stopped,
+impl From<OpenError> for StartError {
+    fn from(error: OpenError) -> StartError {
+        match error {
+            OpenError::Config(error) => StartError::Settings(error.into()),
+            OpenError::Store(error) => StartError::Store(error),
+            OpenError::Log(error) => StartError::Log(error),
+            OpenError::Restore(error) => StartError::Restore(error),
+            OpenError::State(error) => StartError::State(error),
+            other => StartError::Settings(other.to_string().into()),
+        }
+    }
+}
+
+impl From<Failure> for NodeError {
+    fn from(failure: Failure) -> NodeError {
+        match failure {
+            Failure::Persist(error) => NodeError::Persist(error),
+            Failure::Log(error) => NodeError::Log(error),
+            Failure::State(error) => NodeError::State(error),
+            Failure::Apply(error) => NodeError::Apply(error),
+            other => NodeError::State(io::Error::other(other)),
+        }
+    }
 }

@@ -2,104 +2,21 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, Sender, SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 
-use mio::Waker;
 use raft_core::{Config, LogPosition, NodeId, Term};
+use raft_replica::member::{Admin, Reply, TransferError, Work};
 
 use crate::address::PeerAddress;
 use crate::clock::Instant;
-use crate::error::{NodeError, ReplaceError, Stopped, TransferError};
-#[cfg(feature = "replication")]
-use crate::node::{MemberChange, Step};
+use crate::command::{Command, Requests};
+use crate::error::{NodeError, ReplaceError, Stopped};
 use crate::shared::Shared;
 use crate::status::{Leadership, ProgramStatus, Status};
 use crate::transport::Keyring;
-
-type Reply<T> = SyncSender<T>;
-
-/// A request of a handle to the node's thread.
-#[derive(Debug)]
-pub(crate) enum Command {
-    Status(Reply<Status>),
-    Transfer(Option<NodeId>, Reply<Result<NodeId, TransferError>>),
-    HandOver(Option<NodeId>, Work, Reply<Result<NodeId, TransferError>>),
-    Hold(Hold, bool),
-    Isolate(bool),
-    ReplaceKeys(Keyring, Reply<()>),
-    ReplaceAddresses(Vec<(NodeId, PeerAddress)>, Reply<Result<(), ReplaceError>>),
-    Shutdown(Work),
-    Abort,
-    /// Take the next step of a change of members.
-    #[cfg(feature = "replication")]
-    ChangeMembers(MemberChange, Reply<Step>),
-    /// Propose a request of this member's session.
-    #[cfg(feature = "replication")]
-    Propose(Vec<u8>),
-    /// Tell the reader when the state includes everything that was committed before.
-    #[cfg(feature = "replication")]
-    Read(crate::replicate::Supplier<raft_core::LogIndex>),
-    /// An image of the state is on the disk, or could not be written.
-    #[cfg(feature = "replication")]
-    SnapshotWritten(std::io::Result<crate::storage::snapshots::Snapshot>),
-    /// The thread that receives a snapshot from this node has it up to this offset.
-    #[cfg(feature = "replication")]
-    ContinueFetch(NodeId, LogPosition, u64),
-    /// A snapshot of another node is on the disk, or could not be received.
-    #[cfg(feature = "replication")]
-    SnapshotFetched(Result<crate::storage::snapshots::Snapshot, crate::storage::StoreError>),
-    /// The state machine cannot go on.
-    #[cfg(feature = "replication")]
-    Fail(NodeError),
-}
-
-/// Sends requests to a node's thread.
-#[derive(Clone, Debug)]
-pub(crate) struct Requests {
-    commands: Sender<Command>,
-    waker: Arc<Waker>,
-}
-
-impl Requests {
-    pub(crate) fn new(commands: Sender<Command>, waker: Arc<Waker>) -> Requests {
-        Requests { commands, waker }
-    }
-
-    pub(crate) fn send(&self, command: Command) -> Result<(), Stopped> {
-        self.commands.send(command).map_err(|_| Stopped)?;
-        self.wake()
-    }
-
-    #[cfg(feature = "replication")]
-    pub(crate) fn waker(&self) -> &Arc<Waker> {
-        &self.waker
-    }
-
-    pub(crate) fn wake(&self) -> Result<(), Stopped> {
-        self.waker.wake().map_err(|_| Stopped)
-    }
-}
-
-/// Whether the work that a host did under its node's leadership has ended. A successor relies on it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Work {
-    /// Work may still run, here or in a program that asked for the lease. The successor waits for the
-    /// [kill delay](crate::Settings::kill_delay), as after a crash.
-    #[default]
-    MayRun,
-    /// All work has ended. The successor starts its own at once.
-    Ended,
-}
-
-/// Why a node votes without campaigning. It campaigns when neither reason holds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Hold {
-    /// An operator paused it: [`Handle::pause`].
-    Paused,
-    /// Its host cannot do the work: [`Handle::set_fit`].
-    Unfit,
-}
+#[cfg(feature = "replication")]
+use raft_replica::member::{MemberChange, Step};
 
 /// A handle of a running node. Clones belong to the same node, and any thread may call any method. The node stops as
 /// with [`abort`](Handle::abort) when its last handle is dropped. Methods return [`Stopped`] once the node has stopped.
@@ -263,8 +180,7 @@ impl Handle {
     /// The transfer did not begin, and nothing changed. That is so if `to` was silent for an election timeout, or would
     /// not campaign.
     pub fn transfer(&self, to: Option<NodeId>) -> Result<NodeId, TransferError> {
-        self.ask(|reply| Command::Transfer(to, reply))
-            .unwrap_or(Err(TransferError::Stopped))
+        self.find_successor(Admin::Transfer(to))
     }
 
     /// Hands the leadership to the voter that answered last: [`transfer`](Handle::transfer) with `None`.
@@ -287,8 +203,7 @@ impl Handle {
     /// The transfer did not begin. A pending request for one is withdrawn: if this node still leads, its work may go
     /// on.
     pub fn hand_over(&self, to: Option<NodeId>, work: Work) -> Result<NodeId, TransferError> {
-        self.ask(|reply| Command::HandOver(to, work, reply))
-            .unwrap_or(Err(TransferError::Stopped))
+        self.find_successor(Admin::HandOver(to, work))
     }
 
     /// Adds or removes a member, on any member: takes the next step, and returns how far the change is. Repeat it until it is
@@ -297,25 +212,28 @@ impl Handle {
     /// A new member is a node that was started with [`Settings::join`](crate::Settings::join). It receives the log first, and then votes.
     #[cfg(feature = "replication")]
     pub fn change_members(&self, change: MemberChange) -> Result<Step, Stopped> {
-        self.ask(|reply| Command::ChangeMembers(change, reply))
+        match self.ask(|reply| Command::Ask(Admin::ChangeMembers(change), reply))? {
+            Reply::Step(step) => Ok(step),
+            _ => Err(Stopped),
+        }
     }
 
     /// Lets the node vote without campaigning until [`resume`](Handle::resume) or a restart, for maintenance. A leader
     /// goes on leading; [`step_down`](Handle::step_down) first.
     pub fn pause(&self) -> Result<(), Stopped> {
-        self.send(Command::Hold(Hold::Paused, true))
+        self.send(Admin::SetPaused(true).into())
     }
 
     /// Lets the node campaign again.
     pub fn resume(&self) -> Result<(), Stopped> {
-        self.send(Command::Hold(Hold::Paused, false))
+        self.send(Admin::SetPaused(false).into())
     }
 
     /// Tells whether this host can do the work of a leader. An unfit node votes without campaigning, and no leader
     /// hands over to it. A leader goes on leading; [`transfer`](Handle::transfer) first. A node is fit when it starts,
     /// and [`pause`](Handle::pause) is independent of it.
     pub fn set_fit(&self, fit: bool) -> Result<(), Stopped> {
-        self.send(Command::Hold(Hold::Unfit, !fit))
+        self.send(Admin::SetFit(fit).into())
     }
 
     /// Drops every datagram in and out, or stops doing so, for tests and demonstrations.
@@ -355,12 +273,12 @@ impl Handle {
     /// [`join`](Handle::join) waits for the end.
     pub fn shutdown(&self, work: Work) {
         // A node that has stopped needs no command.
-        let _ = self.send(Command::Shutdown(work));
+        let _ = self.send(Admin::ShutDown(work).into());
     }
 
     /// Stops the node as a crash would, without a hand-over.
     pub fn abort(&self) {
-        let _ = self.send(Command::Abort);
+        let _ = self.send(Admin::Abort.into());
     }
 
     /// Waits until the node has stopped and released its state and its socket.
@@ -372,6 +290,18 @@ impl Handle {
         self.inner.shared.join()
     }
 
+    fn find_successor(&self, request: Admin) -> Result<NodeId, TransferError> {
+        match self.ask(|reply| Command::Ask(request, reply)) {
+            Ok(Reply::Transfer(successor)) => successor,
+            _ => Err(TransferError::Stopped),
+        }
+    }
+
+    #[cfg(feature = "replication")]
+    pub(crate) fn shared(&self) -> &Shared {
+        &self.inner.shared
+    }
+
     fn send(&self, command: Command) -> Result<(), Stopped> {
         self.inner.requests.send(command)
     }
@@ -381,7 +311,7 @@ impl Handle {
         &self.inner.requests
     }
 
-    fn ask<T>(&self, command: impl FnOnce(Reply<T>) -> Command) -> Result<T, Stopped> {
+    fn ask<T>(&self, command: impl FnOnce(SyncSender<T>) -> Command) -> Result<T, Stopped> {
         let (reply, answer) = sync_channel(1);
         self.send(command(reply))?;
         answer.recv().map_err(|_| Stopped)
@@ -390,7 +320,7 @@ impl Handle {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        let _ = self.requests.send(Command::Abort);
+        let _ = self.requests.send(Admin::Abort.into());
     }
 }
 

@@ -70,6 +70,7 @@
 
 mod address;
 mod clock;
+mod command;
 #[cfg(feature = "config-file")]
 #[doc(hidden)]
 #[deprecated = "it lacks the keys of the store; `raft check-config` checks a whole file"]
@@ -80,7 +81,6 @@ pub mod duration;
 mod error;
 mod former;
 mod handle;
-mod identity;
 #[cfg(feature = "kv")]
 pub mod kv;
 mod names;
@@ -91,34 +91,32 @@ mod settings;
 mod shared;
 mod start;
 mod status;
-mod storage;
-mod timings;
+mod store;
 mod trace;
 mod transport;
+mod worker;
 
 pub use raft_core;
-#[cfg(feature = "replication")]
 pub use raft_replica;
 
 pub use address::{Listen, PeerAddress, PeerAddressError};
 pub use clock::Instant;
-pub use error::{NodeError, ReplaceError, SettingsError, StartError, Stopped, TransferError};
+pub use error::{NodeError, ReplaceError, SettingsError, StartError, Stopped};
 pub use former::*;
-pub use handle::{Handle, Subscription, Work};
-pub use identity::Identity;
-pub use node::takeover::{kill_budget, takeover_wait};
+pub use handle::{Handle, Subscription};
+pub use raft_replica::files::{Identity, MAX_TERM, StoreError};
+pub use raft_replica::member::{
+    Elections, LogStatus, MemberStatus as Member, TIMING_BOUNDS, Timings, TransferError, Work,
+    kill_budget, takeover_wait,
+};
 #[cfg(feature = "replication")]
-pub use node::{MemberChange, Step};
+pub use raft_replica::member::{MemberChange, Step, Survivor};
 #[cfg(feature = "replication")]
-pub use replicate::{MAX_COMMAND, Proposal, Replicated, Survivor, recover, replicate};
+pub use replicate::{MAX_COMMAND, Proposal, Replicated, recover, replicate};
 pub use settings::{MAX_CLUSTER_NAME, Settings};
 pub use start::start;
-pub use status::{
-    Elections, Leadership, LogStatus, Lost, Member, PeerStatus, ProgramEnd, ProgramStatus,
-    STATUS_SCHEMA, Status,
-};
-pub use storage::{MAX_TERM, Store, StoreError};
-pub use timings::{TIMING_BOUNDS, Timings};
+pub use status::{Leadership, Lost, PeerStatus, ProgramEnd, ProgramStatus, STATUS_SCHEMA, Status};
+pub use store::Store;
 pub use transport::{DropReason, KeyError, Keyring, MAX_DATAGRAM, Opened, TimingDigest, Transport};
 
 /// Compiles the code on the repository's front page.

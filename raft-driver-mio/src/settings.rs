@@ -1,9 +1,11 @@
 //! The settings of a node.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use raft_core::{Config, LogPosition, Membership, NodeId, Options, Turn};
+use raft_replica::member::{self, Start};
 
 use crate::address::{Listen, PeerAddress, check_peer};
 use crate::error::SettingsError;
@@ -158,6 +160,51 @@ impl Settings {
         }
         self.check_addresses()?;
         Ok(config)
+    }
+
+    pub(crate) fn start(&self) -> Start {
+        match self {
+            #[cfg(feature = "replication")]
+            Settings { join: true, .. } => Start::Join,
+            Settings {
+                first_start: true, ..
+            } => Start::Found,
+            Settings {
+                replace_voters: true,
+                ..
+            } => Start::ReplaceVoters,
+            _ => Start::Restart,
+        }
+    }
+
+    /// The settings of the member that listens at this address.
+    pub(crate) fn of_member(&self, config: Config, listen: SocketAddr) -> member::Settings {
+        let mut member = member::Settings::new(&self.cluster, config, self.start());
+        // A host that listens on all its addresses does not know the one by which others reach it.
+        member.address = (!listen.ip().is_unspecified()).then(|| listen.to_string());
+        member.peers = self
+            .peers
+            .iter()
+            .map(|(id, address)| (*id, address.to_string()))
+            .collect();
+        member.check_address = |text| {
+            text.parse::<PeerAddress>()
+                .map(drop)
+                .map_err(|error| error.to_string())
+        };
+        member.alone = self.alone;
+        member.take_back = if self.take_back {
+            self.prefer.clone()
+        } else {
+            Vec::new()
+        };
+        (member.stop_timeout, member.kill_delay) = (self.stop_timeout, self.kill_delay);
+        (member.last_log, member.trace) = (self.last_log, self.trace.is_some());
+        #[cfg(feature = "replication")]
+        {
+            member.limits.log = self.max_log;
+        }
+        member
     }
 
     fn check_preference(&self, members: &Membership) -> Result<(), SettingsError> {

@@ -4,7 +4,8 @@
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant as StdInstant};
 
-use raft_core::{Lease, LogPosition, Term};
+use raft_core::{LogPosition, Term};
+use raft_replica::member::View;
 
 use crate::clock::Instant;
 use crate::error::{NodeError, Stopped};
@@ -28,7 +29,7 @@ struct Watched {
 /// The node's thread writes, other threads read.
 #[derive(Debug)]
 pub(crate) struct Shared {
-    lease: Mutex<Lease<Instant>>,
+    view: Mutex<View>,
     /// The lease was extended or is void.
     lease_changed: Condvar,
     watched: Mutex<Watched>,
@@ -41,9 +42,9 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Shared {
-    pub(crate) fn new(lease: Option<Duration>) -> Shared {
+    pub(crate) fn new() -> Shared {
         Shared {
-            lease: Mutex::new(Lease::new(lease)),
+            view: Mutex::default(),
             lease_changed: Condvar::new(),
             watched: Mutex::new(Watched {
                 status: Status::default(),
@@ -57,29 +58,36 @@ impl Shared {
         }
     }
 
-    /// Shows the latest lease to other threads.
-    pub(crate) fn set_lease(&self, latest: &Lease<Instant>) {
-        lock(&self.lease).clone_from(latest);
-        self.lease_changed.notify_all();
+    /// Shows a view to other threads. Returns whether it changes the status.
+    pub(crate) fn publish(&self, view: View) -> bool {
+        let before = std::mem::replace(&mut *lock(&self.view), view);
+        if before.lease != view.lease {
+            self.lease_changed.notify_all();
+        }
+        let news = |view: View| {
+            (
+                view.role,
+                view.term,
+                view.leader,
+                view.tenure,
+                view.handing_over,
+            )
+        };
+        news(before) != news(view)
     }
 
-    /// The term of the valid lease, and how long the lease lasts unless it is extended.
+    /// Asks the latest view. The clock is read after the lock was taken: the wait for it must not extend the lease.
+    pub(crate) fn judge<T>(&self, question: fn(&View, Duration) -> T) -> T {
+        let view = lock(&self.view);
+        question(&view, Instant::now().since_start())
+    }
+
     pub(crate) fn lease(&self) -> Option<(Term, Duration)> {
-        let lease = lock(&self.lease);
-        // Read the clock after the lock was taken: the wait for it must not extend the lease.
-        let now = Instant::now();
-        let term = lease.valid_at(now)?;
-        Some((term, lease.ends()?.saturating_duration_since(now)))
+        self.judge(View::lease_at)
     }
 
-    /// As [`lease`](Shared::lease), but `None` while work of an earlier leader may still run.
     pub(crate) fn active(&self) -> Option<(Term, Duration)> {
-        // Take this lock first: the wait for it must not extend the lease.
-        let leadership = self.leadership()?;
-        let lease = self.lease()?;
-        // The lease may belong to another leadership.
-        let may_start = lease.0 == leadership.term && leadership.may_start <= Instant::now();
-        may_start.then_some(lease)
+        self.judge(View::active_at)
     }
 
     /// As [`active`](Shared::active), but `None` while the host is idle or its program does not run.
@@ -113,56 +121,34 @@ impl Shared {
         seen: Option<(Term, Instant)>,
         timeout: Duration,
     ) -> Option<(Term, Instant)> {
-        let same = |lease: &mut Lease<Instant>| lease.term_and_end() == seen;
-        let lease = lock(&self.lease);
-        let woken = self.lease_changed.wait_timeout_while(lease, timeout, same);
-        woken
-            .unwrap_or_else(PoisonError::into_inner)
-            .0
-            .term_and_end()
+        let lease = |view: &View| view.lease.map(|(term, end)| (term, Instant::at(end)));
+        let woken = self
+            .lease_changed
+            .wait_timeout_while(lock(&self.view), timeout, |view| lease(view) == seen);
+        lease(&woken.unwrap_or_else(PoisonError::into_inner).0)
     }
 
     pub(crate) fn leadership(&self) -> Option<Leadership> {
         lock(&self.watched).status.leadership
     }
 
-    /// Marks the leadership as confirmed. True the first time.
-    pub(crate) fn confirm_leadership(&self) -> bool {
-        let mut is_first = false;
-        self.update(|status| {
-            if let Some(leadership) = &mut status.leadership {
-                is_first = !std::mem::replace(&mut leadership.confirmed, true);
-            }
-        });
-        is_first
-    }
-
-    /// Changes the status, and wakes waiting threads if it tells them something new.
-    pub(crate) fn update(&self, change: impl FnOnce(&mut Status)) {
+    /// Replaces the status, and wakes waiting threads if it tells them something new.
+    pub(crate) fn write(&self, latest: Status) {
         let news = |status: &Status| {
             let state = (status.role, status.term, status.leader);
             (state, status.leadership, status.handing_over)
         };
         let mut watched = lock(&self.watched);
         let before = news(&watched.status);
-        change(&mut watched.status);
+        watched.status = Status {
+            seq: watched.status.seq,
+            ..latest
+        };
+        watched.written = StdInstant::now();
         if news(&watched.status) != before {
             watched.status.seq += 1;
             self.changed.notify_all();
         }
-    }
-
-    /// Replaces all that only the node's thread knows.
-    pub(crate) fn write(&self, latest: Status) {
-        self.update(|status| {
-            *status = Status {
-                seq: status.seq,
-                leadership: status.leadership,
-                lost: status.lost.take(),
-                ..latest
-            };
-        });
-        lock(&self.watched).written = StdInstant::now();
     }
 
     /// Stores the latest log position for the node. True if the node must be woken, because it has seen the previous
@@ -181,7 +167,7 @@ impl Shared {
 
     /// Ends the lease and all waiting.
     pub(crate) fn end(&self, result: Result<(), NodeError>) {
-        *lock(&self.lease) = Lease::new(None);
+        lock(&self.view).lease = None;
         self.lease_changed.notify_all();
         let mut watched = lock(&self.watched);
         watched.status.seq += 1;

@@ -9,25 +9,22 @@ use std::thread;
 use getrandom::SysRng;
 use mio::net::UdpSocket;
 use mio::{Interest, Poll, Waker};
-use raft_core::{Config, HardState, Membership, NodeId};
+use raft_core::{Config, Membership};
+use raft_files::StateDir;
+use raft_replica::files::Identity;
+use raft_replica::member::{self, Member, Opening, Start, takeover_wait};
 use rand_core::UnwrapErr;
 use rustix::net::sockopt::{set_socket_recv_buffer_size, socket_recv_buffer_size};
 
 use crate::address::Listen;
 use crate::clock::Instant;
+use crate::command::Requests;
 use crate::control::Control;
 use crate::error::{NodeError, StartError};
-use crate::handle::{Handle, Requests};
-use crate::identity::Identity;
-use crate::node::takeover::takeover_wait;
-use crate::node::{
-    CONTROL, Core, Counters, Handover, Held, Log, Network, Node, SOCKET, TakeBack, WAKER,
-};
+use crate::handle::Handle;
+use crate::node::{CONTROL, Driver, Lanes, Network, SOCKET, StateThread, WAKER};
 use crate::settings::Settings;
 use crate::shared::Shared;
-use crate::storage::Store;
-#[cfg(feature = "replication")]
-use crate::storage::StoreError;
 use crate::trace::Trace;
 use crate::transport::resolve::Resolver;
 use crate::transport::{TimingDigest, Transport};
@@ -44,113 +41,61 @@ const RECEIVE_BUFFER: usize = 1 << 19;
 /// [`StartError`] names the problem and the remedy. The node has sent nothing and changed nothing, except that a
 /// first start may have created the state.
 pub fn start(settings: Settings) -> Result<Handle, StartError> {
-    start_with(settings, |start| {
-        let last_log = start.settings.last_log;
-        let random = UnwrapErr(SysRng);
-        let restored = raft_core::Node::restore(
-            start.config.clone(),
-            start.members.clone(),
-            start.hard_state,
-            last_log,
-            random,
-        );
-        let core = restored.map_err(StartError::Restore)?;
-        Ok((Core::without_log(core), None))
-    })
+    let open = |settings, dir, _: &Requests| {
+        let (member, files) =
+            member::open_without_log(settings, dir as Arc<StateDir>, Box::new(UnwrapErr(SysRng)))?;
+        Ok(((member, files, None), ()))
+    };
+    start_with(settings, open).map(|(handle, ())| handle)
 }
 
-/// What a node's core and log are made from.
-pub(crate) struct Start<'a> {
-    pub(crate) settings: &'a Settings,
-    pub(crate) config: &'a Config,
-    /// This node and its configured peers.
-    pub(crate) members: &'a Membership,
-    #[cfg(feature = "replication")]
-    pub(crate) identity: &'a Identity,
-    /// The voters until now, if the node gets its log only now.
-    #[cfg(feature = "replication")]
-    pub(crate) former_voters: &'a [NodeId],
-    pub(crate) hard_state: HardState,
-    #[cfg(feature = "replication")]
-    pub(crate) requests: &'a Requests,
-}
+/// A member with its files, and with the thread of its state if it has a log.
+pub(crate) type Opened = (Member, Opening, Option<Box<dyn StateThread>>);
 
-/// Starts a node. `restore` makes its core and its log, while the state is locked.
-pub(crate) fn start_with(
+/// Starts a node. `open` reads its locked directory.
+pub(crate) fn start_with<T>(
     settings: Settings,
-    restore: impl FnOnce(&Start<'_>) -> Result<(Core, Option<Log>), StartError>,
-) -> Result<Handle, StartError> {
+    open: impl FnOnce(member::Settings, Arc<StateDir>, &Requests) -> Result<(Opened, T), StartError>,
+) -> Result<(Handle, T), StartError> {
     let config = settings.validate().map_err(StartError::Settings)?;
-    let members = settings.members().map_err(StartError::Settings)?;
-    let (id, timeout) = (settings.id, config.election_timeout());
-    let mut identity = Identity::new(settings.cluster.clone(), id, members.clone());
-    if settings.has_log {
-        // The log names the members.
-        identity.members = membership(&[])?;
-    }
-    let Opened {
-        mut store,
-        hard_state,
-        former_voters,
-        socket,
-    } = open(&settings, &identity)?;
+    // Later calls rely on it: only the first one can fail.
+    getrandom::fill(&mut [0; 8])
+        .map_err(|error| StartError::System("random numbers", error.into()))?;
+    let (dir, socket) = lock_and_bind(&settings)?;
     let listen = socket.local_addr().map_err(system("the socket"))?;
     let poll = Poll::new().map_err(system("epoll"))?;
     let waker = Arc::new(Waker::new(poll.registry(), WAKER).map_err(system("a waker"))?);
     let (sender, commands) = channel();
     let requests = Requests::new(sender, Arc::clone(&waker));
-    let (core, log) = restore(&Start {
-        settings: &settings,
-        config: &config,
-        members: &members,
-        #[cfg(feature = "replication")]
-        identity: &identity,
-        #[cfg(feature = "replication")]
-        former_voters: &former_voters,
-        hard_state,
-        #[cfg(feature = "replication")]
-        requests: &requests,
-    })?;
-    if !former_voters.is_empty() {
-        store.persist(&hard_state).map_err(StartError::Store)?;
-    }
-    #[cfg(feature = "replication")]
-    if let Some(log) = &log {
-        let last = core.raft().state().last_log();
-        store.check_log(last).map_err(StartError::Store)?;
-        identity.members = membership(log.founders())?;
-    }
-    let network = network(&settings, &config, &identity, socket, &poll, waker)?;
-    let control = control(&settings, &poll)?;
-    let trace = trace(&settings, &config, &members)?;
-    let takeover_wait = takeover_wait(&config, settings.kill_delay);
-    let shared = Arc::new(Shared::new(config.lease()));
-    let handle = Handle::new(config, listen, Arc::clone(&shared), requests);
-    let node = Node {
-        id,
-        cluster: settings.cluster,
-        core,
-        log,
+    let ((member, files, state), more) = open(
+        settings.of_member(config.clone(), listen),
+        Arc::clone(&dir),
+        &requests,
+    )?;
+    let founders =
+        Membership::new(&member.founders()).map_err(|error| StartError::Settings(error.into()))?;
+    let identity = Identity::new(&settings.cluster, settings.id, founders);
+    let shared = Arc::new(Shared::new());
+    let driver = Driver {
+        member,
         shared: Arc::clone(&shared),
-        network,
-        #[cfg(feature = "replication")]
-        configured: settings.peers,
-        control,
+        network: network(&settings, &config, &identity, socket, &poll, waker)?,
+        control: control(&settings, &poll)?,
         commands,
-        commands_wait: false,
         poll,
-        counters: Counters::new(id),
-        handover: Handover::new(settings.stop_timeout),
-        take_back: TakeBack::new(id, &settings.prefer, settings.take_back, timeout),
-        held: Held::default(),
-        takeover_wait,
+        trace: trace(
+            &settings,
+            &config,
+            &settings.members().map_err(StartError::Settings)?,
+        )?,
         started: Instant::now(),
-        trace,
-        failure: None,
-        store,
+        turn: Default::default(),
+        // Last: a refused start leaves the files as they were.
+        lanes: Lanes::start(dir, files.accept()?, state, &requests)?,
     };
-    shared.write(node.look());
-    spawn(node, shared).map(|()| handle)
+    driver.status();
+    spawn(driver, Arc::clone(&shared))?;
+    Ok((Handle::new(config, listen, shared, requests), more))
 }
 
 fn network(
@@ -177,13 +122,15 @@ fn network(
     ))
 }
 
-fn spawn(node: Node, shared: Arc<Shared>) -> Result<(), StartError> {
+fn spawn(driver: Driver, shared: Arc<Shared>) -> Result<(), StartError> {
     let run = move || {
         let ending = Ending(shared);
-        let result = node.run();
+        let result = driver.run();
         ending.0.end(result);
     };
-    let thread = thread::Builder::new().name("raft-node".to_owned());
+    let thread = thread::Builder::new()
+        .name("raft-node".to_owned())
+        .stack_size(crate::worker::STACK);
     thread.spawn(run).map(drop).map_err(system("a thread"))
 }
 
@@ -198,67 +145,19 @@ impl Drop for Ending {
     }
 }
 
-pub(crate) fn membership(voters: &[NodeId]) -> Result<Membership, StartError> {
-    Membership::new(voters).map_err(|error| StartError::Settings(error.into()))
-}
-
-/// Opens the state, then the socket: an error about the lock tells more than one about the port. A start that writes
-/// to the state binds first, so that a port in use leaves the state as it was.
-fn open(settings: &Settings, identity: &Identity) -> Result<Opened, StartError> {
-    // Later calls rely on it: only the first one can fail.
-    getrandom::fill(&mut [0; 8])
-        .map_err(|error| StartError::System("random numbers", error.into()))?;
-    let (dir, identity) = (&settings.state_dir, identity.clone());
-    #[cfg(feature = "replication")]
-    if settings.has_log && !settings.first_start && !settings.join {
-        let opened = Store::open_beside_log(dir, identity).map_err(StartError::Store)?;
-        return Ok(Opened {
-            store: opened.0,
-            hard_state: opened.1,
-            former_voters: opened.2,
-            socket: bind(&settings.listen)?,
-        });
+/// An error about the lock tells more than one about the port. But a port in use must not leave a new directory.
+fn lock_and_bind(settings: &Settings) -> Result<(Arc<StateDir>, StdUdpSocket), StartError> {
+    if matches!(settings.start(), Start::Found | Start::Join) {
+        let socket = bind(&settings.listen)?;
+        return Ok((
+            StateDir::create(&settings.state_dir).map_err(StartError::Store)?,
+            socket,
+        ));
     }
-    let opened = |(store, hard_state), socket| Opened {
-        store,
-        hard_state,
-        former_voters: Vec::new(),
-        socket,
-    };
-    #[cfg(feature = "replication")]
-    let first_start = settings.first_start || settings.join;
-    #[cfg(not(feature = "replication"))]
-    let first_start = settings.first_start;
-    let open = match (first_start, settings.replace_voters) {
-        (true, _) => Store::create,
-        (false, true) => Store::replace_voters,
-        (false, false) => {
-            let store = Store::open(dir, identity).map_err(StartError::Store)?;
-            return Ok(opened(store, bind(&settings.listen)?));
-        }
-    };
-    let socket = bind(&settings.listen)?;
-    let store = match open(dir, identity.clone()) {
-        // The first start was interrupted before there was a log. The node has promised nothing yet.
-        #[cfg(feature = "replication")]
-        Err(StoreError::Exists(path)) if settings.has_log => {
-            let store = Store::open(dir, identity).map_err(StartError::Store)?;
-            if store.1 != HardState::first_boot() {
-                return Err(StartError::Store(StoreError::Exists(path)));
-            }
-            store
-        }
-        opened => opened.map_err(StartError::Store)?,
-    };
-    Ok(opened(store, socket))
-}
-
-/// What a node has opened before it sends anything.
-struct Opened {
-    store: Store,
-    hard_state: HardState,
-    former_voters: Vec<NodeId>,
-    socket: StdUdpSocket,
+    Ok((
+        StateDir::open(&settings.state_dir).map_err(StartError::Store)?,
+        bind(&settings.listen)?,
+    ))
 }
 
 fn bind(listen: &Listen) -> Result<StdUdpSocket, StartError> {

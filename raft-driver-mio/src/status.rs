@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::clock::Instant;
 use crate::names;
-use crate::timings::Timings;
 use crate::transport::PeerReport;
+use raft_replica::member::{Elections, LogStatus, Timings};
 
 /// The version of [`Status`] in JSON. It grows when a field changes its meaning or goes away, not when a field is
 /// added.
@@ -164,47 +164,6 @@ impl Default for Status {
     }
 }
 
-/// The log of a node, and its members.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-#[non_exhaustive]
-pub struct LogStatus {
-    /// The last entry.
-    pub last: LogIndex,
-    /// The last committed entry that this node knows.
-    pub commit: LogIndex,
-    /// The last entry that its state machine has applied.
-    pub applied: LogIndex,
-    /// The last entry in its newest snapshot.
-    pub snapshot: LogIndex,
-    /// The size of the log's files.
-    pub bytes: u64,
-    /// Whether the disk has room for more entries. If not, the node takes none.
-    pub has_room: bool,
-    /// How long the writes of the log took.
-    pub sync_seconds: Timings,
-    /// How many requests this leader has refused.
-    pub refused: u64,
-    /// Whether this node was removed from the cluster. It takes no commands.
-    pub removed: bool,
-    /// The members of the cluster, this node included.
-    pub members: Vec<Member>,
-}
-
-/// A member of a cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Member {
-    /// The member.
-    pub id: NodeId,
-    /// Whether it votes. A new member first receives the log.
-    pub votes: bool,
-    /// Where it listens, if this node knows.
-    pub address: Option<String>,
-    /// How many entries it lacks. A leader knows this of all, another node only of itself.
-    pub lacks: Option<u64>,
-}
-
 impl Status {
     /// Whether a watcher learns nothing new from `other`.
     pub(crate) fn is_like(&self, other: &Status) -> bool {
@@ -283,19 +242,6 @@ pub enum ProgramEnd {
     NotStarted,
 }
 
-/// The outcomes of a node's campaigns. Each campaign begins with a pre-vote.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-#[non_exhaustive]
-pub struct Elections {
-    /// Campaigns that the node won.
-    pub won: u64,
-    /// Campaigns that the node gave up: it saw another leader or a higher term, or was paused.
-    pub lost: u64,
-    /// Campaigns that ended without a majority. The next one began at once.
-    pub timeout: u64,
-}
-
 // Fields that were added to the first version have defaults, so that the status of an older node can be read.
 fn yes() -> bool {
     true
@@ -349,6 +295,8 @@ impl From<&Status> for PeerReport {
 
 impl From<PeerReport> for Status {
     fn from(report: PeerReport) -> Status {
+        let mut log = LogStatus::default();
+        log.commit = report.commit;
         Status {
             role: report.role,
             term: report.term,
@@ -360,10 +308,7 @@ impl From<PeerReport> for Status {
             witness: report.witness,
             uptime_seconds: report.uptime_seconds,
             voters_reachable: report.voters_reachable.into(),
-            log: Some(LogStatus {
-                commit: report.commit,
-                ..LogStatus::default()
-            }),
+            log: Some(log),
             version: report.version,
             ..Status::default()
         }

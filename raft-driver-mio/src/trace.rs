@@ -11,7 +11,7 @@ use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, TrySendError, sync_cha
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use raft_core::trace::{Header, Record, What};
-use raft_core::{Action, Config, Event, Membership, NodeId, State};
+use raft_core::{Config, Membership, NodeId, State};
 use tracing::warn;
 
 use crate::clock::Instant;
@@ -67,27 +67,7 @@ impl Trace {
         })
     }
 
-    pub(crate) fn started(&mut self, state: &State) {
-        self.push(What::Started {}, Some(state));
-    }
-
-    pub(crate) fn event(&mut self, event: &Event, state: &State) {
-        self.push(What::Event(event.clone()), Some(state));
-    }
-
-    pub(crate) fn action(&mut self, action: &Action) {
-        self.push(What::Action(*action), None);
-    }
-
-    pub(crate) fn synced(&mut self) {
-        self.push(What::Synced {}, None);
-    }
-
-    pub(crate) fn stopped(&mut self) {
-        self.push(What::Stopped {}, None);
-    }
-
-    fn push(&mut self, what: What, state: Option<&State>) {
+    pub(crate) fn push(&mut self, what: What, state: Option<State>) {
         if self.dropped > 0 {
             let count = self.dropped;
             if !self.offer(What::Dropped { count }, None) {
@@ -102,12 +82,12 @@ impl Trace {
     }
 
     /// Whether the record found room. A failed writer takes all records.
-    fn offer(&self, what: What, state: Option<&State>) -> bool {
+    fn offer(&self, what: What, state: Option<State>) -> bool {
         let record = Record {
             t: nanos(Instant::now().saturating_duration_since(self.began)),
             node: self.node,
             what,
-            state: state.cloned(),
+            state,
         };
         let Some(records) = &self.records else {
             return true;

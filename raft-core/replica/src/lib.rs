@@ -116,10 +116,12 @@
 
 mod caller;
 mod error;
+pub mod files;
 mod image;
 #[cfg(feature = "kv")]
 pub mod kv;
 pub mod log;
+pub mod member;
 mod progress;
 mod replica;
 mod request;

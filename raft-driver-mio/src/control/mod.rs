@@ -60,7 +60,7 @@ pub enum Request {
     #[cfg(feature = "replication")]
     ChangeMembers {
         /// The change.
-        change: crate::MemberChange,
+        change: raft_replica::member::MemberChange,
     },
     /// Returns the [`Status`], with `ok`, now and after each change, one a line. A slow client may miss states, but
     /// never the latest one. The client can send no other request.

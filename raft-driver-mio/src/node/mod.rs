@@ -1,143 +1,91 @@
-//! A running node: the loop, and the actions that it carries out.
+//! A node's thread: it moves bytes and time between the member, the socket and other threads.
 
-mod counters;
-#[cfg(feature = "replication")]
-mod frames;
-mod handover;
-#[cfg(feature = "replication")]
-mod log;
-#[cfg(feature = "replication")]
-mod members;
+mod lanes;
 mod network;
 mod peers;
-#[cfg(feature = "replication")]
-mod proposals;
-#[cfg(feature = "replication")]
-mod reads;
-mod requests;
-#[cfg(feature = "replication")]
-mod snapshots;
 mod socket;
 mod status;
-mod take_back;
-pub(crate) mod takeover;
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, TryRecvError};
+use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::Duration;
 
-use getrandom::SysRng;
-use mio::{Events, Poll, Token};
-use raft_core::{
-    Action, Event, HardState, LostReason, Next, NodeId, Report, RoleKind, Term, Timer,
-    TransferRefusal,
+use mio::{Events, Poll};
+use raft_replica::member::{
+    Admin, Channel, Input, Member, Notice, Output, Reply, Timings, Token, View,
 };
-#[cfg(feature = "replication")]
-use raft_core::{LogAction, Message};
-use rand_core::UnwrapErr;
+use serde_json::json;
 use tracing::info;
 
-#[cfg(feature = "replication")]
-use crate::address::PeerAddress;
 use crate::clock::Instant;
-use crate::control::Control;
-use crate::error::{NodeError, TransferError};
-use crate::handle::Command;
-use crate::names::snake_case;
+use crate::command::Command;
+use crate::control::{Answer, Control, Request, refusal};
+use crate::error::{NodeError, Stopped};
 use crate::shared::Shared;
-use crate::status::{Leadership, Lost};
-use crate::storage::Store;
+use crate::status::Status;
 use crate::trace::Trace;
 
-use counters::known_leader;
-use requests::transfer_outcome;
-
-pub(crate) use counters::Counters;
-pub(crate) use handover::Handover;
+pub(crate) use lanes::{Lanes, StateThread};
 pub(crate) use network::Network;
-pub(crate) use take_back::TakeBack;
 
-pub(crate) const SOCKET: Token = Token(0);
-pub(crate) const WAKER: Token = Token(1);
+pub(crate) const SOCKET: mio::Token = mio::Token(0);
+pub(crate) const WAKER: mio::Token = mio::Token(1);
 /// The first token of the control socket. Its clients use the following ones.
-pub(crate) const CONTROL: Token = Token(2);
+pub(crate) const CONTROL: mio::Token = mio::Token(2);
 
-/// How many datagrams or commands are served before the timers are looked at again.
+/// How many packets or commands are taken before the member looks at its timers again.
 const MAX_PER_TURN: usize = 64;
 
-#[cfg(feature = "replication")]
-pub(crate) use log::Log;
-#[cfg(feature = "replication")]
-pub use members::{MemberChange, Step};
-#[cfg(feature = "replication")]
-pub(crate) use snapshots::Images;
-/// The content of entries.
-#[cfg(feature = "replication")]
-pub(crate) type Entries = Vec<Option<bytes::Bytes>>;
-
-/// Without the feature `replication`, no node has a log.
-#[cfg(not(feature = "replication"))]
-pub(crate) enum Log {}
-#[cfg(not(feature = "replication"))]
-type Entries = ();
-
-pub(crate) type Core = raft_core::Node<UnwrapErr<SysRng>, Instant, Entries>;
-
-/// Why the node does not campaign.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Held {
-    pub(crate) paused: bool,
-    pub(crate) unfit: bool,
-}
-
-/// A node. Its thread owns all of it.
-pub(crate) struct Node {
-    pub(crate) id: NodeId,
-    pub(crate) cluster: String,
-    pub(crate) core: Core,
-    /// `None` if the node only elects.
-    #[cfg_attr(not(feature = "replication"), expect(dead_code))]
-    pub(crate) log: Option<Log>,
+pub(crate) struct Driver {
+    pub(crate) member: Member,
     pub(crate) shared: Arc<Shared>,
     pub(crate) network: Network,
-    /// The peers of the settings. Their addresses come before those in the log.
-    #[cfg(feature = "replication")]
-    pub(crate) configured: Vec<(NodeId, PeerAddress)>,
     pub(crate) control: Option<Control>,
     pub(crate) commands: Receiver<Command>,
-    /// Whether more commands may wait.
-    pub(crate) commands_wait: bool,
     pub(crate) poll: Poll,
-    pub(crate) counters: Counters,
-    pub(crate) handover: Handover,
-    pub(crate) take_back: TakeBack,
-    pub(crate) held: Held,
-    /// How long a new leader waits for the work of an earlier one.
-    pub(crate) takeover_wait: Duration,
-    pub(crate) started: Instant,
     pub(crate) trace: Option<Trace>,
-    /// Why the node stops by itself. No action may be carried out any more.
-    pub(crate) failure: Option<NodeError>,
-    /// It holds the lock, so it is dropped last: the next process finds the port free, and its control socket is not
-    /// removed.
-    pub(crate) store: Store,
+    pub(crate) started: Instant,
+    pub(crate) turn: Turn,
+    /// It holds the lock, so it is dropped last: the next process finds the port free, and its control socket is not removed.
+    pub(crate) lanes: Lanes,
 }
 
-impl Node {
+/// The state of the loop.
+#[derive(Default)]
+pub(crate) struct Turn {
+    /// When the member wants its next turn.
+    due: Duration,
+    timings: Timings,
+    /// The latest request, and its reply.
+    asked: (Token, Option<Reply>),
+    /// The handles that wait for a later reply.
+    waiting: BTreeMap<Token, SyncSender<Reply>>,
+    end: Option<Result<(), NodeError>>,
+}
+
+impl Driver {
     pub(crate) fn run(mut self) -> Result<(), NodeError> {
-        let term = self.core.raft().state().current_term().0;
-        info!(event = "ready", node = self.id.0, term, listen = %self.network.listen());
-        if let Some(trace) = &mut self.trace {
-            trace.started(self.core.raft().state());
-        }
+        let (node, term) = (
+            self.member.settings().config.id().0,
+            self.member.state().current_term().0,
+        );
+        info!(event = "ready", node, term, listen = %self.network.listen());
         self.carry_out();
-        #[cfg(feature = "replication")]
-        self.follow_members();
-        self.network.maintain();
         let mut events = Events::with_capacity(64);
-        while self.failure.is_none() && !self.handover.has_ended(self.core.raft().state()) {
-            match self.poll.poll(&mut events, Some(self.time_to_wait())) {
+        loop {
+            let has_more = self.take_turn();
+            if let Some(result) = self.turn.end.take() {
+                return result.inspect(|()| info!(event = "stopped", node));
+            }
+            let due = self.network.next_deadline().min(Instant::at(self.turn.due));
+            let wait = if has_more {
+                Duration::ZERO
+            } else {
+                due.saturating_duration_since(Instant::now())
+            };
+            match self.poll.poll(&mut events, Some(wait)) {
                 Err(error) if error.kind() != ErrorKind::Interrupted => {
                     return Err(NodeError::Poll(error));
                 }
@@ -150,106 +98,49 @@ impl Node {
                     (_, Some(control)) => control.ready(event),
                 }
             }
-            self.take_turn();
         }
-        if let Some(error) = self.failure {
-            return Err(error);
-        }
-        if let Some(trace) = &mut self.trace {
-            trace.stopped();
-        }
-        info!(event = "stopped", node = self.id.0);
-        Ok(())
     }
 
-    fn take_turn(&mut self) {
+    /// Returns whether more waits.
+    fn take_turn(&mut self) -> bool {
         let began = Instant::now();
-        #[cfg(feature = "replication")]
-        if self.is_stalled() {
-            return self.take_stalled_turn();
-        }
-        // Timers first: a flood of datagrams must not delay a heartbeat or an election.
-        self.serve_timers();
-        self.serve_datagrams();
-        self.serve_commands();
-        self.serve_control();
-        #[cfg(feature = "replication")]
-        self.serve_log();
-        self.network.serve_resolver();
-        #[cfg(feature = "replication")]
-        self.network.flush(self.poll.registry());
-        let took = Instant::now().saturating_duration_since(began);
-        self.counters.turns.add(took);
-    }
-
-    fn time_to_wait(&self) -> Duration {
-        #[cfg(feature = "replication")]
-        if self.is_stalled() {
-            return self.core.raft().config().election_timeout();
-        }
-        let clients_wait = self.control.as_ref().is_some_and(Control::has_more);
-        if self.network.has_more() || self.commands_wait || clients_wait {
-            return Duration::ZERO;
-        }
-        let due = [
-            Some(self.network.next_deadline()),
-            self.core.deadlines().earliest(),
-            self.handover.deadline(),
-        ];
-        let next = due.into_iter().flatten().min();
-        next.map_or(Duration::ZERO, |next| {
-            next.saturating_duration_since(Instant::now())
-        })
-    }
-
-    fn serve_timers(&mut self) {
-        for _ in Timer::ALL {
-            match self.core.expire(Instant::now()) {
-                Some(event) => self.step(event),
-                None => break,
-            }
-        }
-        if self.handover.host_is_overdue() {
-            self.give_up_on_host();
-        }
-        if self.network.next_maintenance() <= Instant::now() {
+        if self.network.next_maintenance() <= began {
             self.network.maintain();
             self.control.iter_mut().for_each(Control::retry);
-            #[cfg(feature = "replication")]
-            {
-                self.repeat_question();
-                self.find_members();
-            }
-            self.give_leadership_back();
         }
+        let mut has_more = self.serve_commands();
+        self.serve_packets();
+        self.carry_out();
+        if let Some(mut control) = self.control.take() {
+            control.accept(self.poll.registry());
+            control.serve(|line| self.answer(line));
+            // After the requests, so that watchers see the changes that the requests made.
+            control.announce(|| self.status());
+            has_more |= control.has_more();
+            self.control = Some(control);
+        }
+        for (peer, event) in self
+            .network
+            .end_turn(self.poll.registry(), self.member.takes(Channel::Ordered))
+        {
+            self.member.handle(Input::Link { peer, event });
+            has_more = true;
+        }
+        self.turn
+            .timings
+            .add(Instant::now().saturating_duration_since(began));
+        has_more || self.network.has_more()
     }
 
-    fn serve_datagrams(&mut self) {
+    fn serve_packets(&mut self) {
         for _ in 0..MAX_PER_TURN {
-            match self.network.receive() {
+            match self.network.receive().map(network::Received::into_packet) {
                 None => break,
-                Some(network::Received::Nothing) => {}
-                #[cfg(feature = "replication")]
-                Some(network::Received::Message {
-                    message: Message::RequestVote(_) | Message::RequestPreVote(_),
-                    ..
-                }) if self.is_joining() => {}
-                Some(network::Received::Message { from, message }) => {
-                    self.step(Event::Receive { from, message });
+                Some(None) => {}
+                Some(Some((from, Some(packet)))) => {
+                    self.member.handle(Input::Packet { from, packet })
                 }
-                #[cfg(feature = "replication")]
-                Some(network::Received::Frame { from, frame }) => self.receive_frame(from, &frame),
-                #[cfg(feature = "replication")]
-                Some(network::Received::BulkBegan { from, header }) => {
-                    self.begin_receiving(from, &header);
-                }
-                #[cfg(feature = "replication")]
-                Some(network::Received::Bulk { from, bytes }) => self.receive_part(from, bytes),
-                #[cfg(feature = "replication")]
-                Some(network::Received::BulkEnded { from, complete }) => {
-                    self.end_receiving(from, complete);
-                }
-                Some(network::Received::ReportRequest { from }) => {
+                Some(Some((from, None))) => {
                     let status = self.status();
                     self.network.send_report(from, &status);
                 }
@@ -257,199 +148,171 @@ impl Node {
         }
     }
 
-    fn serve_commands(&mut self) {
-        self.commands_wait = false;
+    /// Returns whether more may wait.
+    fn serve_commands(&mut self) -> bool {
         for _ in 0..MAX_PER_TURN {
             let command = self.commands.try_recv();
             // After the command was taken: a log position that was set before the command counts before it.
             if let Some(position) = self.shared.take_log_tail() {
-                self.step(Event::LogTailMoved(position));
+                self.obey(Admin::SetLastLog(position).into());
             }
-            match command {
-                Ok(command) => self.obey(command),
-                Err(TryRecvError::Empty) => return,
-                // All handles are gone.
-                Err(TryRecvError::Disconnected) => return self.handover.end_now(),
-            }
+            let Ok(command) = command else { return false };
+            self.obey(command);
         }
-        self.commands_wait = true;
+        true
     }
 
-    fn serve_control(&mut self) {
-        let Some(mut control) = self.control.take() else {
-            return;
-        };
-        control.accept(self.poll.registry());
-        control.serve(|line| self.answer(line));
-        // After the requests, so that watchers see the changes that the requests made.
-        control.announce(|| self.status());
-        self.control = Some(control);
-    }
-
-    pub(crate) fn step(&mut self, event: Event) {
-        let actions = self.core.step(event.clone());
-        let dropped = |action: &Action| matches!(action, Action::Report(Report::Dropped { .. }));
-        if let Event::Receive { from, message } = &event
-            && !actions.iter().any(dropped)
-        {
-            let now = Instant::now();
-            self.network.peers.note(*from, message, now);
-            self.take_back.note(*from, message, now);
-        }
-        self.after_step(&event);
-    }
-
-    /// Carries out the actions of a step that the core has taken.
-    fn after_step(&mut self, event: &Event) {
-        if let Some(trace) = &mut self.trace {
-            trace.event(event, self.core.raft().state());
-        }
-        self.carry_out();
-    }
-
-    fn carry_out(&mut self) {
-        while self.failure.is_none()
-            && let Some(next) = self.core.next_action(Instant::now)
-        {
-            let action = match next {
-                Next::CarryOut(action) => action,
-                #[cfg(feature = "replication")]
-                Next::Write(append, entries) => {
-                    self.write_log(&append, entries);
-                    Action::Log(LogAction::Append(append))
+    /// Obeys a handle. A reply is lost if its receiver has gone away.
+    fn obey(&mut self, command: Command) {
+        match command {
+            Command::Input(input) => self.member.handle(input),
+            Command::Ask(request, handle) => match self.ask(request) {
+                None | Some(Reply::TransferPending(_)) => {
+                    _ = self.turn.waiting.insert(self.turn.asked.0, handle)
                 }
-                #[cfg(feature = "replication")]
-                Next::Sync => {
-                    self.sync_log();
-                    continue;
-                }
-                // The timers are served elsewhere. A node without a log writes nothing.
-                _ => continue,
-            };
-            if let Some(trace) = &mut self.trace {
-                trace.action(&action);
+                Some(reply) => _ = handle.try_send(reply),
+            },
+            Command::Status(reply) => {
+                self.carry_out();
+                let _ = reply.try_send(self.status());
             }
-            match action {
-                Action::Persist(state) => self.persist(&state),
-                #[cfg(feature = "replication")]
-                Action::Send {
-                    to,
-                    message: Message::AppendEntries(message),
-                } => self.send_entries(to, &message),
-                Action::Send { to, message } => self.network.send(to, Some(&message)),
-                Action::Leadership(change) => self.change_leadership(change),
-                Action::Report(report) => {
-                    if let Some(outcome) = transfer_outcome(&action) {
-                        self.end_pending_transfer(outcome);
-                    }
-                    let term = self.core.raft().state().current_term();
-                    self.counters.report(report, term, &mut self.network.drops);
-                }
-                #[cfg(feature = "replication")]
-                Action::Log(action) => self.carry_out_log(action),
-                #[cfg(not(feature = "replication"))]
-                Action::Log(_) => {}
-                // The core has updated its deadlines.
-                Action::Timer(_) => {}
-            }
-        }
-        if self.failure.is_none() {
-            self.publish();
-        }
-    }
-
-    fn persist(&mut self, state: &HardState) {
-        let began = Instant::now();
-        if let Err(error) = self.store.persist(state) {
-            self.failure = Some(NodeError::Persist(error));
-            return;
-        }
-        let took = Instant::now().saturating_duration_since(began);
-        self.counters.syncs.add(took);
-        if let Some(trace) = &mut self.trace {
-            trace.synced();
-        }
-    }
-
-    fn change_leadership(&mut self, change: raft_core::Leadership) {
-        self.shared.set_lease(self.core.lease());
-        let node = self.id.0;
-        match change {
-            raft_core::Leadership::Gained {
-                term,
-                predecessor_stopped,
-            } => {
+            Command::Isolate(on) => {
                 info!(
-                    event = "leadership_gained",
-                    node,
-                    term = term.0,
-                    predecessor_stopped
+                    event = "isolated",
+                    node = self.member.settings().config.id().0,
+                    on
                 );
-                self.begin_leadership(term, predecessor_stopped);
+                self.network.is_isolated = on;
             }
-            raft_core::Leadership::RoundStarted { term, round } => {
-                self.network.peers.round_began(term, round, Instant::now());
+            Command::ReplaceKeys(keys, reply) => {
+                self.network.replace_keys(keys);
+                let _ = reply.try_send(());
             }
-            raft_core::Leadership::Confirmed { term, .. } => {
-                if self.shared.confirm_leadership() {
-                    let lease = self.core.raft().config().lease().unwrap_or_default();
-                    let lease = lease.as_secs_f64();
-                    info!(event = "lease_gained", node, term = term.0, lease);
+            Command::ReplaceAddresses(peers, reply) => {
+                let checked = self
+                    .network
+                    .check_addresses(&peers, self.lanes.state.is_none());
+                if checked.is_ok() {
+                    self.ask(Admin::SetAddresses(
+                        peers
+                            .iter()
+                            .map(|(id, address)| (*id, address.to_string()))
+                            .collect(),
+                    ));
                 }
-            }
-            raft_core::Leadership::Lost { term, reason } => {
-                // At once: a later action of this step may wait for the disk.
-                self.handover.withdraw();
-                #[cfg(feature = "replication")]
-                self.drop_entries();
-                if reason != LostReason::Transfer {
-                    let refusal = TransferError::Refused(TransferRefusal::NotLeader);
-                    self.handover.end_pending(Err(refusal));
-                }
-                let reason = snake_case(reason);
-                self.shared.update(|status| {
-                    status.leadership = None;
-                    status.handing_over = false;
-                    status.lost = Some(Lost {
-                        term,
-                        reason: reason.clone(),
-                    });
-                });
-                info!(event = "leadership_lost", node, term = term.0, reason);
+                let _ = reply.try_send(checked);
             }
         }
     }
 
-    fn begin_leadership(&mut self, term: Term, predecessor_stopped: bool) {
-        #[cfg(feature = "replication")]
-        self.begin_clock();
-        self.network.peers.forget_answers();
-        self.take_back.forget_answers();
-        let wait = match predecessor_stopped {
-            true => Duration::ZERO,
-            false => self.takeover_wait,
-        };
-        let leadership = Leadership {
-            term,
-            predecessor_stopped,
-            confirmed: false,
-            may_start: Instant::now() + wait,
-        };
-        let id = self.id;
-        // Together with the role: nobody may see a leadership in another term than its own.
-        self.shared.update(|status| {
-            status.leadership = Some(leadership);
-            (status.role, status.term, status.leader) = (RoleKind::Leader, term, Some(id));
-        });
+    /// Gives the member a request, and returns its reply if that comes at once.
+    fn ask(&mut self, request: Admin) -> Option<Reply> {
+        self.turn.asked = (Token(self.turn.asked.0.0 + 1), None);
+        self.member.handle(Input::Admin(self.turn.asked.0, request));
+        self.carry_out();
+        self.turn.asked.1.take()
     }
 
-    /// Shows the state to other threads. All of it is durable now.
-    fn publish(&mut self) {
-        let state = self.core.raft().state();
-        let leader = known_leader(self.core.raft());
-        let latest = (state.role().kind(), state.current_term(), leader);
-        if self.counters.state_changed(latest) {
-            self.shared.write(self.look());
+    /// Answers a line of a client of the control socket.
+    fn answer(&mut self, line: &[u8]) -> Answer {
+        match serde_json::from_slice(line) {
+            Err(error) => {
+                return Answer::Line(refusal(&format!("the request is not understood: {error}")));
+            }
+            Ok(Request::Status) => return Answer::Line(self.status().to_line()),
+            Ok(Request::Watch) => return Answer::Watch,
+            Ok(Request::Transfer { to }) => return self.answer_with_reply(Admin::Transfer(to)),
+            #[cfg(feature = "replication")]
+            Ok(Request::ChangeMembers { change }) => {
+                return self.answer_with_reply(Admin::ChangeMembers(change));
+            }
+            Ok(Request::Isolate { on }) => self.obey(Command::Isolate(on)),
+            Ok(Request::Pause) => _ = self.ask(Admin::SetPaused(true)),
+            Ok(Request::Resume) => _ = self.ask(Admin::SetPaused(false)),
+            Ok(Request::AskPeers) => self.network.request_reports(),
         }
+        Answer::Line(json!({ "ok": true }).to_string())
+    }
+
+    fn answer_with_reply(&mut self, request: Admin) -> Answer {
+        Answer::Line(match self.ask(request) {
+            Some(Reply::Step(step)) => json!({ "ok": true, "step": step }).to_string(),
+            Some(Reply::Transfer(Ok(to)) | Reply::TransferPending(to)) => {
+                let (term, stopping) =
+                    (self.member.view().term, self.member.stats().waits_for_host);
+                json!({ "ok": true, "to": to, "term": term, "stopping": stopping }).to_string()
+            }
+            Some(Reply::Transfer(Err(error))) => refusal(&error.to_string()),
+            _ => refusal(&Stopped.to_string()),
+        })
+    }
+
+    /// Carries out the outputs of the member, in order, until it waits.
+    fn carry_out(&mut self) {
+        let now = || Instant::now().since_start();
+        while self.turn.end.is_none() {
+            match self.member.next(now) {
+                Output::Send { to, packet } => self.network.send_packet(to, packet),
+                Output::Link(order) => self.network.obey(order),
+                Output::Run(job) => match self.lanes.run(job) {
+                    Ok(done) => done
+                        .into_iter()
+                        .for_each(|done| self.member.handle(Input::Done(done))),
+                    Err(error) => self.turn.end = Some(Err(error)),
+                },
+                Output::Publish(view) => self.publish(view),
+                Output::Notice(notice) => self.notify(notice),
+                Output::Wait(time) => return self.turn.due = now() + time,
+                Output::Stop(result) => self.turn.end = Some(result.map_err(NodeError::from)),
+            }
+        }
+    }
+
+    fn publish(&mut self, view: View) {
+        if let Some(state) = &mut self.lanes.state {
+            state.publish(&view);
+        }
+        if self.shared.publish(view) {
+            self.status();
+        }
+    }
+
+    fn notify(&mut self, notice: Notice) {
+        match notice {
+            Notice::Reply(token, reply) => match self.turn.waiting.remove(&token) {
+                Some(handle) => _ = handle.try_send(reply),
+                None if token == self.turn.asked.0 => self.turn.asked.1 = Some(reply),
+                None => {}
+            },
+            Notice::Dropped {
+                reason,
+                is_usual: true,
+                ..
+            } => self.network.drops.count(reason),
+            Notice::Dropped { reason, peer, .. } => {
+                self.network.drops.warn(reason, peer, None, None)
+            }
+            Notice::Trace(record) => {
+                if let Some(trace) = &mut self.trace {
+                    trace.push(record.0, record.1);
+                }
+            }
+            notice => {
+                if let Some(state) = &self.lanes.state {
+                    state.notify(notice);
+                }
+            }
+        }
+    }
+
+    /// The status, which other threads then see too.
+    pub(crate) fn status(&self) -> Status {
+        self.shared.write(status::of(
+            &self.member,
+            &self.network,
+            self.started,
+            self.turn.timings,
+        ));
+        self.shared.status()
     }
 }

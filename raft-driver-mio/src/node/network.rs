@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use mio::net::UdpSocket;
 use raft_core::{Message, NodeId};
+use raft_replica::member::{LinkEvent, LinkOrder, Packet};
 use tracing::{debug, info, warn};
 
 use super::peers::Peers;
@@ -74,7 +75,6 @@ pub(crate) enum Received {
     },
     /// A bulk transfer begins. One that went on before has ended.
     #[cfg(feature = "replication")]
-    #[allow(dead_code, reason = "no transfer has a header yet")]
     BulkBegan {
         from: NodeId,
         header: Bytes,
@@ -90,6 +90,21 @@ pub(crate) enum Received {
         from: NodeId,
         complete: bool,
     },
+}
+
+impl Received {
+    /// The sender and its packet. A request for a report has none.
+    pub(crate) fn into_packet(self) -> Option<(NodeId, Option<Packet>)> {
+        Some(match self {
+            Received::Nothing => return None,
+            Received::ReportRequest { from } => (from, None),
+            Received::Message { from, message } => (from, Some(Packet::Message(message))),
+            Received::Frame { from, frame } => (from, Some(Packet::Frame(vec![frame]))),
+            Received::BulkBegan { from, header } => (from, Some(Packet::BulkBegan(header))),
+            Received::Bulk { from, bytes } => (from, Some(Packet::Bulk(bytes))),
+            Received::BulkEnded { from, complete } => (from, Some(Packet::BulkEnded { complete })),
+        })
+    }
 }
 
 impl Network {
@@ -389,26 +404,62 @@ impl Network {
         self.replace_stream_keys();
     }
 
-    /// Replaces the addresses of all peers, or of none if one is unusable.
-    pub(crate) fn replace_addresses(
-        &mut self,
+    /// Checks new addresses. A node without a log `keeps_peers`.
+    pub(crate) fn check_addresses(
+        &self,
         peers: &[(NodeId, PeerAddress)],
+        keeps_peers: bool,
     ) -> Result<(), ReplaceError> {
         let mut ids = ids(peers);
         ids.sort_unstable();
-        if !self.peers.iter().map(|peer| peer.id).eq(ids) {
+        if keeps_peers && !self.peers.iter().map(|peer| peer.id).eq(ids) {
             return Err(ReplaceError::OtherPeers);
         }
         for (id, address) in peers {
             check_peer(*id, address, self.listen).map_err(ReplaceError::Address)?;
         }
-        self.set_peers(peers, |_| false);
         Ok(())
     }
 
-    #[cfg(feature = "replication")]
-    pub(crate) fn take_heard_stranger(&mut self) -> bool {
-        std::mem::take(&mut self.heard_stranger)
+    pub(crate) fn send_packet(&mut self, to: NodeId, packet: Packet) {
+        match packet {
+            Packet::Message(message) => self.send(to, Some(&message)),
+            Packet::Frame(parts) => self.write(to, &parts),
+            Packet::BulkBegan(header) => self.begin_bulk(to, header),
+            Packet::Bulk(bytes) => self.write_bulk(to, bytes),
+            Packet::BulkEnded { .. } => self.end_bulk(to),
+        }
+    }
+
+    pub(crate) fn obey(&mut self, order: LinkOrder) {
+        match order {
+            LinkOrder::Peers(peers) => {
+                let parsed: Vec<_> = peers
+                    .iter()
+                    .filter_map(|peer| Some((peer.id, peer.address.parse().ok()?)))
+                    .collect();
+                self.set_peers(&parsed, |id| {
+                    peers.iter().any(|peer| peer.id == id && peer.is_former)
+                });
+            }
+            LinkOrder::Connect(peer, channel) => self.want(peer, channel),
+            LinkOrder::Reset(peer) => self.reset(peer),
+        }
+    }
+
+    pub(crate) fn end_turn(
+        &mut self,
+        registry: &mio::Registry,
+        is_hungry: bool,
+    ) -> Vec<(NodeId, LinkEvent)> {
+        self.serve_resolver();
+        self.set_hungry(is_hungry);
+        self.flush(registry);
+        let mut events = self.link_events();
+        events.extend(
+            std::mem::take(&mut self.heard_stranger).then_some((self.id, LinkEvent::Called(None))),
+        );
+        events
     }
 
     /// Replaces the peers. What is known about those that stay, stays.

@@ -5,12 +5,11 @@ use std::cell::Cell;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use raft_core::{Message, NodeId, Round, Term};
+use raft_core::NodeId;
 
 use crate::address::{PeerAddress, reachable_as};
 use crate::clock::Instant;
 use crate::status::Status;
-use crate::timings::Timings;
 
 /// How many answers to stale frames a peer gets a second, so that replayed datagrams cost it next to nothing.
 const MAX_ANSWERS: u32 = 10;
@@ -46,18 +45,10 @@ pub(crate) struct Peer {
     pub(crate) last_received: Option<Instant>,
     /// How often it was heard again after a silence.
     pub(crate) contact: u32,
-    /// When this peer last answered a heartbeat of ours.
-    pub(crate) last_ack: Option<Instant>,
-    /// How long its answers took.
-    pub(crate) rtt: Timings,
-    /// Whether it has answered our latest heartbeat.
-    acked: bool,
     /// Whether it was removed from the cluster.
     pub(crate) is_former: bool,
     /// Whether it got a datagram since our challenges were renewed.
     pub(crate) was_contacted: bool,
-    /// Whether it would campaign, according to its last answer to this leader.
-    pub(crate) can_campaign: bool,
     /// Whether this node asked for room in its streams since they began.
     #[cfg(feature = "replication")]
     pub(super) wants_streams: Cell<bool>,
@@ -87,12 +78,8 @@ impl Peer {
             },
             last_received: None,
             contact: 0,
-            last_ack: None,
-            rtt: Timings::default(),
-            acked: false,
             is_former: false,
             was_contacted: false,
-            can_campaign: true,
             #[cfg(feature = "replication")]
             wants_streams: Cell::new(false),
             #[cfg(feature = "replication")]
@@ -207,8 +194,6 @@ impl Peer {
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
     list: Vec<Peer>,
-    /// The latest round of our heartbeats, and when it began.
-    round: Option<(Term, Round, Instant)>,
     report_requests: RateLimit,
 }
 
@@ -305,46 +290,10 @@ impl Peers {
         }
         before.is_none()
     }
-
-    /// A round of our heartbeats begins.
-    pub(crate) fn round_began(&mut self, term: Term, round: Round, now: Instant) {
-        self.round = Some((term, round, now));
-        self.list.iter_mut().for_each(|peer| peer.acked = false);
-    }
-
-    /// A leadership begins: answers to an earlier one do not count.
-    pub(crate) fn forget_answers(&mut self) {
-        self.list
-            .iter_mut()
-            .for_each(|peer| peer.can_campaign = true);
-    }
-
-    /// Records an answer to our heartbeats that the core has accepted. Only the first answer to the latest round is
-    /// timed.
-    pub(crate) fn note(&mut self, from: NodeId, message: &Message, now: Instant) {
-        let (Message::HeartbeatResponse(response), Some((term, round, began))) =
-            (message, self.round)
-        else {
-            return;
-        };
-        let Some(peer) = self.get_mut(from) else {
-            return;
-        };
-        if !response.success || response.term != term {
-            return;
-        }
-        peer.last_ack = Some(now);
-        peer.can_campaign = response.can_campaign;
-        if response.round == round && !peer.acked {
-            peer.acked = true;
-            peer.rtt.add(now.saturating_duration_since(began));
-        }
-    }
 }
 
 #[cfg(test)]
 mod tests {
-    use raft_core::HeartbeatResponse;
 
     use super::*;
 
@@ -397,35 +346,6 @@ mod tests {
         assert!(!ask(&mut peer, RESOLVE_INTERVAL * 1000));
         peer.resolver_answered();
         assert!(ask(&mut peer, RESOLVE_INTERVAL * 1000));
-    }
-
-    #[test]
-    fn only_the_first_answer_to_the_latest_heartbeat_is_timed() {
-        let name = "127.0.0.1:7401".parse().expect("an address");
-        let mut peers = Peers::default();
-        peers.set(&[(NodeId(2), name)], ME.parse().expect("an address"));
-        let start = Instant::now();
-        let at = |ms| start + Duration::from_millis(ms);
-        peers.round_began(Term(7), Round(3), start);
-        // Term, round and success of an answer; its time; how many were timed, and when the last valid answer came.
-        for (term, round, success, time, count, last_ack) in [
-            (6, 3, true, 2, 0, None),
-            (7, 3, false, 3, 0, None),
-            (7, 2, true, 4, 0, Some(4)),
-            (7, 3, true, 5, 1, Some(5)),
-            (7, 3, true, 6, 1, Some(6)),
-        ] {
-            let answer = HeartbeatResponse {
-                term: Term(term),
-                success,
-                round: Round(round),
-                can_campaign: true,
-                commit: raft_core::LogIndex(0),
-            };
-            peers.note(NodeId(2), &Message::HeartbeatResponse(answer), at(time));
-            let peer = peers.get(NodeId(2)).expect("a peer");
-            assert_eq!((peer.rtt.count, peer.last_ack), (count, last_ack.map(at)));
-        }
     }
 
     #[test]

@@ -4,10 +4,11 @@ use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use raft_replica::{Caller, CommandError, Outcome, Prepared, Refusal, StateMachine, Ticket};
+use raft_replica::{Caller, CommandError, Prepared, Refusal, StateMachine, Ticket};
 
 use super::promise::{Promise, Supplier, promise};
-use crate::handle::{Command, Requests};
+use crate::command::{Command, Requests};
+use raft_replica::member::Input;
 
 pub(super) type Answer<S> = Result<<S as StateMachine>::Answer, CommandError>;
 
@@ -51,7 +52,9 @@ impl<S: StateMachine> Calls<S> {
         let result = change(&mut state, now);
         while let Some(request) = state.caller.request(now) {
             // A node that has stopped ends all waiting.
-            let _ = self.requests.send(Command::Propose(request));
+            let _ = self
+                .requests
+                .send(Command::Input(Input::Request(request.into())));
         }
         result
     }
@@ -99,10 +102,10 @@ impl<S: StateMachine> Calls<S> {
         })
     }
 
-    /// Hands out the answers among these outcomes.
-    pub(crate) fn receive(&self, outcomes: &[Outcome<S::Answer>]) {
+    /// Hands out the answers to the tickets that `tell` returns.
+    pub(crate) fn answer(&self, tell: impl FnOnce(&mut Caller<S>) -> Vec<Ticket>) {
         self.change(|state, _| {
-            for ticket in state.caller.receive(outcomes) {
+            for ticket in tell(&mut state.caller) {
                 if let Some(supplier) = state.waiting.remove(&ticket)
                     && let Some(answer) = state.caller.answer(ticket)
                 {

@@ -2,9 +2,7 @@
 //! [`read`](Replicated::read) it on any member.
 
 mod calls;
-mod founding;
 mod machine;
-mod open;
 mod progress;
 mod promise;
 mod proposal;
@@ -12,29 +10,24 @@ mod recover;
 
 use std::fmt;
 use std::ops::Deref;
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::LogIndex;
-use raft_replica::{
-    ApplyError, CommandError, Prepared, Refusal, Replica, StateMachine, Storage, Ticket,
-};
-use tracing::warn;
+use raft_replica::member::{Input, View};
+use raft_replica::{CommandError, Prepared, Refusal, StateMachine, Storage, Ticket};
 
+use crate::command::Command;
 use crate::error::StartError;
-use crate::handle::{Command, Handle};
+use crate::handle::Handle;
 use crate::settings::Settings;
 use crate::start::start_with;
 
-use calls::Calls;
-use open::open;
-use promise::{promise, wait};
+use machine::SharedState;
+use promise::wait;
 
-pub(crate) use machine::{CheckImage, Committed, MachineThread, Work};
-pub(crate) use progress::Progress;
-pub(crate) use promise::Supplier;
 pub use proposal::Proposal;
-pub use recover::{Survivor, recover};
+pub use recover::recover;
 
 /// The largest command, in bytes.
 pub const MAX_COMMAND: usize = raft_replica::MAX_COMMAND;
@@ -48,13 +41,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// To start it again in the same process, call [`shutdown`](Handle::shutdown) and [`join`](Handle::join) first: a drop does not wait.
 pub struct Replicated<S: StateMachine> {
     node: Handle,
-    shared: Arc<Shared<S>>,
-}
-
-struct Shared<S: StateMachine> {
-    replica: Arc<RwLock<Replica<S>>>,
-    calls: Arc<Calls<S>>,
-    progress: Arc<Progress>,
+    shared: Arc<SharedState<S>>,
 }
 
 /// Starts a node that keeps `state` equal on all members.
@@ -108,25 +95,10 @@ where
     S::Answer: Send + Sync,
 {
     settings.has_log = true;
-    let replica = Replica::open(state).map_err(StartError::State)?;
-    let (id, state_dir) = (settings.id, settings.state_dir.clone());
-    let (mut shared, mut unstored) = (None, None);
-    let node = start_with(settings, |start| {
-        let (opened, core, log, image) = open(start, replica)?;
-        (shared, unstored) = (Some(opened), image);
-        Ok((core, Some(log)))
+    let (node, shared) = start_with(settings, |settings, dir, requests| {
+        machine::open(settings, dir, state, requests)
     })?;
-    if let Some(Err(error)) = unstored.map(|image| founding::store::<S>(&state_dir, image)) {
-        let remedy = "pass the same state at the next start";
-        warn!(event = "founding_state_not_stored", node = id.0, %error, remedy);
-    }
-    // A node that has started has opened its log.
-    let shared =
-        shared.ok_or_else(|| StartError::State(std::io::Error::other("there is no log")))?;
-    Ok(Replicated {
-        node,
-        shared: Arc::new(shared),
-    })
+    Ok(Replicated { node, shared })
 }
 
 impl<S: Storage> Replicated<S> {
@@ -189,9 +161,8 @@ impl<S: Storage> Replicated<S> {
     /// Whether this member leads and its state includes everything that was committed. Nobody else can have committed more while it
     /// has a lease.
     pub(crate) fn is_latest(&self) -> bool {
-        let led = self.shared.progress.latest();
-        // The lease is asked last: whatever was committed before is known here.
-        led.is_some_and(|led| self.node.lease().is_some_and(|(term, _)| term == led))
+        let needed = self.node.shared().judge(View::read_index);
+        needed.is_some_and(|needed| needed <= self.applied())
     }
 
     /// Waits until this member's state includes every command that was answered before this call. Then [`peek`](Replicated::peek).
@@ -201,9 +172,12 @@ impl<S: Storage> Replicated<S> {
     ///
     /// [`Refusal::Stopped`], [`Refusal::Removed`].
     pub fn catch_up(&self) -> impl Future<Output = Result<LogIndex, Refusal>> + Send + use<S> {
-        let (reader, applied) = promise();
-        // Dropped with the command if the node has stopped.
-        let _ = self.node.requests().send(Command::Read(reader));
+        let (token, applied) = self.shared.progress.begin_read();
+        // A node that has stopped ends all waiting.
+        let _ = self
+            .node
+            .requests()
+            .send(Command::Input(Input::Read(token)));
         let progress = Arc::clone(&self.shared.progress);
         async move { applied.await.ok_or_else(|| progress.refusal()) }
     }
@@ -225,16 +199,12 @@ impl<S: Storage> Replicated<S> {
     ///
     /// [`Refusal::Stopped`] if the state machine has panicked. [`join`](Handle::join) tells where.
     pub fn try_peek<T>(&self, look: impl FnOnce(&S) -> T) -> Result<T, Refusal> {
-        let replica = self.shared.replica.read().map_err(|_| Refusal::Stopped)?;
-        match replica.stopped() {
-            Some(ApplyError::Panicked { .. }) => Err(Refusal::Stopped),
-            _ => Ok(look(replica.state())),
-        }
+        self.shared.machine().state().map(look)
     }
 
     /// The [version](StateMachine::VERSION) that all members know, as far as this member has applied the log.
     pub fn version(&self) -> u32 {
-        machine::read(&self.shared.replica).version()
+        self.shared.machine().replica().version()
     }
 
     /// The time of the cluster, as this member knows it ([`At::time`](raft_replica::At::time)).

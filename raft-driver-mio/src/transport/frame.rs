@@ -12,7 +12,7 @@ use super::digest::TimingDigest;
 use super::drop_reason::DropReason;
 use super::keys::Keyring;
 use super::peer_report::{self as report, Talk};
-use crate::storage::MAX_TERM;
+use raft_replica::files::MAX_TERM;
 
 /// The longest datagram, in bytes. Every IPv6 path carries it in one piece.
 pub const MAX_DATAGRAM: usize = 1200;

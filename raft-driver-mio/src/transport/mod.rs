@@ -14,11 +14,11 @@ use std::fmt;
 
 use raft_core::{Message, NodeId};
 
-use crate::identity::Identity;
 use crate::status::Status;
 use frame::{Body, BootId, Challenge, Codec, Content};
 use freshness::{Freshness, Verdict};
 use peer_report::Talk;
+use raft_replica::files::Identity;
 
 pub use digest::TimingDigest;
 pub use drop_reason::DropReason;
@@ -130,14 +130,14 @@ impl Transport {
         let mut random: Random = Box::new(random);
         let mut boot = [0; 4];
         random(&mut boot);
-        let peers: Vec<NodeId> = identity.members.peers_of(identity.id).collect();
+        let peers: Vec<NodeId> = identity.members().peers_of(identity.id()).collect();
         let mut freshness = Freshness::default();
         freshness.set_peers(&peers, &mut *random);
         Transport {
             timing,
-            founders: digest::of_founders(identity.members.voters()),
+            founders: digest::of_founders(identity.members().voters()),
             boot,
-            codec: Codec::new(&identity.cluster, identity.id, keys),
+            codec: Codec::new(identity.cluster(), identity.id(), keys),
             freshness,
             random,
         }

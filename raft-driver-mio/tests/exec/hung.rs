@@ -74,17 +74,6 @@ impl Stopped {
         waitpid(self.0, Some(WaitPidFlag::__WALL))
     }
 
-    /// Lets the thread run until it starts another one, which stands still from its beginning.
-    fn next_thread(self) -> Stopped {
-        ptrace::setoptions(self.0, ptrace::Options::PTRACE_O_TRACECLONE).expect("it is stopped");
-        ptrace::cont(self.0, None).expect("it is stopped");
-        self.wait().expect("it stops");
-        let started = ptrace::getevent(self.0).expect("a new thread");
-        let started = Stopped(NixPid::from_raw(started.try_into().expect("a number")));
-        started.wait().expect("it stops");
-        started
-    }
-
     /// Lets the thread make one system call. Returns its number, and the file of its first argument.
     fn call(&self) -> (i64, Option<PathBuf>) {
         // It stops at the beginning and at the end of a call.
@@ -216,12 +205,16 @@ fn the_log_is_synced_after_each_write() {
     let mut client = client_of(&member);
     let disk = Stopped::new(member.pid(), "raft-log");
     client.write_all(b"SET key value\r\n").expect("sent");
-    let calls = disk.calls();
-    let calls = calls.filter(|(call, _)| [SYS_pwrite64, SYS_fdatasync].contains(call));
-    let calls: Vec<_> = calls.collect();
+    let mut calls = Vec::new();
+    // The first job may only measure the free space.
+    while calls.is_empty() {
+        calls.extend(
+            disk.calls()
+                .filter(|(call, _)| [SYS_pwrite64, SYS_fdatasync].contains(call)),
+        );
+    }
     drop(disk);
     expect_ok(&mut client);
-    assert!(!calls.is_empty());
     for pair in calls.chunks(2) {
         let file = &pair[0].1;
         assert_eq!(
@@ -237,7 +230,7 @@ fn the_name_of_a_snapshot_is_synced_before_the_node_hears_of_it() {
     let hosts = Hosts::new(1);
     let member = hosts.start(1, &["--kv=127.0.0.1:0"]);
     let mut client = client_of(&member);
-    let state = Stopped::new(member.pid(), "raft-state");
+    let image = Stopped::new(member.pid(), "raft-image");
     // A snapshot is due after 32 MiB.
     let writer = thread::spawn(move || {
         let value = "v".repeat(1 << 20);
@@ -247,7 +240,6 @@ fn the_name_of_a_snapshot_is_synced_before_the_node_hears_of_it() {
             expect_ok(&mut client);
         }
     });
-    let image = state.next_thread();
     let has_name = |directory: &Path| {
         let mut files = fs::read_dir(directory).expect("snapshots").flatten();
         files.any(|file| file.path().extension().is_none())

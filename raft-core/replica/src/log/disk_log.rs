@@ -136,6 +136,20 @@ impl<F: Files> DiskLog<F> {
     ///
     /// [`OpenError`]. The files were not changed.
     pub fn open<T>(
+        files: F,
+        cluster: &str,
+        node: NodeId,
+        command: fn(&[u8]) -> T,
+    ) -> Result<(Self, MemoryLog<T>, Option<Cut>), OpenError> {
+        let (mut log, entries, cut) = Self::inspect(files, cluster, node, command)?;
+        if let Some(cut) = cut {
+            log.files.truncate(cut.segment, cut.offset)?;
+        }
+        Ok((log, entries, cut))
+    }
+
+    /// The same without a change of the files. Carry out the cut before the first write.
+    pub(crate) fn inspect<T>(
         mut files: F,
         cluster: &str,
         node: NodeId,
@@ -152,9 +166,6 @@ impl<F: Files> DiskLog<F> {
             offset: end.length,
             bytes: found.length - end.length,
         });
-        if cut.is_some() {
-            files.truncate(segment, end.length)?;
-        }
         let log = DiskLog {
             files,
             cluster: cluster.to_owned(),

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use mio::Registry;
 use quinn_proto::Transmit;
 use raft_core::NodeId;
+use raft_replica::member::{Channel, LinkEvent};
 
 use super::{Network, QUIET_INTERVALS, Received};
 use crate::clock::Instant;
@@ -32,6 +33,7 @@ const CONNECT_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub(super) struct StreamIo {
     streams: Streams,
+    wanted: std::collections::BTreeSet<(NodeId, Channel)>,
     /// Whether the node takes frames now.
     is_hungry: bool,
     /// How many bytes this turn has taken.
@@ -52,6 +54,7 @@ impl StreamIo {
     pub(super) fn new(transport: &Transport, socket: &Socket) -> StreamIo {
         StreamIo {
             streams: Streams::new(transport.stream_keys(), socket.may_fragment()),
+            wanted: Default::default(),
             is_hungry: true,
             taken: 0,
             answer: Vec::new(),
@@ -106,6 +109,32 @@ fn remote(peer: &Peer, transport: &Transport) -> Option<Remote> {
 
 /// The long-lived channels to peers. A node sends to a peer over a connection of its own, which `room` begins.
 impl Network {
+    pub(super) fn want(&mut self, peer: NodeId, channel: Channel) {
+        self.room(peer);
+        self.streams.wanted.insert((peer, channel));
+    }
+
+    pub(super) fn link_events(&mut self) -> Vec<(NodeId, LinkEvent)> {
+        let mut events: Vec<_> = self
+            .streams
+            .streams
+            .lost
+            .drain(..)
+            .map(|peer| (peer, LinkEvent::Broken))
+            .collect();
+        for (peer, channel) in std::mem::take(&mut self.streams.wanted) {
+            match self
+                .bulk_room(peer)
+                .filter(|_| channel == Channel::Bulk)
+                .unwrap_or_else(|| self.room(peer))
+            {
+                0 => _ = self.streams.wanted.insert((peer, channel)),
+                room => events.push((peer, LinkEvent::Room(channel, room))),
+            }
+        }
+        events
+    }
+
     /// How many bytes the ordered channel to a peer takes now. 0: it is not connected, or its window is full.
     pub(crate) fn room(&self, to: NodeId) -> usize {
         if let Some(peer) = self.peers.get(to) {

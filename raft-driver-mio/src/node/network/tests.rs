@@ -13,10 +13,10 @@ use mio::{Interest, Poll, Waker};
 use raft_core::{Config, Heartbeat, Membership, Message, NodeId, Options, Round, Term};
 
 use super::{Network, QUIET_INTERVALS, Received};
-use crate::identity::Identity;
 use crate::node::{SOCKET, WAKER};
 use crate::transport::resolve::Resolver;
 use crate::transport::{Keyring, TimingDigest, Transport};
+use raft_replica::files::Identity;
 
 /// The longest wait before a test fails. No machine that works takes so long.
 const PATIENCE: Duration = Duration::from_secs(120);

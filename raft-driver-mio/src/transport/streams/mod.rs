@@ -51,6 +51,8 @@ pub(crate) struct Streams {
     farewells: Vec<(Transmit, Vec<u8>)>,
     /// Peers whose bulk transfer ended with their connection.
     broken: Vec<NodeId>,
+    /// The peers to which a connection has ended.
+    pub(crate) lost: Vec<NodeId>,
 }
 
 /// What became of a datagram.
@@ -80,6 +82,7 @@ impl Streams {
             passed: BTreeMap::new(),
             farewells: Vec::new(),
             broken: Vec::new(),
+            lost: Vec::new(),
         }
     }
 
@@ -99,6 +102,7 @@ impl Streams {
             passed: take(&mut self.passed),
             farewells: take(&mut self.farewells),
             broken: take(&mut self.broken),
+            lost: take(&mut self.lost),
             ..Streams::new(keys, self.may_fragment)
         };
     }
@@ -264,6 +268,9 @@ impl Streams {
             .close(now, VarInt::from_u32(0), Bytes::new());
         if let Some(transmit) = link.connection.poll_transmit(now, 1, &mut bytes) {
             self.farewells.push((transmit, bytes));
+        }
+        if link.is_connected && link.sends_to(link.remote.id) {
+            self.lost.push(link.remote.id);
         }
         if !forgotten {
             let drained = EndpointEvent::drained();

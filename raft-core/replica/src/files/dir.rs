@@ -1,0 +1,112 @@
+//! Plain file calls.
+
+use std::fmt::Debug;
+use std::io::{self, ErrorKind, Read, Write};
+use std::path::PathBuf;
+
+/// How much is written between two syncs. A large unsynced file would delay the syncs of the log.
+const SYNC_EVERY: u64 = 1 << 20;
+
+/// A directory that no other member uses. Names are relative to it, as in `log/0000000001`; its own name is empty.
+///
+/// Nothing survives a power cut unless it was synced: content by [`File::sync`], and names by [`Dir::sync`].
+pub trait Dir: Debug + Send + Sync {
+    /// The path of a file, for error messages.
+    fn path(&self, name: &str) -> PathBuf;
+    /// Opens a file for reading and writing. It stays usable after it was renamed or removed.
+    fn open(&self, name: &str) -> io::Result<Box<dyn File>>;
+    /// Makes a new, empty file, in place of any file with this name.
+    fn create(&self, name: &str) -> io::Result<Box<dyn File>>;
+    /// Renames a file within its folder, and replaces `to` atomically.
+    fn rename(&self, from: &str, to: &str) -> io::Result<()>;
+    /// Removes a file.
+    fn remove(&self, name: &str) -> io::Result<()>;
+    /// The names in a folder, without the folder's name. A missing folder has none.
+    fn list(&self, folder: &str) -> io::Result<Vec<String>>;
+    /// Makes a folder, unless it exists.
+    fn create_folder(&self, folder: &str) -> io::Result<()>;
+    /// Brings the names in a folder to stable storage.
+    fn sync(&self, folder: &str) -> io::Result<()>;
+    /// How many more bytes the disk takes. `u64::MAX` if it does not tell.
+    fn free(&self) -> io::Result<u64>;
+}
+
+/// An open file of a [`Dir`].
+pub trait File: Debug + Send + Sync {
+    /// Reads some bytes, and returns their number: 0 at the end of the file.
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize>;
+    /// Writes all bytes. After an error the file may hold a part of them.
+    fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
+    /// The length in bytes.
+    fn length(&self) -> io::Result<u64>;
+    /// Cuts off the end.
+    fn truncate(&self, length: u64) -> io::Result<()>;
+    /// Brings the content and the length to stable storage.
+    fn sync(&self) -> io::Result<()>;
+    /// Makes the next read come from the disk. After a failed sync, a cache shows bytes that the disk never took.
+    fn drop_cache(&self) -> io::Result<()>;
+}
+
+/// Reads a file from an offset on.
+pub(super) struct Reader {
+    pub(super) file: Box<dyn File>,
+    pub(super) offset: u64,
+}
+
+impl Read for Reader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.file.read_at(self.offset, buffer)?;
+        self.offset += length as u64;
+        Ok(length)
+    }
+}
+
+/// Reads at most `limit` bytes, fewer only at the end of the file.
+pub(super) fn read_part(file: Box<dyn File>, offset: u64, limit: u64) -> io::Result<Vec<u8>> {
+    let length = limit.min(file.length()?.saturating_sub(offset));
+    let mut bytes = vec![0; length as usize];
+    Reader { file, offset }.read_exact(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// Whether the error means that there is no room, which may pass.
+pub(crate) fn is_full(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+    )
+}
+
+/// Appends to a file, and syncs now and then.
+#[derive(Debug)]
+pub(super) struct Writer {
+    pub(super) file: Box<dyn File>,
+    pub(super) length: u64,
+    synced: u64,
+}
+
+impl Writer {
+    pub(super) fn new(file: Box<dyn File>, length: u64) -> Writer {
+        Writer {
+            file,
+            length,
+            synced: length,
+        }
+    }
+}
+
+impl Write for Writer {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.file.write_at(self.length, bytes)?;
+        self.length += bytes.len() as u64;
+        if self.length >= self.synced + SYNC_EVERY {
+            self.file.sync()?;
+            self.synced = self.length;
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,161 @@
+//! Why durable state cannot be used, and the remedy.
+
+use std::path::{Path, PathBuf};
+use std::{fmt, io};
+
+use raft_core::{LogPosition, NodeId, Term};
+
+/// The highest term that durable state may have. Messages have lower terms. No cluster lives to see it, so a higher term
+/// comes from damage.
+pub const MAX_TERM: Term = Term(u64::MAX / 2);
+
+/// The longest name of a cluster in a state file, in bytes.
+pub(super) const MAX_CLUSTER: usize = 255;
+
+/// Why durable state cannot be used. The text names the file and the remedy. The path is that of the file at fault.
+#[derive(thiserror::Error)]
+#[non_exhaustive]
+pub enum StoreError {
+    /// A system call failed: its purpose, and the system's reason.
+    #[error(
+        "cannot {1} {0}: {2}; see that the disk has room and this user can write there, or choose another \
+         directory"
+    )]
+    Io(PathBuf, &'static str, #[source] io::Error),
+    /// There is no state.
+    #[error(
+        "{0}: there is no state; a node that ever ran must not start with --init. A new one founds its cluster \
+         with --init (Settings::first_start), or joins a running one with --join (Settings::join). If the state \
+         was lost, {REPLACE}"
+    )]
+    Absent(PathBuf),
+    /// There is state already, so no new state is made.
+    #[error(
+        "{0}: there is state already, which is left as it is; leave out --init (Settings::first_start) and --join \
+         (Settings::join), or choose another directory"
+    )]
+    Exists(PathBuf),
+    /// There is no log: the first start was interrupted, or the node has lost it.
+    #[error(
+        "{0}: the log is missing; if the very first start of this node was interrupted, remove the state directory \
+         and repeat it; if not, {REPLACE}"
+    )]
+    NoLog(PathBuf),
+    /// The state or the lock is no regular file, but this.
+    #[error(
+        "{0}: this is {1}, not a regular file; put the file back that belongs here. A missing lock file is made \
+         anew: just remove this one. If the state was lost, {REPLACE}"
+    )]
+    NotAFile(PathBuf, &'static str),
+    /// Another process holds the lock.
+    #[error("{0}: another process holds the lock; stop it, or choose another directory")]
+    Locked(PathBuf),
+    /// The state file ends too early.
+    #[error("{0}: the state ends too early; {REPLACE}")]
+    Truncated(PathBuf),
+    /// The state file is damaged, for this reason, or is another kind of file.
+    #[error("{0}: the state is damaged: {1}; {REPLACE}")]
+    Damaged(PathBuf, &'static str),
+    /// The log is damaged at this byte of the file, for this reason.
+    #[error("{0}: the log is damaged at byte {1}: {2}; {REPLACE}")]
+    LogDamaged(PathBuf, u64, &'static str),
+    /// The log ends with the first entry, and the node has confirmed the second one: the log is an old copy.
+    #[error("{0}: the log ends at entry {found}, but this node had entry {had}, so the log is an old copy; {REPLACE}",
+        found = .1.index, had = .2.index)]
+    OldLog(PathBuf, LogPosition, LogPosition),
+    /// A snapshot is missing or damaged, for this reason.
+    #[error("{0}: the snapshot is missing or damaged: {1}; {REPLACE}")]
+    SnapshotDamaged(PathBuf, String),
+    /// The node joins with the id of a voter. The voter's entries and votes may be what a majority rests on.
+    #[error("{0}: node {1} is a voter of this cluster, and has lost its state; {REPLACE}")]
+    LostVoter(PathBuf, NodeId),
+    /// The state file has this version, which this program does not know.
+    #[error(
+        "{0}: the state has version {1}, which this program does not read; use the program that wrote it, or a \
+         newer one"
+    )]
+    Version(PathBuf, u32),
+    /// The state belongs to another cluster: the found name, and the expected name.
+    #[error(
+        "{0}: the state belongs to cluster {1:?}, not {2:?}; correct the cluster's name, or choose another \
+         directory"
+    )]
+    OtherCluster(PathBuf, String, String),
+    /// The state belongs to another node: the found id, and the expected id.
+    #[error(
+        "{0}: the state belongs to node {1}, not {2}; correct the id, or choose another directory"
+    )]
+    OtherNode(PathBuf, NodeId, NodeId),
+    /// The cluster has other voters: the stored ones, and the configured ones.
+    #[error("{0}: {problem}", problem = other_voters(.1, .2))]
+    OtherVoters(PathBuf, Vec<NodeId>, Vec<NodeId>),
+    /// The voters were to be replaced, but the configured voters are the stored ones.
+    #[error(
+        "{0}: the configured voters are the stored ones already; leave out Settings::replace_voters"
+    )]
+    SameVoters(PathBuf),
+    /// The state has this term, which is above [`MAX_TERM`].
+    #[error(
+        "{0}: the state has term {1}, more than the {MAX_TERM} that any cluster could reach, so it is damaged; \
+         {REPLACE}"
+    )]
+    ImplausibleTerm(PathBuf, Term),
+    /// The cluster's name has this many bytes, more than 255.
+    #[error("the cluster's name has {0} bytes; choose one of at most {MAX_CLUSTER}")]
+    ClusterName(usize),
+}
+
+impl StoreError {
+    pub(crate) fn io(action: &'static str, path: &Path) -> impl Fn(io::Error) -> StoreError {
+        move |source| StoreError::Io(path.to_owned(), action, source)
+    }
+}
+
+/// The remedy for lost state.
+const REPLACE: &str = "restore the latest backup only if this node did not run since; \
+    otherwise replace it by a node with a new id (Settings::join here; on another member, Handle::change_members adds \
+    the new node and removes the old one)";
+
+fn list(nodes: &[NodeId]) -> String {
+    let nodes: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
+    nodes.join(", ")
+}
+
+impl StoreError {
+    /// Whether the state is missing or damaged, so that the node cannot come back under its id.
+    pub fn is_lost(&self) -> bool {
+        matches!(
+            self,
+            Self::Absent(_)
+                | Self::NotAFile(..)
+                | Self::Truncated(_)
+                | Self::Damaged(..)
+                | Self::LogDamaged(..)
+                | Self::OldLog(..)
+                | Self::NoLog(_)
+                | Self::SnapshotDamaged(..)
+                | Self::LostVoter(..)
+                | Self::ImplausibleTerm(..)
+        )
+    }
+}
+
+fn other_voters(found: &[NodeId], expected: &[NodeId]) -> String {
+    if found.is_empty() {
+        return "this node has a log, which names the members; start it with raft_driver_mio::replicate".to_owned();
+    }
+    format!(
+        "the voters of this cluster are the nodes {}, not {}; correct Settings::peers. To change the voters, stop the \
+         nodes on all hosts first. Then start each node whose list changes once with the new list and \
+         Settings::replace_voters. With two lists at a time there can be two leaders",
+        list(found),
+        list(expected)
+    )
+}
+
+// `main` prints the error that it returns with `Debug`, so that is the message, too.
+impl fmt::Debug for StoreError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}

@@ -1,0 +1,51 @@
+//! The file with the founding state. Until the first snapshot, each start applies the log to that state.
+
+use std::io::{self, BufReader, BufWriter, ErrorKind, Read};
+
+use super::dir::{Dir, Reader, Writer};
+use super::error::StoreError;
+use super::snapshots::CheckImage;
+use crate::image::check_image;
+use crate::storage::WriteImage;
+
+pub(crate) const NAME: &str = "founding";
+const TEMPORARY: &str = "founding.tmp";
+
+/// The file appears when it is durable and reads back.
+pub(crate) fn write(dir: &dyn Dir, image: WriteImage, check: CheckImage) -> io::Result<()> {
+    let write = || {
+        let mut writer = BufWriter::new(Writer::new(dir.create(TEMPORARY)?, 0));
+        image(&mut writer)?;
+        let writer = writer
+            .into_inner()
+            .map_err(io::IntoInnerError::into_error)?;
+        check(&mut open(dir, TEMPORARY)?)?;
+        writer.file.sync()?;
+        dir.rename(TEMPORARY, NAME)?;
+        dir.sync("")
+    };
+    write().inspect_err(|_| drop(dir.remove(TEMPORARY)))
+}
+
+/// The image, if there is one: older releases wrote none.
+pub(crate) fn read(dir: &dyn Dir) -> Result<Option<impl Read + use<>>, StoreError> {
+    // A damaged file has another remedy than a state of another type.
+    let checked = open(dir, NAME)
+        .and_then(check_image)
+        .and_then(|()| open(dir, NAME));
+    checked.map(Some).or_else(|error| match error.kind() {
+        ErrorKind::NotFound => Ok(None),
+        ErrorKind::InvalidData => Err(StoreError::SnapshotDamaged(
+            dir.path(NAME),
+            "its checksum is wrong".to_owned(),
+        )),
+        _ => Err(StoreError::Io(dir.path(NAME), "read", error)),
+    })
+}
+
+fn open(dir: &dyn Dir, name: &str) -> io::Result<BufReader<Reader>> {
+    Ok(BufReader::new(Reader {
+        file: dir.open(name)?,
+        offset: 0,
+    }))
+}

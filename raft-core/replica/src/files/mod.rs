@@ -1,0 +1,26 @@
+//! The state directory of a member: which files it holds, and in which order they are written and synced.
+//!
+//! | name | content |
+//! |---|---|
+//! | `state` | the term and the vote ([`StateFile`]) |
+//! | `founding` | the state with which the cluster began |
+//! | `log/` | the segments of the [log](crate::log) |
+//! | `snapshots/` | a file for each snapshot |
+//!
+//! The host supplies the file calls as a [`Dir`]. The crate `raft-files` has those of Unix.
+
+mod dir;
+mod error;
+pub(crate) mod founding;
+mod identity;
+pub(crate) mod segments;
+pub(crate) mod snapshots;
+mod state_file;
+mod state_format;
+
+pub use dir::{Dir, File};
+pub use error::{MAX_TERM, StoreError};
+pub use identity::Identity;
+pub use state_file::StateFile;
+
+pub(crate) use dir::is_full;

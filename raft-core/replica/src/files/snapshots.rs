@@ -1,0 +1,266 @@
+//! Snapshots on the disk: one file each, which gets its name when it is whole and was checked.
+
+use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Write};
+use std::sync::Arc;
+
+use raft_core::{LogIndex, LogPosition, Membership, NodeId, Term};
+use serde::{Deserialize, Serialize};
+
+use super::dir::{Dir, Reader, Writer, read_part};
+use super::error::StoreError;
+use crate::image::{check_image, checked_length};
+use crate::storage::WriteImage;
+
+pub(crate) const FOLDER: &str = "snapshots";
+const MAGIC: &[u8; 8] = b"raftsnp1";
+/// The longest header. It has at most 64 members and their addresses.
+const MAX_HEADER: u32 = 1 << 20;
+/// The suffixes of a snapshot that is being written, and of one that is being received.
+const WRITTEN: &str = ".tmp";
+const RECEIVED: &str = ".part";
+
+/// Tells whether the state machine can restore an image.
+pub(crate) type CheckImage = fn(&mut dyn Read) -> io::Result<()>;
+
+/// The folder of a member's snapshots.
+#[derive(Clone, Debug)]
+pub(crate) struct Snapshots(pub(crate) Arc<dyn Dir>);
+
+/// The header of a snapshot's file. An image of the state machine follows it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Snapshot {
+    /// The last entry in it.
+    pub(crate) position: LogPosition,
+    /// The members as of this entry.
+    pub(crate) members: Membership,
+    /// The founders, addresses and removed ids as of this entry.
+    pub(crate) directory: Vec<u8>,
+    /// The length of the file.
+    #[serde(skip)]
+    pub(crate) length: u64,
+}
+
+fn name(LogPosition { term, index }: LogPosition, suffix: &str) -> String {
+    format!("{FOLDER}/{index}-{term}{suffix}")
+}
+
+impl Snapshots {
+    /// The snapshots that reach `base`, after which the log begins. The newest comes first.
+    pub(crate) fn reaching(&self, base: LogPosition) -> Result<Vec<LogPosition>, StoreError> {
+        let folder = self.0.path(FOLDER);
+        let mut whole = self
+            .positions("")
+            .map_err(StoreError::io("list", &folder))?;
+        whole.retain(|position| position.index >= base.index);
+        whole.sort_unstable_by_key(|position| std::cmp::Reverse(position.index));
+        if whole.is_empty() && base.index > LogIndex(0) {
+            let reason = format!("the log begins after entry {}", base.index);
+            return Err(StoreError::SnapshotDamaged(folder, reason));
+        }
+        Ok(whole)
+    }
+
+    pub(crate) fn header(&self, position: LogPosition) -> Result<Snapshot, StoreError> {
+        Ok(self.open(&name(position, ""))?.0)
+    }
+
+    /// Writes a snapshot to stable storage. After an error, for example on a full disk, no file is left.
+    pub(crate) fn write(
+        &self,
+        mut snapshot: Snapshot,
+        image: WriteImage,
+        check: CheckImage,
+    ) -> io::Result<Snapshot> {
+        let temporary = name(snapshot.position, WRITTEN);
+        let write = || {
+            let mut file =
+                BufWriter::with_capacity(1 << 16, Writer::new(self.0.create(&temporary)?, 0));
+            let header = postcard::to_extend(&snapshot, Vec::new()).map_err(io::Error::other)?;
+            file.write_all(MAGIC)?;
+            file.write_all(&(header.len() as u32).to_le_bytes())?;
+            file.write_all(&crc32fast::hash(&header).to_le_bytes())?;
+            file.write_all(&header)?;
+            image(&mut file)?;
+            let file = file.into_inner().map_err(io::IntoInnerError::into_error)?;
+            // Before the file gets its name: the next start would rest on it.
+            check(&mut self.open(&temporary).map_err(io::Error::other)?.1)?;
+            self.complete(&file, &temporary, snapshot.position)?;
+            snapshot.length = file.length;
+            Ok(snapshot)
+        };
+        write().inspect_err(|_| drop(self.0.remove(&temporary)))
+    }
+
+    /// Begins to receive a snapshot, or goes on after the sound part of an earlier attempt. Other attempts are removed.
+    pub(crate) fn receive(&self, position: LogPosition) -> io::Result<Incoming> {
+        self.remove_received(Some(position))?;
+        let name = name(position, RECEIVED);
+        let writer = match self.resume(&name) {
+            Ok(writer) => writer,
+            Err(_) => Writer::new(self.0.create(&name)?, 0),
+        };
+        Ok(Incoming {
+            snapshots: self.clone(),
+            writer,
+            position,
+        })
+    }
+
+    fn resume(&self, name: &str) -> io::Result<Writer> {
+        let file = self.0.open(name)?;
+        // A sync of the earlier attempt may have failed.
+        file.drop_cache()?;
+        let (_, image) = self.open(name).map_err(io::Error::other)?;
+        let length = image.offset + checked_length(image)?;
+        file.truncate(length)?;
+        Ok(Writer::new(file, length))
+    }
+
+    /// Removes half-received files.
+    pub(crate) fn remove_received(&self, except: Option<LogPosition>) -> io::Result<()> {
+        let mut others = self
+            .positions(RECEIVED)?
+            .into_iter()
+            .filter(|it| Some(*it) != except);
+        others.try_for_each(|other| self.0.remove(&name(other, RECEIVED)))
+    }
+
+    /// Removes the snapshots before `newest`, except those in use.
+    pub(crate) fn remove_before(
+        &self,
+        newest: LogPosition,
+        used: &[LogPosition],
+    ) -> io::Result<()> {
+        let is_old = |it: &LogPosition| it.index < newest.index && !used.contains(it);
+        let mut old = self.positions("")?.into_iter().filter(is_old);
+        old.try_for_each(|position| self.0.remove(&name(position, "")))
+    }
+
+    /// A part of a snapshot's file.
+    pub(crate) fn read(
+        &self,
+        position: LogPosition,
+        offset: u64,
+        limit: u64,
+    ) -> io::Result<Vec<u8>> {
+        read_part(self.0.open(&name(position, ""))?, offset, limit)
+    }
+
+    /// The image in a snapshot, for `Replica::restore`.
+    pub(crate) fn image(&self, position: LogPosition) -> Result<impl Read + use<>, StoreError> {
+        Ok(BufReader::new(self.open(&name(position, ""))?.1))
+    }
+
+    /// Checks all checksums of a snapshot.
+    pub(crate) fn check(&self, position: LogPosition) -> Result<Snapshot, StoreError> {
+        self.check_file(&name(position, ""))
+    }
+
+    fn check_file(&self, name: &str) -> Result<Snapshot, StoreError> {
+        let (snapshot, image) = self.open(name)?;
+        check_image(image).map_err(|error| self.error(name, error))?;
+        Ok(snapshot)
+    }
+
+    fn complete(&self, writer: &Writer, from: &str, position: LogPosition) -> io::Result<()> {
+        writer.file.sync()?;
+        self.0.rename(from, &name(position, ""))?;
+        self.0.sync(FOLDER)
+    }
+
+    /// The positions of the files with this suffix.
+    fn positions(&self, suffix: &str) -> io::Result<Vec<LogPosition>> {
+        let position = |name: &String| {
+            let (index, term) = name.strip_suffix(suffix)?.split_once('-')?;
+            let (index, term) = (LogIndex(index.parse().ok()?), Term(term.parse().ok()?));
+            Some(LogPosition { term, index })
+        };
+        Ok(self.0.list(FOLDER)?.iter().filter_map(position).collect())
+    }
+
+    /// Reads the header of a file, and returns it with the image.
+    fn open(&self, name: &str) -> Result<(Snapshot, Reader), StoreError> {
+        let read = || {
+            let mut reader = Reader {
+                file: self.0.open(name)?,
+                offset: 0,
+            };
+            let (mut magic, mut length, mut checksum) = ([0; 8], [0; 4], [0; 4]);
+            for field in [&mut magic[..], &mut length, &mut checksum] {
+                reader.read_exact(field)?;
+            }
+            let mut header = vec![0; u32::from_le_bytes(length).min(MAX_HEADER) as usize];
+            reader.read_exact(&mut header)?;
+            let is_whole = &magic == MAGIC && crc32fast::hash(&header).to_le_bytes() == checksum;
+            let snapshot = is_whole
+                .then(|| postcard::from_bytes(&header).ok())
+                .flatten();
+            let snapshot = snapshot.ok_or(io::Error::new(
+                ErrorKind::InvalidData,
+                "its header has changed",
+            ))?;
+            Ok((
+                Snapshot {
+                    length: reader.file.length()?,
+                    ..snapshot
+                },
+                reader,
+            ))
+        };
+        read().map_err(|error| self.error(name, error))
+    }
+
+    fn error(&self, name: &str, error: io::Error) -> StoreError {
+        let path = self.0.path(name);
+        match error.kind() {
+            ErrorKind::UnexpectedEof => {
+                StoreError::SnapshotDamaged(path, "it ends too early".to_owned())
+            }
+            ErrorKind::InvalidData => StoreError::SnapshotDamaged(path, error.to_string()),
+            _ => StoreError::Io(path, "read", error),
+        }
+    }
+}
+
+/// A snapshot on its way from another member.
+#[derive(Debug)]
+pub(crate) struct Incoming {
+    snapshots: Snapshots,
+    writer: Writer,
+    position: LogPosition,
+}
+
+impl Incoming {
+    /// How many bytes of the file are there.
+    pub(crate) fn offset(&self) -> u64 {
+        self.writer.length
+    }
+
+    pub(crate) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.writer.write_all(bytes)
+    }
+
+    /// Checks the whole file, and makes it a snapshot. After an error the file is removed, and the transfer begins anew.
+    /// `joining` is this node if it has no log yet.
+    pub(crate) fn finish(self, joining: Option<NodeId>) -> Result<Snapshot, StoreError> {
+        let name = name(self.position, RECEIVED);
+        let path = self.snapshots.0.path(&name);
+        let finish = || {
+            let snapshot = self.snapshots.check_file(&name)?;
+            if snapshot.position != self.position {
+                return Err(StoreError::SnapshotDamaged(
+                    path,
+                    "it has another position".to_owned(),
+                ));
+            }
+            // Before the file counts as a snapshot: a restart would make the node vote.
+            if let Some(id) = snapshot.members.voters().find(|id| Some(*id) == joining) {
+                return Err(StoreError::LostVoter(self.snapshots.0.path(""), id));
+            }
+            let completed = self.snapshots.complete(&self.writer, &name, self.position);
+            completed.map_err(StoreError::io("write", &path))?;
+            Ok(snapshot)
+        };
+        finish().inspect_err(|_| drop(self.snapshots.0.remove(&name)))
+    }
+}

@@ -1,0 +1,134 @@
+//! The core, the time and the outputs, which every part of a member uses.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::trace::What;
+use raft_core::{
+    Action, Event, Message, Node, NodeId, Part, Progress, ProposalRefusal, Protocol, Role,
+    RoleKind, State,
+};
+use rand_core::Rng;
+
+use super::io::{Notice, Output};
+use super::job::{Job, Task};
+use super::packet::Packet;
+use super::settings::Settings;
+
+/// The contents of entries. Raft's own entries have none.
+pub(super) type Contents = Vec<Option<Bytes>>;
+
+pub(super) struct Context {
+    pub(super) id: NodeId,
+    pub(super) settings: Settings,
+    pub(super) node: Node<Box<dyn Rng + Send>, Duration, Contents>,
+    pub(super) now: Duration,
+    pub(super) outputs: VecDeque<Output>,
+}
+
+impl Context {
+    pub(super) fn state(&self) -> &State {
+        self.node.raft().state()
+    }
+
+    pub(super) fn election_timeout(&self) -> Duration {
+        self.settings.config.election_timeout()
+    }
+
+    pub(super) fn since(&self, earlier: Duration) -> Duration {
+        self.now.saturating_sub(earlier)
+    }
+
+    pub(super) fn leads(&self) -> bool {
+        self.state().role().kind() == RoleKind::Leader
+    }
+
+    /// The leader of the term, unless it is presumed lost.
+    pub(super) fn known_leader(&self) -> Option<NodeId> {
+        let is_presumed_lost = match self.state().role() {
+            Role::Leader(_) => false,
+            Role::PreCandidate(_) | Role::Candidate(_) => true,
+            // Plain Raft has only this part.
+            Role::Follower(follower) => {
+                follower.part == Part::LeaderLost
+                    && self.settings.config.protocol() == Protocol::Standard
+            }
+        };
+        self.state().leader().filter(|_| !is_presumed_lost)
+    }
+
+    /// How far a member is, if this one leads.
+    pub(super) fn progress(&self, id: NodeId) -> Option<&Progress> {
+        let Role::Leader(leader) = self.state().role() else {
+            return None;
+        };
+        leader
+            .replication
+            .as_ref()?
+            .progress
+            .get(self.state().membership().slot_of(id)?)
+    }
+
+    /// Whether the node has no part of the log yet.
+    pub(super) fn is_joining(&self) -> bool {
+        self.state().log().is_some_and(|log| !log.has_base())
+    }
+
+    /// Steps the core. The member carries out the actions before it takes the next input.
+    pub(super) fn step(&mut self, event: Event) -> &[Action] {
+        self.node.step(event.clone());
+        self.trace(|| What::Event(event));
+        self.node.latest_step()
+    }
+
+    pub(super) fn receive(&mut self, from: NodeId, message: Message, contents: Contents) {
+        self.node.receive(from, message, contents);
+        self.trace(|| What::Event(Event::Receive { from, message }));
+    }
+
+    pub(super) fn propose(&mut self, contents: Contents) -> Result<(), ProposalRefusal> {
+        let count = contents.len() as u32;
+        self.node.propose(contents).map_err(|(reason, _)| reason)?;
+        self.trace(|| What::Event(Event::Propose { count }));
+        Ok(())
+    }
+
+    pub(super) fn trace(&mut self, record: impl FnOnce() -> What) {
+        if self.settings.trace {
+            let record = record();
+            let state =
+                matches!(record, What::Started {} | What::Event(_)).then(|| self.state().clone());
+            self.notify(Notice::Trace(Box::new((record, state))));
+        }
+    }
+
+    pub(super) fn send(&mut self, to: NodeId, packet: Packet) {
+        self.outputs.push_back(Output::Send { to, packet });
+    }
+
+    pub(super) fn run(&mut self, task: Task) {
+        self.outputs.push_back(Output::Run(Job(task)));
+    }
+
+    pub(super) fn notify(&mut self, notice: Notice) {
+        self.outputs.push_back(Output::Notice(notice));
+    }
+
+    /// Counts a drop that happens in healthy clusters too.
+    pub(super) fn count_drop(&mut self, reason: &'static str) {
+        self.notify(Notice::Dropped {
+            reason,
+            peer: None,
+            is_usual: true,
+        });
+    }
+
+    pub(super) fn warn_of_drop(&mut self, reason: &'static str, peer: Option<NodeId>) {
+        self.notify(Notice::Dropped {
+            reason,
+            peer,
+            is_usual: false,
+        });
+    }
+}

@@ -1,0 +1,144 @@
+//! Runs the jobs on a member's files.
+
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use super::error::Failure;
+use super::job::{
+    Done, Fetched, Finished, ImageTask, Job, Lane, LogResult, LogTask, Task, TransferTask,
+};
+use crate::files::segments::SegmentFiles;
+use crate::files::snapshots::{self, Incoming, Snapshots};
+use crate::files::{StateFile, StoreError, is_full};
+use crate::log::DiskLog;
+
+/// The files of a member. It runs the jobs of all lanes but [`Lane::Apply`].
+#[derive(Debug)]
+pub struct Disk {
+    pub(super) state: Option<StateFile>,
+    /// `None` after an error, too: half a frame may be on the disk, and a frame after it would be unreadable.
+    pub(super) log: Option<DiskLog<SegmentFiles>>,
+    pub(super) snapshots: Snapshots,
+    pub(super) incoming: Option<Incoming>,
+}
+
+impl Disk {
+    /// Takes the files of one lane out, for another thread. The result runs the jobs of that lane from now on.
+    #[must_use]
+    pub fn split_off(&mut self, lane: Lane) -> Disk {
+        Disk {
+            state: self.state.take_if(|_| lane == Lane::State),
+            log: self.log.take_if(|_| lane == Lane::Log),
+            snapshots: self.snapshots.clone(),
+            incoming: self.incoming.take_if(|_| lane == Lane::Transfer),
+        }
+    }
+
+    /// Runs a job, and blocks until it has ended.
+    pub fn run(&mut self, job: Job) -> Done {
+        Done(match (job.0, &mut self.state) {
+            (Task::Persist(state, last_log), Some(file)) => {
+                file.last_log = last_log;
+                match file.persist(&state) {
+                    Ok(()) => Finished::Persisted,
+                    Err(error) => Finished::Failed(Failure::Persist(error)),
+                }
+            }
+            (Task::Log(task, measures), _) => {
+                self.change_log(task, measures).unwrap_or_else(|error| {
+                    self.log = None;
+                    Finished::Failed(Failure::Log(error))
+                })
+            }
+            (Task::Image(task), _) => self.change_snapshots(task),
+            (Task::Transfer(attempt, task), _) => self.transfer(attempt, task),
+            (Task::Persist(..) | Task::Apply(_), _) => return Done::wrong_lane(),
+        })
+    }
+
+    fn change_log(&mut self, mut task: LogTask, measures: bool) -> io::Result<Finished> {
+        let log = self
+            .log
+            .as_mut()
+            .ok_or_else(|| io::Error::other("the log is closed"))?;
+        let changed = match &mut task {
+            LogTask::Write(batch) => log.write(batch),
+            LogTask::Install(position, members) => log.install(*position, members),
+            LogTask::Delete(through, members) => log.delete(*through, members),
+            LogTask::Mark => log.mark(),
+            LogTask::Measure => Ok(()),
+        };
+        let (undone, free) = match changed {
+            Ok(()) => (None, measures.then(|| self.snapshots.0.free()).transpose()?),
+            Err(error) if is_full(&error) => (Some(task), Some(0)),
+            Err(error) => return Err(error),
+        };
+        Ok(Finished::Log(LogResult {
+            undone,
+            bytes: log.bytes(),
+            free,
+        }))
+    }
+
+    fn change_snapshots(&mut self, task: ImageTask) -> Finished {
+        match task {
+            ImageTask::Write(snapshot, image, check) => {
+                let written = catch_unwind(AssertUnwindSafe(|| {
+                    self.snapshots.write(snapshot, image, check)
+                }));
+                let panicked = |_| {
+                    Err(io::Error::new(
+                        io::ErrorKind::InvalidData,
+                        "the state machine panicked",
+                    ))
+                };
+                return Finished::SnapshotWritten(written.unwrap_or_else(panicked));
+            }
+            // After an error, the files take room until the next snapshot.
+            ImageTask::Prune(newest, used) => _ = self.snapshots.remove_before(newest, &used),
+            ImageTask::Free(entries) => drop(entries),
+        }
+        Finished::Nothing
+    }
+
+    fn transfer(&mut self, attempt: u64, task: TransferTask) -> Finished {
+        let failed =
+            |error| StoreError::Io(self.snapshots.0.path(snapshots::FOLDER), "write", error);
+        let fetched = match (task, self.incoming.take()) {
+            (
+                TransferTask::Read {
+                    position,
+                    offset,
+                    limit,
+                },
+                incoming,
+            ) => {
+                self.incoming = incoming;
+                return Finished::SnapshotRead(
+                    attempt,
+                    self.snapshots.read(position, offset, limit).map(Into::into),
+                );
+            }
+            (TransferTask::Begin(position), _) => {
+                let begun = self.snapshots.receive(position).map_err(failed);
+                begun.map(|incoming| Fetched::Begun(self.incoming.insert(incoming).offset()))
+            }
+            (TransferTask::Append(bytes), Some(mut incoming)) => {
+                incoming.append(&bytes).map_err(failed).map(|()| {
+                    self.incoming = Some(incoming);
+                    Fetched::Appended(bytes.len())
+                })
+            }
+            (TransferTask::Finish(joining), Some(incoming)) => {
+                incoming.finish(joining).map(Fetched::Whole)
+            }
+            // An earlier job of this attempt has failed, and has told the member.
+            (TransferTask::Append(_) | TransferTask::Finish(_), None) => return Finished::Nothing,
+        };
+        if fetched.is_err() {
+            // Half a snapshot would keep a full disk full.
+            let _ = self.snapshots.remove_received(None);
+        }
+        Finished::Fetched(attempt, fetched)
+    }
+}

@@ -1,0 +1,63 @@
+//! The writes of the state file.
+
+use std::time::Duration;
+
+use raft_core::trace::What;
+use raft_core::{HardState, LogPosition};
+
+use super::context::Context;
+use super::job::Task;
+use super::timings::Timings;
+
+pub(super) struct Durable {
+    state: HardState,
+    /// An entry that the log has on disk. At a start, a log that ends earlier counts as an old copy.
+    last_log: LogPosition,
+    /// When the unfinished write began. The member does nothing else meanwhile.
+    began: Option<Duration>,
+    pub(super) syncs: Timings,
+}
+
+impl Durable {
+    pub(super) fn new(state: HardState, last_log: LogPosition) -> Durable {
+        Durable {
+            state,
+            last_log,
+            began: None,
+            syncs: Timings::default(),
+        }
+    }
+
+    pub(super) fn is_writing(&self) -> bool {
+        self.began.is_some()
+    }
+
+    pub(super) fn holds(&self, state: HardState) -> bool {
+        !self.is_writing() && self.state == state
+    }
+
+    pub(super) fn persist(&mut self, cx: &mut Context, state: HardState) {
+        (self.state, self.began) = (state, Some(cx.now));
+        cx.run(Task::Persist(state, self.last_log));
+    }
+
+    pub(super) fn persisted(&mut self, cx: &mut Context) {
+        if let Some(began) = self.began.take() {
+            self.syncs.add(cx.since(began));
+            cx.trace(|| What::Synced {});
+        }
+    }
+
+    /// The log has this entry on disk. The next write records it.
+    pub(super) fn log_synced(&mut self, last: LogPosition) {
+        self.last_log = last;
+    }
+
+    /// Call this before the log on disk gets this end: another leader may replace entries by fewer, or by older ones.
+    pub(super) fn log_may_end(&mut self, cx: &mut Context, last: LogPosition) {
+        if last < self.last_log {
+            self.last_log = last;
+            self.persist(cx, self.state);
+        }
+    }
+}

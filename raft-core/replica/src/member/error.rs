@@ -1,0 +1,50 @@
+//! Why a member does not start, and why it stops.
+
+use std::io;
+
+use raft_core::{ConfigError, LogError, RestoreError};
+
+use crate::ApplyError;
+use crate::files::StoreError;
+
+/// Why a member does not start.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum OpenError {
+    /// The founders are not possible.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// The settings do not fit the files. The text names the remedy.
+    #[error("{0}")]
+    Settings(String),
+    /// The files cannot be used.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// No node can have written this log.
+    #[error(transparent)]
+    Log(#[from] LogError),
+    /// No node can have written this state with these settings.
+    #[error(transparent)]
+    Restore(#[from] RestoreError),
+    /// The state machine cannot be opened, or cannot read its snapshot.
+    #[error("the state cannot be opened: {0}")]
+    State(io::Error),
+}
+
+/// Why a member has stopped by itself. Start it again from its files.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Failure {
+    /// The term and the vote could not be written.
+    #[error("the state cannot be written: {0}")]
+    Persist(StoreError),
+    /// The log could not be written.
+    #[error("the log cannot be written: {0}")]
+    Log(io::Error),
+    /// The state machine could not be loaded or saved.
+    #[error("the state cannot be saved: {0}")]
+    State(io::Error),
+    /// A committed entry cannot be applied.
+    #[error(transparent)]
+    Apply(ApplyError),
+}

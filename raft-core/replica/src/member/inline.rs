@@ -1,0 +1,225 @@
+//! All parts of a member on one thread.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_core::LogIndex;
+use rand_core::Rng;
+
+use super::admin::Token;
+use super::disk::Disk;
+use super::error::OpenError;
+use super::io::{Input, News, Notice, Output};
+use super::job::{Job, Lane};
+use super::machine::Machine;
+use super::open::{Parts, open};
+use super::settings::Settings;
+use super::turn::Member;
+use crate::files::Dir;
+use crate::{Caller, CommandError, Prepared, Refusal, StateMachine, Storage, Ticket};
+
+/// A member with its files, its state machine and its caller. The host moves packets and time.
+///
+/// Each job runs at once, so a long one delays heartbeats. [Split off](Inline::split_off) [`Lane::Image`] for a large state, and
+/// [`Lane::Log`] for a slow disk.
+pub struct Inline<S: StateMachine> {
+    member: Member,
+    disk: Disk,
+    machine: Machine<S>,
+    caller: Caller<S>,
+    /// The lanes whose jobs go to the host.
+    deferred: BTreeSet<Lane>,
+    /// The commands without an answer, and those whose answer the host has not taken.
+    waiting: BTreeSet<Ticket>,
+    answers: BTreeMap<Ticket, Result<S::Answer, CommandError>>,
+    /// The latest read, and for each entry that is not applied yet the latest read that waits for it.
+    last_read: Token,
+    reads: BTreeMap<LogIndex, Token>,
+    readable: Token,
+    end: Option<Refusal>,
+}
+
+impl<S: Storage> Inline<S> {
+    /// Starts a member from its directory. [`open`] describes the arguments.
+    ///
+    /// # Errors
+    ///
+    /// [`OpenError`] names the problem and the remedy.
+    pub fn open(
+        settings: Settings,
+        dir: Arc<dyn Dir>,
+        state: S,
+        rng: Box<dyn Rng + Send>,
+        now: Duration,
+    ) -> Result<Self, OpenError> {
+        let Parts {
+            member,
+            files,
+            machine,
+            caller,
+        } = open(settings, dir, state, rng, now)?;
+        Ok(Inline {
+            member,
+            disk: files.accept()?,
+            machine,
+            caller,
+            deferred: BTreeSet::new(),
+            waiting: BTreeSet::new(),
+            answers: BTreeMap::new(),
+            last_read: Token(0),
+            reads: BTreeMap::new(),
+            readable: Token(0),
+            end: None,
+        })
+    }
+
+    /// From now on the jobs of this lane are an [`Output::Run`]. Give them to [`run`](Inline::run) later, in order.
+    pub fn defer(&mut self, lane: Lane) {
+        self.deferred.insert(lane);
+    }
+
+    /// The same for another thread, which runs them on the returned disk. Give each result back as [`Input::Done`]. The jobs of
+    /// [`Lane::Apply`] cannot leave: use the [`Parts`] for that.
+    #[must_use]
+    pub fn split_off(&mut self, lane: Lane) -> Disk {
+        self.defer(lane);
+        self.disk.split_off(lane)
+    }
+
+    /// Takes a packet, news of a link, a finished job or an operator's request.
+    pub fn handle(&mut self, input: Input) {
+        self.member.handle(input);
+    }
+
+    /// As [`Member::next`], without the duties that the parts serve among themselves. At [`Output::Wait`] and [`Output::Stop`], look
+    /// for [answers](Inline::next_answer) and [reads](Inline::read).
+    pub fn next(&mut self, now: impl Fn() -> Duration) -> Output {
+        loop {
+            match self.member.next(&now) {
+                Output::Run(job) if !self.deferred.contains(&job.lane()) => self.run(job),
+                Output::Notice(Notice::Read(token, index)) => self.await_entry(token, index),
+                Output::Notice(Notice::Caller(News::Removed)) => self.stop(Refusal::Removed),
+                Output::Notice(Notice::Caller(news)) => news.pass_to(&mut self.caller, now()),
+                Output::Wait(time) => match self.caller.request(now()) {
+                    Some(request) => self.member.handle(Input::Request(request.into())),
+                    None => return Output::Wait(time),
+                },
+                Output::Stop(result) => {
+                    self.stop(Refusal::Stopped);
+                    return Output::Stop(result);
+                }
+                output => return output,
+            }
+        }
+    }
+
+    /// Runs a job of a [deferred](Inline::defer) lane.
+    pub fn run(&mut self, job: Job) {
+        if job.lane() != Lane::Apply {
+            return self.member.handle(Input::Done(self.disk.run(job)));
+        }
+        let (done, outcomes) = self.machine.run(job);
+        self.member.handle(Input::Done(done));
+        for ticket in self.machine.tell(&mut self.caller, &outcomes) {
+            if self.waiting.remove(&ticket) {
+                self.answers
+                    .extend(self.caller.answer(ticket).map(|answer| (ticket, answer)));
+            }
+        }
+        self.release_reads();
+    }
+
+    /// Runs a command once on all members. It is repeated without a time limit until it has an [answer](Inline::next_answer).
+    ///
+    /// # Errors
+    ///
+    /// Why the command will never run.
+    pub fn propose(&mut self, command: &S::Command, now: Duration) -> Result<Ticket, Refusal> {
+        self.submit(Prepared::new(command)?, now)
+    }
+
+    /// The same for a command that is prepared.
+    ///
+    /// # Errors
+    ///
+    /// Why the command will never run.
+    pub fn submit(&mut self, command: Prepared<S>, now: Duration) -> Result<Ticket, Refusal> {
+        if !self.caller.has_room() {
+            return Err(Refusal::Busy);
+        }
+        self.caller
+            .submit(command, now)
+            .inspect(|ticket| _ = self.waiting.insert(*ticket))
+    }
+
+    /// Takes the next answer that has arrived.
+    pub fn next_answer(&mut self) -> Option<(Ticket, Result<S::Answer, CommandError>)> {
+        self.answers.pop_first()
+    }
+
+    /// Ends the wait for a command, which is not repeated any more.
+    ///
+    /// # Errors
+    ///
+    /// Whether the command may have run, unless its answer has arrived.
+    pub fn abandon(&mut self, ticket: Ticket) -> Result<S::Answer, CommandError> {
+        self.waiting.remove(&ticket);
+        self.answers
+            .remove(&ticket)
+            .unwrap_or_else(|| self.caller.abandon(ticket))
+    }
+
+    /// Begins a linearizable [read](Inline::read). A read that is given up costs nothing.
+    pub fn begin_read(&mut self, now: Duration) -> Token {
+        self.last_read.0 += 1;
+        match self.member.view().read_index(now) {
+            Some(index) => self.await_entry(self.last_read, index),
+            None => self.member.handle(Input::Read(self.last_read)),
+        }
+        self.last_read
+    }
+
+    /// The state, once it includes every command that was answered before the read began. The error tells that it never will.
+    pub fn read(&self, token: Token) -> Option<Result<&S, Refusal>> {
+        if token <= self.readable {
+            Some(self.machine.state())
+        } else {
+            self.end.map(Err)
+        }
+    }
+
+    /// The member, for its view and its figures.
+    pub fn member(&self) -> &Member {
+        &self.member
+    }
+
+    /// The state machine, which may lag behind the others.
+    pub fn machine(&self) -> &Machine<S> {
+        &self.machine
+    }
+
+    fn await_entry(&mut self, token: Token, index: LogIndex) {
+        let latest = self.reads.entry(index).or_default();
+        *latest = token.max(*latest);
+        self.release_reads();
+    }
+
+    fn release_reads(&mut self) {
+        while let Some(first) = self
+            .reads
+            .first_entry()
+            .filter(|first| *first.key() <= self.machine.applied())
+        {
+            self.readable = self.readable.max(first.remove());
+        }
+    }
+
+    fn stop(&mut self, reason: Refusal) {
+        self.end = Some(reason);
+        self.caller.stop(reason);
+        for ticket in std::mem::take(&mut self.waiting) {
+            self.answers.insert(ticket, self.caller.give_up(ticket));
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! The inputs and outputs of a member.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::trace::What;
+use raft_core::{LogIndex, NodeId, State};
+
+use super::admin::{Admin, Reply, Token};
+use super::error::Failure;
+use super::job::{Done, Job};
+use super::packet::{LinkEvent, LinkOrder, Packet};
+use super::view::View;
+use crate::{Caller, Refusal, StateMachine};
+
+/// An event for [`Member::handle`](super::Member::handle).
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Input {
+    /// A packet has arrived.
+    Packet {
+        /// The sender, which the transport has authenticated.
+        from: NodeId,
+        /// The packet.
+        packet: Packet,
+    },
+    /// News of the transport.
+    Link {
+        /// The other end.
+        peer: NodeId,
+        /// The news.
+        event: LinkEvent,
+    },
+    /// A job has ended, or failed.
+    Done(Done),
+    /// A request of a [`Caller`], to propose or to forward. The caller repeats a lost one.
+    Request(Bytes),
+    /// A linearizable read begins. Tokens must ascend. The reply is [`Notice::Read`].
+    Read(Token),
+    /// A request of an operator or of the host.
+    Admin(Token, Admin),
+}
+
+/// A duty of the host. Carry them out in order.
+#[derive(Debug)]
+#[must_use = "carry out every output, in order"]
+pub enum Output {
+    /// Send a packet through its [channel](Packet::channel).
+    Send {
+        /// The receiver.
+        to: NodeId,
+        /// The packet.
+        packet: Packet,
+    },
+    /// Give an order to the transport.
+    Link(LinkOrder),
+    /// Run a job after the earlier ones of its [lane](Job::lane), and give its [`Done`] back.
+    Run(Job),
+    /// Show this view to all readers and workers, before the next output.
+    Publish(View),
+    /// Pass on a reply or other news.
+    Notice(Notice),
+    /// Wait for an input, but no longer than this.
+    Wait(Duration),
+    /// Let the jobs finish, and drop the member.
+    Stop(Result<(), Failure>),
+}
+
+/// A reply, or other news. A host may ignore kinds that it does not know.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Notice {
+    /// All reads up to this token may look at the state as soon as it has applied this entry.
+    Read(Token, LogIndex),
+    /// The reply to a request.
+    Reply(Token, Reply),
+    /// News for the [`Caller`].
+    Caller(News),
+    /// A packet was dropped.
+    Dropped {
+        /// The name of the counter.
+        reason: &'static str,
+        /// The sender, if it is known.
+        peer: Option<NodeId>,
+        /// Whether this happens in healthy clusters too.
+        is_usual: bool,
+    },
+    /// A record of the [trace](super::Settings::trace), with the state after an event.
+    Trace(Box<(What, Option<State>)>),
+}
+
+/// News for the [`Caller`] of a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum News {
+    /// An election timeout has passed.
+    Tick,
+    /// Requests may be lost: another member leads, or the link to the leader has broken.
+    Repeat,
+    /// The disk of this member or of the leader is full.
+    Full,
+    /// This node is no member any more.
+    Removed,
+}
+
+impl News {
+    /// Tells the caller. Send its [requests](Caller::request) afterwards.
+    pub fn pass_to<S: StateMachine>(self, caller: &mut Caller<S>, now: Duration) {
+        match self {
+            News::Tick => {}
+            News::Repeat => caller.repeat(),
+            News::Full => caller.disk_is_full(now),
+            News::Removed => caller.stop(Refusal::Removed),
+        }
+    }
+}

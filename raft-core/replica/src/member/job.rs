@@ -1,0 +1,172 @@
+//! Work that blocks. The member describes it, and the host runs it on any thread.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+use std::{fmt, io};
+
+use bytes::Bytes;
+use raft_core::{Entry, HardState, LogIndex, LogPosition, Membership, NodeId};
+
+use super::error::Failure;
+use crate::files::StoreError;
+use crate::files::snapshots::{CheckImage, Snapshot};
+use crate::log::Batch;
+use crate::storage::WriteImage;
+
+/// The jobs of a lane run in order. Lanes have no order among them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Lane {
+    /// Writes the term and the vote. The member waits for it, so it needs no thread of its own.
+    State,
+    /// Writes the log.
+    Log,
+    /// Uses the state machine. [`Machine`](super::Machine) runs this lane, and [`Disk`](super::Disk) all others.
+    Apply,
+    /// Writes and removes snapshots.
+    Image,
+    /// Reads and writes snapshots that travel between members.
+    Transfer,
+}
+
+/// Work that blocks. It owns its data.
+pub struct Job(pub(super) Task);
+
+pub(super) enum Task {
+    Persist(HardState, LogPosition),
+    /// With `true`, the free space is measured afterwards.
+    Log(LogTask, bool),
+    Apply(ApplyTask),
+    Image(ImageTask),
+    /// The number tells the attempts apart.
+    Transfer(u64, TransferTask),
+}
+
+pub(super) enum LogTask {
+    Write(Batch),
+    Install(LogPosition, Membership),
+    Delete(LogPosition, Membership),
+    Mark,
+    Measure,
+}
+
+pub(super) enum ApplyTask {
+    Entries(Committed),
+    TakeImage,
+    Load(Snapshot),
+    Save,
+}
+
+/// Committed entries.
+pub(super) struct Committed {
+    /// Those with a request.
+    pub(super) entries: Vec<(LogPosition, Bytes)>,
+    pub(super) through: LogIndex,
+    /// The members, if they have changed.
+    pub(super) members: Option<Membership>,
+    /// Whether so much waits for the state machine that the member may wait for it too.
+    pub(super) is_awaited: bool,
+}
+
+pub(super) enum ImageTask {
+    Write(Snapshot, WriteImage, CheckImage),
+    /// Removes the snapshots before this one, except those in the list.
+    Prune(LogPosition, Vec<LogPosition>),
+    /// Freeing millions of entries takes longer than a heartbeat may.
+    Free(VecDeque<Entry<Bytes>>),
+}
+
+pub(super) enum TransferTask {
+    Read {
+        position: LogPosition,
+        offset: u64,
+        limit: u64,
+    },
+    Begin(LogPosition),
+    Append(Bytes),
+    /// With the id of this node if it has no log yet.
+    Finish(Option<NodeId>),
+}
+
+impl Job {
+    /// The lane in which the job runs.
+    pub fn lane(&self) -> Lane {
+        match self.0 {
+            Task::Persist(..) => Lane::State,
+            Task::Log(..) => Lane::Log,
+            Task::Apply(_) => Lane::Apply,
+            Task::Image(_) => Lane::Image,
+            Task::Transfer(..) => Lane::Transfer,
+        }
+    }
+}
+
+/// The result of a [`Job`], for [`Input::Done`](super::Input::Done).
+pub struct Done(pub(super) Finished);
+
+pub(super) enum Finished {
+    Nothing,
+    Failed(Failure),
+    Persisted,
+    Log(LogResult),
+    Applied(Applied),
+    ImageTaken(WriteImage, CheckImage),
+    SnapshotWritten(io::Result<Snapshot>),
+    SnapshotRead(u64, io::Result<Bytes>),
+    Fetched(u64, Result<Fetched, StoreError>),
+}
+
+pub(super) struct LogResult {
+    /// The task, if the disk had no room for it. The log is as before.
+    pub(super) undone: Option<LogTask>,
+    /// The length of the log's files.
+    pub(super) bytes: u64,
+    pub(super) free: Option<u64>,
+}
+
+/// How far the state machine is.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Applied {
+    pub(super) through: LogIndex,
+    /// The size of the entries in the job.
+    pub(super) bytes: usize,
+    /// The cluster's time.
+    pub(super) time: Duration,
+    /// The version that all members know.
+    pub(super) version: u32,
+    pub(super) is_awaited: bool,
+}
+
+pub(super) enum Fetched {
+    /// The file has this many bytes of an earlier attempt.
+    Begun(u64),
+    Appended(usize),
+    Whole(Snapshot),
+}
+
+impl Done {
+    /// Whether the member may wait for this. If not, a host need not wake it: the next turn of its loop is early enough.
+    pub fn is_urgent(&self) -> bool {
+        match &self.0 {
+            Finished::Nothing => false,
+            Finished::Applied(applied) => applied.is_awaited,
+            _ => true,
+        }
+    }
+
+    pub(super) fn wrong_lane() -> Done {
+        let error = io::Error::other("the host gave a job to the runner of another lane");
+        Done(Finished::Failed(Failure::State(error)))
+    }
+}
+
+impl fmt::Debug for Job {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Job").field(&self.lane()).finish()
+    }
+}
+
+impl fmt::Debug for Done {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Done").finish_non_exhaustive()
+    }
+}

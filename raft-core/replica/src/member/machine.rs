@@ -1,0 +1,212 @@
+//! Runs the jobs on a member's state machine.
+
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use raft_core::{LogIndex, NodeId};
+use tracing::{error, info};
+
+use super::error::Failure;
+use super::job::{Applied, ApplyTask, Committed, Done, Finished, Job, Task};
+use crate::files::snapshots::{Snapshot, Snapshots};
+use crate::{ApplyError, Caller, Outcome, Refusal, Replica, StateMachine, Storage, Ticket};
+
+/// The state machine of a member. It runs the jobs of [`Lane::Apply`](super::Lane::Apply).
+pub struct Machine<S: StateMachine> {
+    id: NodeId,
+    pub(super) replica: Replica<S>,
+    snapshots: Snapshots,
+    /// The last entry of the latest job, and the members as of it.
+    through: LogIndex,
+    members: Vec<NodeId>,
+    /// After a failure no job runs: entries must not follow a snapshot that was not loaded.
+    has_failed: bool,
+    has_panicked: bool,
+}
+
+/// The results of a job for the member's [`Caller`]. Give them to [`Machine::tell`].
+#[derive(Debug)]
+#[must_use = "callers wait for these"]
+pub struct Outcomes<A> {
+    list: Vec<Outcome<A>>,
+    is_reloaded: bool,
+}
+
+impl<S: Storage> Machine<S> {
+    pub(super) fn new(id: NodeId, replica: Replica<S>, snapshots: Snapshots) -> Self {
+        Machine {
+            id,
+            replica,
+            snapshots,
+            through: LogIndex(0),
+            members: Vec::new(),
+            has_failed: false,
+            has_panicked: false,
+        }
+    }
+
+    /// The replica.
+    pub fn replica(&self) -> &Replica<S> {
+        &self.replica
+    }
+
+    /// The state as of [`applied`](Machine::applied).
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::Stopped`] after a panic, which may have left it half changed.
+    pub fn state(&self) -> Result<&S, Refusal> {
+        if self.has_panicked {
+            Err(Refusal::Stopped)
+        } else {
+            Ok(self.replica.state())
+        }
+    }
+
+    /// The last entry that readers may rely on. They wait for the first request, at which the founders compare their states.
+    pub fn applied(&self) -> LogIndex {
+        if self.replica.has_begun() {
+            self.through
+        } else {
+            LogIndex(0)
+        }
+    }
+
+    /// Runs a job, and blocks until it has ended.
+    pub fn run(&mut self, job: Job) -> (Done, Outcomes<S::Answer>) {
+        let mut outcomes = Outcomes {
+            list: Vec::new(),
+            is_reloaded: false,
+        };
+        let Task::Apply(task) = job.0 else {
+            return (Done::wrong_lane(), outcomes);
+        };
+        if self.has_failed {
+            return (Done(Finished::Nothing), outcomes);
+        }
+        // `apply` catches its panics. Others come from the traits that the state derives.
+        let result = catch_unwind(AssertUnwindSafe(|| self.carry_out(task, &mut outcomes)))
+            .unwrap_or_else(|_| {
+                self.has_panicked = true;
+                Err(Failure::State(io::Error::other(
+                    "the state machine panicked outside of `apply`",
+                )))
+            });
+        self.has_failed = result.is_err();
+        (Done(result.unwrap_or_else(Finished::Failed)), outcomes)
+    }
+
+    /// Tells the caller the outcomes of a job, after the member has its [`Done`]. Returns the tickets that now have an answer.
+    pub fn tell(&self, caller: &mut Caller<S>, outcomes: &Outcomes<S::Answer>) -> Vec<Ticket> {
+        let tickets = caller.receive(&outcomes.list);
+        caller.follow(&self.replica, self.members.iter().copied());
+        if outcomes.is_reloaded {
+            // The answers may be in the snapshot.
+            caller.repeat();
+        }
+        tickets
+    }
+
+    fn carry_out(
+        &mut self,
+        task: ApplyTask,
+        outcomes: &mut Outcomes<S::Answer>,
+    ) -> Result<Finished, Failure> {
+        Ok(match task {
+            ApplyTask::Entries(committed) => {
+                Finished::Applied(self.apply(committed, &mut outcomes.list)?)
+            }
+            ApplyTask::TakeImage => {
+                Finished::ImageTaken(self.replica.image().map_err(Failure::State)?, |image| {
+                    Replica::<S>::check_image(image)
+                })
+            }
+            ApplyTask::Load(snapshot) => {
+                self.load(&snapshot).map_err(Failure::State)?;
+                outcomes.is_reloaded = true;
+                Finished::Applied(self.progress())
+            }
+            ApplyTask::Save => self
+                .replica
+                .save()
+                .map(|_| Finished::Nothing)
+                .map_err(Failure::State)?,
+        })
+    }
+
+    fn apply(
+        &mut self,
+        committed: Committed,
+        outcomes: &mut Vec<Outcome<S::Answer>>,
+    ) -> Result<Applied, Failure> {
+        if let Some(members) = committed.members {
+            self.members = members.iter().collect();
+        }
+        let mut bytes = 0;
+        for (position, entry) in committed.entries {
+            bytes += entry.len();
+            let applied = self
+                .replica
+                .apply(position, &entry)
+                .map_err(|error| self.refuse(error))?;
+            applied.iter().for_each(|outcome| self.report(outcome));
+            outcomes.extend(applied);
+        }
+        self.through = self.through.max(committed.through);
+        Ok(Applied {
+            bytes,
+            is_awaited: committed.is_awaited,
+            ..self.progress()
+        })
+    }
+
+    /// Loads a snapshot, unless a state machine on disk is further.
+    pub(super) fn load(&mut self, snapshot: &Snapshot) -> io::Result<()> {
+        if !self.replica.has_begun() || self.replica.applied() < snapshot.position {
+            self.replica.restore(
+                self.snapshots
+                    .image(snapshot.position)
+                    .map_err(io::Error::other)?,
+            )?;
+        }
+        (self.through, self.members) = (snapshot.position.index, snapshot.members.iter().collect());
+        Ok(())
+    }
+
+    pub(super) fn progress(&self) -> Applied {
+        let version = self.replica.known_to(self.members.iter().copied());
+        Applied {
+            through: self.through,
+            time: self.replica.time(),
+            version,
+            ..Applied::default()
+        }
+    }
+
+    fn report(&self, outcome: &Outcome<S::Answer>) {
+        let node = self.id.0;
+        match outcome {
+            Outcome::Upgraded { version } => info!(event = "version_raised", node, version),
+            Outcome::FoundersDiffer { member } => {
+                let remedy =
+                    "replace the member with the wrong founding state by a node that joins";
+                error!(event = "founders_differ", node, peer = member.0, remedy);
+            }
+            _ => {}
+        }
+    }
+
+    /// Keeps the command that made the state machine panic in a file.
+    fn refuse(&mut self, error: ApplyError) -> Failure {
+        if let ApplyError::Panicked { at, command, .. } = &error {
+            self.has_panicked = true;
+            let (dir, name) = (&self.snapshots.0, format!("panicked-{}", at.index));
+            let path = dir.path(&name);
+            match dir.create(&name).and_then(|file| file.write_at(0, command)) {
+                Ok(()) => info!(event = "command_kept", path = %path.display()),
+                Err(error) => error!(event = "command_not_kept", path = %path.display(), %error),
+            }
+        }
+        Failure::Apply(error)
+    }
+}

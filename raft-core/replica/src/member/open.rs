@@ -1,0 +1,153 @@
+//! Makes the parts of a member from its directory.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::{LogIndex, Membership, MemoryLog};
+use rand_core::Rng;
+
+use super::error::OpenError;
+use super::found::{Found, FoundLog};
+use super::machine::Machine;
+use super::opening::{Opening, cannot_found, voters};
+use super::settings::{Settings, Start};
+use super::turn::Member;
+use crate::files::snapshots::{Snapshot, Snapshots};
+use crate::files::{Dir, StoreError, founding};
+use crate::{Caller, Replica, StateMachine, Storage};
+
+/// After this many election timeouts without an answer, a caller repeats its requests.
+const PATIENCE: u32 = 4;
+
+/// The parts of a member, for a host that spreads them over threads. [`Inline`](super::Inline) connects them on one thread.
+#[non_exhaustive]
+pub struct Parts<S: StateMachine> {
+    /// Makes every decision.
+    pub member: Member,
+    /// Becomes the [`Disk`](super::Disk).
+    pub files: Opening,
+    /// Holds the state.
+    pub machine: Machine<S>,
+    /// Takes the commands of this host.
+    pub caller: Caller<S>,
+}
+
+/// Reads the files of a member that keeps `state`. Only a founder's first start uses the value: later ones go on with the stored
+/// state. `rng` must differ with each start.
+///
+/// # Errors
+///
+/// [`OpenError`] names the problem and the remedy. No file has changed.
+pub fn open<S: Storage>(
+    settings: Settings,
+    dir: Arc<dyn Dir>,
+    state: S,
+    mut rng: Box<dyn Rng + Send>,
+    now: Duration,
+) -> Result<Parts<S>, OpenError> {
+    let (mut files, entries) = Opening::with_log(&settings, Arc::clone(&dir), rng.next_u64())?;
+    let (id, snapshots) = (settings.config.id(), Snapshots(Arc::clone(&dir)));
+    let mut machine = Machine::new(
+        id,
+        Replica::open(state).map_err(OpenError::State)?,
+        snapshots.clone(),
+    );
+    let snapshot = load(&mut machine, &snapshots, &entries)?;
+    let replica = &mut machine.replica;
+    // A node that joins will get a snapshot.
+    let replays_all = snapshot.is_none() && entries != MemoryLog::joining() && !replica.has_begun();
+    let founds = settings.start == Start::Found;
+    if !founds
+        && replays_all
+        && let Some(image) = founding::read(&*dir)?
+    {
+        replica.restore(image).map_err(OpenError::State)?;
+    } else if founds || replays_all {
+        let image = replica
+            .found()
+            .and_then(|()| replica.image())
+            .map_err(cannot_found)?;
+        files.founding = Some((image, |image| Replica::<S>::check_image(image)));
+    }
+    let caller = Caller::new(
+        id,
+        replica,
+        rng.next_u64(),
+        PATIENCE * settings.config.election_timeout(),
+        now,
+    );
+    let free = dir
+        .free()
+        .map_err(StoreError::io("measure", &dir.path("")))?;
+    let log = FoundLog {
+        entries,
+        snapshot,
+        applied: machine.progress(),
+        free,
+        can_read: Replica::<S>::can_read,
+    };
+    let member = Member::restore(
+        settings,
+        found(&files, Membership::new(&[])?, Some(log)),
+        rng,
+    )?;
+    files.check_end(member.state().last_log())?;
+    Ok(Parts {
+        member,
+        files,
+        machine,
+        caller,
+    })
+}
+
+/// Reads the state file of a member that only elects. Its voters are this member and [`Settings::peers`].
+///
+/// # Errors
+///
+/// As for [`open`].
+pub fn open_without_log(
+    settings: Settings,
+    dir: Arc<dyn Dir>,
+    rng: Box<dyn Rng + Send>,
+) -> Result<(Member, Opening), OpenError> {
+    let files = Opening::without_log(&settings, dir)?;
+    let found = found(&files, voters(&settings)?, None);
+    Ok((Member::restore(settings, found, rng)?, files))
+}
+
+fn found(files: &Opening, voters: Membership, log: Option<FoundLog>) -> Found {
+    Found {
+        state: files.state.state(),
+        last_log: files.state.last_log,
+        voters,
+        log,
+    }
+}
+
+/// Loads the newest snapshot that the state machine can read. An older release may have left an unreadable one, and then kept the log.
+fn load<S: Storage>(
+    machine: &mut Machine<S>,
+    snapshots: &Snapshots,
+    entries: &MemoryLog<Bytes>,
+) -> Result<Option<Snapshot>, OpenError> {
+    let mut unreadable = None;
+    for position in snapshots.reaching(entries.base())? {
+        let snapshot = snapshots.header(position)?;
+        let Err(error) = machine.load(&snapshot) else {
+            return Ok(Some(snapshot));
+        };
+        // A damaged file has another remedy than an image of another type.
+        snapshots.check(position)?;
+        if error.kind() != std::io::ErrorKind::InvalidData
+            || entries.position(position.index) != Some(position)
+        {
+            return Err(OpenError::State(error));
+        }
+        unreadable.get_or_insert(error);
+    }
+    match unreadable {
+        Some(error) if entries.base().index > LogIndex(0) => Err(OpenError::State(error)),
+        _ => Ok(None),
+    }
+}

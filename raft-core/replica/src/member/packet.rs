@@ -1,0 +1,127 @@
+//! The contract between a member and its transport.
+
+use bytes::Bytes;
+use raft_core::{Message, NodeId, wire};
+
+/// How a packet travels.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Channel {
+    /// Votes, heartbeats and answers, under 100 bytes. They may be lost, repeated or reordered, but must not wait behind the other
+    /// channels.
+    Datagram,
+    /// Entries and requests, in order, until the link [breaks](LinkEvent::Broken).
+    Ordered,
+    /// A snapshot, in order too. It may share a connection with `Ordered`.
+    Bulk,
+}
+
+/// Data for another member. A transport needs only [`channel`](Packet::channel), [`to_bytes`](Packet::to_bytes) and
+/// [`from_bytes`](Packet::from_bytes). New features of the member are new frames, so they change no transport.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Packet {
+    /// A message of the core without entries.
+    Message(Message),
+    /// A frame, as parts in a row, so that large entries are not copied. It may arrive as one part.
+    Frame(Vec<Bytes>),
+    /// A transfer with this header begins, and replaces an unfinished one.
+    BulkBegan(Bytes),
+    /// The next bytes of the transfer. They may arrive in other pieces.
+    Bulk(Bytes),
+    /// The transfer has ended.
+    BulkEnded {
+        /// Whether the sender has sent all of it.
+        complete: bool,
+    },
+}
+
+impl Packet {
+    /// How the packet travels.
+    pub fn channel(&self) -> Channel {
+        match self {
+            Packet::Message(_) => Channel::Datagram,
+            Packet::Frame(_) => Channel::Ordered,
+            Packet::BulkBegan(_) | Packet::Bulk(_) | Packet::BulkEnded { .. } => Channel::Bulk,
+        }
+    }
+
+    /// The room that the packet takes in its channel, in bytes.
+    pub fn size(&self) -> usize {
+        match self {
+            Packet::Message(_) => wire::MAX_LEN,
+            Packet::Frame(parts) => parts.iter().map(Bytes::len).sum(),
+            Packet::BulkBegan(bytes) | Packet::Bulk(bytes) => bytes.len(),
+            Packet::BulkEnded { .. } => 1,
+        }
+    }
+
+    /// A byte for the kind of the packet, and its content.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        match self {
+            Packet::Message(message) => {
+                [&[0], wire::encode(message, &mut [0; wire::MAX_LEN])].concat()
+            }
+            Packet::Frame(parts) => {
+                let mut bytes = vec![1];
+                parts.iter().for_each(|part| bytes.extend_from_slice(part));
+                bytes
+            }
+            Packet::BulkBegan(header) => [&[2], &**header].concat(),
+            Packet::Bulk(bytes) => [&[3], &**bytes].concat(),
+            Packet::BulkEnded { complete } => vec![4, u8::from(*complete)],
+        }
+    }
+
+    /// Reads the result of [`to_bytes`](Packet::to_bytes). `None` for other bytes.
+    pub fn from_bytes(bytes: impl Into<Bytes>) -> Option<Packet> {
+        let bytes = bytes.into();
+        Some(match *bytes {
+            [0, ref message @ ..] => Packet::Message(wire::decode(message).ok()?),
+            [1, ..] => Packet::Frame(vec![bytes.slice(1..)]),
+            [2, ..] => Packet::BulkBegan(bytes.slice(1..)),
+            [3, ..] => Packet::Bulk(bytes.slice(1..)),
+            [4, complete @ 0..=1] => Packet::BulkEnded {
+                complete: complete == 1,
+            },
+            _ => return None,
+        })
+    }
+}
+
+/// An order for the transport.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LinkOrder {
+    /// These are all peers from now on.
+    Peers(Vec<Peer>),
+    /// Connect to the peer if necessary, and report [`LinkEvent::Room`] once, as soon as the channel has some. The member
+    /// repeats this each election timeout.
+    Connect(NodeId, Channel),
+    /// The packets that wait for this peer are of no use any more. A transport may drop them with their connection.
+    Reset(NodeId),
+}
+
+/// Another node, and where to reach it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Peer {
+    /// The node.
+    pub id: NodeId,
+    /// Its address.
+    pub address: String,
+    /// Whether it was removed. Its address may belong to another node by now, so it should call first.
+    pub is_former: bool,
+}
+
+/// News of the transport about a peer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LinkEvent {
+    /// The answer to [`LinkOrder::Connect`]: the member may send this many bytes, and one packet more, before it asks again.
+    Room(Channel, usize),
+    /// The connection to the peer has ended, and packets may be lost.
+    Broken,
+    /// More bytes of an unfinished frame have arrived from the peer. Without this event, a frame that takes longer than two
+    /// election timeouts causes an election.
+    Receiving,
+    /// A node that is none of the peers has called. With an address, it has proved that it belongs to the cluster.
+    Called(Option<String>),
+}

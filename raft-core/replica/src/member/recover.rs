@@ -1,0 +1,126 @@
+//! How a cluster goes on that has lost its majority for good.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use raft_core::{
+    Action, Append, Change, Config, Entries, LogAction, LogIndex, LogPosition, Membership, NodeId,
+    Options, Raft, Term,
+};
+use rand_core::Rng;
+
+use super::error::OpenError;
+use super::found::stored;
+use super::opening::Opening;
+use super::settings::{Settings, Start};
+use crate::files::snapshots::Snapshots;
+use crate::files::{Dir, StateFile, StoreError, segments};
+use crate::log::Batch;
+
+/// A stopped member, as a recovery finds it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Survivor {
+    /// The cluster.
+    pub cluster: String,
+    /// The member.
+    pub id: NodeId,
+    /// The last entry of its log. Later entries of the others are lost. Of several survivors, choose the largest position.
+    pub last: LogPosition,
+    /// The other members. They will be removed.
+    pub others: Vec<NodeId>,
+}
+
+/// Makes a stopped member the only voter of its cluster, and raises its term by a million. Returns whether `confirm` agreed; if
+/// not, nothing has changed. The removed members must never run again with their files.
+///
+/// # Errors
+///
+/// The files cannot be used, or the member has never received the log.
+pub fn recover(
+    dir: Arc<dyn Dir>,
+    mut rng: Box<dyn Rng + Send>,
+    confirm: impl FnOnce(&Survivor) -> bool,
+) -> Result<bool, OpenError> {
+    let (cluster, id) = StateFile::owner(&*dir)?;
+    let settings = Settings::new(
+        &cluster,
+        Config::new(id, Options::default())?,
+        Start::Restart,
+    );
+    let (files, entries) = Opening::with_log(&settings, Arc::clone(&dir), rng.next_u64())?;
+    let snapshots = Snapshots(Arc::clone(&dir));
+    let newest = snapshots
+        .reaching(entries.base())?
+        .first()
+        .map(|newest| snapshots.header(*newest))
+        .transpose()?;
+    let (raft, actions) = Raft::restore_with_log(
+        settings.config,
+        files.state.state(),
+        stored(&entries, newest.as_ref())?,
+        rng,
+    )?;
+    let (members, last) = (raft.state().membership(), raft.state().last_log());
+    if members.iter().next().is_none() {
+        let error = "the node has not received the log of its cluster yet: choose another survivor";
+        return Err(OpenError::Settings(error.to_owned()));
+    }
+    if !confirm(&Survivor {
+        cluster,
+        id,
+        last,
+        others: members.peers_of(id).collect(),
+    }) {
+        return Ok(false);
+    }
+    let raised = files.state.above_all_terms();
+    let disk = files.accept()?;
+    let folder = dir.path(segments::FOLDER);
+    let (mut state, mut log) = disk
+        .state
+        .zip(disk.log)
+        .ok_or(StoreError::NoLog(folder.clone()))?;
+    // Before the log, which must not get ahead of it.
+    state.persist(&raised)?;
+    let failed = StoreError::io("write", &folder);
+    if actions
+        .iter()
+        .any(|action| matches!(action, Action::Log(LogAction::InstallSnapshot { .. })))
+    {
+        // The log ends before the snapshot.
+        log.install(last, members).map_err(&failed)?;
+    }
+    let mut batch = leave_alone(id, members, last.index, raised.current_term);
+    if !batch.is_empty() {
+        log.write(&mut batch)
+            .and_then(|()| log.mark())
+            .map_err(&failed)?;
+    }
+    Ok(true)
+}
+
+/// The entries that make `id` the only voter.
+fn leave_alone(id: NodeId, members: &Membership, last: LogIndex, term: Term) -> Batch {
+    let votes = members.slot_of(id).map(|slot| members.is_voter(slot));
+    let joins = [
+        votes.is_none().then_some(Change::AddLearner(id)),
+        (votes != Some(true)).then_some(Change::Promote(id)),
+    ];
+    let changes = joins
+        .into_iter()
+        .flatten()
+        .chain(members.peers_of(id).map(Change::Remove));
+    let mut batch = Batch::default();
+    for (after, change) in (last.0..).map(LogIndex).zip(changes) {
+        batch.add(
+            &Append {
+                after,
+                entries: Entries { term, count: 1 },
+                change: Some(change),
+            },
+            &[None::<Bytes>],
+        );
+    }
+    batch
+}

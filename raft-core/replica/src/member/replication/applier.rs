@@ -1,0 +1,122 @@
+//! Committed entries on their way to the state machine.
+
+use std::time::Duration;
+
+use raft_core::{LogIndex, LogPosition, Membership};
+
+use super::directory::is_addresses;
+use super::log::Log;
+use crate::files::snapshots::Snapshot;
+use crate::member::context::Context;
+use crate::member::job::{Applied, ApplyTask, Committed, Task};
+
+/// How often a state machine on disk makes its state durable. After a crash, it applies the entries since then again.
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) struct Applier {
+    /// The last entry that the state machine was given.
+    given: LogPosition,
+    applied: Applied,
+    /// The size of the entries between the two.
+    backlog: usize,
+    /// The members that the state machine was told.
+    told: Option<Membership>,
+    /// The snapshots that it has yet to load.
+    loading: Vec<LogPosition>,
+    unsaved_since: Option<Duration>,
+}
+
+impl Applier {
+    pub(super) fn new(given: LogPosition, applied: Applied) -> Applier {
+        Applier {
+            given,
+            applied,
+            backlog: 0,
+            told: None,
+            loading: Vec::new(),
+            unsaved_since: None,
+        }
+    }
+
+    pub(super) fn given(&self) -> LogPosition {
+        self.given
+    }
+
+    pub(super) fn applied(&self) -> Applied {
+        self.applied
+    }
+
+    pub(super) fn backlog(&self) -> usize {
+        self.backlog
+    }
+
+    pub(super) fn loading(&self) -> &[LogPosition] {
+        &self.loading
+    }
+
+    /// Returns the size of the newly committed requests.
+    pub(super) fn commit(&mut self, cx: &mut Context, log: &Log, through: LogPosition) -> usize {
+        let request = |index| {
+            let entry = log.entries().entry(index)?;
+            let content = entry
+                .command
+                .as_ref()
+                .filter(|content| !is_addresses(content))?;
+            Some((
+                LogPosition {
+                    term: entry.term,
+                    index,
+                },
+                content.clone(),
+            ))
+        };
+        let entries: Vec<_> = (self.given.index.0 + 1..=through.index.0)
+            .map(LogIndex)
+            .filter_map(request)
+            .collect();
+        let bytes = entries.iter().map(|(_, content)| content.len()).sum();
+        let members = cx
+            .state()
+            .members_at(through.index)
+            .filter(|members| self.told.as_ref() != Some(members))
+            .cloned();
+        if members.is_some() {
+            self.told.clone_from(&members);
+        }
+        self.backlog += bytes;
+        self.given = self.given.max(through);
+        self.unsaved_since.get_or_insert(cx.now);
+        let limits = cx.settings.limits;
+        let is_awaited = self.backlog >= limits.backlog.min(limits.uncommitted) / 2;
+        cx.run(Task::Apply(ApplyTask::Entries(Committed {
+            entries,
+            through: through.index,
+            members,
+            is_awaited,
+        })));
+        bytes
+    }
+
+    pub(super) fn load(&mut self, cx: &mut Context, snapshot: &Snapshot) {
+        self.given = snapshot.position;
+        self.loading.push(snapshot.position);
+        cx.run(Task::Apply(ApplyTask::Load(snapshot.clone())));
+    }
+
+    pub(super) fn finished(&mut self, applied: Applied) {
+        self.backlog = self.backlog.saturating_sub(applied.bytes);
+        self.loading
+            .retain(|position| position.index > applied.through);
+        self.applied = applied;
+    }
+
+    pub(super) fn save_if_due(&mut self, cx: &mut Context) {
+        if self
+            .unsaved_since
+            .take_if(|at| cx.since(*at) >= SAVE_INTERVAL)
+            .is_some()
+        {
+            cx.run(Task::Apply(ApplyTask::Save));
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! A snapshot on its way from the leader.
+
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::{Event, LogPosition, NodeId};
+use tracing::warn;
+
+use super::frames::{Note, bulk_header};
+use super::links::Links;
+use crate::files::StoreError;
+use crate::files::snapshots::Snapshot;
+use crate::member::context::Context;
+use crate::member::error::Failure;
+use crate::member::job::{Fetched, Task, TransferTask};
+use crate::member::packet::Packet;
+
+/// How long a sender may be silent.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+pub(super) struct Fetch {
+    download: Option<Download>,
+    attempt: u64,
+    /// The snapshots that the core may install.
+    received: Vec<Snapshot>,
+}
+
+struct Download {
+    from: NodeId,
+    position: LogPosition,
+    stage: Stage,
+    /// The size of the pieces that are not on the disk yet.
+    unwritten: usize,
+    moved: Duration,
+}
+
+#[derive(PartialEq)]
+enum Stage {
+    Opening,
+    /// It waits for a transfer with this header. Pieces of an earlier one may still arrive.
+    Asked(Bytes),
+    Receiving,
+    Checking,
+}
+
+impl Fetch {
+    /// A crash may have come between the arrival of the `newest` snapshot and its install.
+    pub(super) fn new(newest: Option<Snapshot>) -> Fetch {
+        Fetch {
+            received: newest.into_iter().collect(),
+            ..Fetch::default()
+        }
+    }
+
+    pub(super) fn unwritten(&self) -> usize {
+        self.download
+            .as_ref()
+            .map_or(0, |download| download.unwritten)
+    }
+
+    /// The leader has deleted entries that this member needs. The core repeats this until the snapshot is there.
+    pub(super) fn ask(
+        &mut self,
+        cx: &mut Context,
+        links: &mut Links,
+        from: NodeId,
+        at_least: LogPosition,
+    ) {
+        let is_silent = |download: &mut Download| {
+            let waits = matches!(download.stage, Stage::Asked(_) | Stage::Receiving)
+                && download.unwritten == 0;
+            waits && cx.since(download.moved) > PATIENCE
+        };
+        self.download.take_if(is_silent);
+        if self.download.is_none() {
+            links.send_note(cx, from, Note::NeedSnapshot { at_least });
+        }
+    }
+
+    pub(super) fn offered(&mut self, cx: &mut Context, from: NodeId, position: LogPosition) {
+        let is_needed = cx.is_joining() || position.index > cx.state().commit();
+        if self.download.is_none() && is_needed && cx.state().leader() == Some(from) {
+            self.attempt += 1;
+            self.download = Some(Download {
+                from,
+                position,
+                stage: Stage::Opening,
+                unwritten: 0,
+                moved: cx.now,
+            });
+            cx.run(Task::Transfer(self.attempt, TransferTask::Begin(position)));
+        }
+    }
+
+    pub(super) fn receive(&mut self, cx: &mut Context, from: NodeId, packet: Packet) {
+        let Some(download) = self
+            .download
+            .as_mut()
+            .filter(|download| download.from == from)
+        else {
+            return;
+        };
+        download.moved = cx.now;
+        match (packet, &download.stage) {
+            (Packet::BulkBegan(header), Stage::Asked(asked)) if header == *asked => {
+                download.stage = Stage::Receiving
+            }
+            (Packet::Bulk(piece), Stage::Receiving) => {
+                download.unwritten += piece.len();
+                cx.run(Task::Transfer(self.attempt, TransferTask::Append(piece)));
+            }
+            (Packet::BulkEnded { complete: true }, Stage::Receiving) => {
+                download.stage = Stage::Checking;
+                let joining = cx.is_joining().then_some(cx.id);
+                cx.run(Task::Transfer(self.attempt, TransferTask::Finish(joining)));
+            }
+            // The file stays for the next attempt.
+            (_, Stage::Receiving) => self.download = None,
+            _ => {}
+        }
+    }
+
+    pub(super) fn finished(
+        &mut self,
+        cx: &mut Context,
+        links: &mut Links,
+        attempt: u64,
+        fetched: Result<Fetched, StoreError>,
+    ) -> Result<(), Failure> {
+        let Some(download) = self.download.as_mut().filter(|_| attempt == self.attempt) else {
+            return Ok(());
+        };
+        let position = download.position;
+        download.moved = cx.now;
+        match fetched {
+            Ok(Fetched::Begun(offset)) => {
+                download.stage = Stage::Asked(bulk_header(position, offset));
+                links.send_note(cx, download.from, Note::SendSnapshot { position, offset });
+            }
+            Ok(Fetched::Appended(bytes)) => {
+                download.unwritten = download.unwritten.saturating_sub(bytes)
+            }
+            Ok(Fetched::Whole(snapshot)) => {
+                self.download = None;
+                let members = Box::new(snapshot.members.clone());
+                cx.step(Event::SnapshotReceived { position, members });
+                if cx.state().log().is_some_and(|log| log.base() == position) {
+                    self.received.push(snapshot);
+                }
+            }
+            Err(error @ StoreError::LostVoter(..)) => {
+                return Err(Failure::State(io::Error::other(error)));
+            }
+            Err(error) => {
+                // The core asks again.
+                self.download = None;
+                warn!(event = "snapshot_not_received", node = cx.id.0, %error);
+            }
+        }
+        Ok(())
+    }
+
+    /// The snapshot that the core installs.
+    pub(super) fn take(&mut self, position: LogPosition) -> Result<Snapshot, Failure> {
+        let place = self
+            .received
+            .iter()
+            .position(|snapshot| snapshot.position == position);
+        let snapshot = place.and_then(|place| self.received.drain(..=place).next_back());
+        snapshot.ok_or_else(|| {
+            Failure::Log(io::Error::other(
+                "the core installs a snapshot that is not there",
+            ))
+        })
+    }
+}

@@ -1,0 +1,237 @@
+//! What members send each other through their streams, beside the datagrams: entries, requests, and answers to questions.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use raft_core::{AppendEntries, LogIndex, LogPosition, NodeId};
+use serde::{Deserialize, Serialize};
+
+use crate::member::admin::{MemberChange, Step};
+use crate::member::context::Contents;
+
+/// Up to this size, the parts of a frame are copied into one.
+const SMALL: usize = 16 << 10;
+
+/// The largest number of entries in a frame.
+pub(super) const MAX_ENTRIES: usize = 4096;
+
+/// A frame of a stream.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Frame {
+    /// Entries for a follower.
+    Entries(AppendEntries, Contents),
+    /// A request of a member's session, for the leader to propose.
+    Request(Bytes),
+    /// Anything small.
+    Note(Note),
+}
+
+/// A question, or its answer.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) enum Note {
+    /// Which entry must a follower have applied before it answers its readers?
+    ReadIndex { question: u64 },
+    /// This one.
+    ReadIndexIs { question: u64, index: LogIndex },
+    /// A follower needs a snapshot that contains at least this entry.
+    NeedSnapshot { at_least: LogPosition },
+    /// The leader has one.
+    HaveSnapshot { position: LogPosition },
+    /// The follower has the bytes before `offset`.
+    SendSnapshot { position: LogPosition, offset: u64 },
+    /// The leader's disk is full.
+    Full,
+    /// A follower's operator wants this change of members.
+    Change(MemberChange),
+    /// The leader's answer.
+    ChangeIs(MemberChange, Step),
+    /// Where are the members? A node that joins may know only one.
+    FindMembers,
+    /// There.
+    MembersAre(BTreeMap<NodeId, String>),
+    /// The answer to [`Note::Full`]: a follower's disk has room.
+    HasRoom,
+}
+
+/// The beginning of a frame. The content of its entries follows.
+#[derive(Serialize, Deserialize)]
+enum Head {
+    /// For each entry, its size plus one; 0 if it has no content.
+    Entries(AppendEntries, Vec<u32>),
+    Request,
+    Note(Note),
+}
+
+impl Frame {
+    /// The parts of the frame, in order.
+    pub(super) fn encode(&self) -> Vec<Bytes> {
+        let none: &[Option<Bytes>] = &[];
+        let (head, content) = match self {
+            Frame::Entries(message, entries) => {
+                let size = |entry: &Option<Bytes>| {
+                    let size = entry.as_ref().map(|entry| entry.len() as u32 + 1);
+                    size.unwrap_or(0)
+                };
+                let sizes = entries.iter().map(size).collect();
+                (Head::Entries(*message, sizes), &**entries)
+            }
+            Frame::Request(request) => (Head::Request, &[Some(request.clone())][..]),
+            Frame::Note(note) => (Head::Note(note.clone()), none),
+        };
+        // Only a sequence without a length cannot be written, and there is none.
+        let mut first = postcard::to_extend(&head, Vec::new()).unwrap_or_default();
+        let content = content.iter().flatten();
+        let length: usize = content.clone().map(Bytes::len).sum();
+        if length <= SMALL {
+            content.for_each(|part| first.extend_from_slice(part));
+            return vec![first.into()];
+        }
+        [first.into()].into_iter().chain(content.cloned()).collect()
+    }
+
+    /// `None` if no member can have sent this.
+    pub(super) fn decode(frame: &Bytes) -> Option<Frame> {
+        let (head, content) = postcard::take_from_bytes::<Head>(frame).ok()?;
+        let mut content = frame.slice_ref(content);
+        let frame = match head {
+            Head::Request => return Some(Frame::Request(content)),
+            Head::Note(note) => Frame::Note(note),
+            Head::Entries(_, sizes) if sizes.len() > MAX_ENTRIES => return None,
+            Head::Entries(message, sizes) => {
+                let entries = sizes.into_iter().map(|size| match size.checked_sub(1) {
+                    None => Some(None),
+                    Some(size) if size as usize <= content.len() => {
+                        Some(Some(content.split_to(size as usize)))
+                    }
+                    Some(_) => None,
+                });
+                Frame::Entries(message, entries.collect::<Option<Contents>>()?)
+            }
+        };
+        content.is_empty().then_some(frame)
+    }
+}
+
+/// The header of the transfer of a snapshot.
+pub(super) fn bulk_header(position: LogPosition, offset: u64) -> Bytes {
+    // Numbers can always be written.
+    postcard::to_extend(&(position, offset), Vec::new())
+        .unwrap_or_default()
+        .into()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use raft_core::{Round, Term};
+
+    use super::*;
+
+    fn joined(frame: &Frame) -> Bytes {
+        frame.encode().concat().into()
+    }
+
+    /// These bytes are released. A new note comes last, and goes only to peers that know it.
+    #[test]
+    fn golden_bytes() {
+        let (term, index, id) = (Term(3), LogIndex(9), NodeId(4));
+        let (position, question) = (LogPosition { term, index }, 7);
+        let change_is = |change, step| Note::ChangeIs(change, step);
+        let notes: [(Note, &[u8]); 13] = [
+            (Note::ReadIndex { question }, &[2, 0, 7]),
+            (Note::ReadIndexIs { question, index }, &[2, 1, 7, 9]),
+            (Note::NeedSnapshot { at_least: position }, &[2, 2, 3, 9]),
+            (Note::HaveSnapshot { position }, &[2, 3, 3, 9]),
+            (
+                Note::SendSnapshot {
+                    position,
+                    offset: 300,
+                },
+                &[2, 4, 3, 9, 172, 2],
+            ),
+            (Note::Full, &[2, 5]),
+            (
+                Note::Change(MemberChange::Add(id, "a".into())),
+                &[2, 6, 0, 4, 1, 97],
+            ),
+            (
+                change_is(MemberChange::Remove(id), Step::Done),
+                &[2, 7, 1, 4, 0],
+            ),
+            (
+                change_is(MemberChange::Known(id), Step::Waiting("a".into())),
+                &[2, 7, 2, 4, 1, 1, 97],
+            ),
+            (
+                change_is(MemberChange::Known(id), Step::Refused("a".into())),
+                &[2, 7, 2, 4, 2, 1, 97],
+            ),
+            (Note::FindMembers, &[2, 8]),
+            (
+                Note::MembersAre([(id, "a".into())].into()),
+                &[2, 9, 1, 4, 1, 97],
+            ),
+            (Note::HasRoom, &[2, 10]),
+        ];
+        let message = AppendEntries {
+            term: Term(5),
+            round: Round(6),
+            lease: Duration::new(1, 2),
+            prev_log: position,
+            entries: raft_core::Entries { term, count: 2 },
+            change: None,
+            leader_commit: LogIndex(8),
+            compacted: false,
+        };
+        let others: [(Frame, &[u8]); 2] = [
+            (Frame::Request("a".into()), &[1, 97]),
+            (
+                Frame::Entries(message, vec![None, Some("a".into())]),
+                &[0, 5, 6, 1, 2, 3, 9, 3, 2, 0, 8, 0, 2, 0, 2, 97],
+            ),
+        ];
+        for (frame, bytes) in notes
+            .map(|(note, bytes)| (Frame::Note(note), bytes))
+            .into_iter()
+            .chain(others)
+        {
+            assert_eq!(joined(&frame), bytes);
+            assert_eq!(Frame::decode(&Bytes::from_static(bytes)), Some(frame));
+        }
+        assert_eq!(*bulk_header(position, 300), [3, 9, 172, 2]);
+    }
+
+    #[test]
+    fn a_frame_reads_back_in_one_part_and_in_many() {
+        let message = AppendEntries {
+            term: Term(3),
+            round: Round(9),
+            lease: Duration::from_millis(400),
+            prev_log: LogPosition::default(),
+            entries: raft_core::Entries {
+                term: Term(3),
+                count: 3,
+            },
+            change: None,
+            leader_commit: LogIndex(0),
+            compacted: false,
+        };
+        for size in [0, 5, 3 * SMALL] {
+            let entries = vec![None, Some(vec![7; size].into()), Some(Bytes::new())];
+            let frame = Frame::Entries(message, entries);
+            assert_eq!(frame.encode().len() > 1, size > SMALL);
+            let bytes = joined(&frame);
+            assert_eq!(Frame::decode(&bytes), Some(frame));
+            // A frame that was cut, or has more than it says, is none.
+            assert_eq!(Frame::decode(&bytes.slice(..bytes.len() - 1)), None);
+            assert_eq!(Frame::decode(&[&*bytes, b"x"].concat().into()), None);
+        }
+        for frame in [
+            Frame::Request(Bytes::from_static(b"request")),
+            Frame::Note(Note::ReadIndex { question: 7 }),
+        ] {
+            assert_eq!(Frame::decode(&joined(&frame)), Some(frame));
+        }
+    }
+}

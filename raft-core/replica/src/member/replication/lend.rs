@@ -1,0 +1,198 @@
+//! Snapshots on their way to followers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::{AppendResult, LogPosition, Membership, NodeId};
+
+use super::compaction::Compaction;
+use super::frames::{Note, bulk_header};
+use super::links::Links;
+use crate::member::context::Context;
+use crate::member::job::{Task, TransferTask};
+use crate::member::packet::{Channel, Packet};
+
+/// How long a snapshot stays for a follower that takes nothing of it.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+pub(super) struct Loans {
+    by_follower: BTreeMap<NodeId, Loan>,
+    /// The members whose latest answer showed that they have a log.
+    with_log: BTreeSet<NodeId>,
+    attempts: u64,
+}
+
+struct Loan {
+    position: LogPosition,
+    until: Duration,
+    upload: Option<Upload>,
+}
+
+struct Upload {
+    attempt: u64,
+    offset: u64,
+    has_begun: bool,
+    is_reading: bool,
+}
+
+impl Loans {
+    /// The snapshots that followers are fetching.
+    pub(super) fn positions(&self) -> impl Iterator<Item = LogPosition> {
+        self.by_follower.values().map(|loan| loan.position)
+    }
+
+    pub(super) fn answered(&mut self, cx: &Context, from: NodeId, result: AppendResult) {
+        match result != AppendResult::NoBase && cx.progress(from).is_some_and(|it| !it.lost_entries)
+        {
+            true => self.with_log.insert(from),
+            false => self.with_log.remove(&from),
+        };
+    }
+
+    /// Offers a snapshot, or lets one be written. The follower asks again.
+    pub(super) fn offer(
+        &mut self,
+        cx: &mut Context,
+        links: &mut Links,
+        compaction: &mut Compaction,
+        to: NodeId,
+        at_least: LogPosition,
+    ) {
+        if !cx.leads() {
+            return;
+        }
+        let newest = compaction
+            .newest()
+            .filter(|it| it.position >= at_least && self.shows_vote(cx, to, &it.members));
+        let Some(position) = newest.map(|newest| newest.position) else {
+            return compaction.want();
+        };
+        // The question may be older than the transfer that is under way.
+        if self
+            .by_follower
+            .get(&to)
+            .is_none_or(|loan| loan.upload.is_none())
+        {
+            self.by_follower.insert(
+                to,
+                Loan {
+                    position,
+                    until: cx.now + PATIENCE,
+                    upload: None,
+                },
+            );
+        }
+        links.send_note(cx, to, Note::HaveSnapshot { position });
+    }
+
+    /// A node without a log refuses a snapshot that names it as a voter: it has lost its disk. A snapshot from before its promotion
+    /// would let it vote again, without the entries that it had acknowledged.
+    fn shows_vote(&self, cx: &Context, id: NodeId, snapshot: &Membership) -> bool {
+        let votes = |members: &Membership| members.voters().any(|voter| voter == id);
+        let state = cx.state();
+        // No snapshot can show a promotion that is not committed, and the commit may need this voter.
+        let is_promoted = state.members_at(state.commit()).is_some_and(votes);
+        votes(snapshot) || !votes(state.membership()) || !is_promoted && self.with_log.contains(&id)
+    }
+
+    /// A follower has the bytes before `offset`, and asks for the rest.
+    pub(super) fn begin(
+        &mut self,
+        cx: &Context,
+        compaction: &Compaction,
+        to: NodeId,
+        position: LogPosition,
+        offset: u64,
+    ) {
+        let newest = compaction.newest().map(|newest| newest.position);
+        if self.positions().chain(newest).any(|kept| kept == position) {
+            self.attempts += 1;
+            let upload = Some(Upload {
+                attempt: self.attempts,
+                offset,
+                has_begun: false,
+                is_reading: false,
+            });
+            self.by_follower.insert(
+                to,
+                Loan {
+                    position,
+                    until: cx.now + PATIENCE,
+                    upload,
+                },
+            );
+        }
+    }
+
+    /// Reads the next piece for each channel that has room.
+    pub(super) fn serve(&mut self, cx: &mut Context, links: &mut Links) {
+        self.by_follower.retain(|_, loan| loan.until > cx.now);
+        for (
+            to,
+            Loan {
+                position, upload, ..
+            },
+        ) in &mut self.by_follower
+        {
+            if let Some(upload) = upload.as_mut().filter(|upload| !upload.is_reading)
+                && links.request_room(cx, *to, Channel::Bulk)
+            {
+                let (position, offset, limit) =
+                    (*position, upload.offset, cx.settings.limits.packet as u64);
+                if !std::mem::replace(&mut upload.has_begun, true) {
+                    links.send(cx, *to, Packet::BulkBegan(bulk_header(position, offset)));
+                }
+                upload.is_reading = true;
+                cx.run(Task::Transfer(
+                    upload.attempt,
+                    TransferTask::Read {
+                        position,
+                        offset,
+                        limit,
+                    },
+                ));
+            }
+        }
+    }
+
+    pub(super) fn read(
+        &mut self,
+        cx: &mut Context,
+        links: &mut Links,
+        attempt: u64,
+        piece: io::Result<Bytes>,
+    ) {
+        let piece = piece.unwrap_or_default();
+        for (to, loan) in &mut self.by_follower {
+            let Some(upload) = loan
+                .upload
+                .as_mut()
+                .filter(|upload| upload.attempt == attempt)
+            else {
+                continue;
+            };
+            loan.until = cx.now + PATIENCE;
+            (upload.offset, upload.is_reading) = (upload.offset + piece.len() as u64, false);
+            if piece.is_empty() {
+                // After an error too: the follower checks the file.
+                loan.upload = None;
+                return links.send(cx, *to, Packet::BulkEnded { complete: true });
+            }
+            return links.send(cx, *to, Packet::Bulk(piece));
+        }
+    }
+
+    pub(super) fn broken(&mut self, peer: NodeId) {
+        if let Some(loan) = self.by_follower.get_mut(&peer) {
+            loan.upload.take_if(|upload| upload.has_begun);
+        }
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.by_follower.clear();
+        self.with_log.clear();
+    }
+}

@@ -1,0 +1,99 @@
+//! How much each peer's channels take, and the notes that wait for them.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use raft_core::NodeId;
+
+use super::frames::{Frame, Note};
+use crate::member::context::Context;
+use crate::member::io::Output;
+use crate::member::packet::{Channel, LinkOrder, Packet};
+
+/// How many notes wait for a peer at most. The oldest is dropped: every question is repeated.
+const MAX_NOTES: usize = 16;
+
+#[derive(Default)]
+pub(super) struct Links(BTreeMap<NodeId, Link>);
+
+#[derive(Default)]
+struct Link {
+    ordered: Window,
+    bulk: Window,
+    notes: VecDeque<Note>,
+}
+
+#[derive(Default)]
+struct Window {
+    room: usize,
+    is_requested: bool,
+}
+
+impl Links {
+    fn window(&mut self, peer: NodeId, channel: Channel) -> &mut Window {
+        let link = self.0.entry(peer).or_default();
+        match channel {
+            Channel::Bulk => &mut link.bulk,
+            Channel::Ordered | Channel::Datagram => &mut link.ordered,
+        }
+    }
+
+    /// Whether a channel takes a packet now. If not, the transport is asked for room.
+    pub(super) fn request_room(&mut self, cx: &mut Context, to: NodeId, channel: Channel) -> bool {
+        let window = self.window(to, channel);
+        if window.room == 0 && !std::mem::replace(&mut window.is_requested, true) {
+            cx.outputs
+                .push_back(Output::Link(LinkOrder::Connect(to, channel)));
+        }
+        window.room > 0
+    }
+
+    pub(super) fn send(&mut self, cx: &mut Context, to: NodeId, packet: Packet) {
+        let window = self.window(to, packet.channel());
+        window.room = window.room.saturating_sub(packet.size());
+        cx.send(to, packet);
+    }
+
+    pub(super) fn send_frame(&mut self, cx: &mut Context, to: NodeId, frame: &Frame) {
+        self.send(cx, to, Packet::Frame(frame.encode()));
+    }
+
+    /// Sends a note, or lets it wait. It then leaves before any entries: the channel to a follower that lags is mostly full.
+    pub(super) fn send_note(&mut self, cx: &mut Context, to: NodeId, note: Note) {
+        if self.request_room(cx, to, Channel::Ordered) {
+            return self.send_frame(cx, to, &Frame::Note(note));
+        }
+        let notes = &mut self.0.entry(to).or_default().notes;
+        notes.retain(|waiting| *waiting != note);
+        if notes.len() == MAX_NOTES {
+            notes.pop_front();
+        }
+        notes.push_back(note);
+    }
+
+    pub(super) fn grant(&mut self, cx: &mut Context, peer: NodeId, channel: Channel, room: usize) {
+        *self.window(peer, channel) = Window {
+            room,
+            is_requested: false,
+        };
+        for note in std::mem::take(&mut self.0.entry(peer).or_default().notes) {
+            self.send_note(cx, peer, note);
+        }
+    }
+
+    pub(super) fn broken(&mut self, peer: NodeId) {
+        self.0.remove(&peer);
+    }
+
+    pub(super) fn reset(&mut self, cx: &mut Context, peer: NodeId) {
+        self.broken(peer);
+        cx.outputs.push_back(Output::Link(LinkOrder::Reset(peer)));
+    }
+
+    /// Lets requests for room be repeated, and forgets former peers.
+    pub(super) fn tick(&mut self, is_peer: impl Fn(NodeId) -> bool) {
+        self.0.retain(|id, _| is_peer(*id));
+        for link in self.0.values_mut() {
+            (link.ordered.is_requested, link.bulk.is_requested) = (false, false);
+        }
+    }
+}

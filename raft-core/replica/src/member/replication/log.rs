@@ -1,0 +1,216 @@
+//! The entries in memory, and the jobs that bring them to the disk.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::{Append, Entry, LogIndex, LogPosition, Membership, MemoryLog};
+
+use crate::files::snapshots::Snapshot;
+use crate::log::Batch;
+use crate::member::context::{Contents, Context};
+use crate::member::durable::Durable;
+use crate::member::job::{ImageTask, LogResult, LogTask, Task};
+use crate::member::timings::Timings;
+
+/// How long the log is idle before it is marked, how long a full disk is left alone, and how old a measurement of the free
+/// space may be.
+const PAUSE: Duration = Duration::from_secs(1);
+
+pub(super) struct Log {
+    entries: MemoryLog<Bytes>,
+    /// Written since the last sync began, and the lowest end that the log had since then.
+    batch: Batch,
+    lowest: Option<LogPosition>,
+    /// The size of the batch that is being synced, and its last entry.
+    syncing: (usize, LogPosition),
+    /// One task runs at a time, because a task that finds no room must be repeated before the next one.
+    tasks: VecDeque<LogTask>,
+    running: Option<(Awaited, Duration)>,
+    not_before: Duration,
+    is_installing: bool,
+    /// When the last frame was written, unless it is a mark.
+    unmarked: Option<Duration>,
+    /// The length of the log's files.
+    bytes: u64,
+    free: u64,
+    /// When the free space was measured, and how much was written since.
+    measured: (Duration, u64),
+    syncs: Timings,
+}
+
+/// The meaning of a task's end for the core.
+#[derive(Clone, Copy)]
+enum Awaited {
+    Sync,
+    Install,
+    Nothing,
+}
+
+pub(super) fn size(entry: &Entry<Bytes>) -> usize {
+    entry.command.as_ref().map_or(0, Bytes::len)
+}
+
+impl Log {
+    pub(super) fn new(entries: MemoryLog<Bytes>, free: u64) -> Log {
+        Log {
+            entries,
+            batch: Batch::default(),
+            lowest: None,
+            syncing: Default::default(),
+            tasks: VecDeque::new(),
+            running: None,
+            not_before: Duration::ZERO,
+            is_installing: false,
+            unmarked: Some(Duration::ZERO),
+            bytes: 0,
+            free,
+            measured: Default::default(),
+            syncs: Timings::default(),
+        }
+    }
+
+    pub(super) fn entries(&self) -> &MemoryLog<Bytes> {
+        &self.entries
+    }
+
+    /// The size of the entries that are not on the disk yet.
+    pub(super) fn unsynced(&self) -> usize {
+        self.batch.bytes() + self.syncing.0
+    }
+
+    /// The free space of the disk, when all entries are written.
+    pub(super) fn free(&self) -> u64 {
+        self.free
+            .saturating_sub(self.measured.1 + self.unsynced() as u64)
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    pub(super) fn syncs(&self) -> Timings {
+        self.syncs
+    }
+
+    pub(super) fn is_installing(&self) -> bool {
+        self.is_installing
+    }
+
+    pub(super) fn write(&mut self, append: &Append, contents: Contents) {
+        self.batch.add(append, &contents);
+        self.entries.write(append, contents);
+        let last = self.entries.last();
+        self.lowest = Some(self.lowest.map_or(last, |lowest| lowest.min(last)));
+    }
+
+    pub(super) fn sync(&mut self, cx: &mut Context, durable: &mut Durable) {
+        if let Some(lowest) = self.lowest.take() {
+            durable.log_may_end(cx, lowest);
+        }
+        self.syncing = (self.batch.bytes(), self.entries.last());
+        self.tasks
+            .push_back(LogTask::Write(std::mem::take(&mut self.batch)));
+    }
+
+    /// Begins anew after a snapshot, which is on stable storage.
+    pub(super) fn install(&mut self, cx: &mut Context, durable: &mut Durable, snapshot: &Snapshot) {
+        // The snapshot may replace later entries of an earlier term.
+        durable.log_may_end(cx, snapshot.position);
+        let last = self.entries.last();
+        cx.run(Task::Image(ImageTask::Free(
+            self.entries.delete(last, snapshot.members.clone()),
+        )));
+        self.entries = MemoryLog::behind(snapshot.position, snapshot.members.clone());
+        self.is_installing = true;
+        self.tasks.push_back(LogTask::Install(
+            snapshot.position,
+            snapshot.members.clone(),
+        ));
+    }
+
+    /// The entry before the last `bytes` of the log up to `end`.
+    pub(super) fn before(&self, end: LogIndex, bytes: u64) -> LogIndex {
+        let (mut index, mut sum) = (end.0, 0);
+        while sum < bytes
+            && let Some(entry) = self.entries.entry(LogIndex(index))
+        {
+            sum += size(entry) as u64;
+            index -= 1;
+        }
+        LogIndex(index)
+    }
+
+    /// Frees the memory of entries that a snapshot holds.
+    pub(super) fn forget(&mut self, cx: &mut Context, through: LogPosition, members: Membership) {
+        if through.index > self.entries.base().index {
+            cx.run(Task::Image(ImageTask::Free(
+                self.entries.delete(through, members),
+            )));
+        }
+    }
+
+    /// Deletes entries from the disk, because a snapshot on stable storage holds them.
+    pub(super) fn delete(&mut self, through: LogPosition, members: Membership) {
+        self.tasks.push_back(LogTask::Delete(through, members));
+    }
+
+    /// Starts the next task. Call this only while the state file is not being written.
+    pub(super) fn start_job(&mut self, cx: &mut Context) {
+        if self.running.is_some() || cx.now < self.not_before {
+            return;
+        }
+        let is_stale = cx.since(self.measured.0) >= PAUSE;
+        let task = match self.tasks.pop_front() {
+            Some(task) => task,
+            None if self.unmarked.is_some_and(|at| cx.since(at) >= PAUSE) => LogTask::Mark,
+            None if is_stale => LogTask::Measure,
+            None => return,
+        };
+        let (awaited, unmarked) = match task {
+            LogTask::Write(_) => (Awaited::Sync, Some(cx.now)),
+            LogTask::Install(..) => (Awaited::Install, Some(cx.now)),
+            LogTask::Delete(..) => (Awaited::Nothing, Some(cx.now)),
+            LogTask::Mark => (Awaited::Nothing, None),
+            LogTask::Measure => (Awaited::Nothing, self.unmarked),
+        };
+        (self.running, self.unmarked) = (Some((awaited, cx.now)), unmarked);
+        let has_grown = self.measured.1 >= cx.settings.limits.segment() / 16;
+        let measures =
+            is_stale || has_grown || self.free == 0 || !matches!(task, LogTask::Write(_));
+        cx.run(Task::Log(task, measures));
+    }
+
+    pub(super) fn finished(&mut self, cx: &mut Context, durable: &mut Durable, result: LogResult) {
+        let Some((awaited, began)) = self.running.take() else {
+            return;
+        };
+        self.measured.1 += result.bytes.saturating_sub(self.bytes);
+        self.bytes = result.bytes;
+        if let Some(free) = result.free {
+            (self.free, self.measured) = (free, (cx.now, 0));
+        }
+        if let Some(task) = result.undone {
+            // Nothing was acknowledged, and the log is as before. The member falls silent like one whose disk hangs, and goes on
+            // when there is room.
+            self.not_before = cx.now + PAUSE;
+            return self.tasks.push_front(task);
+        }
+        match awaited {
+            Awaited::Sync => {
+                self.syncing.0 = 0;
+                self.syncs.add(cx.since(began));
+                durable.log_synced(self.syncing.1);
+                cx.node.synced();
+            }
+            Awaited::Install => self.is_installing = false,
+            Awaited::Nothing => {}
+        }
+    }
+
+    pub(super) fn stop(&mut self, cx: &mut Context) {
+        if self.unmarked.is_some() {
+            cx.run(Task::Log(LogTask::Mark, false));
+        }
+    }
+}

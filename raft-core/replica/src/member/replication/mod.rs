@@ -1,0 +1,429 @@
+//! The part of a member that has a log. It passes each action of the core and each input to the part that owns the matter.
+
+mod applier;
+mod changes;
+mod compaction;
+mod directory;
+mod feeds;
+mod fetch;
+mod frames;
+mod lend;
+mod links;
+mod log;
+mod reads;
+mod requests;
+mod space;
+
+use bytes::Bytes;
+use raft_core::{
+    Action, AppendResult, Leadership, LogAction, LogIndex, LogPosition, Message, Next, NodeId, Term,
+};
+use tracing::info;
+
+use super::admin::{MemberChange, Step};
+use super::context::{Contents, Context};
+use super::durable::Durable;
+use super::error::Failure;
+use super::found::FoundLog;
+use super::handover::Handover;
+use super::io::{Input, News, Notice};
+use super::job::{ApplyTask, Done, Finished, Task};
+use super::packet::{LinkEvent, Packet};
+use super::stats::{LogStatus, MemberStatus};
+use applier::Applier;
+use changes::Changes;
+use compaction::Compaction;
+use directory::Directory;
+use feeds::Feeds;
+use fetch::Fetch;
+use frames::{Frame, Note};
+use lend::Loans;
+use links::Links;
+use log::Log;
+use reads::Reads;
+use requests::Requests;
+use space::Space;
+
+pub(super) struct Replication {
+    log: Log,
+    links: Links,
+    feeds: Feeds,
+    applier: Applier,
+    requests: Requests,
+    reads: Reads,
+    space: Space,
+    directory: Directory,
+    changes: Changes,
+    compaction: Compaction,
+    loans: Loans,
+    fetch: Fetch,
+    /// The leader that got the requests and questions that are on their way.
+    leader: Option<(Term, NodeId)>,
+}
+
+impl Replication {
+    pub(super) fn new(cx: &Context, found: FoundLog, seed: u64) -> Replication {
+        let (mut directory, mut compaction) = (Directory::default(), Compaction::default());
+        let stored = found
+            .snapshot
+            .as_ref()
+            .map_or(&[][..], |snapshot| &snapshot.directory);
+        directory.load(stored, cx.state().members_at(LogIndex(0)));
+        let mut given = found.entries.base();
+        if let Some(snapshot) = &found.snapshot {
+            given = snapshot.position;
+            compaction.installed(snapshot.clone());
+        }
+        let later = (given.index.0 + 1..).map_while(|index| found.entries.entry(LogIndex(index)));
+        directory.write(given.index, later.map(|entry| &entry.command));
+        Replication {
+            log: Log::new(found.entries, found.free),
+            links: Links::default(),
+            feeds: Feeds::default(),
+            applier: Applier::new(given, found.applied),
+            requests: Requests::new(found.can_read, seed),
+            reads: Reads::new(seed >> 1),
+            space: Space::default(),
+            directory,
+            changes: Changes::default(),
+            compaction,
+            loans: Loans::default(),
+            fetch: Fetch::new(found.snapshot),
+            leader: None,
+        }
+    }
+
+    pub(super) fn carry_out(
+        &mut self,
+        cx: &mut Context,
+        next: Next<Contents>,
+        durable: &mut Durable,
+    ) -> Result<(), Failure> {
+        match next {
+            Next::Write(append, contents) => {
+                self.directory.write(append.after, &contents);
+                self.log.write(&append, contents);
+                self.directory.follow_members(cx);
+            }
+            Next::Sync => self.log.sync(cx, durable),
+            Next::CarryOut(Action::Send {
+                to,
+                message: Message::AppendEntries(message),
+            }) => {
+                self.feeds.send(cx, &mut self.links, &self.log, to, message);
+            }
+            Next::CarryOut(Action::Log(LogAction::Commit { through })) => {
+                let bytes = self.applier.commit(cx, &self.log, through);
+                self.directory.commit(through.index);
+                self.requests.committed(bytes);
+                self.compaction.committed(bytes);
+            }
+            Next::CarryOut(Action::Log(LogAction::FetchSnapshot { from, at_least })) => {
+                self.fetch.ask(cx, &mut self.links, from, at_least);
+            }
+            Next::CarryOut(Action::Log(LogAction::InstallSnapshot { position })) => {
+                let snapshot = self.fetch.take(position)?;
+                info!(
+                    event = "snapshot_installed",
+                    node = cx.id.0,
+                    index = position.index.0
+                );
+                self.log.install(cx, durable, &snapshot);
+                self.directory.load(&snapshot.directory, None);
+                self.applier.load(cx, &snapshot);
+                self.compaction.installed(snapshot);
+            }
+            Next::CarryOut(Action::Leadership(Leadership::Gained { .. })) => {
+                self.requests.begin_to_lead(cx, &self.applier)
+            }
+            Next::CarryOut(Action::Leadership(Leadership::Lost { .. })) => {
+                self.feeds.clear(cx, &mut self.links);
+                self.loans.clear();
+            }
+            Next::CarryOut(_) | Next::Wait(_) => {}
+        }
+        Ok(())
+    }
+
+    pub(super) fn take(
+        &mut self,
+        cx: &mut Context,
+        input: Input,
+        durable: &mut Durable,
+        handover: &mut Handover,
+    ) -> Result<(), Failure> {
+        match input {
+            Input::Packet {
+                from,
+                packet: Packet::Frame(parts),
+            } => self.receive(cx, handover, from, &parts),
+            Input::Packet { from, packet } => self.fetch.receive(cx, from, packet),
+            Input::Link { peer, event } => self.link_changed(cx, peer, event),
+            Input::Done(Done(finished)) => return self.finished(cx, durable, finished),
+            Input::Request(request) if !self.is_removed() => self.requests.push(cx, request),
+            Input::Read(token) if !self.is_removed() => self.reads.add(token),
+            Input::Request(_) | Input::Read(_) | Input::Admin(..) => {}
+        }
+        Ok(())
+    }
+
+    fn receive(
+        &mut self,
+        cx: &mut Context,
+        handover: &mut Handover,
+        from: NodeId,
+        parts: &[Bytes],
+    ) {
+        let frame = match parts {
+            [whole] => Frame::decode(whole),
+            parts => Frame::decode(&parts.concat().into()),
+        };
+        match frame {
+            // The frames after it are still in order, and Raft repairs a loss.
+            None => cx.warn_of_drop("stream_malformed", Some(from)),
+            Some(Frame::Entries(message, contents)) => {
+                cx.receive(from, Message::AppendEntries(message), contents)
+            }
+            Some(Frame::Request(request)) if cx.leads() => self.requests.push(cx, request),
+            // The caller repeats it to the right leader.
+            Some(Frame::Request(_)) => {}
+            Some(Frame::Note(note)) => self.take_note(cx, handover, from, note),
+        }
+    }
+
+    fn take_note(&mut self, cx: &mut Context, handover: &mut Handover, from: NodeId, note: Note) {
+        let links = &mut self.links;
+        match note {
+            Note::ReadIndex { question } => self.reads.begin_for(cx, from, question),
+            Note::ReadIndexIs { question, index } => self.reads.answered(cx, question, index),
+            Note::NeedSnapshot { at_least } => {
+                self.loans
+                    .offer(cx, links, &mut self.compaction, from, at_least)
+            }
+            Note::HaveSnapshot { position } => self.fetch.offered(cx, from, position),
+            Note::SendSnapshot { position, offset } => {
+                self.loans
+                    .begin(cx, &self.compaction, from, position, offset)
+            }
+            Note::Full => self.space.leader_is_full(cx, links, from),
+            Note::HasRoom => self.space.give_way(cx, handover, from),
+            Note::Change(change) if cx.leads() => {
+                let step = changes::lead(cx, handover, &self.directory, &change);
+                links.send_note(cx, from, Note::ChangeIs(change, step));
+            }
+            Note::Change(_) => {}
+            Note::ChangeIs(change, step) => self.changes.answered(change, step),
+            Note::FindMembers => {
+                let addresses = self.directory.addresses(cx);
+                links.send_note(cx, from, Note::MembersAre(addresses));
+            }
+            Note::MembersAre(addresses) => self.directory.hint(addresses),
+        }
+    }
+
+    /// The core has accepted a follower's answer about its log.
+    pub(super) fn answered(&mut self, cx: &mut Context, from: NodeId, result: AppendResult) {
+        self.loans.answered(cx, from, result);
+        // The core offers no snapshot to a voter that has lost its disk. This one makes it stop, and name the remedy.
+        if result == AppendResult::NoBase
+            && cx.state().membership().voters().any(|voter| voter == from)
+        {
+            self.loans.offer(
+                cx,
+                &mut self.links,
+                &mut self.compaction,
+                from,
+                LogPosition::default(),
+            );
+        }
+    }
+
+    fn link_changed(&mut self, cx: &mut Context, peer: NodeId, event: LinkEvent) {
+        match event {
+            LinkEvent::Room(channel, room) => self.links.grant(cx, peer, channel, room),
+            LinkEvent::Broken => {
+                self.links.broken(peer);
+                self.loans.broken(peer);
+                if cx.state().leader() == Some(peer) {
+                    self.repeat(cx);
+                }
+            }
+            LinkEvent::Receiving => {}
+            LinkEvent::Called(_) => self.directory.called(),
+        }
+    }
+
+    fn finished(
+        &mut self,
+        cx: &mut Context,
+        durable: &mut Durable,
+        finished: Finished,
+    ) -> Result<(), Failure> {
+        match finished {
+            Finished::Log(result) => self.log.finished(cx, durable, result),
+            Finished::Applied(applied) => {
+                self.applier.finished(applied);
+                self.requests.follow_time(cx, &self.applier);
+            }
+            Finished::ImageTaken(image, check) => self.compaction.image_taken(cx, image, check),
+            Finished::SnapshotWritten(written) => {
+                let needed = self.loans.positions().map(|position| position.index).min();
+                self.compaction.written(
+                    cx,
+                    &mut self.log,
+                    needed.unwrap_or(LogIndex(u64::MAX)),
+                    written,
+                );
+            }
+            Finished::SnapshotRead(attempt, piece) => {
+                self.loans.read(cx, &mut self.links, attempt, piece)
+            }
+            Finished::Fetched(attempt, fetched) => {
+                return self.fetch.finished(cx, &mut self.links, attempt, fetched);
+            }
+            Finished::Nothing | Finished::Failed(_) | Finished::Persisted => {}
+        }
+        Ok(())
+    }
+
+    /// Continues everything that waits, after all inputs were taken. So the requests of a turn share a proposal.
+    pub(super) fn serve(&mut self, cx: &mut Context) {
+        self.directory.follow_members(cx);
+        self.follow_leader(cx);
+        self.space.measure(cx, &self.log);
+        self.reads.serve(cx, &mut self.links);
+        self.feeds.serve(cx, &mut self.links, &self.log);
+        self.loans.serve(cx, &mut self.links);
+        self.applier.save_if_due(cx);
+        self.compaction
+            .begin_if_due(cx, &self.directory, self.applier.given());
+        self.compaction.prune(
+            cx,
+            self.loans
+                .positions()
+                .chain(self.applier.loading().iter().copied()),
+        );
+        if self.requests.bytes() == 0 {
+        } else if !self.space.has_room() {
+            // A follower without room takes no entries, so it would never see the answer.
+            self.requests.clear();
+            self.space.refuse(cx, &mut self.links);
+        } else if cx.leads() {
+            self.requests.propose(cx, &self.applier);
+        } else {
+            self.requests.forward(cx, &mut self.links);
+        }
+    }
+
+    fn follow_leader(&mut self, cx: &mut Context) {
+        let leader = cx
+            .state()
+            .leader()
+            .map(|leader| (cx.state().current_term(), leader));
+        if leader.is_some() && leader != self.leader {
+            self.leader = leader;
+            self.repeat(cx);
+            if cx.leads() {
+                self.directory.propose_if_changed(cx);
+            }
+        }
+    }
+
+    /// Asks the leader again for everything that has no answer.
+    fn repeat(&mut self, cx: &mut Context) {
+        self.requests.clear();
+        self.reads.repeat();
+        cx.notify(Notice::Caller(News::Repeat));
+    }
+
+    /// The work of each election timeout.
+    pub(super) fn tick(&mut self, cx: &mut Context) {
+        self.links.tick(|id| self.directory.of_peer(id).is_some());
+        self.reads.tick();
+        self.directory.find_members(cx, &mut self.links);
+        cx.notify(Notice::Caller(News::Tick));
+    }
+
+    pub(super) fn change_members(
+        &mut self,
+        cx: &mut Context,
+        handover: &mut Handover,
+        change: &MemberChange,
+    ) -> Step {
+        match cx.leads() {
+            true => changes::lead(cx, handover, &self.directory, change),
+            false => self
+                .changes
+                .ask(cx, &mut self.links, &self.directory, change),
+        }
+    }
+
+    pub(super) fn takes(&self, cx: &Context) -> bool {
+        let backlog = (self.log.unsynced() + self.applier.backlog()).max(self.fetch.unwritten());
+        !cx.node.is_stalled(cx.now)
+            && (cx.leads() || self.space.has_room() && backlog < cx.settings.limits.backlog)
+    }
+
+    pub(super) fn start_log_job(&mut self, cx: &mut Context) {
+        self.log.start_job(cx);
+    }
+
+    pub(super) fn announce_peers(&mut self, cx: &mut Context) {
+        self.directory.announce(cx);
+    }
+
+    pub(super) fn stop(&mut self, cx: &mut Context) {
+        self.log.stop(cx);
+        cx.run(Task::Apply(ApplyTask::Save));
+    }
+
+    pub(super) fn is_installing(&self) -> bool {
+        self.log.is_installing()
+    }
+
+    pub(super) fn is_removed(&self) -> bool {
+        self.directory.is_removed()
+    }
+
+    pub(super) fn founders(&self) -> &[NodeId] {
+        self.directory.founders()
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        let entries: usize = self.log.entries().entries().map(log::size).sum();
+        entries + self.log.unsynced() + self.requests.bytes() + self.fetch.unwritten()
+    }
+
+    pub(super) fn status(&self, cx: &Context) -> LogStatus {
+        let (state, mut addresses) = (cx.state(), self.directory.addresses(cx));
+        let (members, last) = (state.membership(), state.last_log().index);
+        // A follower knows only how far it is itself, once a leader has found an entry of its log to be right. It finds none
+        // if the node has lost its disk.
+        let verified = state.log().filter(|log| log.verified() > LogIndex(0));
+        let own_lag = verified.map(|log| log.leader_commit().0.saturating_sub(log.commit().0));
+        let member = |id| MemberStatus {
+            id,
+            votes: members.voters().any(|voter| voter == id),
+            address: addresses.remove(&id),
+            lacks: cx
+                .progress(id)
+                .map(|it| last.0.saturating_sub(it.matched.0))
+                .or(own_lag.filter(|_| id == cx.id)),
+        };
+        LogStatus {
+            last,
+            commit: state.commit(),
+            applied: self.applier.applied().through,
+            snapshot: self
+                .compaction
+                .newest()
+                .map_or(LogIndex(0), |newest| newest.position.index),
+            bytes: self.log.bytes(),
+            has_room: self.space.has_room(),
+            sync_seconds: self.log.syncs(),
+            refused: self.space.refused(),
+            removed: self.is_removed(),
+            members: members.iter().map(member).collect(),
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! The requests of callers: a follower forwards them, and a leader stamps and proposes them.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::applier::Applier;
+use super::frames::Frame;
+use super::links::Links;
+use crate::member::context::Context;
+use crate::member::packet::Channel;
+use crate::stamp::{Clock, Stamp};
+
+/// How many requests share a proposal at most.
+const MAX_PROPOSED: usize = 256;
+
+pub(super) struct Requests {
+    waiting: VecDeque<Bytes>,
+    bytes: usize,
+    /// The size of this leader's entries that are not committed yet.
+    uncommitted: usize,
+    /// The cluster's time, as this leader continues it.
+    clock: Clock,
+    seed: u64,
+    /// Whether the state machine can read a request.
+    can_read: fn(&[u8]) -> bool,
+}
+
+impl Requests {
+    pub(super) fn new(can_read: fn(&[u8]) -> bool, seed: u64) -> Requests {
+        Requests {
+            waiting: VecDeque::new(),
+            bytes: 0,
+            uncommitted: 0,
+            clock: Clock::new(Duration::ZERO),
+            seed,
+            can_read,
+        }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn push(&mut self, cx: &Context, request: Bytes) {
+        // The caller repeats a request that finds no room.
+        if self.bytes < cx.settings.limits.backlog && !request.is_empty() {
+            self.bytes += request.len();
+            self.waiting.push_back(request);
+        }
+    }
+
+    fn pop(&mut self) -> Option<Bytes> {
+        let request = self.waiting.pop_front()?;
+        self.bytes -= request.len();
+        Some(request)
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.waiting.clear();
+        self.bytes = 0;
+    }
+
+    pub(super) fn begin_to_lead(&mut self, cx: &Context, applier: &Applier) {
+        self.clock = Clock::new(cx.now);
+        self.uncommitted = 0;
+        self.follow_time(cx, applier);
+    }
+
+    /// Entries of earlier leaders may show a later time.
+    pub(super) fn follow_time(&mut self, cx: &Context, applier: &Applier) -> Duration {
+        self.clock.time(applier.applied().time, cx.now)
+    }
+
+    pub(super) fn committed(&mut self, bytes: usize) {
+        self.uncommitted = self.uncommitted.saturating_sub(bytes);
+    }
+
+    pub(super) fn forward(&mut self, cx: &mut Context, links: &mut Links) {
+        let Some(leader) = cx.state().leader().filter(|leader| *leader != cx.id) else {
+            // The callers repeat them to the next leader.
+            return self.clear();
+        };
+        while !self.waiting.is_empty()
+            && links.request_room(cx, leader, Channel::Ordered)
+            && let Some(request) = self.pop()
+        {
+            links.send_frame(cx, leader, &Frame::Request(request));
+        }
+    }
+
+    pub(super) fn propose(&mut self, cx: &mut Context, applier: &Applier) {
+        if cx.node.raft().proposal_refusal().is_some() {
+            return;
+        }
+        let mut contents = Vec::new();
+        while contents.len() < MAX_PROPOSED
+            && self.uncommitted.max(applier.backlog()) < cx.settings.limits.uncommitted
+            && let Some(request) = self.pop()
+        {
+            if !(self.can_read)(&request) {
+                // As an entry, it would stop all members.
+                cx.warn_of_drop("request_unreadable", None);
+                continue;
+            }
+            let stamp = Stamp {
+                time: self.follow_time(cx, applier),
+                seed: self.next_seed(),
+                version: applier.applied().version,
+            };
+            let entry = stamp.entry(&request);
+            self.uncommitted += entry.len();
+            contents.push(Some(entry.into()));
+        }
+        if !contents.is_empty() {
+            // Only a log without a next index refuses them now.
+            let _ = cx.propose(contents);
+        }
+    }
+
+    /// SplitMix64.
+    fn next_seed(&mut self) -> u64 {
+        self.seed = self.seed.wrapping_add(0x9E37_79B9_7F4A_7C15);
+        let mixed = (self.seed ^ (self.seed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
+        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
+        mixed ^ (mixed >> 31)
+    }
+}

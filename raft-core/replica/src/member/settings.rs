@@ -1,0 +1,111 @@
+//! The settings of a member.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft_core::{Config, LogPosition, NodeId};
+
+/// The settings of a [`Member`](super::Member).
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Settings {
+    /// The cluster's name. Files of another cluster are refused.
+    pub cluster: String,
+    /// The id and the timing.
+    pub config: Config,
+    /// Whether this is the first start.
+    pub start: Start,
+    /// Where the others reach this member, if it knows. An address is any text that the host's transport understands.
+    pub address: Option<String>,
+    /// The addresses of other members. They count before those in the log. At the founding, these are the other voters.
+    pub peers: BTreeMap<NodeId, String>,
+    /// Checks the address of a member that is to be added. The error is a text for the operator.
+    pub check_address: fn(&str) -> Result<(), String>,
+    /// Whether a member without peers may get a log as the whole cluster, if its state file names no voters.
+    pub alone: bool,
+    /// A leader hands over to a voter that comes before it in this list, once that voter answers steadily.
+    pub take_back: Vec<NodeId>,
+    /// How long the host may take to end its work before a requested hand-over. `None`: it has no work to end.
+    pub stop_timeout: Option<Duration>,
+    /// How long work may still run after the end of a lease. All members need the same.
+    pub kill_delay: Duration,
+    /// For a member that only elects: the last entry of the host's own log.
+    pub last_log: LogPosition,
+    /// Whether each event and action of the core becomes a [`Notice::Trace`](super::Notice::Trace).
+    pub trace: bool,
+    /// The sizes of the log and of all queues.
+    pub limits: Limits,
+}
+
+/// How a member begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Start {
+    /// The very first start of a founder. A member that has lost its files needs a new id instead.
+    Found,
+    /// The very first start of a member that will be [added](super::MemberChange::Add) to a running cluster.
+    Join,
+    /// Any later start.
+    Restart,
+    /// A later start of a member that only elects, with other voters. All members must have stopped.
+    ReplaceVoters,
+}
+
+impl Settings {
+    /// Settings without addresses, and with the default limits.
+    pub fn new(cluster: impl Into<String>, config: Config, start: Start) -> Settings {
+        Settings {
+            cluster: cluster.into(),
+            config,
+            start,
+            address: None,
+            peers: BTreeMap::new(),
+            check_address: |_| Ok(()),
+            alone: false,
+            take_back: Vec::new(),
+            stop_timeout: None,
+            kill_delay: Duration::ZERO,
+            last_log: LogPosition::default(),
+            trace: false,
+            limits: Limits::default(),
+        }
+    }
+}
+
+/// Sizes in bytes. A simulation makes them tiny, to reach every path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Limits {
+    /// A snapshot is due when the log has grown by this, or by twice the latest snapshot (up to 1 GiB) if that is more. 32 MiB.
+    pub log: u64,
+    /// The entries in one packet, unless a single entry is larger, and a piece of a snapshot. 256 KiB.
+    pub packet: usize,
+    /// Each of these queues: unread packets, requests, entries that wait for the disk or the state machine, and received pieces
+    /// of a snapshot. 16 MiB.
+    pub backlog: usize,
+    /// A leader's entries that are not committed, or not applied. 64 MiB.
+    pub uncommitted: usize,
+}
+
+impl Limits {
+    /// The size of a file of the log, and of the reserve that new commands leave free on the disk.
+    pub fn segment(&self) -> u64 {
+        self.log.min(64 << 20)
+    }
+
+    /// The growth of the log at which the successor of a snapshot of this size is due.
+    pub fn log_after(&self, snapshot: u64) -> u64 {
+        self.log.max(snapshot.saturating_mul(2).min(1 << 30))
+    }
+}
+
+impl Default for Limits {
+    fn default() -> Limits {
+        Limits {
+            log: 32 << 20,
+            packet: 256 << 10,
+            backlog: 16 << 20,
+            uncommitted: 64 << 20,
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! The figures of a member.
+
+use raft_core::{LogIndex, NodeId};
+use serde::{Deserialize, Serialize};
+
+use super::timings::Timings;
+
+/// Counters and sizes of a member.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Stats {
+    /// Whether an operator has paused it.
+    pub paused: bool,
+    /// Whether its host can do the work of a leader.
+    pub fit: bool,
+    /// Whether a hand-over waits for the host to end its work.
+    pub waits_for_host: bool,
+    /// How its campaigns ended.
+    pub elections: Elections,
+    /// How many leaders it has seen.
+    pub leader_changes: u64,
+    /// How long the writes of the state file took.
+    pub sync_seconds: Timings,
+    /// `None` if it only elects.
+    pub log: Option<LogStatus>,
+}
+
+/// The outcomes of a node's campaigns. Each campaign begins with a pre-vote.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Elections {
+    /// Campaigns that the node won.
+    pub won: u64,
+    /// Campaigns that the node gave up: it saw another leader or a higher term, or was paused.
+    pub lost: u64,
+    /// Campaigns that ended without a majority. The next one began at once.
+    pub timeout: u64,
+}
+
+/// The log of a node, and its members.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct LogStatus {
+    /// The last entry.
+    pub last: LogIndex,
+    /// The last committed entry that this node knows.
+    pub commit: LogIndex,
+    /// The last entry that its state machine has applied.
+    pub applied: LogIndex,
+    /// The last entry in its newest snapshot.
+    pub snapshot: LogIndex,
+    /// The size of the log's files.
+    pub bytes: u64,
+    /// Whether the disk has room for more entries. If not, the node takes none.
+    pub has_room: bool,
+    /// How long the writes of the log took.
+    pub sync_seconds: Timings,
+    /// How many requests this leader has refused.
+    pub refused: u64,
+    /// Whether this node was removed from the cluster. It takes no commands.
+    pub removed: bool,
+    /// The members of the cluster, this node included.
+    pub members: Vec<MemberStatus>,
+}
+
+/// A member of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MemberStatus {
+    /// The member.
+    pub id: NodeId,
+    /// Whether it votes. A new member first receives the log.
+    pub votes: bool,
+    /// Where it listens, if this node knows.
+    pub address: Option<String>,
+    /// How many entries it lacks. A leader knows this of all, another node only of itself.
+    pub lacks: Option<u64>,
+}

@@ -1,0 +1,479 @@
+//! The member itself: the order in which it serves the core, its timers and its inputs.
+
+use std::fmt;
+use std::time::Duration;
+
+use raft_core::trace::What;
+use raft_core::{Action, Event, LogAction, Message, Next, Node, NodeId, Report, State};
+use rand_core::Rng;
+use tracing::info;
+
+use super::admin::{Admin, Reply, Step, Token};
+use super::contacts::Contact;
+use super::context::{Contents, Context};
+use super::counters::Counters;
+use super::durable::Durable;
+use super::error::{Failure, OpenError};
+use super::found::{Found, stored};
+use super::handover::Handover;
+use super::inbox::Inbox;
+use super::io::{Input, Notice, Output};
+use super::job::{Done, Finished};
+use super::packet::{Channel, LinkOrder, Packet, Peer};
+use super::replication::Replication;
+use super::settings::Settings;
+use super::stats::Stats;
+use super::view::View;
+
+/// Housekeeping has no timers of its own, and relies on a turn at least this often.
+const LONGEST_WAIT: Duration = Duration::from_secs(1);
+
+/// Every decision of a member of a cluster. See the [module](super) for the loop around it.
+pub struct Member {
+    cx: Context,
+    inbox: Inbox,
+    durable: Durable,
+    handover: Handover,
+    counters: Counters,
+    /// `None` if the member only elects.
+    replication: Option<Box<Replication>>,
+    /// The view that was published last.
+    view: View,
+    is_paused: bool,
+    is_fit: bool,
+    next_tick: Duration,
+    /// Whether anything has happened since the replication was served.
+    has_news: bool,
+    has_stopped: bool,
+}
+
+impl Member {
+    pub(super) fn restore(
+        settings: Settings,
+        found: Found,
+        mut rng: Box<dyn Rng + Send>,
+    ) -> Result<Member, OpenError> {
+        let (config, state, seed) = (settings.config.clone(), found.state, rng.next_u64());
+        let node = match &found.log {
+            Some(log) => Node::restore_with_log(
+                config,
+                state,
+                stored(&log.entries, log.snapshot.as_ref())?,
+                rng,
+            )?,
+            None => Node::without_log(Node::restore(
+                config,
+                found.voters,
+                state,
+                settings.last_log,
+                rng,
+            )?),
+        };
+        let id = settings.config.id();
+        let mut cx = Context {
+            id,
+            settings,
+            node,
+            now: Duration::ZERO,
+            outputs: Default::default(),
+        };
+        cx.trace(|| What::Started {});
+        let mut member = Member {
+            inbox: Inbox::default(),
+            durable: Durable::new(state, found.last_log),
+            handover: Handover::new(&cx.settings),
+            counters: Counters::new(id),
+            replication: found
+                .log
+                .map(|log| Box::new(Replication::new(&cx, log, seed))),
+            view: View {
+                term: state.current_term,
+                voted_for: state.voted_for,
+                ..View::default()
+            },
+            is_paused: false,
+            is_fit: true,
+            next_tick: Duration::ZERO,
+            has_news: true,
+            has_stopped: false,
+            cx,
+        };
+        member.announce_peers();
+        Ok(member)
+    }
+
+    /// Takes any input at any time. It has its effect in the following calls of [`next`](Member::next).
+    pub fn handle(&mut self, input: Input) {
+        if !self.has_stopped && !self.inbox.push(input, self.cx.settings.limits.backlog) {
+            self.cx.count_drop("busy");
+        }
+    }
+
+    /// Whether the member has room for packets of this channel. If not, leave them unread, so that their sender waits.
+    pub fn takes(&self, channel: Channel) -> bool {
+        let has_room = self.inbox.bytes() < self.cx.settings.limits.backlog;
+        channel == Channel::Datagram
+            || has_room
+                && self
+                    .replication
+                    .as_ref()
+                    .is_none_or(|it| it.takes(&self.cx))
+    }
+
+    /// The next duty of the host. `now` reads a clock that never runs back and counts while the machine sleeps. It must not return
+    /// a cached time.
+    pub fn next(&mut self, now: impl Fn() -> Duration) -> Output {
+        loop {
+            if let Some(output) = self.cx.outputs.pop_front() {
+                return output;
+            }
+            if self.has_stopped {
+                return Output::Wait(LONGEST_WAIT);
+            }
+            self.cx.now = now();
+            if let Some(wait) = self.advance().filter(|_| self.cx.outputs.is_empty()) {
+                self.has_news = true;
+                return Output::Wait(wait.min(LONGEST_WAIT));
+            }
+        }
+    }
+
+    /// Does the most urgent thing, or returns how long there is nothing to do.
+    fn advance(&mut self) -> Option<Duration> {
+        if self.durable.is_writing() {
+            return self.wait_for(|input| {
+                matches!(
+                    input,
+                    Input::Done(Done(Finished::Persisted | Finished::Failed(_)))
+                )
+            });
+        }
+        let mut installs = false;
+        if let Some(replication) = &mut self.replication {
+            replication.start_log_job(&mut self.cx);
+            installs = replication.is_installing();
+        }
+        let now = self.cx.now;
+        if !installs && let Some(next) = self.cx.node.next_action(|| now) {
+            self.has_news = true;
+            self.carry_out(next);
+            return None;
+        }
+        self.publish();
+        for (token, reply) in self.handover.take_replies() {
+            self.cx.notify(Notice::Reply(token, reply));
+        }
+        if self.handover.has_ended(&self.cx) {
+            self.stop(Ok(()));
+            return None;
+        }
+        if installs {
+            return self.wait_for(|input| {
+                matches!(
+                    input,
+                    Input::Admin(..) | Input::Done(Done(Finished::Log(_) | Finished::Failed(_)))
+                )
+            });
+        }
+        if self.cx.node.is_stalled(now) {
+            // The log's disk hangs. This member falls silent, so that another one leads.
+            return self.wait_for(|_| true);
+        }
+        // Timers first: a flood of packets must not delay a heartbeat or an election.
+        if self.serve_timer() {
+            return None;
+        }
+        self.wait_for(|_| true)?;
+        if let Some(replication) = &mut self.replication
+            && std::mem::take(&mut self.has_news)
+        {
+            replication.serve(&mut self.cx);
+            return None;
+        }
+        let due = [
+            self.cx.node.deadlines().earliest(),
+            self.handover.deadline(),
+        ];
+        Some(
+            due.into_iter()
+                .flatten()
+                .fold(self.next_tick, Duration::min)
+                .saturating_sub(now),
+        )
+    }
+
+    /// Takes the first input that is wanted now, or returns how long to wait for one.
+    fn wait_for(&mut self, is_wanted: fn(&Input) -> bool) -> Option<Duration> {
+        let Some(input) = self.inbox.take(is_wanted) else {
+            return Some(self.cx.election_timeout());
+        };
+        self.has_news = true;
+        if let Err(failure) = self.take(input) {
+            self.stop(Err(failure));
+        }
+        None
+    }
+
+    /// Returns whether a timer was due.
+    fn serve_timer(&mut self) -> bool {
+        let cx = &mut self.cx;
+        if let Some(event) = cx.node.expire(cx.now) {
+            cx.step(event);
+        } else if self.next_tick <= cx.now {
+            self.next_tick = cx.now + cx.election_timeout();
+            self.has_news = true;
+            if let Some(replication) = &mut self.replication {
+                replication.tick(cx);
+            }
+            self.handover.tick(cx);
+        } else {
+            return self.handover.expire(cx);
+        }
+        true
+    }
+
+    fn take(&mut self, input: Input) -> Result<(), Failure> {
+        let cx = &mut self.cx;
+        match (input, &mut self.replication) {
+            (Input::Admin(token, admin), _) => self.obey(token, admin),
+            (Input::Done(Done(Finished::Failed(failure))), _) => return Err(failure),
+            (Input::Done(Done(Finished::Persisted)), _) => self.durable.persisted(cx),
+            (Input::Packet { packet, .. }, _)
+                if packet.channel() != Channel::Bulk && cx.node.is_stalled(cx.now) => {}
+            (
+                Input::Packet {
+                    from,
+                    packet: Packet::Message(message),
+                },
+                _,
+            ) => self.receive(from, message),
+            (input, Some(replication)) => {
+                return replication.take(cx, input, &mut self.durable, &mut self.handover);
+            }
+            (_, None) => {}
+        }
+        Ok(())
+    }
+
+    fn receive(&mut self, from: NodeId, message: Message) {
+        // A node without a log has no vote to give: it may be a former voter that has lost its disk.
+        if self.cx.is_joining()
+            && matches!(
+                message,
+                Message::RequestVote(_) | Message::RequestPreVote(_)
+            )
+        {
+            return;
+        }
+        let actions = self.cx.step(Event::Receive { from, message });
+        if !actions
+            .iter()
+            .any(|action| matches!(action, Action::Report(Report::Dropped { .. })))
+        {
+            self.handover.note(from, &message, self.cx.now);
+            if let (Message::AppendEntriesResponse(response), Some(replication)) =
+                (message, &mut self.replication)
+            {
+                replication.answered(&mut self.cx, from, response.result);
+            }
+        }
+    }
+
+    fn obey(&mut self, token: Token, admin: Admin) {
+        let (cx, handover) = (&mut self.cx, &mut self.handover);
+        match admin {
+            Admin::ChangeMembers(change) => {
+                let step = match &mut self.replication {
+                    Some(replication) => replication.change_members(cx, handover, &change),
+                    None => Step::Refused("this node has no log".to_owned()),
+                };
+                cx.notify(Notice::Reply(token, Reply::Step(step)));
+            }
+            Admin::Transfer(to) => {
+                let begun = handover.transfer(cx, to);
+                handover.reply(token, begun);
+            }
+            Admin::HandOver(to, work) => {
+                let begun = handover.hand_over(cx, to, work);
+                handover.reply(token, begun);
+            }
+            Admin::SetPaused(is_paused) => self.hold(is_paused, self.is_fit),
+            Admin::SetFit(is_fit) => self.hold(self.is_paused, is_fit),
+            Admin::SetAddresses(peers) => {
+                cx.settings.peers = peers;
+                self.announce_peers();
+            }
+            Admin::SetLastLog(position) => _ = cx.step(Event::LogTailMoved(position)),
+            Admin::ShutDown(work) => handover.shut_down(cx, work),
+            Admin::Abort => handover.end_now(),
+        }
+    }
+
+    /// Lets the member vote without campaigning, or campaign again.
+    fn hold(&mut self, paused: bool, fit: bool) {
+        (self.is_paused, self.is_fit) = (paused, fit);
+        info!(event = "held", node = self.cx.id.0, paused, unfit = !fit);
+        self.cx.step(if paused || !fit {
+            Event::Pause
+        } else {
+            Event::Resume
+        });
+    }
+
+    fn announce_peers(&mut self) {
+        if let Some(replication) = &mut self.replication {
+            return replication.announce_peers(&mut self.cx);
+        }
+        let peers = self.cx.settings.peers.clone().into_iter();
+        let peers = peers.map(|(id, address)| Peer {
+            id,
+            address,
+            is_former: false,
+        });
+        self.cx
+            .outputs
+            .push_back(Output::Link(LinkOrder::Peers(peers.collect())));
+    }
+
+    fn carry_out(&mut self, next: Next<Contents>) {
+        let cx = &mut self.cx;
+        let action = match &next {
+            Next::CarryOut(action) => Some(*action),
+            Next::Write(append, _) => Some(Action::Log(LogAction::Append(*append))),
+            Next::Sync | Next::Wait(_) => None,
+        };
+        if let Some(action) = action {
+            cx.trace(|| What::Action(action));
+            match action {
+                Action::Persist(state) => self.durable.persist(cx, state),
+                Action::Send {
+                    message: Message::AppendEntries(_),
+                    ..
+                }
+                | Action::Log(_)
+                | Action::Timer(_) => {}
+                Action::Send { to, message } => cx.send(to, Packet::Message(message)),
+                Action::Leadership(change) => self.handover.carry_out(cx, change),
+                Action::Report(report) => {
+                    self.handover.report(&action);
+                    self.counters.report(cx, report);
+                }
+            }
+        }
+        // At once: the next action may tell a peer that the lease has ended, or that an entry is committed.
+        match action {
+            Some(Action::Leadership(_)) => self.publish(),
+            Some(Action::Log(LogAction::Commit { through }))
+                if self.view.tenure.is_some_and(|it| it.term == through.term) =>
+            {
+                // A leader that has committed an entry of its own term knows all that is committed.
+                self.view.committed = Some((through.term, through.index));
+                cx.outputs.push_back(Output::Publish(self.view));
+            }
+            _ => {}
+        }
+        if let Some(replication) = &mut self.replication
+            && let Err(failure) = replication.carry_out(&mut self.cx, next, &mut self.durable)
+        {
+            self.stop(Err(failure));
+        }
+    }
+
+    fn publish(&mut self) {
+        let mut view = View {
+            tenure: self.handover.tenure,
+            lost: self.handover.lost,
+            lease: self.cx.node.lease().term_and_end(),
+            handing_over: self.handover.is_under_way(),
+            removed: self.replication.as_ref().is_some_and(|it| it.is_removed()),
+            ..self.view
+        };
+        let state = self.cx.state();
+        if self.durable.holds(state.hard_state()) {
+            view.voted_for = state.voted_for();
+            (view.role, view.term, view.leader) = (
+                state.role().kind(),
+                state.current_term(),
+                self.cx.known_leader(),
+            );
+        }
+        if view != self.view {
+            self.counters.leader_is(view.term, view.leader);
+            self.view = view;
+            self.cx.outputs.push_back(Output::Publish(view));
+        }
+    }
+
+    fn stop(&mut self, result: Result<(), Failure>) {
+        self.has_stopped = true;
+        self.view = View {
+            tenure: None,
+            lease: None,
+            handing_over: false,
+            ..self.view
+        };
+        self.cx.outputs.push_back(Output::Publish(self.view));
+        if let Some(replication) = &mut self.replication {
+            replication.stop(&mut self.cx);
+        }
+        if result.is_ok() {
+            self.cx.trace(|| What::Stopped {});
+        }
+        self.cx.outputs.push_back(Output::Stop(result));
+    }
+
+    /// The settings.
+    pub fn settings(&self) -> &Settings {
+        &self.cx.settings
+    }
+
+    /// The state of the core. It may be ahead of the disk.
+    pub fn state(&self) -> &State {
+        self.cx.state()
+    }
+
+    /// The latest view.
+    pub fn view(&self) -> &View {
+        &self.view
+    }
+
+    /// The voters that founded the cluster. A member that has not joined yet knows none.
+    pub fn founders(&self) -> Vec<NodeId> {
+        match &self.replication {
+            Some(replication) => replication.founders().to_vec(),
+            None => self.state().membership().voters().collect(),
+        }
+    }
+
+    /// The answers of a peer, if it was heard.
+    pub fn contact(&self, peer: NodeId) -> Option<&Contact> {
+        self.handover.contacts.get(peer)
+    }
+
+    /// The bytes of the entries, requests and packets that the member holds. This walks through the log.
+    pub fn memory(&self) -> usize {
+        self.inbox.bytes() + self.replication.as_ref().map_or(0, |it| it.memory())
+    }
+
+    /// Counters and sizes, for a status or for metrics.
+    pub fn stats(&self) -> Stats {
+        Stats {
+            paused: self.is_paused,
+            fit: self.is_fit,
+            waits_for_host: self.handover.waits_for_host(),
+            elections: self.counters.elections,
+            leader_changes: self.counters.leader_changes,
+            sync_seconds: self.durable.syncs,
+            log: self.replication.as_ref().map(|it| it.status(&self.cx)),
+        }
+    }
+}
+
+impl fmt::Debug for Member {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Member")
+            .field("id", &self.cx.id)
+            .field("view", &self.view)
+            .finish_non_exhaustive()
+    }
+}

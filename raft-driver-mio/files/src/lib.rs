@@ -1,0 +1,226 @@
+//! The file calls of a member on Unix. [`raft_replica::files`] decides about every write and sync.
+
+use std::fs::{self, DirBuilder, OpenOptions, TryLockError};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, PoisonError, RwLock};
+
+use raft_replica::files::{Dir, File, StoreError};
+
+/// A state directory. A lock keeps other processes out until this is dropped or [closed](StateDir::close), or the process
+/// ends. Files have mode 0600, folders 0700.
+#[derive(Debug)]
+pub struct StateDir {
+    path: PathBuf,
+    lock: RwLock<Option<fs::File>>,
+}
+
+impl StateDir {
+    /// Locks a directory, and creates it if it is missing.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Locked`] if another process holds the directory, or an error of the system.
+    pub fn create(path: &Path) -> Result<Arc<StateDir>, StoreError> {
+        create_with_parents(path).map_err(failed("create directory", path))?;
+        is_file(&path.join("state"))?;
+        StateDir::lock(path)
+    }
+
+    /// Locks a directory that holds a state.
+    ///
+    /// # Errors
+    ///
+    /// As for [`create`](StateDir::create), and [`StoreError::Absent`]. No lock file is made then.
+    pub fn open(path: &Path) -> Result<Arc<StateDir>, StoreError> {
+        let state = path.join("state");
+        if !is_file(&state)? {
+            return Err(StoreError::Absent(state));
+        }
+        StateDir::lock(path)
+    }
+
+    fn lock(directory: &Path) -> Result<Arc<StateDir>, StoreError> {
+        let path = directory.join("lock");
+        is_file(&path)?;
+        let file = options()
+            .create(true)
+            .truncate(false)
+            .open(&path)
+            .map_err(failed("open", &path))?;
+        match file.try_lock() {
+            Ok(()) => Ok(Arc::new(StateDir {
+                path: directory.to_owned(),
+                lock: RwLock::new(Some(file)),
+            })),
+            Err(TryLockError::WouldBlock) => Err(StoreError::Locked(path)),
+            Err(TryLockError::Error(error)) => Err(failed("lock", &path)(error)),
+        }
+    }
+
+    /// Releases the lock. A thread that still writes a snapshot can then neither open nor rename a file.
+    pub fn close(&self) {
+        if let Some(lock) = self
+            .lock
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take()
+        {
+            // A child between fork and exec shares the open file, and would keep the lock.
+            let _ = lock.unlock();
+        }
+    }
+
+    fn while_locked<T>(
+        &self,
+        name: &str,
+        call: impl FnOnce(&Path) -> io::Result<T>,
+    ) -> io::Result<T> {
+        match &*self.lock.read().unwrap_or_else(PoisonError::into_inner) {
+            Some(_) => call(&self.path(name)),
+            None => Err(io::Error::other("the member has stopped")),
+        }
+    }
+}
+
+impl Drop for StateDir {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
+impl Dir for StateDir {
+    fn path(&self, name: &str) -> PathBuf {
+        match name {
+            "" => self.path.clone(),
+            name => self.path.join(name),
+        }
+    }
+
+    fn open(&self, name: &str) -> io::Result<Box<dyn File>> {
+        let file = self.while_locked(name, |path| match options().open(path) {
+            // A state file or a snapshot from a backup may be read-only, and is never written in place.
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => fs::File::open(path),
+            opened => opened,
+        })?;
+        Ok(Box::new(OpenFile(file)))
+    }
+
+    fn create(&self, name: &str) -> io::Result<Box<dyn File>> {
+        // If the old file stays, the next call tells.
+        let _ = self.remove(name);
+        let file = self.while_locked(name, |path| options().create_new(true).open(path))?;
+        Ok(Box::new(OpenFile(file)))
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.while_locked(from, |from| fs::rename(from, self.path(to)))
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.while_locked(name, |path| fs::remove_file(path))
+    }
+
+    fn list(&self, folder: &str) -> io::Result<Vec<String>> {
+        match self.path(folder).read_dir() {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+            entries => entries?
+                .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
+                .collect(),
+        }
+    }
+
+    fn create_folder(&self, folder: &str) -> io::Result<()> {
+        self.while_locked(folder, create_folder)
+    }
+
+    fn sync(&self, folder: &str) -> io::Result<()> {
+        fs::File::open(self.path(folder))?.sync_all()
+    }
+
+    fn free(&self) -> io::Result<u64> {
+        let disk = rustix::fs::statvfs(&self.path)?;
+        Ok(match disk.f_blocks {
+            0 => u64::MAX,
+            _ => disk.f_bavail.saturating_mul(disk.f_frsize),
+        })
+    }
+}
+
+#[derive(Debug)]
+struct OpenFile(fs::File);
+
+impl File for OpenFile {
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read_at(buffer, offset)
+    }
+
+    fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.0.write_all_at(bytes, offset)
+    }
+
+    fn length(&self) -> io::Result<u64> {
+        Ok(self.0.metadata()?.len())
+    }
+
+    fn truncate(&self, length: u64) -> io::Result<()> {
+        self.0.set_len(length)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.0.sync_data()
+    }
+
+    fn drop_cache(&self) -> io::Result<()> {
+        #[cfg(target_os = "linux")]
+        rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::DontNeed)?;
+        Ok(())
+    }
+}
+
+fn options() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.read(true).write(true).mode(0o600);
+    options
+}
+
+fn failed(action: &'static str, path: &Path) -> impl Fn(io::Error) -> StoreError {
+    move |error| StoreError::Io(path.to_owned(), action, error)
+}
+
+fn create_folder(path: &Path) -> io::Result<()> {
+    match DirBuilder::new().mode(0o700).create(path) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
+        made => made,
+    }
+}
+
+/// Creates a directory and its parents durably, if they are missing.
+fn create_with_parents(path: &Path) -> io::Result<()> {
+    if path.is_dir() {
+        return Ok(());
+    }
+    let parent = match path.parent() {
+        Some(parent) if !parent.as_os_str().is_empty() => parent,
+        Some(_) | None => Path::new("."),
+    };
+    create_with_parents(parent)?;
+    create_folder(path)?;
+    fs::File::open(parent)?.sync_all()
+}
+
+/// Whether there is a regular file, or a link to one. Anything else is an error: to open a FIFO blocks for ever.
+fn is_file(path: &Path) -> Result<bool, StoreError> {
+    let not_a_file = |kind| StoreError::NotAFile(path.to_owned(), kind);
+    match (path.metadata(), path.symlink_metadata()) {
+        (Ok(found), _) if found.is_file() => Ok(true),
+        (Ok(found), _) if found.is_dir() => Err(not_a_file("a directory")),
+        (Ok(_), _) => Err(not_a_file("a FIFO, a socket or a device")),
+        (Err(error), Ok(_)) if error.kind() == ErrorKind::NotFound => {
+            Err(not_a_file("a link to a missing file"))
+        }
+        (Err(error), _) if error.kind() == ErrorKind::NotFound => Ok(false),
+        (Err(error), _) => Err(failed("look for", path)(error)),
+    }
+}

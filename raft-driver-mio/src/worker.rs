@@ -1,0 +1,55 @@
+//! A thread for one lane of jobs.
+
+use std::sync::mpsc::{Sender, channel};
+use std::thread::{Builder, JoinHandle};
+
+use crate::error::StartError;
+
+/// The stack of threads that read or write a state, in bytes. Serde recurses, and only the pages in use take memory.
+pub(crate) const STACK: usize = 64 << 20;
+
+/// Does work in order. A drop waits until all work is done.
+pub(crate) struct Worker<T> {
+    work: Option<Sender<T>>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl<T: Send + 'static> Worker<T> {
+    pub(crate) fn start(
+        name: &str,
+        run: impl FnMut(T) + Send + 'static,
+    ) -> Result<Self, StartError> {
+        let (work, queue) = channel();
+        let thread = Builder::new()
+            .name(name.to_owned())
+            .stack_size(STACK)
+            .spawn(move || queue.into_iter().for_each(run));
+        let thread = thread.map_err(|error| StartError::System("a thread", error))?;
+        Ok(Worker {
+            work: Some(work),
+            thread: Some(thread),
+        })
+    }
+
+    /// A drop does not wait for this worker.
+    pub(crate) fn detached(mut self) -> Self {
+        self.thread = None;
+        self
+    }
+
+    /// False if the thread has panicked.
+    pub(crate) fn send(&self, work: T) -> bool {
+        self.work
+            .as_ref()
+            .is_some_and(|queue| queue.send(work).is_ok())
+    }
+}
+
+impl<T> Drop for Worker<T> {
+    fn drop(&mut self) {
+        self.work = None;
+        if let Some(thread) = self.thread.take() {
+            let _ = thread.join();
+        }
+    }
+}
