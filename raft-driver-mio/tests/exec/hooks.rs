@@ -7,7 +7,7 @@ use std::process::Command;
 use raft_driver_mio::control::{Request, client};
 use rustix::process::Signal;
 
-use crate::common::hosts::{Hosts, Node};
+use crate::common::hosts::{Hosts, Node, leader};
 use crate::common::wait_until;
 
 /// A hook that writes its notification to the ledger, and then runs the script `then`.
@@ -112,11 +112,7 @@ fn a_hand_over_waits_for_on_follower_and_the_next_node_starts_at_once() {
             .collect();
         Some((words[0], words[1]))
     };
-    wait_until("each node could take over", || {
-        nodes
-            .iter()
-            .all(|node| node.status().is_some_and(|status| status.fit))
-    });
+    leader(&nodes);
     wait_until("a leader", || leads(&hosts).is_some());
     let (first, term) = leads(&hosts).expect("a leader");
     let index = usize::try_from(first - 1).expect("an index");
@@ -150,9 +146,9 @@ fn without_on_follower_the_successor_is_not_told_that_all_work_has_ended() {
     ] {
         let hosts = Hosts::new(2);
         let mut nodes = [1, 2].map(|id| hosts.start(id, options));
-        let leads = |node: &Node| node.log().contains("event=lease_gained");
-        wait_until("a leader", || nodes.iter().any(leads));
-        nodes.sort_by_key(|node| !leads(node));
+        // Only a follower that has the log can take over.
+        let first = leader(&nodes);
+        nodes.sort_by_key(|node| node.id != first);
         let [leader, successor] = &nodes;
         if transfer {
             let request = Request::Transfer { to: None };

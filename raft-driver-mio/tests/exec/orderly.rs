@@ -4,11 +4,14 @@ use raft_driver_mio::control::Request;
 use raft_driver_mio::raft_core::NodeId;
 use rustix::process::Signal;
 
-use crate::common::hosts::{Hosts, Node, ready};
+use crate::common::hosts::{Hosts, Node, leader};
 use crate::common::wait_until;
 
 fn three(hosts: &Hosts) -> Vec<Node> {
-    ready((1..=3).map(|id| hosts.start_instance(id, &[])))
+    let members: Vec<Node> = (1..=3).map(|id| hosts.start_instance(id, &[])).collect();
+    // Only a follower that has the log can take over.
+    leader(&members);
+    members
 }
 
 #[test]

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::duel::{deliver, heartbeat};
 use super::impostor::Impostor;
 use crate::common::PATIENCE;
-use crate::common::cluster::{Cluster, status};
+use crate::common::cluster::{Cluster, status, when_free};
 use raft_driver_mio::raft_core::{NodeId, RoleKind, Term};
-use raft_driver_mio::{Handle, MAX_DATAGRAM, Status};
+use raft_driver_mio::{Handle, MAX_DATAGRAM, Status, start};
 
 /// Pseudo-random numbers.
 fn numbers(seed: u64) -> impl FnMut() -> u64 {
@@ -24,7 +24,11 @@ fn garbage(count: usize) -> Vec<Vec<u8>> {
     let mut next = numbers(1);
     let mut datagram = |_| {
         let length = usize::try_from(next() % (2 * MAX_DATAGRAM as u64)).expect("small");
-        (0..length).map(|_| next() as u8).collect()
+        let mut bytes = vec![0; length];
+        for part in bytes.chunks_mut(8) {
+            part.copy_from_slice(&next().to_le_bytes()[..part.len()]);
+        }
+        bytes
     };
     (0..count).map(&mut datagram).collect()
 }
@@ -155,7 +159,12 @@ fn replayed_heartbeats_do_not_reach_a_restarted_node() {
     node.abort();
     node.join().expect("an end");
 
-    let node = me.start(false);
+    // As a witness it sends no requests for votes, which would count as answers below.
+    let node = when_free(|| {
+        let mut settings = me.settings(false);
+        settings.options.witness = true;
+        start(settings)
+    });
     let stranger = UdpSocket::bind("127.0.0.1:0").expect("the loopback");
     let replayed = vec![recording; 1_000];
     deliver(&node, &stranger, &replayed);

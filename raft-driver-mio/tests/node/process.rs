@@ -13,7 +13,9 @@ use raft_driver_mio::raft_core::NodeId;
 use raft_driver_mio::{Settings, StartError, Status};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::common::hosts::{Hosts, Node, Process, finish, output, raft, stderr, take_leader};
+use crate::common::hosts::{
+    Hosts, Node, Process, finish, leader, output, raft, stderr, take_leader,
+};
 use crate::common::{PATIENCE, wait_until};
 
 #[test]
@@ -25,7 +27,7 @@ fn a_killed_leader_is_replaced_and_sigterm_hands_over() {
     first.signal(Signal::KILL);
     assert_eq!(first.wait(), None);
 
-    let (mut second, next) = take_leader(&mut nodes);
+    let (second, next) = take_leader(&mut nodes);
     assert!(next > term, "{next} is not above {term}");
     // The state is there, and the stale control socket does no harm.
     let again = hosts.start(first.id, &[]);
@@ -37,12 +39,15 @@ fn a_killed_leader_is_replaced_and_sigterm_hands_over() {
         &format!("leader={}", second.id),
     ]);
 
+    nodes.extend([again, second]);
+    // Only a follower that has the log can take over.
+    leader(&nodes);
+    let (mut second, _) = take_leader(&mut nodes);
     second.signal(Signal::TERM);
     assert_eq!(second.wait(), Some(0));
     let lost = second.line(&["event=leadership_lost"]);
     assert!(lost.contains("reason=transfer"), "{lost}");
     assert!(!second.state_dir.join("control.sock").exists());
-    nodes.push(again);
     let (mut third, last) = take_leader(&mut nodes);
     assert!(last > next);
     // Jobs that asked for the lease may still run there.
@@ -61,6 +66,7 @@ fn a_second_signal_ends_a_node_that_waits_for_a_successor() {
     let hosts = Hosts::new(3);
     let start = |id| hosts.start(id, &["--init", "--election-timeout=5s", "--prefer=1,2,3"]);
     let mut nodes: Vec<_> = (1..=3).map(start).collect();
+    leader(&nodes);
     let (mut first, _) = take_leader(&mut nodes);
     // The successor never answers, so the node would wait for the election timeout.
     nodes.iter().for_each(|node| node.signal(Signal::STOP));

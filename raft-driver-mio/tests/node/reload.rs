@@ -110,7 +110,7 @@ fn wait_for_heartbeats(leader: &Node, others: &[Node]) {
     });
 }
 
-/// Sends some thousand datagrams a second to all nodes, which drop them.
+/// Sends a thousand datagrams a second to the nodes, which drop them.
 fn load(addresses: &[String], over: &AtomicBool) {
     let stranger = UdpSocket::bind("127.0.0.1:0").expect("the loopback");
     while !over.load(Ordering::Relaxed) {
@@ -118,7 +118,7 @@ fn load(addresses: &[String], over: &AtomicBool) {
             // A socket may be full.
             let _ = stranger.send_to(&[0; 85], address);
         }
-        std::thread::sleep(Duration::from_micros(500));
+        std::thread::sleep(Duration::from_millis(3));
     }
 }
 

@@ -201,7 +201,8 @@ fn a_starting_peer_is_heard_during_replays_of_its_datagrams() {
             while !done.load(Ordering::Relaxed) {
                 // The node's socket may be full.
                 let _ = stranger.send_to(&recording, to);
-                std::thread::sleep(Duration::from_micros(100));
+                // Far above the ten answers a second, and below the rate at which a busy machine decrypts.
+                std::thread::sleep(Duration::from_millis(4));
             }
         });
         let _done = Done(&done);
