@@ -162,6 +162,18 @@ pub trait StateMachine {
     fn needs(_command: &Self::Command) -> u32 {
         1
     }
+
+    /// Whether a command never makes the state larger. A cluster whose disks are full still takes such commands, so that its users
+    /// can make room.
+    fn shrinks(_command: &Self::Command) -> bool {
+        false
+    }
+
+    /// The size of the state in any unit, if it is known at once. When it falls by a quarter, the member gives the disk space back
+    /// within seconds. Without it, that happens with the next snapshot.
+    fn size_hint(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// The place of a command in the log. It is the same on every member.

@@ -440,9 +440,20 @@ impl Member {
     /// The voters that founded the cluster. A member that has not joined yet knows none.
     pub fn founders(&self) -> Vec<NodeId> {
         match &self.replication {
-            Some(replication) => replication.founders().to_vec(),
+            Some(replication) => replication.directory().founders().to_vec(),
             None => self.state().membership().voters().collect(),
         }
+    }
+
+    /// Where the others reach this member, by its settings or by the log.
+    pub fn address(&self) -> Option<&str> {
+        let stored = || self.replication.as_ref()?.directory().stored(self.cx.id);
+        self.cx
+            .settings
+            .address
+            .as_ref()
+            .or_else(stored)
+            .map(String::as_str)
     }
 
     /// The answers of a peer, if it was heard.

@@ -32,7 +32,7 @@ struct Record {
 }
 
 #[derive(Default)]
-pub(super) struct Directory {
+pub(crate) struct Directory {
     committed: Record,
     /// The records as of later entries.
     pending: VecDeque<(LogIndex, Record)>,
@@ -126,7 +126,7 @@ impl Directory {
         }
     }
 
-    pub(super) fn founders(&self) -> &[NodeId] {
+    pub(crate) fn founders(&self) -> &[NodeId] {
         &self.committed.founders
     }
 
@@ -155,7 +155,7 @@ impl Directory {
     }
 
     /// The address of a node in the log.
-    pub(super) fn stored(&self, id: NodeId) -> Option<&String> {
+    pub(crate) fn stored(&self, id: NodeId) -> Option<&String> {
         self.latest().addresses.get(&id)
     }
 

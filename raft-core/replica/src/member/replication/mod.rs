@@ -385,8 +385,8 @@ impl Replication {
         self.directory.is_removed()
     }
 
-    pub(super) fn founders(&self) -> &[NodeId] {
-        self.directory.founders()
+    pub(super) fn directory(&self) -> &Directory {
+        &self.directory
     }
 
     pub(super) fn memory(&self) -> usize {
