@@ -14,7 +14,7 @@ pub enum CommandError {
     /// The command has not run, and never will.
     #[error("the command has not run: {0}")]
     Refused(Refusal),
-    /// The command may have run. Ask for its [answer](Session::answer) later, with the ticket. There is none if the members have forgotten
+    /// The command may have run. Ask for its [answer](crate::Session::answer) later, with the ticket. There is none if the members have forgotten
     /// the session, because it was idle for an hour.
     #[error("the command may have run or not")]
     Unknown(Option<Ticket>),
