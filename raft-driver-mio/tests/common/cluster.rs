@@ -30,7 +30,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Binds the sockets of nodes 1, 2, ... before any of them starts, so that no other process takes their ports.
     pub(crate) fn bind(count: u64, ip: &str) -> Option<Cluster> {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = super::directory();
         let key = dir.path().join("key");
         Keyring::write_new(&key).expect("a key");
         let keys = Keyring::read(&key).expect("a key");

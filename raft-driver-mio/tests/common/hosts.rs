@@ -120,7 +120,7 @@ pub(crate) struct Hosts {
 impl Hosts {
     /// The founders are 1 to `count`. Further nodes can join them.
     pub(crate) fn new(count: u64) -> Hosts {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = super::directory();
         Keyring::write_new(&dir.path().join("key")).expect("a key");
         Hosts {
             dir,

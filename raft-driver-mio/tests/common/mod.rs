@@ -11,6 +11,9 @@ use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use rustix::fs::{StatVfsMountFlags, statvfs};
+use tempfile::TempDir;
+
 /// The longest wait before a test fails. No machine that works takes so long.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -24,6 +27,19 @@ pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
         let pause = (waited / 4).clamp(Duration::from_micros(200), Duration::from_millis(40));
         std::thread::sleep(pause);
     }
+}
+
+/// A directory for nodes, in memory if there is room and hooks may run there. On a busy disk one sync can outlast a lease.
+pub(crate) fn directory() -> TempDir {
+    const MEMORY: &str = "/dev/shm";
+    // Only Linux has that directory, and a name for this flag.
+    const NO_EXEC: StatVfsMountFlags = StatVfsMountFlags::from_bits_retain(8);
+    let suits = statvfs(MEMORY).is_ok_and(|system| {
+        system.f_bavail.saturating_mul(system.f_frsize) >= 2 << 30
+            && !system.f_flag.contains(NO_EXEC)
+    });
+    let in_memory = suits.then(|| tempfile::tempdir_in(MEMORY).ok()).flatten();
+    in_memory.unwrap_or_else(|| tempfile::tempdir().expect("a directory"))
 }
 
 /// Loopback addresses that no other test has, in any process, so that a test can name ports before it binds them.
