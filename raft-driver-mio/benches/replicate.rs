@@ -1,7 +1,7 @@
 //! Proposals a second, and how long one takes: three members on this machine, and 1, 50 and 1,000 callers.
 //!
 //! ```sh
-//! cargo bench -p raft-driver-mio --bench replicate
+//! cargo bench --profile dist -p raft-driver-mio --bench replicate
 //! ```
 //!
 //! Beside it stands the disk's sync alone: a file that grows by 4 KiB at a time. At the end a member comes back that lacks 1 GB.

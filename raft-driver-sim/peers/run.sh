@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds both, measures both and prints the tables of README.md. Needs Rust and valgrind.
+# Builds both, measures both and prints the tables of raft-core/docs/performance.md. Needs Rust and valgrind.
 set -euo pipefail
 cd "$(dirname "$0")"
 

@@ -16,7 +16,7 @@ use raft_core::{
 };
 
 #[allow(unused_imports, reason = "for the comparison")]
-pub(crate) use replicate::{Applied, COMPACT_AFTER, ENTRY, KEEP};
+pub(crate) use replicate::{Applied, COMPACT_AFTER, KEEP, payload};
 pub(crate) use split_mix::SplitMix64;
 
 /// The units and their descriptions. A number at the end is the number of nodes, or of entries.

@@ -1,33 +1,38 @@
-//! Replication among three nodes through `raft_core::Node`. Logs are in memory. A message takes a single entry along by value,
-//! and more of them in a new buffer.
+//! Replication among three nodes through `raft_core::Node`. Logs are in memory.
+//!
+//! Each entry is a shared buffer of its own, and each message a new list of them, as in crate `raft`. A cheaper payload
+//! would make the comparison measure the payload.
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use raft_core::{
     Action, Append, Config, Event, HardState, LogAction, LogIndex, Membership, Message, Next, Node,
     NodeId, Options, Payload, StoredLog, Timer,
 };
-use smallvec::SmallVec;
 
 use super::SplitMix64;
 
 const NODES: u64 = 3;
 
 /// The length of an entry in bytes.
-pub(crate) const ENTRY: usize = 16;
+const ENTRY: usize = 16;
 
 /// Nodes compact their logs after so many entries, and keep the last ones.
 pub(crate) const COMPACT_AFTER: u64 = 1_024;
 pub(crate) const KEEP: u64 = 128;
 
-type Entry = [u8; ENTRY];
+/// The payload of both sides of the comparison.
+pub(crate) fn payload(number: u64) -> Bytes {
+    vec![number as u8; ENTRY].into()
+}
 
 /// The entries of a proposal or of a message.
-struct Entries(SmallVec<[Entry; 1]>);
+struct Entries(Vec<Bytes>);
 
 impl Payload for Entries {
     fn blank() -> Self {
-        Entries(SmallVec::from([Entry::default()]))
+        Entries(vec![Bytes::new()])
     }
 
     fn len(&self) -> u32 {
@@ -39,11 +44,11 @@ impl Payload for Entries {
     }
 }
 
-/// The log of a driver, behind a compacted entry.
+/// The log of a driver, after a compacted entry.
 #[derive(Default)]
 struct Log {
     base: u64,
-    entries: Vec<Entry>,
+    entries: Vec<Bytes>,
 }
 
 impl Log {
@@ -51,9 +56,9 @@ impl Log {
         (index - self.base) as usize
     }
 
-    fn append(&mut self, append: &Append, new: &[Entry]) {
+    fn append(&mut self, append: &Append, new: Entries) {
         self.entries.truncate(self.place(append.after.0));
-        self.entries.extend_from_slice(new);
+        self.entries.extend(new.0);
     }
 
     /// The entries that travel beside a message.
@@ -62,9 +67,9 @@ impl Log {
             Message::AppendEntries(request) if request.entries.count > 0 => {
                 let first = self.place(request.prev_log.index.0);
                 let count = request.entries.count as usize;
-                Entries(SmallVec::from_slice(&self.entries[first..][..count]))
+                Entries(self.entries[first..][..count].to_vec())
             }
-            _ => Entries(SmallVec::new()),
+            _ => Entries(Vec::new()),
         }
     }
 
@@ -110,7 +115,7 @@ pub(crate) fn replicate(batch: u64, count: u64) {
     let mut cluster = Cluster::led();
     let mut proposed = 0;
     for _ in 0..count {
-        let entries = (proposed..proposed + batch).map(|number| [number as u8; ENTRY]);
+        let entries = (proposed..proposed + batch).map(payload);
         let entries = Entries(entries.collect());
         let leader = &mut cluster.replicas[0];
         assert!(
@@ -173,7 +178,7 @@ impl Cluster {
                         let entries = log.entries_of(&message);
                         self.queue.push((index, to, message, entries));
                     }
-                    Next::Write(append, entries) => log.append(&append, &entries.0),
+                    Next::Write(append, entries) => log.append(&append, entries),
                     Next::Sync => node.synced(),
                     Next::CarryOut(Action::Log(LogAction::Commit { through })) => {
                         let through = through.index.0;

@@ -10,7 +10,7 @@ use raft::storage::MemStorage;
 use raft::{Config, RawNode, StateRole};
 use slog::{Discard, Logger, o};
 
-use crate::ours::{Applied, COMPACT_AFTER, ENTRY, KEEP};
+use crate::ours::{Applied, COMPACT_AFTER, KEEP, payload};
 
 /// Does one unit of work `count` times, and says whether there is such a unit. The units are
 /// `ours::UNITS`; what an end of part one is has no counterpart.
@@ -63,7 +63,7 @@ fn replicate(batch: u64, count: u64) {
         message.set_msg_type(MessageType::MsgPropose);
         message.from = 1;
         let entry = |number| Entry {
-            data: vec![number as u8; ENTRY].into(),
+            data: payload(number),
             ..Entry::default()
         };
         message.set_entries((proposed..proposed + batch).map(entry).collect());

@@ -13,7 +13,8 @@ fn main() -> ExitCode {
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match arguments[..] {
         [] => {
-            for (unit, _) in ours::UNITS {
+            // Crate `raft` has no counterpart of some units.
+            for (unit, _) in ours::UNITS.iter().filter(|(unit, _)| theirs::run(unit, 0)) {
                 let [ours, theirs] = [ours::run, theirs::run].map(|run| nanoseconds(unit, run));
                 println!("{unit} {ours:.0} {theirs:.0}");
             }
