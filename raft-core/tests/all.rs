@@ -6,4 +6,5 @@ mod contract;
 mod examples;
 mod links;
 mod log;
+mod readme;
 mod rules;

@@ -1,19 +1,35 @@
-//! Links in the documentation lead to files that exist, and to functions and headings that exist there.
+//! Links in the documentation lead to files that exist, and to functions and headings that exist there. Every
+//! page can be reached from the README.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The Markdown files of the top level, of each crate and of its `docs/`.
-fn pages() -> Vec<PathBuf> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let crates = ["raft-core", "raft-driver-mio", "raft-driver-sim", "fuzz"];
-    let folders = crates.map(|name| [root.join(name), root.join(name).join("docs")]);
-    let folders = folders.into_iter().flatten().chain([root.to_owned()]);
-    let files = folders.filter_map(|folder| fs::read_dir(folder).ok());
-    let files = files.flatten().map(|entry| entry.unwrap().path());
-    files
-        .filter(|path| path.extension().is_some_and(|extension| extension == "md"))
-        .collect()
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("..")
+        .canonicalize()
+        .unwrap()
+}
+
+/// The Markdown files of the top level, and all those below the crates.
+fn pages() -> BTreeSet<PathBuf> {
+    let entries = |folder: &Path| {
+        fs::read_dir(folder)
+            .unwrap()
+            .map(|entry| entry.unwrap().path())
+    };
+    let is_ours = |path: &PathBuf| path.is_file() || path.join("Cargo.toml").exists();
+    let mut paths: Vec<_> = entries(&root()).filter(is_ours).collect();
+    let mut pages = BTreeSet::new();
+    while let Some(path) = paths.pop() {
+        if path.is_dir() && !path.ends_with("target") {
+            paths.extend(entries(&path));
+        } else if path.extension().is_some_and(|extension| extension == "md") {
+            pages.insert(path);
+        }
+    }
+    pages
 }
 
 /// The text and the target of each link outside code blocks.
@@ -38,6 +54,20 @@ fn has_heading(page: &str, anchor: &str) -> bool {
         let text = text.replace(|it: char| !it.is_alphanumeric() && !" -_".contains(it), "");
         text.replace(' ', "-") == anchor
     })
+}
+
+#[test]
+fn links_lead_from_the_readme_to_every_page() {
+    let mut unreached = pages();
+    let mut targets = vec![root().join("README.md")];
+    while let Some(path) = targets.pop() {
+        if unreached.remove(&path) {
+            let page = fs::read_to_string(&path).unwrap();
+            let files = links(&page).filter_map(|(_, target)| target.split('#').next());
+            targets.extend(files.filter_map(|file| path.with_file_name(file).canonicalize().ok()));
+        }
+    }
+    assert!(unreached.is_empty(), "no link leads to {unreached:#?}");
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod key;
 mod node;
 #[cfg(feature = "cli")]
 mod operator;
+mod readme;
 #[cfg(feature = "cli")]
 mod released;
 mod store;

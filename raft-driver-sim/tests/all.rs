@@ -8,6 +8,7 @@ mod kv;
 mod lab;
 mod log;
 mod pictures;
+mod readme;
 mod replicated;
 mod scenarios;
 mod swarm;

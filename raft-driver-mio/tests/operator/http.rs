@@ -238,7 +238,9 @@ fn slow_and_many_clients_block_neither_the_node_nor_others() {
         let mut stream = connect(&at);
         let _ = stream.write_all(b"GET /metrics HTTP/1.1\r\n\r\n");
     }
-    wait_until("another client is served", || converse(&at, b"GET /leader HTTP/1.1\r\n\r\n").starts_with("HTTP/1.1 200"));
+    wait_until("another client is served", || {
+        converse(&at, b"GET /leader HTTP/1.1\r\n\r\n").starts_with("HTTP/1.1 200")
+    });
     // All were disconnected, because there are fewer slots.
     let mut first_of_them = &silent[0];
     assert_eq!(first_of_them.read(&mut [0]).unwrap_or(0), 0);

@@ -156,7 +156,13 @@ fn a_member_stays_while_the_others_have_no_majority() {
     let (dead, other) = (first % 3 + 1, (first + 1) % 3 + 1);
     nodes[dead as usize - 1].kill();
     // The leader counts rounds, not seconds: an election timeout has 40.
-    let round = || nodes[first as usize - 1].status().expect("a status").round.0;
+    let round = || {
+        nodes[first as usize - 1]
+            .status()
+            .expect("a status")
+            .round
+            .0
+    };
     let killed = round();
     wait_until("the leader misses the dead node", || round() > killed + 45);
     wait_until("the command has the reason before its timeout", || {
