@@ -25,9 +25,11 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! An [`Observer`], such as [`Trace`], sees every event and action. [`check`] tests a replicated state machine of your own.
+//! An [`Observer`], such as [`Trace`], sees every event and action. A [`cluster`] runs whole members, with their files, snapshots
+//! and clients. [`check`] tests a replicated state machine of your own in one.
 
 mod checker;
+pub mod cluster;
 pub mod explore;
 mod former;
 pub mod lab;

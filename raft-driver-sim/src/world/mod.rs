@@ -20,11 +20,11 @@ use crate::checker::{Checker, Violation};
 use crate::random::{Random, Stream};
 use crate::settings::Settings;
 use crate::time::{LocalTime, Time};
-use clock::Clock;
+pub(crate) use clock::Clock;
 use disk::Disk;
 use log::LogDisk;
 use machine::{Machine, Process};
-use network::Network;
+pub(crate) use network::Network;
 use queue::{Due, Queue};
 
 pub use clock::ClockRate;

@@ -64,6 +64,18 @@ impl Network {
         self.link(from, to).conditions = conditions;
     }
 
+    /// Draws the delay of bytes in an ordered channel. A loss costs a round trip more.
+    pub(crate) fn stream_delay(&mut self, from: usize, to: usize) -> Duration {
+        let conditions = self.link(from, to).conditions.unwrap_or(self.requests);
+        let trips = if self.random.chance(conditions.loss) {
+            3
+        } else {
+            1
+        };
+        let (least, most) = (nanos(conditions.delay_min), nanos(conditions.delay_max));
+        Duration::from_nanos(self.random.between(least, most)) * trips
+    }
+
     /// Draws the delays of the copies of a message as it is sent. A later cut does not affect messages under way.
     #[inline]
     pub(crate) fn copies(&mut self, from: usize, to: usize, message: &Message) -> Copies {

@@ -97,7 +97,7 @@ impl<S: Storage> Inline<S> {
     pub fn next(&mut self, now: impl Fn() -> Duration) -> Output {
         loop {
             match self.member.next(&now) {
-                Output::Run(job) if !self.deferred.contains(&job.lane()) => self.run(job),
+                Output::Run(job) if !self.deferred.contains(&job.lane()) => _ = self.run(job),
                 Output::Notice(Notice::Read(token, index)) => self.await_entry(token, index),
                 Output::Notice(Notice::Caller(News::Removed)) => self.stop(Refusal::Removed),
                 Output::Notice(Notice::Caller(news)) => news.pass_to(&mut self.caller, now()),
@@ -114,10 +114,12 @@ impl<S: Storage> Inline<S> {
         }
     }
 
-    /// Runs a job of a [deferred](Inline::defer) lane.
-    pub fn run(&mut self, job: Job) {
+    /// Runs a job of a [deferred](Inline::defer) lane. Returns the outcomes of the entries that it has applied, for a host whose
+    /// clients have [sessions](crate::Session) of their own.
+    pub fn run(&mut self, job: Job) -> Vec<crate::Outcome<S::Answer>> {
         if job.lane() != Lane::Apply {
-            return self.member.handle(Input::Done(self.disk.run(job)));
+            self.member.handle(Input::Done(self.disk.run(job)));
+            return Vec::new();
         }
         let (done, outcomes) = self.machine.run(job);
         self.member.handle(Input::Done(done));
@@ -128,6 +130,7 @@ impl<S: Storage> Inline<S> {
             }
         }
         self.release_reads();
+        outcomes.list
     }
 
     /// Runs a command once on all members. It is repeated without a time limit until it has an [answer](Inline::next_answer).

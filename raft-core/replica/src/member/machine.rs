@@ -28,7 +28,7 @@ pub struct Machine<S: StateMachine> {
 #[derive(Debug)]
 #[must_use = "callers wait for these"]
 pub struct Outcomes<A> {
-    list: Vec<Outcome<A>>,
+    pub(super) list: Vec<Outcome<A>>,
     is_reloaded: bool,
 }
 

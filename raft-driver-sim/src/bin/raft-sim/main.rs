@@ -11,6 +11,7 @@ mod bench;
 mod explore;
 mod files;
 mod lab;
+mod members;
 mod run;
 mod scenarios;
 mod scorecard;

@@ -12,6 +12,7 @@ use raft_driver_sim::swarm::{Failure, Passed, Swarm};
 use serde_json::json;
 
 use crate::files::{self, in_file, quoted, read_json};
+use crate::members::{Campaign, explain};
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
@@ -36,11 +37,21 @@ pub(crate) struct Arguments {
     /// Repeat the run of such a file.
     #[arg(long, value_name = "FILE", value_parser = files::path(), conflicts_with_all = ["seed", "runs", "nodes", "json", "failure"])]
     replay: Option<PathBuf>,
+    /// Run whole members, with files, snapshots and clients, in place of bare cores.
+    #[arg(long, conflicts_with_all = ["nodes", "failure", "replay"])]
+    members: bool,
+    /// With --members: run seeds until N cluster-hours are simulated.
+    #[arg(long, value_name = "N", requires = "members", conflicts_with = "runs")]
+    hours: Option<u32>,
+    /// With --members: print the faults of one seed, and write its timeline to a page.
+    #[arg(long, value_name = "FILE", value_parser = files::path(), requires = "members", conflicts_with_all = ["runs", "hours"])]
+    html: Option<PathBuf>,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> ExitCode {
     let passed = match &arguments.replay {
         Some(file) => replay(file, arguments.trace),
+        None if arguments.members => campaign_of_members(arguments),
         None => campaign(arguments),
     };
     match passed {
@@ -51,6 +62,19 @@ pub(crate) fn run(arguments: &Arguments) -> ExitCode {
             ExitCode::from(2)
         }
     }
+}
+
+fn campaign_of_members(arguments: &Arguments) -> Result<bool, String> {
+    if let Some(page) = &arguments.html {
+        explain(arguments.seed, page)?;
+    }
+    let (mut campaign, mut runs) = (Campaign::default(), 0);
+    while runs < arguments.runs || campaign.hours() < arguments.hours.unwrap_or(0).into() {
+        campaign.run(arguments.seed.wrapping_add(runs), arguments.trace);
+        runs += 1;
+    }
+    campaign.report(arguments.seed, cpu_time(), arguments.json);
+    Ok(campaign.has_passed())
 }
 
 fn run_one(swarm: &Swarm, trace: bool) -> Result<Passed, Failure> {

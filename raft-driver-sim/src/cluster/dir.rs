@@ -1,0 +1,387 @@
+//! A state directory in memory, which tells apart the cache and the stable storage.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use raft_replica::files::{Dir, File};
+
+use super::content::Content;
+use crate::random::Random;
+
+/// The simulated disk of a member. A clone is the same disk.
+#[derive(Clone, Debug)]
+pub struct SimDir(Arc<Mutex<Volume>>);
+
+/// The number of the content that each name has.
+type Names = BTreeMap<String, u64>;
+
+#[derive(Debug)]
+struct Volume {
+    contents: BTreeMap<u64, Content>,
+    created: u64,
+    names: Names,
+    stable_names: Names,
+    unsynced: Vec<Renaming>,
+    capacity: u64,
+    /// The bytes that are left, while another program takes all space that becomes free.
+    spare: Option<u64>,
+    /// How many calls have changed or synced something.
+    calls: u64,
+    failing_call: Option<u64>,
+    /// The process is dead from this call on.
+    fatal_call: Option<u64>,
+    has_refused: bool,
+    random: Random,
+}
+
+/// An atomic change of names in one folder.
+#[derive(Debug)]
+struct Renaming {
+    folder: String,
+    removed: Option<String>,
+    added: Option<(String, u64)>,
+}
+
+impl Renaming {
+    fn apply(&self, names: &mut Names) {
+        if let Some(name) = &self.removed {
+            names.remove(name);
+        }
+        names.extend(self.added.clone());
+    }
+}
+
+/// The folder of a file, and its name there.
+fn split(name: &str) -> (&str, &str) {
+    name.rsplit_once('/').unwrap_or(("", name))
+}
+
+impl Volume {
+    fn is_dead(&self) -> bool {
+        self.fatal_call.is_some_and(|call| call < self.calls)
+    }
+
+    fn begin_call(&mut self) -> io::Result<()> {
+        let fails = self.failing_call == Some(self.calls);
+        self.calls += 1;
+        if fails || self.is_dead() {
+            self.has_refused = true;
+            return Err(io::Error::other("the simulated disk fails"));
+        }
+        Ok(())
+    }
+
+    fn used(&self) -> u64 {
+        let kept = self.contents.values().filter(|it| it.users > 0);
+        kept.map(|it| it.bytes().len() as u64).sum()
+    }
+
+    fn free(&self) -> u64 {
+        let free = self.capacity.saturating_sub(self.used());
+        free.min(self.spare.unwrap_or(u64::MAX))
+    }
+
+    fn find(&self, name: &str) -> io::Result<u64> {
+        Ok(*self.names.get(name).ok_or(ErrorKind::NotFound)?)
+    }
+
+    fn content(&mut self, number: u64) -> &mut Content {
+        self.contents.entry(number).or_default()
+    }
+
+    fn create(&mut self, name: &str) -> io::Result<u64> {
+        if let Some((folder, _)) = name.rsplit_once('/') {
+            self.find(folder)?;
+        }
+        self.created += 1;
+        self.rename(None, Some((name, self.created)))?;
+        Ok(self.created)
+    }
+
+    fn rename(&mut self, removed: Option<&str>, added: Option<(&str, u64)>) -> io::Result<()> {
+        self.begin_call()?;
+        let mut folder = "";
+        for name in removed.into_iter().chain(added.map(|(name, _)| name)) {
+            folder = split(name).0;
+            if let Some(number) = self.names.remove(name) {
+                self.content(number).users -= 1;
+            }
+        }
+        if let Some((name, number)) = added {
+            self.names.insert(name.to_owned(), number);
+            self.content(number).users += 1;
+        }
+        self.unsynced.push(Renaming {
+            folder: folder.to_owned(),
+            removed: removed.map(str::to_owned),
+            added: added.map(|(name, number)| (name.to_owned(), number)),
+        });
+        Ok(())
+    }
+
+    /// Frees the contents that not even a power cut brings back.
+    fn sweep(&mut self) {
+        let added = self
+            .unsynced
+            .iter()
+            .filter_map(|it| Some(&it.added.as_ref()?.1));
+        let named = added.chain(self.stable_names.values());
+        self.contents
+            .retain(|number, it| it.users > 0 || named.clone().any(|it| it == number));
+    }
+}
+
+impl SimDir {
+    /// An empty disk without a limit.
+    pub fn new(random: Random) -> Self {
+        SimDir(Arc::new(Mutex::new(Volume {
+            contents: BTreeMap::new(),
+            created: 0,
+            names: Names::new(),
+            stable_names: Names::new(),
+            unsynced: Vec::new(),
+            capacity: u64::MAX,
+            spare: None,
+            calls: 0,
+            failing_call: None,
+            fatal_call: None,
+            has_refused: false,
+            random,
+        })))
+    }
+
+    fn volume(&self) -> MutexGuard<'_, Volume> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn handle(&self, number: u64) -> Box<dyn File> {
+        self.volume().content(number).users += 1;
+        Box::new(Handle(self.clone(), number))
+    }
+
+    /// The bytes of all files, also of removed ones that are still open.
+    pub fn used(&self) -> u64 {
+        self.volume().used()
+    }
+
+    /// The name and the length of each file whose name begins with `prefix`.
+    pub fn files(&self, prefix: &str) -> Vec<(String, u64)> {
+        let volume = self.volume();
+        let names = volume
+            .names
+            .iter()
+            .filter(|(name, _)| name.starts_with(prefix));
+        names
+            .map(|(name, number)| (name.clone(), volume.contents[number].bytes().len() as u64))
+            .collect()
+    }
+
+    /// Sets the size of the disk in bytes.
+    pub fn set_capacity(&self, bytes: u64) {
+        self.volume().capacity = bytes;
+    }
+
+    /// Another program takes all but `spare` bytes, and all space that becomes free.
+    pub fn fill(&self, spare: u64) {
+        self.volume().spare = Some(spare);
+    }
+
+    /// After this many calls that change or sync something, one call fails.
+    pub fn fail_after(&self, calls: u64) {
+        let mut volume = self.volume();
+        volume.failing_call = Some(volume.calls + calls);
+    }
+
+    /// Ends [`fill`](Self::fill) and [`fail_after`](Self::fail_after).
+    pub fn end_faults(&self) {
+        let mut volume = self.volume();
+        (volume.spare, volume.failing_call) = (None, None);
+    }
+
+    /// Flips a bit in a file whose name begins with `prefix`, and returns the name. The last write to a segment of the log is spared,
+    /// because damage there cannot be told from a torn write.
+    pub fn flip_bit(&self, prefix: &str) -> Option<String> {
+        let files = self.files(prefix);
+        let volume = &mut *self.volume();
+        let (name, _) = files.get(volume.random.below(files.len() as u64) as usize)?;
+        let content = volume.contents.get_mut(&volume.names[name])?;
+        content
+            .flip(name.starts_with("log/"), &mut volume.random)
+            .then(|| name.clone())
+    }
+
+    /// Whether a file has a flipped bit.
+    pub fn is_damaged(&self) -> bool {
+        self.volume().contents.values().any(Content::is_damaged)
+    }
+
+    /// Flips those bits back.
+    pub fn undo_damage(&self) {
+        self.volume()
+            .contents
+            .values_mut()
+            .for_each(Content::undo_damage);
+    }
+
+    /// Loses the contents and names that were not synced: all of them, or a drawn part.
+    pub fn cut_power(&self, loses_all: bool) {
+        let volume = &mut *self.volume();
+        for renaming in std::mem::take(&mut volume.unsynced) {
+            if !loses_all && volume.random.below(2) == 0 {
+                renaming.apply(&mut volume.stable_names);
+            }
+        }
+        let mut names = volume.stable_names.clone();
+        names.retain(|name, _| {
+            !name.contains('/') || volume.stable_names.contains_key(split(name).0)
+        });
+        for (number, content) in &mut volume.contents {
+            let count = |names: &Names| names.values().filter(|it| *it == number).count();
+            content.users = content.users + count(&names) - count(&volume.names);
+            content.cut_power((!loses_all).then_some(&mut volume.random));
+        }
+        (volume.stable_names, volume.names) = (names.clone(), names);
+        volume.sweep();
+    }
+
+    /// After this many calls, no further one has an effect. Returns the number of calls so far.
+    pub(super) fn die_after(&self, calls: Option<u64>) -> u64 {
+        let mut volume = self.volume();
+        volume.fatal_call = calls.map(|calls| volume.calls + calls);
+        volume.calls
+    }
+
+    /// Whether an injected fault has failed a call since the last question.
+    pub(super) fn take_refusal(&self) -> bool {
+        std::mem::take(&mut self.volume().has_refused)
+    }
+}
+
+impl Dir for SimDir {
+    fn path(&self, name: &str) -> PathBuf {
+        name.into()
+    }
+
+    fn open(&self, name: &str) -> io::Result<Box<dyn File>> {
+        let number = self.volume().find(name)?;
+        Ok(self.handle(number))
+    }
+
+    fn create(&self, name: &str) -> io::Result<Box<dyn File>> {
+        let number = self.volume().create(name)?;
+        Ok(self.handle(number))
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        let mut volume = self.volume();
+        let number = volume.find(from)?;
+        volume.rename(Some(from), Some((to, number)))
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        let mut volume = self.volume();
+        volume.find(name)?;
+        volume.rename(Some(name), None)
+    }
+
+    fn list(&self, folder: &str) -> io::Result<Vec<String>> {
+        let volume = self.volume();
+        let names = volume.names.keys().map(|name| split(name));
+        Ok(names
+            .filter(|it| it.0 == folder)
+            .map(|it| it.1.to_owned())
+            .collect())
+    }
+
+    fn create_folder(&self, folder: &str) -> io::Result<()> {
+        let mut volume = self.volume();
+        volume
+            .find(folder)
+            .or_else(|_| volume.create(folder))
+            .map(drop)
+    }
+
+    fn sync(&self, folder: &str) -> io::Result<()> {
+        let volume = &mut *self.volume();
+        volume.begin_call()?;
+        for renaming in volume.unsynced.extract_if(.., |it| it.folder == folder) {
+            renaming.apply(&mut volume.stable_names);
+        }
+        volume.sweep();
+        Ok(())
+    }
+
+    fn free(&self) -> io::Result<u64> {
+        Ok(self.volume().free())
+    }
+}
+
+#[derive(Debug)]
+struct Handle(SimDir, u64);
+
+impl Drop for Handle {
+    fn drop(&mut self) {
+        self.0.volume().content(self.1).users -= 1;
+    }
+}
+
+impl File for Handle {
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+        let mut volume = self.0.volume();
+        let rest = volume.content(self.1).bytes().get(offset as usize..);
+        io::Read::read(&mut rest.unwrap_or_default(), buffer)
+    }
+
+    fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        let mut volume = self.0.volume();
+        let was_dead = volume.is_dead();
+        let mut result = volume.begin_call();
+        let mut count = match result {
+            Ok(()) => bytes.len() as u64,
+            Err(_) if was_dead => return result,
+            Err(_) => volume.random.below(bytes.len() as u64),
+        };
+        let length = volume.content(self.1).bytes().len() as u64;
+        let room = volume.free().saturating_add(length).saturating_sub(offset);
+        if count > room {
+            // A disk that the member has filled itself is no excuse for a stop.
+            volume.has_refused |= volume.spare.is_some();
+            (count, result) = (room, Err(ErrorKind::StorageFull.into()));
+        }
+        let growth = (offset + count).saturating_sub(length);
+        volume.spare = volume.spare.map(|spare| spare.saturating_sub(growth));
+        volume
+            .content(self.1)
+            .write(offset as usize, &bytes[..count as usize]);
+        result
+    }
+
+    fn length(&self) -> io::Result<u64> {
+        Ok(self.0.volume().content(self.1).bytes().len() as u64)
+    }
+
+    fn truncate(&self, length: u64) -> io::Result<()> {
+        let mut volume = self.0.volume();
+        volume.begin_call()?;
+        volume.content(self.1).truncate(length as usize);
+        Ok(())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        let mut volume = self.0.volume();
+        let result = volume.begin_call();
+        match result {
+            Ok(()) => volume.content(self.1).sync(),
+            Err(_) if volume.is_dead() => {}
+            Err(_) => volume.content(self.1).fail_sync(),
+        }
+        result
+    }
+
+    fn drop_cache(&self) -> io::Result<()> {
+        self.0.volume().content(self.1).drop_cache();
+        Ok(())
+    }
+}

@@ -1,0 +1,190 @@
+//! A simulated machine, and the jobs and timers of its process.
+
+use core::ops::RangeInclusive;
+use core::time::Duration;
+use std::collections::VecDeque;
+
+use raft_core::NodeId;
+use raft_replica::member::{Input, Job, Lane, LinkEvent, Packet, Settings, View};
+
+use super::dir::SimDir;
+use crate::random::{Random, Stream};
+use crate::time::{LocalTime, Time, nanos};
+use crate::world::Clock;
+
+pub(super) const NEVER: Time = Time::from_nanos(u64::MAX);
+pub(super) const LANES: [Lane; 5] = [
+    Lane::State,
+    Lane::Log,
+    Lane::Apply,
+    Lane::Image,
+    Lane::Transfer,
+];
+
+/// How a process dies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Crash {
+    /// The machine goes on, and keeps its cache.
+    Kill,
+    /// All contents and names that were not synced are lost.
+    PowerCut,
+    /// A drawn part of them is lost.
+    TornPowerCut,
+}
+
+/// When a process dies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Moment {
+    /// In the next job of this lane that writes: after this many changes and syncs, or at its end.
+    InJob(Lane, u64),
+    /// The same in its next start.
+    InStart(u64),
+    /// After it has sent this many packets, and one more.
+    AfterSends(u64),
+}
+
+/// The counters of a node, over all its starts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Counts {
+    /// Attempts to start.
+    pub starts: u32,
+    /// Sent packets, other than the responses of the core.
+    pub requests: u64,
+    /// The bytes of all sent packets.
+    pub bytes: u64,
+    /// Received pieces of snapshots and of long frames.
+    pub pieces: u64,
+    /// Snapshots that were received to their end.
+    pub snapshots: u64,
+}
+
+impl Counts {
+    pub(super) fn received(&mut self, input: &Input) {
+        match input {
+            Input::Packet {
+                packet: Packet::BulkEnded { complete: true },
+                ..
+            } => self.snapshots += 1,
+            Input::Packet {
+                packet: Packet::Bulk(_),
+                ..
+            }
+            | Input::Link {
+                event: LinkEvent::Receiving,
+                ..
+            } => self.pieces += 1,
+            _ => {}
+        }
+    }
+}
+
+pub(super) struct Host {
+    pub(super) settings: Settings,
+    pub(super) dir: SimDir,
+    pub(super) clock: Clock,
+    pub(super) counts: Counts,
+    pub(super) doom: Option<(Moment, Crash)>,
+    /// The latest view, while the process exists.
+    pub(super) view: Option<View>,
+    /// The nodes whose addresses the member has told its transport.
+    pub(super) peers: Vec<NodeId>,
+    /// Why the last process stopped by itself, or did not start.
+    pub(super) error: Option<String>,
+    pub(super) is_paused: bool,
+    /// Whether the member has stopped, and only its jobs go on.
+    pub(super) is_stopping: bool,
+    pub(super) wake: Time,
+    pub(super) stalled: [bool; LANES.len()],
+    pub(super) durations: [RangeInclusive<Duration>; LANES.len()],
+    jobs: [VecDeque<Job>; LANES.len()],
+    /// When the first job of each lane ends.
+    ends: [Time; LANES.len()],
+    random: Random,
+}
+
+impl Host {
+    pub(super) fn new(settings: Settings, jobs: &RangeInclusive<Duration>, seed: u64) -> Self {
+        let stream = Stream::Disk {
+            index: settings.config.id().0 as usize,
+        };
+        let mut random = Random::new(seed, stream);
+        Host {
+            settings,
+            dir: SimDir::new(Random::new(!seed, stream)),
+            clock: Clock::new(LocalTime::from_nanos(random.below(1 << 40))),
+            counts: Counts::default(),
+            doom: None,
+            view: None,
+            peers: Vec::new(),
+            error: None,
+            is_paused: false,
+            is_stopping: false,
+            wake: NEVER,
+            stalled: [false; LANES.len()],
+            durations: LANES.map(|_| jobs.clone()),
+            jobs: Default::default(),
+            ends: [NEVER; LANES.len()],
+            random,
+        }
+    }
+
+    pub(super) fn runs(&self) -> bool {
+        self.view.is_some() && !self.is_paused
+    }
+
+    pub(super) fn local_time(&self, now: Time) -> Duration {
+        Duration::from_nanos(self.clock.read(now).as_nanos())
+    }
+
+    /// When a job ends or the member's wait is over.
+    pub(super) fn due(&self) -> Time {
+        if !self.runs() {
+            return NEVER;
+        }
+        let mut due = self.wake;
+        for lane in 0..LANES.len() {
+            if self.ends[lane] < due && !self.stalled[lane] {
+                due = self.ends[lane];
+            }
+        }
+        due
+    }
+
+    pub(super) fn push_job(&mut self, job: Job, now: Time) {
+        let lane = job.lane() as usize;
+        self.jobs[lane].push_back(job);
+        if self.jobs[lane].len() == 1 {
+            self.begin_job(lane, now);
+        }
+    }
+
+    fn begin_job(&mut self, lane: usize, now: Time) {
+        let range = &self.durations[lane];
+        let duration = self
+            .random
+            .between(nanos(*range.start()), nanos(*range.end()));
+        self.ends[lane] = now + Duration::from_nanos(duration);
+    }
+
+    /// Takes a job whose time is over. It has all its effects now.
+    pub(super) fn pop_job(&mut self, now: Time) -> Option<Job> {
+        let lane = (0..LANES.len()).find(|it| self.ends[*it] <= now && !self.stalled[*it])?;
+        self.ends[lane] = NEVER;
+        if self.jobs[lane].len() > 1 {
+            self.begin_job(lane, now);
+        }
+        self.jobs[lane].pop_front()
+    }
+
+    pub(super) fn has_finished(&self) -> bool {
+        self.is_stopping && self.jobs.iter().all(VecDeque::is_empty)
+    }
+
+    pub(super) fn end_process(&mut self) {
+        (self.view, self.doom, self.is_paused, self.is_stopping) = (None, None, false, false);
+        (self.jobs, self.ends) = (Default::default(), [NEVER; LANES.len()]);
+    }
+}

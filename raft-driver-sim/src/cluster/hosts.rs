@@ -1,0 +1,385 @@
+//! Carries out the outputs of members. Nothing here depends on the state machine, so it is compiled once.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use raft_core::trace::What;
+use raft_core::{ConfigError, LogIndex, Membership, NodeId, Term};
+use raft_replica::member::{
+    Input, Job, Lane, LinkOrder, Member, Notice, Output, Packet, Reply, Settings, Start, Token,
+    View,
+};
+
+use super::dir::SimDir;
+use super::failure::{Failure, Promise};
+use super::host::{Counts, Crash, Host, Moment, NEVER};
+use super::packets::Packets;
+use super::safety::Safety;
+use super::setup::Setup;
+use super::transport::{Transport, Wires};
+use crate::random::{Random, Stream};
+use crate::time::Time;
+use crate::world::{Network, Observation, ObservedFault, Observer};
+
+/// More outputs than these, at one moment, are an endless loop.
+const MAX_OUTPUTS: u32 = 1_000_000;
+
+/// The machines and the network of a [`Cluster`](super::Cluster), with their faults.
+///
+/// Methods with a [`NodeId`] panic if there is no such machine.
+pub struct Hosts<'a> {
+    pub(super) setup: Setup,
+    pub(super) hosts: Vec<Host>,
+    pub(super) wires: Wires,
+    pub(super) transport: Box<dyn Transport>,
+    pub(super) replies: BTreeMap<Token, Reply>,
+    pub(super) failure: Option<Failure>,
+    safety: Safety,
+    observer: Option<&'a mut dyn Observer>,
+    seed: u64,
+    outputs: u32,
+}
+
+/// A member with any state machine.
+pub(super) trait Process {
+    fn member(&self) -> &Member;
+    fn handle(&mut self, input: Input);
+    fn next(&mut self, now: Duration) -> Output;
+}
+
+impl<'a> Hosts<'a> {
+    pub(super) fn new(
+        setup: &Setup,
+        seed: u64,
+        observer: Option<&'a mut dyn Observer>,
+    ) -> Result<Self, ConfigError> {
+        let nodes = setup.nodes();
+        let ids: Vec<NodeId> = (0..nodes as u64).map(NodeId).collect();
+        Membership::new(&ids)?;
+        let mut hosts = Vec::new();
+        for id in ids {
+            let mut settings = setup.settings(id)?;
+            settings.trace = observer.is_some();
+            hosts.push(Host::new(settings, &setup.jobs, seed));
+        }
+        let random = Random::new(seed, Stream::Network);
+        Ok(Hosts {
+            setup: setup.clone(),
+            hosts,
+            wires: Wires {
+                now: Time::default(),
+                network: Network::new(nodes, setup.network, setup.network, random),
+                bandwidths: vec![vec![setup.bandwidth; nodes]; nodes],
+                woken: 0,
+            },
+            transport: Box::new(Packets::new(setup)),
+            replies: BTreeMap::new(),
+            failure: None,
+            safety: Safety::default(),
+            observer,
+            seed,
+            outputs: 0,
+        })
+    }
+
+    /// The true time.
+    pub fn now(&self) -> Time {
+        self.wires.now
+    }
+
+    /// The time on a node's clock.
+    pub fn local_time(&self, node: NodeId) -> Duration {
+        self.host(node).local_time(self.now())
+    }
+
+    /// The ids of all machines.
+    pub fn node_ids(&self) -> impl Iterator<Item = NodeId> + Clone + use<> {
+        (0..self.hosts.len() as u64).map(NodeId)
+    }
+
+    /// The view that a node has published. `None` while it is down.
+    pub fn view(&self, node: NodeId) -> Option<&View> {
+        self.host(node).view.as_ref()
+    }
+
+    /// The winner of the latest election, if it still leads.
+    pub fn leader(&self) -> Option<NodeId> {
+        let (_, leader) = self.leaders().last_key_value()?;
+        self.view(*leader)?.tenure.map(|_| *leader)
+    }
+
+    /// The winners of all elections so far.
+    pub fn leaders(&self) -> &BTreeMap<Term, NodeId> {
+        self.safety.leaders()
+    }
+
+    /// The disk of a node.
+    pub fn disk(&self, node: NodeId) -> &SimDir {
+        &self.host(node).dir
+    }
+
+    /// The counters of a node.
+    pub fn counts(&self, node: NodeId) -> Counts {
+        self.host(node).counts
+    }
+
+    /// Why a node has stopped by itself, or has not started.
+    pub fn error(&self, node: NodeId) -> Option<&str> {
+        self.host(node).error.as_deref()
+    }
+
+    /// The settings for the next start of a node.
+    pub fn settings_mut(&mut self, node: NodeId) -> &mut Settings {
+        &mut self.host_mut(node).settings
+    }
+
+    /// Takes the latest reply to an [operator's request](super::Cluster::admin).
+    pub fn reply(&mut self, token: Token) -> Option<Reply> {
+        self.replies.remove(&token)
+    }
+
+    /// A failure at this moment of this run.
+    pub fn broken(&self, promise: Promise, explanation: String) -> Failure {
+        Failure {
+            promise,
+            explanation,
+            time: self.now(),
+            seed: self.seed,
+        }
+    }
+
+    pub(super) fn host(&self, node: NodeId) -> &Host {
+        &self.hosts[node.0 as usize]
+    }
+
+    pub(super) fn host_mut(&mut self, node: NodeId) -> &mut Host {
+        &mut self.hosts[node.0 as usize]
+    }
+
+    fn fail(&mut self, promise: Promise, explanation: String) {
+        let failure = self.broken(promise, explanation);
+        self.failure.get_or_insert(failure);
+    }
+
+    pub(super) fn observe(&mut self, node: NodeId, observation: Observation<'_>) {
+        if let Some(observer) = &mut self.observer {
+            observer.observe(self.wires.now, node, observation);
+        }
+    }
+
+    /// Lets time pass until a node needs a turn, perhaps after a job.
+    pub(super) fn next_turn(&mut self, until: Time) -> Option<(NodeId, Option<Job>)> {
+        loop {
+            while self.wires.woken != 0 {
+                let node = NodeId(self.wires.woken.trailing_zeros().into());
+                self.wires.woken &= self.wires.woken - 1;
+                if self.host(node).runs() {
+                    return Some((node, None));
+                }
+            }
+            let (mut due, mut first) = (self.transport.due().unwrap_or(NEVER), None);
+            for (id, host) in (0..).zip(&self.hosts) {
+                let time = host.due();
+                if time < due {
+                    (due, first) = (time, Some(NodeId(id)));
+                }
+            }
+            if due.min(until) > self.now() {
+                (self.wires.now, self.outputs) = (due.min(until), 0);
+            }
+            let now = self.now();
+            match first {
+                _ if due > until || due == NEVER => return None,
+                Some(node) => return Some((node, self.host_mut(node).pop_job(now))),
+                None => self.transport.advance(&mut self.wires),
+            }
+        }
+    }
+
+    /// Runs a job of a lane, or a start. Returns whether the process has survived it.
+    pub(super) fn survives(
+        &mut self,
+        node: NodeId,
+        lane: Option<Lane>,
+        work: &mut dyn FnMut(),
+    ) -> bool {
+        let (calls, crash) = match self.host(node).doom {
+            Some((Moment::InJob(doomed, calls), crash)) if lane == Some(doomed) => (calls, crash),
+            Some((Moment::InStart(calls), crash)) if lane.is_none() => (calls, crash),
+            _ => {
+                work();
+                return true;
+            }
+        };
+        let before = self.disk(node).die_after(Some(calls));
+        work();
+        let survives = self.disk(node).die_after(None) == before && lane != Some(Lane::Apply);
+        if !survives {
+            self.crash(node, crash);
+        }
+        survives
+    }
+
+    /// The generator for a new process.
+    pub(super) fn begin_start(&mut self, node: NodeId) -> Random {
+        let host = self.host_mut(node);
+        host.dir.take_refusal();
+        host.error = None;
+        host.counts.starts += 1;
+        let (index, starts) = (node.0 as usize, host.counts.starts);
+        Random::new(self.seed, Stream::Node { index, starts })
+    }
+
+    pub(super) fn started(&mut self, node: NodeId, member: &Member) {
+        let host = self.host_mut(node);
+        host.view = Some(*member.view());
+        if std::mem::replace(&mut host.settings.start, Start::Restart) == Start::Restart {
+            self.observe(node, Observation::Fault(ObservedFault::Restart));
+        }
+        self.transport
+            .start(&mut self.wires, node.0 as usize, member);
+        self.wires.wake(node.0 as usize);
+        if let Err(explanation) = self.safety.started(node, member.state()) {
+            self.fail(Promise::Durable, explanation);
+        }
+    }
+
+    /// A member does not start, or stops by itself.
+    pub(super) fn gave_up(&mut self, node: NodeId, error: String) {
+        if !self.disk(node).take_refusal() && !self.disk(node).is_damaged() {
+            self.fail(Promise::Runs, format!("node {node} has stopped: {error}"));
+        }
+        self.host_mut(node).error = Some(error);
+    }
+
+    pub(super) fn compare(
+        &mut self,
+        index: LogIndex,
+        digest: Result<u64, String>,
+        has_restarted: bool,
+    ) {
+        let explanation = match digest {
+            Ok(digest) if self.safety.agrees(index, digest) => return,
+            Ok(_) if has_restarted => format!(
+                "after a crash the state differs from the one that was saved after entry {index}"
+            ),
+            Ok(_) => format!("after entry {index} the state differs between two nodes"),
+            Err(explanation) => explanation,
+        };
+        self.fail(Promise::EqualStates, explanation);
+    }
+
+    /// Gives a member its inputs and carries out its outputs, until it waits.
+    pub(super) fn turn(&mut self, node: NodeId, process: &mut dyn Process) {
+        let (index, now) = (node.0 as usize, self.local_time(node));
+        self.deliver(index, process);
+        while self.hosts[index].runs() {
+            self.outputs += 1;
+            if self.outputs > MAX_OUTPUTS {
+                return self.fail(Promise::Runs, format!("node {node} never waits"));
+            }
+            match process.next(now) {
+                Output::Send { to, packet } => self.send(node, to, packet),
+                Output::Link(order) => {
+                    if let LinkOrder::Peers(peers) = &order {
+                        self.hosts[index].peers = peers.iter().map(|peer| peer.id).collect();
+                    }
+                    self.transport.order(&mut self.wires, index, order);
+                }
+                Output::Run(job) => self.hosts[index].push_job(job, self.wires.now),
+                Output::Publish(view) => self.publish(node, view),
+                Output::Notice(notice) => self.notice(node, notice),
+                Output::Stop(result) => {
+                    self.hosts[index].is_stopping = true;
+                    if let Err(error) = result {
+                        self.gave_up(node, error.to_string());
+                    }
+                }
+                Output::Wait(_) if self.hosts[index].has_finished() => {
+                    self.crash(node, Crash::Kill)
+                }
+                Output::Wait(_) if self.deliver(index, process) => {}
+                Output::Wait(wait) => {
+                    let host = &mut self.hosts[index];
+                    host.wake = host
+                        .clock
+                        .when_it_shows(host.clock.read(self.wires.now) + wait)
+                        .unwrap_or(NEVER);
+                    self.wires.woken &= !(1 << index);
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Returns whether there was an input.
+    fn deliver(&mut self, index: usize, process: &mut dyn Process) -> bool {
+        let mut any = false;
+        while let Some(input) = self
+            .transport
+            .receive(&mut self.wires, index, process.member())
+        {
+            self.hosts[index].counts.received(&input);
+            process.handle(input);
+            any = true;
+        }
+        any
+    }
+
+    fn send(&mut self, from: NodeId, to: NodeId, packet: Packet) {
+        let (mut is_request, mut bytes) = (true, packet.size());
+        if let Packet::Message(message) = &packet {
+            self.safety.sent(from, to, message);
+            is_request = message.kind().is_request();
+            bytes = raft_core::wire::encode(message, &mut [0; raft_core::wire::MAX_LEN]).len();
+        }
+        if to.0 < self.hosts.len() as u64 {
+            self.transport
+                .send(&mut self.wires, from.0 as usize, to.0 as usize, packet);
+        }
+        let host = self.host_mut(from);
+        host.counts.requests += u64::from(is_request);
+        host.counts.bytes += bytes as u64;
+        match host.doom {
+            Some((Moment::AfterSends(0), crash)) => self.crash(from, crash),
+            Some((Moment::AfterSends(ref mut left), _)) => *left -= 1,
+            _ => {}
+        }
+    }
+
+    fn publish(&mut self, node: NodeId, view: View) {
+        self.host_mut(node).view = Some(view);
+        if let Err(explanation) = self.safety.published(node, &view) {
+            self.fail(Promise::OneLeader, explanation);
+        }
+        let has_lease = |id: &NodeId| {
+            self.view(*id)
+                .is_some_and(|it| it.lease.is_some() && it.lease_at(self.local_time(*id)).is_some())
+        };
+        let mut holders = self.node_ids().filter(has_lease);
+        if let (Some(a), Some(b)) = (holders.next(), holders.next()) {
+            self.fail(
+                Promise::OneLeader,
+                format!("nodes {a} and {b} both hold a lease"),
+            );
+        }
+    }
+
+    fn notice(&mut self, node: NodeId, notice: Notice) {
+        match notice {
+            Notice::Reply(token, reply) => _ = self.replies.insert(token, reply),
+            Notice::Trace(record) => {
+                match &record.0 {
+                    What::Event(event) => self.observe(node, Observation::Event(event)),
+                    What::Action(action) => self.observe(node, Observation::Action(action)),
+                    What::Synced {} => self.observe(node, Observation::Synced),
+                    _ => {}
+                }
+                if let Some(state) = &record.1 {
+                    self.observe(node, Observation::State(state));
+                }
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! A state machine for testing the member: it numbers its commands, and has any size.
+
+use std::collections::BTreeMap;
+
+use raft_core::ConfigError;
+use raft_replica::{At, StateMachine};
+use serde::{Deserialize, Serialize};
+
+use super::members::{Cluster, hash};
+use super::setup::Setup;
+use crate::world::Observer;
+
+/// Values under keys, and a count and a hash of all commands so far.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ledger {
+    count: u64,
+    chain: u64,
+    values: BTreeMap<u64, String>,
+}
+
+/// A command of a [`Ledger`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Write(pub(super) u64, Effect);
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Effect {
+    Put(u64, String),
+    Pad(String),
+    Clear,
+}
+
+/// The answer of a [`Ledger`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Receipt {
+    pub(super) id: u64,
+    /// How many commands have run, with this one.
+    pub count: u64,
+}
+
+impl Write {
+    /// Stores a value of this size.
+    pub fn put(key: u64, bytes: usize) -> Write {
+        Write(0, Effect::Put(key, "v".repeat(bytes)))
+    }
+
+    /// Takes this much room in the log, and stores nothing.
+    pub fn pad(bytes: usize) -> Write {
+        Write(0, Effect::Pad("p".repeat(bytes)))
+    }
+
+    /// Deletes all values.
+    pub fn clear() -> Write {
+        Write(0, Effect::Clear)
+    }
+}
+
+impl Ledger {
+    /// A cluster of empty ledgers, which are compared without images.
+    ///
+    /// # Errors
+    ///
+    /// No cluster can have this setup.
+    pub fn cluster(setup: &Setup, seed: u64) -> Result<Cluster<'static, Ledger>, ConfigError> {
+        Ledger::observed(setup, seed, None)
+    }
+
+    pub(super) fn observed<'a>(
+        setup: &Setup,
+        seed: u64,
+        observer: Option<&'a mut dyn Observer>,
+    ) -> Result<Cluster<'a, Ledger>, ConfigError> {
+        let mut cluster = Cluster::new(setup, seed, |_| Ledger::default(), observer)?;
+        cluster.compare_by(|replica| Ok(replica.state().chain ^ replica.state().bytes() as u64));
+        Ok(cluster)
+    }
+
+    /// How many commands have run.
+    pub fn count(&self) -> u64 {
+        self.count
+    }
+
+    /// The size of all values.
+    pub fn bytes(&self) -> usize {
+        self.values.values().map(String::len).sum()
+    }
+}
+
+impl StateMachine for Ledger {
+    type Command = Write;
+    type Answer = Receipt;
+
+    fn shrinks(command: &Write) -> bool {
+        matches!(command.1, Effect::Clear)
+    }
+
+    fn size_hint(&self) -> Option<u64> {
+        Some(self.bytes() as u64)
+    }
+
+    fn apply(&mut self, Write(id, effect): Write, at: &At) -> Receipt {
+        match effect {
+            Effect::Put(key, value) => _ = self.values.insert(key, value),
+            Effect::Pad(_) => {}
+            Effect::Clear => self.values.clear(),
+        }
+        self.count += 1;
+        self.chain = hash(&[self.chain, id, at.seed, at.time.as_nanos() as u64]);
+        Receipt {
+            id,
+            count: self.count,
+        }
+    }
+}

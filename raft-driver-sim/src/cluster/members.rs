@@ -1,0 +1,311 @@
+//! The part of a cluster that knows the state machine.
+
+use core::ops::{Deref, DerefMut};
+use core::time::Duration;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+
+use raft_core::{ConfigError, NodeId};
+use raft_replica::member::{
+    Admin, Inline, Input, Member, MemberChange, Output, Reply, Step, Token,
+};
+use raft_replica::{CommandError, Outcome, Refusal, Replica, Storage, Ticket};
+
+use super::failure::{Failure, Promise};
+use super::host::LANES;
+use super::hosts::{Hosts, Process};
+use super::setup::Setup;
+use crate::time::Time;
+use crate::world::Observer;
+
+type Digest<'a, S> = Box<dyn FnMut(&Replica<S>) -> Result<u64, String> + 'a>;
+
+/// Members with the state machine `S`. The [module](super) has an example. The faults are methods of its [`Hosts`].
+///
+/// Methods that let time pass return the first broken promise as their error.
+pub struct Cluster<'a, S: Storage> {
+    hosts: Hosts<'a>,
+    members: Vec<Option<Inline<S>>>,
+    open: Box<dyn FnMut(NodeId) -> S + 'a>,
+    digest: Digest<'a, S>,
+    outcomes: Vec<Outcome<S::Answer>>,
+    last_token: Token,
+}
+
+impl<S: Storage> Process for Inline<S> {
+    fn member(&self) -> &Member {
+        self.member()
+    }
+
+    fn handle(&mut self, input: Input) {
+        self.handle(input);
+    }
+
+    fn next(&mut self, now: Duration) -> Output {
+        self.next(|| now)
+    }
+}
+
+pub(crate) fn image_of<S: Storage>(replica: &Replica<S>) -> Result<Vec<u8>, String> {
+    let mut image = Vec::new();
+    let written = replica.image().and_then(|write| write(&mut image));
+    written.map_err(|error| error.to_string())?;
+    Ok(image)
+}
+
+pub(crate) fn hash(value: &impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+impl<'a, S: Storage> Cluster<'a, S> {
+    /// Starts the founders. `open` makes the state machine for each start of a node.
+    ///
+    /// # Errors
+    ///
+    /// No cluster can have this setup.
+    pub fn new(
+        setup: &Setup,
+        seed: u64,
+        open: impl FnMut(NodeId) -> S + 'a,
+        observer: Option<&'a mut dyn Observer>,
+    ) -> Result<Self, ConfigError> {
+        let mut cluster = Cluster {
+            hosts: Hosts::new(setup, seed, observer)?,
+            members: (0..setup.nodes()).map(|_| None).collect(),
+            open: Box::new(open),
+            digest: Box::new(|replica| Ok(hash(&image_of(replica)?))),
+            outcomes: Vec::new(),
+            last_token: Token(0),
+        };
+        (0..setup.founders as u64).for_each(|id| cluster.start(NodeId(id)));
+        Ok(cluster)
+    }
+
+    /// Compares the states by this number, in place of the hash of a whole image. Call it before time passes.
+    pub fn compare_by(&mut self, digest: impl FnMut(&Replica<S>) -> Result<u64, String> + 'a) {
+        self.digest = Box::new(digest);
+    }
+
+    /// Starts a node from its disk, unless it is up. A refused start leaves an [error](Hosts::error).
+    pub fn start(&mut self, node: NodeId) {
+        if self.view(node).is_some() {
+            return;
+        }
+        self.members[node.0 as usize] = None;
+        let (random, now) = (self.hosts.begin_start(node), self.local_time(node));
+        let (settings, dir) = (
+            self.host(node).settings.clone(),
+            Arc::new(self.disk(node).clone()),
+        );
+        let mut opened = None;
+        let survives = self.hosts.survives(node, None, &mut || {
+            let (state, random) = ((self.open)(node), Box::new(random.clone()));
+            opened = Some(Inline::open(
+                settings.clone(),
+                dir.clone(),
+                state,
+                random,
+                now,
+            ));
+        });
+        match opened.filter(|_| survives) {
+            Some(Ok(mut member)) => {
+                LANES.into_iter().for_each(|lane| member.defer(lane));
+                self.hosts.started(node, member.member());
+                let replica = member.machine().replica();
+                if replica.has_begun() {
+                    self.hosts
+                        .compare(replica.applied().index, (self.digest)(replica), true);
+                }
+                self.members[node.0 as usize] = Some(member);
+            }
+            Some(Err(error)) => self.hosts.gave_up(node, error.to_string()),
+            None => {}
+        }
+    }
+
+    /// The member on a node, unless it is down.
+    pub fn member(&self, node: NodeId) -> Option<&Inline<S>> {
+        self.view(node).and(self.members[node.0 as usize].as_ref())
+    }
+
+    /// The same for giving it inputs, unless it is suspended. It gets a turn before time passes.
+    pub fn member_mut(&mut self, node: NodeId) -> Option<&mut Inline<S>> {
+        self.hosts.wires.wake(node.0 as usize);
+        self.members[node.0 as usize]
+            .as_mut()
+            .filter(|_| self.hosts.host(node).runs())
+    }
+
+    /// Gives the next member its turn, and returns it. `None` when the time has reached `until`.
+    pub fn step(&mut self, until: Time) -> Result<Option<NodeId>, Failure> {
+        self.outcomes.clear();
+        let (node, mut job) = self
+            .hosts
+            .next_turn(until)
+            .map_or((None, None), |(node, job)| (Some(node), job));
+        if let Some(node) = node
+            && let Some(member) = &mut self.members[node.0 as usize]
+        {
+            let (lane, before) = (
+                job.as_ref().map(|job| job.lane()),
+                member.machine().replica().applied(),
+            );
+            let mut run =
+                || self.outcomes = job.take().map(|job| member.run(job)).unwrap_or_default();
+            if lane.is_none() || self.hosts.survives(node, lane, &mut run) {
+                let replica = member.machine().replica();
+                if replica.applied() != before && replica.stopped().is_none() {
+                    self.hosts
+                        .compare(replica.applied().index, (self.digest)(replica), false);
+                }
+                self.hosts.turn(node, member);
+            }
+        }
+        self.hosts.failure.take().map_or(Ok(node), Err)
+    }
+
+    /// The outcomes of the entries that the latest step has applied.
+    pub fn outcomes(&self) -> &[Outcome<S::Answer>] {
+        &self.outcomes
+    }
+
+    /// Lets time pass.
+    pub fn run_for(&mut self, duration: Duration) -> Result<(), Failure> {
+        self.run_until(duration, |_| false).map(drop)
+    }
+
+    /// Lets time pass until a condition holds, and returns whether it does.
+    pub fn run_until(
+        &mut self,
+        within: Duration,
+        mut holds: impl FnMut(&mut Self) -> bool,
+    ) -> Result<bool, Failure> {
+        let until = self.now() + within;
+        while !holds(self) {
+            if self.step(until)?.is_none() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Waits for a [leader](Hosts::leader).
+    pub fn elect(&mut self, within: Duration) -> Result<NodeId, Failure> {
+        self.run_until(within, |it| it.leader().is_some())?;
+        self.leader()
+            .ok_or_else(|| self.broken(Promise::Elects, format!("no leader within {within:?}")))
+    }
+
+    /// Gives a member a command, without waiting. A node that is down or suspended refuses it.
+    pub fn propose(&mut self, node: NodeId, command: &S::Command) -> Result<Ticket, Refusal> {
+        let now = self.local_time(node);
+        self.member_mut(node)
+            .ok_or(Refusal::Stopped)?
+            .propose(command, now)
+    }
+
+    /// Takes the next answer that a member has.
+    pub fn next_answer(
+        &mut self,
+        node: NodeId,
+    ) -> Option<(Ticket, Result<S::Answer, CommandError>)> {
+        self.view(node)?;
+        self.members[node.0 as usize].as_mut()?.next_answer()
+    }
+
+    /// Runs a command through a member, or abandons it when the time is over. It drops the answers to earlier commands there.
+    pub fn call(
+        &mut self,
+        node: NodeId,
+        command: &S::Command,
+        within: Duration,
+    ) -> Result<Result<S::Answer, CommandError>, Failure> {
+        let ticket = match self.propose(node, command) {
+            Ok(ticket) => ticket,
+            Err(refusal) => return Ok(Err(CommandError::Refused(refusal))),
+        };
+        let until = self.now() + within;
+        while self.step(until)?.is_some() {
+            if let Some((_, answer)) =
+                core::iter::from_fn(|| self.next_answer(node)).find(|it| it.0 == ticket)
+            {
+                return Ok(answer);
+            }
+        }
+        Ok(self
+            .member_mut(node)
+            .map_or(Err(CommandError::Unknown(None)), |it| it.abandon(ticket)))
+    }
+
+    /// Begins a linearizable [read](Inline::read), unless the node is down or suspended.
+    pub fn begin_read(&mut self, node: NodeId) -> Option<Token> {
+        let now = self.local_time(node);
+        Some(self.member_mut(node)?.begin_read(now))
+    }
+
+    /// Waits for a linearizable read on a member.
+    pub fn read(&mut self, node: NodeId, within: Duration) -> Result<&S, Failure> {
+        let token = self.begin_read(node);
+        self.run_until(within, |it| {
+            it.member(node).and_then(|it| it.read(token?)).is_some()
+        })?;
+        let state = self.member(node).and_then(|it| it.read(token?)?.ok());
+        state.ok_or_else(|| {
+            self.broken(
+                Promise::Answers,
+                format!("node {node} serves no read within {within:?}"),
+            )
+        })
+    }
+
+    /// Gives a member an operator's request. The token finds the [reply](Hosts::reply).
+    pub fn admin(&mut self, node: NodeId, request: Admin) -> Token {
+        self.last_token.0 += 1;
+        let token = self.last_token;
+        if let Some(member) = self.member_mut(node) {
+            member.handle(Input::Admin(token, request));
+        }
+        token
+    }
+
+    /// Repeats a change of members at a node until it is done. [Start](Self::start) a new member first.
+    pub fn change_members(
+        &mut self,
+        node: NodeId,
+        change: &MemberChange,
+        within: Duration,
+    ) -> Result<(), Failure> {
+        let until = self.now() + within;
+        loop {
+            let token = self.admin(node, Admin::ChangeMembers(change.clone()));
+            self.run_for(self.setup.options.election_timeout / 4)?;
+            match self.reply(token) {
+                Some(Reply::Step(Step::Done)) => return Ok(()),
+                Some(Reply::Step(Step::Waiting(_))) | None if self.now() < until => {}
+                reply => {
+                    return Err(self.broken(
+                        Promise::ChangesMembers,
+                        format!("{change:?} ends with {reply:?}"),
+                    ));
+                }
+            }
+        }
+    }
+}
+
+impl<'a, S: Storage> Deref for Cluster<'a, S> {
+    type Target = Hosts<'a>;
+
+    fn deref(&self) -> &Hosts<'a> {
+        &self.hosts
+    }
+}
+
+impl<S: Storage> DerefMut for Cluster<'_, S> {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.hosts
+    }
+}

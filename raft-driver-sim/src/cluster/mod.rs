@@ -1,0 +1,46 @@
+//! Whole [members](raft_replica::member) on simulated machines: the code that a real driver runs, with the real bytes of its files.
+//!
+//! Each job runs after a drawn delay, so seeds reach the races between lanes. Packets travel only between members that know each
+//! other's address. Every step checks the [promises](Promise) `OneLeader`, `Durable`, `EqualStates` and `Runs`. The [`swarm`]
+//! checks all.
+//!
+//! ```
+//! use std::time::Duration;
+//! use raft_core::NodeId;
+//! use raft_driver_sim::cluster::{Crash, Ledger, Setup, Write};
+//!
+//! let mut cluster = Ledger::cluster(&Setup::default(), 42)?;
+//! let within = Duration::from_secs(5);
+//! cluster.call(NodeId(0), &Write::put(7, 100), within)??;
+//!
+//! // The write survives a power cut of all machines.
+//! for node in (0..3).map(NodeId) {
+//!     cluster.crash(node, Crash::PowerCut);
+//!     cluster.start(node);
+//! }
+//! assert_eq!(cluster.read(NodeId(2), within)?.bytes(), 100);
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+
+mod content;
+mod dir;
+mod failure;
+mod faults;
+mod host;
+mod hosts;
+mod ledger;
+mod members;
+mod packets;
+mod safety;
+mod setup;
+pub mod swarm;
+mod transport;
+
+pub use dir::SimDir;
+pub use failure::{Failure, Promise};
+pub use host::{Counts, Crash, Moment};
+pub use hosts::Hosts;
+pub use ledger::{Ledger, Receipt, Write};
+pub use members::Cluster;
+pub use setup::Setup;
+pub use transport::address;

@@ -1,0 +1,365 @@
+//! A model of a transport: lossy datagrams, and ordered channels that fill and break.
+
+use core::time::Duration;
+use std::collections::VecDeque;
+
+use raft_core::{Message, NodeId};
+use raft_replica::member::{Channel, Input, LinkEvent, LinkOrder, Member, Packet};
+
+use super::setup::Setup;
+use super::transport::{Agenda, Transport, Wires, address};
+use crate::time::Time;
+
+/// After this silence a connection breaks, as in the real transport.
+const IDLE: Duration = Duration::from_secs(10);
+/// How many datagrams wait for a suspended process.
+const SOCKET: usize = 256;
+const CHANNELS: [Channel; 2] = [Channel::Ordered, Channel::Bulk];
+
+pub(super) struct Packets {
+    ends: Vec<End>,
+    /// By sender and receiver.
+    links: Vec<Vec<Link>>,
+    agenda: Agenda<(usize, usize, Event)>,
+    window: usize,
+    /// A long packet travels in slices of this duration, so that the channels share the link.
+    slice: Duration,
+}
+
+/// The transport of one process. The sets have a bit for each node.
+#[derive(Default)]
+struct End {
+    is_up: bool,
+    known: u64,
+    former: u64,
+    heard: u64,
+    /// Datagrams and news.
+    inputs: VecDeque<Input>,
+    /// The packets of each channel, with their senders.
+    unread: [VecDeque<(usize, Packet)>; 2],
+}
+
+/// One direction of a connection.
+#[derive(Default)]
+struct Link {
+    /// Whether the sender believes in the connection.
+    is_open: bool,
+    /// Events of earlier connections are void.
+    epoch: u64,
+    streams: [Stream; 2],
+    turn: usize,
+    free_at: Time,
+    last_arrival: Time,
+    stuck_since: Option<Time>,
+    has_timer: bool,
+}
+
+#[derive(Default)]
+struct Stream {
+    unsent: VecDeque<Packet>,
+    /// How much of the first packet has left.
+    offset: usize,
+    /// The bytes that the receiver has not read.
+    held: usize,
+    wants_room: bool,
+}
+
+enum Event {
+    /// Without a message, an attempt to connect.
+    Datagram(Option<Message>),
+    /// Without a packet, a part of a frame.
+    Slice(u64, Option<Packet>),
+    Timer(u64),
+}
+
+impl Stream {
+    /// Takes at most `limit` bytes. Returns their number, and the packet that they complete.
+    fn take(&mut self, limit: usize) -> (usize, Option<Packet>) {
+        let rest = self.unsent.front().map_or(0, Packet::size) - self.offset;
+        match self.unsent.front_mut() {
+            Some(Packet::Bulk(bytes)) if rest > limit => {
+                (limit, Some(Packet::Bulk(bytes.split_to(limit))))
+            }
+            Some(Packet::Frame(_)) if rest > limit => {
+                self.offset += limit;
+                (limit, None)
+            }
+            _ => {
+                self.offset = 0;
+                (rest, self.unsent.pop_front())
+            }
+        }
+    }
+}
+
+fn stream_of(channel: Channel) -> usize {
+    usize::from(channel == Channel::Bulk)
+}
+
+impl Packets {
+    pub(super) fn new(setup: &Setup) -> Self {
+        let nodes = || 0..setup.nodes();
+        Packets {
+            ends: nodes().map(|_| End::default()).collect(),
+            links: nodes()
+                .map(|_| nodes().map(|_| Link::default()).collect())
+                .collect(),
+            agenda: Agenda::new(),
+            window: setup.window,
+            slice: setup.options.election_timeout / 8,
+        }
+    }
+
+    /// A former member must call first.
+    fn may_call(&self, from: usize, to: usize) -> bool {
+        let end = &self.ends[from];
+        (end.known & (!end.former | end.heard)) >> to & 1 == 1
+    }
+
+    fn tell(&mut self, wires: &mut Wires, node: usize, peer: usize, event: LinkEvent) {
+        if self.ends[node].is_up {
+            let peer = NodeId(peer as u64);
+            self.ends[node]
+                .inputs
+                .push_back(Input::Link { peer, event });
+            wires.wake(node);
+        }
+    }
+
+    /// Drops all packets from one node to another.
+    fn close(&mut self, from: usize, to: usize) {
+        let link = &mut self.links[from][to];
+        *link = Link {
+            epoch: link.epoch + 1,
+            ..Link::default()
+        };
+        for unread in &mut self.ends[to].unread {
+            unread.retain(|(sender, _)| *sender != from);
+        }
+    }
+
+    /// One end learns that its connection is gone.
+    fn give_up(&mut self, wires: &mut Wires, from: usize, to: usize) {
+        self.close(from, to);
+        self.tell(wires, from, to, LinkEvent::Broken);
+    }
+
+    /// Lets the other end find out that a connection is closed.
+    fn orphan(&mut self, wires: &Wires, from: usize, to: usize) {
+        if self.links[from][to].is_open {
+            self.set_timer(from, to, wires.now + self.slice / 8);
+        }
+    }
+
+    fn set_timer(&mut self, from: usize, to: usize, time: Time) {
+        let link = &mut self.links[from][to];
+        if !std::mem::replace(&mut link.has_timer, true) {
+            self.agenda.push(time, (from, to, Event::Timer(link.epoch)));
+        }
+    }
+
+    /// Returns whether bytes can travel now.
+    fn connect(&mut self, wires: &mut Wires, from: usize, to: usize) -> bool {
+        let calls = self.may_call(from, to) && !wires.network.is_cut(from, to);
+        if !calls || !self.may_call(to, from) || wires.network.is_cut(to, from) {
+            if calls && self.ends[to].is_up {
+                let arrives = wires.now + wires.network.stream_delay(from, to);
+                self.agenda.push(arrives, (from, to, Event::Datagram(None)));
+            }
+            if wires
+                .now
+                .since(*self.links[from][to].stuck_since.get_or_insert(wires.now))
+                < IDLE
+            {
+                self.set_timer(from, to, wires.now + 4 * self.slice);
+            } else {
+                self.give_up(wires, from, to);
+                self.orphan(wires, to, from);
+            }
+            return false;
+        }
+        self.links[from][to].stuck_since = None;
+        match (self.links[from][to].is_open, self.links[to][from].is_open) {
+            (true, true) => return true,
+            (true, false) => {
+                self.give_up(wires, from, to);
+                return false;
+            }
+            (false, true) => self.give_up(wires, to, from),
+            (false, false) => {}
+        }
+        let ready = wires.now + 2 * wires.network.stream_delay(from, to);
+        for (a, b) in [(from, to), (to, from)] {
+            (self.links[a][b].is_open, self.links[a][b].free_at) = (true, ready);
+        }
+        true
+    }
+
+    /// Sends as much as the link takes now.
+    fn flow(&mut self, wires: &mut Wires, from: usize, to: usize) {
+        if !self.connect(wires, from, to) {
+            return;
+        }
+        self.grant(wires, from, to);
+        let limit =
+            wires.bandwidths[from][to].saturating_mul(self.slice.as_micros() as u64) / 1_000_000;
+        let link = &mut self.links[from][to];
+        while let Some(turn) = [1 - link.turn, link.turn]
+            .into_iter()
+            .find(|it| !link.streams[*it].unsent.is_empty())
+        {
+            if link.free_at >= wires.now + self.slice / 2 {
+                let time = link.free_at;
+                return self.set_timer(from, to, time);
+            }
+            let (bytes, packet) = link.streams[turn].take(limit.clamp(1, 1 << 30) as usize);
+            link.turn = turn;
+            link.free_at = link.free_at.max(wires.now) + wires.duration(from, to, bytes);
+            link.last_arrival = link
+                .last_arrival
+                .max(link.free_at + wires.network.stream_delay(from, to));
+            self.agenda.push(
+                link.last_arrival,
+                (from, to, Event::Slice(link.epoch, packet)),
+            );
+        }
+    }
+
+    fn grant(&mut self, wires: &mut Wires, from: usize, to: usize) {
+        for channel in CHANNELS {
+            let stream = &mut self.links[from][to].streams[stream_of(channel)];
+            let room = self.window.saturating_sub(stream.held);
+            if room > 0 && std::mem::take(&mut stream.wants_room) {
+                self.tell(wires, from, to, LinkEvent::Room(channel, room));
+            }
+        }
+    }
+
+    fn datagram_arrives(
+        &mut self,
+        wires: &mut Wires,
+        from: usize,
+        to: usize,
+        message: Option<Message>,
+    ) {
+        let (end, sender) = (&mut self.ends[to], NodeId(from as u64));
+        if !end.is_up || end.inputs.len() >= SOCKET {
+            return;
+        }
+        end.heard |= 1 << from;
+        if end.known >> from & 1 == 0 {
+            self.tell(wires, to, from, LinkEvent::Called(Some(address(sender))));
+        } else if let Some(message) = message {
+            end.inputs.push_back(Input::Packet {
+                from: sender,
+                packet: Packet::Message(message),
+            });
+            wires.wake(to);
+        }
+    }
+}
+
+impl Transport for Packets {
+    fn start(&mut self, _: &mut Wires, node: usize, _: &Member) {
+        self.ends[node].is_up = true;
+    }
+
+    fn stop(&mut self, wires: &mut Wires, node: usize) {
+        self.ends[node] = End::default();
+        for peer in 0..self.ends.len() {
+            self.close(node, peer);
+            self.orphan(wires, peer, node);
+        }
+    }
+
+    fn send(&mut self, wires: &mut Wires, from: usize, to: usize, packet: Packet) {
+        let Packet::Message(message) = packet else {
+            let stream = &mut self.links[from][to].streams[stream_of(packet.channel())];
+            stream.held += packet.size();
+            stream.unsent.push_back(packet);
+            return self.flow(wires, from, to);
+        };
+        if self.may_call(from, to) {
+            for delay in wires
+                .network
+                .copies(from, to, &message)
+                .into_iter()
+                .flatten()
+            {
+                self.agenda.push(
+                    wires.now + delay,
+                    (from, to, Event::Datagram(Some(message))),
+                );
+            }
+        }
+    }
+
+    fn order(&mut self, wires: &mut Wires, node: usize, order: LinkOrder) {
+        let nodes = self.ends.len() as u64;
+        match order {
+            LinkOrder::Peers(peers) => {
+                let end = &mut self.ends[node];
+                (end.known, end.former) = (0, 0);
+                for peer in peers
+                    .iter()
+                    .filter(|it| it.id.0 < nodes && it.address == address(it.id))
+                {
+                    end.known |= 1 << peer.id.0;
+                    end.former |= u64::from(peer.is_former) << peer.id.0;
+                }
+            }
+            LinkOrder::Connect(NodeId(to), channel) if to < nodes => {
+                self.links[node][to as usize].streams[stream_of(channel)].wants_room = true;
+                self.flow(wires, node, to as usize);
+            }
+            LinkOrder::Reset(NodeId(to)) if to < nodes => self.disconnect(wires, node, to as usize),
+            LinkOrder::Connect(..) | LinkOrder::Reset(_) => {}
+        }
+    }
+
+    fn receive(&mut self, wires: &mut Wires, node: usize, member: &Member) -> Option<Input> {
+        let end = &mut self.ends[node];
+        if let Some(input) = end.inputs.pop_front() {
+            return Some(input);
+        }
+        let stream =
+            (0..2).find(|it| !end.unread[*it].is_empty() && member.takes(CHANNELS[*it]))?;
+        let (from, packet) = end.unread[stream].pop_front()?;
+        self.links[from][node].streams[stream].held -= packet.size();
+        self.grant(wires, from, node);
+        Some(Input::Packet {
+            from: NodeId(from as u64),
+            packet,
+        })
+    }
+
+    fn disconnect(&mut self, wires: &mut Wires, a: usize, b: usize) {
+        self.give_up(wires, a, b);
+        self.orphan(wires, b, a);
+    }
+
+    fn due(&self) -> Option<Time> {
+        self.agenda.due()
+    }
+
+    fn advance(&mut self, wires: &mut Wires) {
+        let Some((from, to, event)) = self.agenda.pop() else {
+            return;
+        };
+        match event {
+            Event::Datagram(message) => self.datagram_arrives(wires, from, to, message),
+            Event::Slice(epoch, _) | Event::Timer(epoch) if epoch != self.links[from][to].epoch => {
+            }
+            Event::Timer(_) => {
+                self.links[from][to].has_timer = false;
+                self.flow(wires, from, to);
+            }
+            Event::Slice(..) if !self.links[to][from].is_open => {}
+            Event::Slice(_, None) => self.tell(wires, to, from, LinkEvent::Receiving),
+            Event::Slice(_, Some(packet)) => {
+                self.ends[to].unread[stream_of(packet.channel())].push_back((from, packet));
+                wires.wake(to);
+            }
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! The checks that hold under all faults, for any state machine.
+
+use std::collections::BTreeMap;
+
+use raft_core::{AppendResult, LogIndex, Message, NodeId, State, Term};
+use raft_replica::member::View;
+
+/// Everything that members have told their hosts and peers.
+#[derive(Default)]
+pub(super) struct Safety {
+    leaders: BTreeMap<Term, NodeId>,
+    votes: BTreeMap<NodeId, (Term, Option<NodeId>)>,
+    /// The last entry that each node has acknowledged, and the term of that leader.
+    acknowledged: BTreeMap<NodeId, (Term, LogIndex)>,
+    digests: BTreeMap<LogIndex, u64>,
+}
+
+impl Safety {
+    pub(super) fn leaders(&self) -> &BTreeMap<Term, NodeId> {
+        &self.leaders
+    }
+
+    pub(super) fn published(&mut self, node: NodeId, view: &View) -> Result<(), String> {
+        self.voted(node, view.term, view.voted_for);
+        match view
+            .tenure
+            .map(|it| (it.term, *self.leaders.entry(it.term).or_insert(node)))
+        {
+            Some((term, first)) if first != node => {
+                Err(format!("nodes {first} and {node} lead in term {term}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn voted(&mut self, node: NodeId, term: Term, candidate: Option<NodeId>) {
+        let vote = self.votes.entry(node).or_default();
+        *vote = (term, candidate).max(*vote);
+    }
+
+    pub(super) fn sent(&mut self, from: NodeId, to: NodeId, message: &Message) {
+        match message {
+            Message::RequestVoteResponse(it) if it.vote_granted => {
+                self.voted(from, it.term, Some(to))
+            }
+            Message::AppendEntriesResponse(it) => {
+                if let AppendResult::Matched { through } = it.result {
+                    let known = self.acknowledged.entry(from).or_default();
+                    *known = (it.term, through).max(*known);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn started(&self, node: NodeId, state: &State) -> Result<(), String> {
+        let (term, last) = (state.current_term(), state.last_log().index);
+        if let Some((told, _)) = self
+            .votes
+            .get(&node)
+            .filter(|it| **it > (term, state.voted_for()))
+        {
+            return Err(format!(
+                "node {node} has forgotten term {told} or its vote in it"
+            ));
+        }
+        // Only the leader of a later term may cut the log.
+        match self
+            .acknowledged
+            .get(&node)
+            .filter(|it| **it > (term, last))
+        {
+            Some((_, index)) => Err(format!(
+                "node {node} has acknowledged entry {index}, and restarts with {last} entries"
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether all states after this entry had this digest.
+    pub(super) fn agrees(&mut self, index: LogIndex, digest: u64) -> bool {
+        *self.digests.entry(index).or_insert(digest) == digest
+    }
+}

@@ -1,0 +1,186 @@
+//! The commands and reads of clients on all members, and the check of their history.
+//!
+//! A ledger numbers its commands. So a history is linearizable if each command has one number, and each operation sees all commands
+//! that had run anywhere when it began.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use raft_core::NodeId;
+use raft_replica::member::Token;
+use raft_replica::{CommandError, Outcome, Ticket};
+
+use super::plan::WAITING;
+use crate::cluster::{Cluster, Failure, Ledger, Promise, Receipt, Write};
+
+#[derive(Default)]
+pub(super) struct Clients {
+    by_node: BTreeMap<NodeId, Client>,
+    /// By id.
+    commands: Vec<Command>,
+    /// How many commands have run.
+    pub(super) count: u64,
+    pub(super) reads: u64,
+    /// The members that have answered a command, and those that have served a read.
+    pub(super) have_answered: BTreeSet<NodeId>,
+    pub(super) have_read: BTreeSet<NodeId>,
+}
+
+/// The unfinished operations in one process.
+#[derive(Default)]
+struct Client {
+    starts: u32,
+    commands: BTreeMap<Ticket, u64>,
+    /// Each with the count at its beginning.
+    reads: VecDeque<(Token, u64)>,
+}
+
+struct Command {
+    began_after: u64,
+    ran_as: Option<u64>,
+    is_refused: bool,
+}
+
+type Broken = (Promise, String);
+
+impl Clients {
+    fn client(&mut self, cluster: &Cluster<'_, Ledger>, node: NodeId) -> &mut Client {
+        let (client, starts) = (
+            self.by_node.entry(node).or_default(),
+            cluster.counts(node).starts,
+        );
+        if client.starts != starts {
+            *client = Client {
+                starts,
+                ..Client::default()
+            };
+        }
+        client
+    }
+
+    pub(super) fn is_idle(&mut self, cluster: &Cluster<'_, Ledger>, node: NodeId) -> bool {
+        self.client(cluster, node).commands.is_empty()
+    }
+
+    pub(super) fn write(
+        &mut self,
+        cluster: &mut Cluster<'_, Ledger>,
+        node: NodeId,
+        mut write: Write,
+    ) {
+        write.0 = self.commands.len() as u64;
+        let client = self.client(cluster, node);
+        if client.commands.len() < WAITING
+            && let Ok(ticket) = cluster.propose(node, &write)
+        {
+            client.commands.insert(ticket, write.0);
+            self.commands.push(Command {
+                began_after: self.count,
+                ran_as: None,
+                is_refused: false,
+            });
+        }
+    }
+
+    pub(super) fn read(&mut self, cluster: &mut Cluster<'_, Ledger>, node: NodeId) {
+        let (count, token) = (self.count, cluster.begin_read(node));
+        self.client(cluster, node)
+            .reads
+            .extend(token.map(|token| (token, count)));
+    }
+
+    /// The clients of a member stop waiting for their commands.
+    pub(super) fn abandon(
+        &mut self,
+        cluster: &mut Cluster<'_, Ledger>,
+        node: NodeId,
+    ) -> Result<(), Failure> {
+        for (ticket, id) in std::mem::take(&mut self.client(cluster, node).commands) {
+            if let Some(answer) = cluster.member_mut(node).map(|it| it.abandon(ticket)) {
+                self.answered(node, id, answer)
+                    .map_err(|(promise, text)| cluster.broken(promise, text))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Looks at a member after its turn.
+    pub(super) fn hear(
+        &mut self,
+        cluster: &mut Cluster<'_, Ledger>,
+        node: NodeId,
+    ) -> Result<(), Broken> {
+        for outcome in cluster.outcomes() {
+            if let Outcome::Answered { answer, .. } = outcome {
+                self.ran(*answer)?;
+            }
+        }
+        while let Some((ticket, answer)) = cluster.next_answer(node) {
+            if let Some(id) = self.client(cluster, node).commands.remove(&ticket) {
+                self.answered(node, id, answer)?;
+            }
+        }
+        while let Some(&(token, began_after)) = self.client(cluster, node).reads.front()
+            && let Some(result) = cluster.member(node).and_then(|it| it.read(token))
+        {
+            self.client(cluster, node).reads.pop_front();
+            let Ok(count) = result.map(Ledger::count) else {
+                continue;
+            };
+            if count < began_after {
+                return Err((
+                    Promise::Linearizable,
+                    format!("a read on node {node} sees {count} of {began_after} commands"),
+                ));
+            }
+            self.reads += 1;
+            self.have_read.insert(node);
+        }
+        Ok(())
+    }
+
+    fn ran(&mut self, Receipt { id, count }: Receipt) -> Result<(), Broken> {
+        let command = &mut self.commands[id as usize];
+        self.count = self.count.max(count);
+        if *command.ran_as.get_or_insert(count) != count {
+            Err((Promise::ExactlyOnce, format!("command {id} has run twice")))
+        } else if command.is_refused {
+            Err((
+                Promise::ExactlyOnce,
+                format!("command {id} was refused, and has run"),
+            ))
+        } else if count <= command.began_after {
+            Err((
+                Promise::Linearizable,
+                format!("command {id} has run in the place of an earlier one"),
+            ))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn answered(
+        &mut self,
+        node: NodeId,
+        id: u64,
+        answer: Result<Receipt, CommandError>,
+    ) -> Result<(), Broken> {
+        let command = &mut self.commands[id as usize];
+        match answer {
+            Ok(receipt) if receipt.id != id => Err((
+                Promise::ExactlyOnce,
+                format!("command {id} has the answer of another one"),
+            )),
+            Ok(receipt) => {
+                self.have_answered.insert(node);
+                self.ran(receipt)
+            }
+            Err(CommandError::Refused(_)) => {
+                command.is_refused = true;
+                command
+                    .ran_as
+                    .map_or(Ok(()), |count| self.ran(Receipt { id, count }))
+            }
+            Err(CommandError::Unknown(_)) => Ok(()),
+        }
+    }
+}

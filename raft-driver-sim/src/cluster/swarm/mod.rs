@@ -1,0 +1,101 @@
+//! Random clusters of whole members under random faults. `docs/campaign.md` describes the method and states the limits.
+//!
+//! A run alternates between *storms*, in which any fault may happen, and *calms*, in which only a minority has faults and the
+//! others must make progress.
+//!
+//! ```
+//! use raft_driver_sim::cluster::swarm::Swarm;
+//!
+//! let (totals, result) = Swarm::new(4).run(None);
+//! assert!(result.is_ok() && totals.commands > 0);
+//! ```
+
+mod calm;
+mod clients;
+mod dice;
+mod operator;
+mod plan;
+mod run;
+mod storm;
+mod totals;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use super::failure::{Failure, Promise};
+use crate::timeline::{Recorder, Recording};
+use crate::world::Observer;
+use dice::Dice;
+use plan::Plan;
+use run::Run;
+pub use totals::Totals;
+
+/// How many storms a seed has.
+const ROUNDS: usize = 6;
+
+/// A run of a random cluster.
+#[derive(Clone, Debug)]
+pub struct Swarm {
+    seed: u64,
+    dice: Dice,
+    plan: Plan,
+}
+
+impl Swarm {
+    /// The run of a seed.
+    pub fn new(seed: u64) -> Self {
+        Swarm::with_dice(seed, Dice::new(seed, None))
+    }
+
+    /// For a fuzzer: each byte decides a choice of the cluster or of a fault. The run ends with the round that uses the last one.
+    pub fn from_choices(choices: &[u8]) -> Self {
+        Swarm::with_dice(0, Dice::new(0, Some(choices)))
+    }
+
+    fn with_dice(seed: u64, mut dice: Dice) -> Self {
+        Swarm {
+            seed,
+            plan: Plan::draw(&mut dice),
+            dice,
+        }
+    }
+
+    /// Runs to the end, or to the first broken promise.
+    pub fn run(&self, observer: Option<&mut dyn Observer>) -> (Totals, Result<(), Failure>) {
+        let (run, result) = self.play(observer.map(|it| it as _));
+        (run.totals(), result)
+    }
+
+    /// Runs and records everything, for a [timeline](crate::timeline). The notes of the header name the phases and the faults.
+    pub fn record(&self) -> Recording {
+        let (mut recorder, mut header) = (Recorder::default(), self.plan.setup.header(self.seed));
+        let (run, result) = self.play(Some(&mut recorder));
+        let end = run.cluster.now();
+        header.notes.clone_from(&run.notes);
+        header.failure = result.err().map(|failure| failure.to_string());
+        drop(run);
+        recorder.finish(header, end)
+    }
+
+    fn play<'a>(&self, observer: Option<&'a mut dyn Observer>) -> (Run<'a>, Result<(), Failure>) {
+        let mut run = Run::new(self.plan.clone(), self.dice.clone(), self.seed, observer);
+        let rounds = catch_unwind(AssertUnwindSafe(|| {
+            for _ in 0..ROUNDS {
+                storm::run(&mut run)?;
+                calm::run(&mut run)?;
+                if run.dice.is_used_up() {
+                    break;
+                }
+            }
+            Ok(())
+        }));
+        let result = rounds.unwrap_or_else(|_| {
+            Err(run
+                .cluster
+                .broken(Promise::Runs, "the run has panicked".to_owned()))
+        });
+        if result.is_err() {
+            run.note_members();
+        }
+        (run, result)
+    }
+}

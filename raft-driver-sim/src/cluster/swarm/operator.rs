@@ -1,0 +1,108 @@
+//! An operator who changes the members, one at a time, and starts nodes.
+
+use raft_core::NodeId;
+use raft_replica::member::{Admin, MemberChange, Reply, Start, Step, Token};
+
+use super::dice::Dice;
+use crate::cluster::{Cluster, Ledger, address};
+
+pub(super) struct Operator {
+    /// The voters before the unfinished change.
+    pub(super) voters: Vec<NodeId>,
+    pub(super) change: Option<MemberChange>,
+    /// The removed nodes that may not know it yet.
+    pub(super) removed: Vec<NodeId>,
+    pub(super) finished: u64,
+    spares: Vec<NodeId>,
+    asked: Option<Token>,
+}
+
+impl Operator {
+    pub(super) fn new(cluster: &Cluster<'_, Ledger>) -> Self {
+        let (voters, spares) = cluster
+            .node_ids()
+            .partition(|id| cluster.view(*id).is_some());
+        Operator {
+            voters,
+            change: None,
+            removed: Vec::new(),
+            finished: 0,
+            spares,
+            asked: None,
+        }
+    }
+
+    /// The voters, and a node that is being added.
+    pub(super) fn members(&self) -> Vec<NodeId> {
+        let mut members = self.voters.clone();
+        if let Some(MemberChange::Add(id, _)) = self.change {
+            members.push(id);
+        }
+        members
+    }
+
+    fn next_voters(&self) -> Vec<NodeId> {
+        let mut voters = self.members();
+        voters.retain(|id| self.change != Some(MemberChange::Remove(*id)));
+        voters
+    }
+
+    /// Whether the others are a majority, before and after the unfinished change.
+    pub(super) fn can_spare(&self, faulty: &[NodeId]) -> bool {
+        let is_minority = |voters: &[NodeId]| {
+            2 * voters.iter().filter(|id| faulty.contains(id)).count() < voters.len()
+        };
+        is_minority(&self.voters) && is_minority(&self.next_voters())
+    }
+
+    /// May begin a change that leaves a majority without the `faulty` nodes.
+    pub(super) fn begin(
+        &mut self,
+        cluster: &mut Cluster<'_, Ledger>,
+        dice: &mut Dice,
+        faulty: &[NodeId],
+    ) {
+        if self.change.is_some() {
+            return;
+        }
+        if self.voters.len() as u64 <= 1 + dice.below(4) {
+            if let Some(id) = self.spares.pop() {
+                self.change = Some(MemberChange::Add(id, address(id)));
+                self.start(cluster, dice, id);
+            }
+        } else {
+            self.change = Some(MemberChange::Remove(dice.pick(&self.voters)));
+            if !self.can_spare(faulty) {
+                self.change = None;
+            }
+        }
+    }
+
+    /// Looks at the latest reply, and repeats the request at this node.
+    pub(super) fn ask(&mut self, cluster: &mut Cluster<'_, Ledger>, node: NodeId) {
+        if self.asked.and_then(|token| cluster.reply(token)) == Some(Reply::Step(Step::Done)) {
+            self.voters = self.next_voters();
+            self.finished += 1;
+            if let Some(MemberChange::Remove(id)) = self.change.take() {
+                self.removed.push(id);
+            }
+        }
+        self.asked = self
+            .change
+            .clone()
+            .map(|change| cluster.admin(node, Admin::ChangeMembers(change)));
+    }
+
+    /// Starts a node, often with a corrected list of peers.
+    pub(super) fn start(&self, cluster: &mut Cluster<'_, Ledger>, dice: &mut Dice, node: NodeId) {
+        if cluster.view(node).is_some() {
+            return;
+        }
+        let settings = cluster.settings_mut(node);
+        if settings.start == Start::Join || !self.removed.contains(&node) && dice.one_in(2) {
+            let peers = self.voters.iter().filter(|id| **id != node);
+            settings.peers = peers.map(|id| (*id, address(*id))).collect();
+        }
+        cluster.start(node);
+    }
+}

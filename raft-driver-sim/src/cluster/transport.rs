@@ -1,0 +1,95 @@
+//! The interface of a simulated transport, and the network below it.
+
+use core::cmp::Reverse;
+use core::time::Duration;
+use std::collections::BinaryHeap;
+
+use raft_core::NodeId;
+use raft_replica::member::{Input, LinkOrder, Member, Packet};
+
+use crate::time::Time;
+use crate::world::Network;
+
+/// The address of a node. No socket is ever opened.
+pub fn address(node: NodeId) -> String {
+    format!("192.0.2.{}:7000", node.0 + 1)
+}
+
+/// The transports of all nodes. A node's id is its index.
+pub(super) trait Transport {
+    /// A process has started.
+    fn start(&mut self, wires: &mut Wires, node: usize, member: &Member);
+    /// A process has ended without a word.
+    fn stop(&mut self, wires: &mut Wires, node: usize);
+    fn send(&mut self, wires: &mut Wires, from: usize, to: usize, packet: Packet);
+    fn order(&mut self, wires: &mut Wires, node: usize, order: LinkOrder);
+    /// The next input that the member takes. Each turn of a member ends with a call that returns `None`.
+    fn receive(&mut self, wires: &mut Wires, node: usize, member: &Member) -> Option<Input>;
+    /// Breaks the connection between two nodes, as a fault.
+    fn disconnect(&mut self, wires: &mut Wires, a: usize, b: usize);
+    /// The time of the next event.
+    fn due(&self) -> Option<Time>;
+    /// Handles that event.
+    fn advance(&mut self, wires: &mut Wires);
+}
+
+/// The time, and the links with their bandwidths.
+pub(super) struct Wires {
+    pub(super) now: Time,
+    pub(super) network: Network,
+    /// In bytes a second, by sender and receiver.
+    pub(super) bandwidths: Vec<Vec<u64>>,
+    /// A bit for each node that needs a turn.
+    pub(super) woken: u64,
+}
+
+impl Wires {
+    /// Gives a node a turn, because it has an input.
+    pub(super) fn wake(&mut self, node: usize) {
+        self.woken |= 1 << node;
+    }
+
+    /// How long these bytes occupy a link.
+    pub(super) fn duration(&self, from: usize, to: usize, bytes: usize) -> Duration {
+        Duration::from_nanos(bytes as u64 * 1_000_000_000 / self.bandwidths[from][to].max(1))
+    }
+}
+
+/// Future events. Those of the same nanosecond happen in the order of scheduling.
+pub(crate) struct Agenda<E> {
+    heap: BinaryHeap<Reverse<(Time, u64, usize)>>,
+    scheduled: u64,
+    slots: Vec<Option<E>>,
+    free: Vec<usize>,
+}
+
+impl<E> Agenda<E> {
+    pub(crate) fn new() -> Self {
+        Agenda {
+            heap: BinaryHeap::new(),
+            scheduled: 0,
+            slots: Vec::new(),
+            free: Vec::new(),
+        }
+    }
+
+    pub(crate) fn push(&mut self, time: Time, event: E) {
+        let slot = self.free.pop().unwrap_or_else(|| {
+            self.slots.push(None);
+            self.slots.len() - 1
+        });
+        self.slots[slot] = Some(event);
+        self.scheduled += 1;
+        self.heap.push(Reverse((time, self.scheduled, slot)));
+    }
+
+    pub(crate) fn due(&self) -> Option<Time> {
+        self.heap.peek().map(|first| first.0.0)
+    }
+
+    pub(crate) fn pop(&mut self) -> Option<E> {
+        let Reverse((_, _, slot)) = self.heap.pop()?;
+        self.free.push(slot);
+        self.slots[slot].take()
+    }
+}
