@@ -1,11 +1,11 @@
 //! The addresses of a node and its peers.
 
-use std::fmt;
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
-use std::str::FromStr;
 
 use raft_core::NodeId;
+use raft_net::reachable_as;
+pub use raft_net::{PeerAddress, PeerAddressError};
 
 use crate::error::SettingsError;
 
@@ -45,76 +45,14 @@ impl From<UdpSocket> for Listen {
     }
 }
 
-/// Where a peer listens.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum PeerAddress {
-    /// An address.
-    Address(SocketAddr),
-    /// A host name. It is looked up when the node starts, and again while the peer is silent.
-    Name {
-        /// The name of the host.
-        host: String,
-        /// The UDP port, not 0.
-        port: u16,
-    },
-}
-
-impl From<SocketAddr> for PeerAddress {
-    fn from(address: SocketAddr) -> PeerAddress {
-        PeerAddress::Address(address)
-    }
-}
-
-impl fmt::Display for PeerAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            PeerAddress::Address(address) => address.fmt(f),
-            PeerAddress::Name { host, port } => write!(f, "{host}:{port}"),
-        }
-    }
-}
-
-impl FromStr for PeerAddress {
-    type Err = PeerAddressError;
-
-    /// Reads `ADDRESS:PORT` (an IPv6 address in brackets) or `HOST:PORT`.
-    fn from_str(text: &str) -> Result<PeerAddress, PeerAddressError> {
-        if let Ok(address) = text.parse() {
-            return Ok(PeerAddress::Address(address));
-        }
-        let host_and_port = || {
-            let (host, port) = text.rsplit_once(':')?;
-            let port = port.parse().ok().filter(|port| *port != 0)?;
-            let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
-            // A name that consists of digits and dots is a mistyped address.
-            let has_letter = host.chars().any(|c| c.is_ascii_alphabetic());
-            let is_name = has_letter && host.len() <= 253 && host.chars().all(is_plain);
-            is_name.then(|| (host.to_owned(), port))
-        };
-        match host_and_port() {
-            Some((host, port)) => Ok(PeerAddress::Name { host, port }),
-            None => Err(PeerAddressError(text.to_owned())),
-        }
-    }
-}
-
-/// The text is not the address of a peer.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "`{0}` is no address: write HOST:PORT, as in 10.0.0.2:7400, [fd00::2]:7400 or host2.example:7400"
-)]
-pub struct PeerAddressError(String);
-
 /// Checks that a node that listens on `listen` can send to this peer. Names are checked when they are looked up.
 pub(crate) fn check_peer(
     id: NodeId,
     address: &PeerAddress,
     listen: SocketAddr,
 ) -> Result<(), SettingsError> {
-    let address = match address {
-        PeerAddress::Address(address) => *address,
-        PeerAddress::Name { .. } => return Ok(()),
+    let PeerAddress::Address(address) = *address else {
+        return Ok(());
     };
     let problem = match reachable_as(address, listen) {
         None => format!(
@@ -130,18 +68,4 @@ pub(crate) fn check_peer(
         Some(_) => return Ok(()),
     };
     Err(format!("peer: {problem}").into())
-}
-
-/// The form of `address` to which a socket bound to `listen` can send. `None` if it cannot reach the address.
-pub(crate) fn reachable_as(address: SocketAddr, listen: SocketAddr) -> Option<SocketAddr> {
-    match (address, listen) {
-        (SocketAddr::V4(_), SocketAddr::V4(_)) | (SocketAddr::V6(_), SocketAddr::V6(_)) => {
-            Some(address)
-        }
-        // A socket bound to [::] reaches IPv4 too, by mapped addresses.
-        (SocketAddr::V4(v4), SocketAddr::V6(v6)) if v6.ip().is_unspecified() => {
-            Some((v4.ip().to_ipv6_mapped(), v4.port()).into())
-        }
-        (SocketAddr::V4(_), SocketAddr::V6(_)) | (SocketAddr::V6(_), SocketAddr::V4(_)) => None,
-    }
 }

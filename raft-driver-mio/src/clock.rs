@@ -42,6 +42,11 @@ impl Instant {
     }
 }
 
+/// The time as the member and the endpoint take it.
+pub(crate) fn now() -> Duration {
+    Instant::now().since_start()
+}
+
 impl Add<Duration> for Instant {
     type Output = Instant;
 

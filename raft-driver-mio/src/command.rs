@@ -9,8 +9,8 @@ use raft_replica::member::{Admin, Done, Input, Reply, Token};
 
 use crate::address::PeerAddress;
 use crate::error::{ReplaceError, Stopped};
+use crate::keys::Keyring;
 use crate::status::Status;
-use crate::transport::Keyring;
 
 #[derive(Debug)]
 pub(crate) enum Command {

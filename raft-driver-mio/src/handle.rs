@@ -12,9 +12,9 @@ use crate::address::PeerAddress;
 use crate::clock::Instant;
 use crate::command::{Command, Requests};
 use crate::error::{NodeError, ReplaceError, Stopped};
+use crate::keys::Keyring;
 use crate::shared::Shared;
 use crate::status::{Leadership, ProgramStatus, Status};
-use crate::transport::Keyring;
 #[cfg(feature = "replication")]
 use raft_replica::member::{MemberChange, Step};
 

@@ -81,9 +81,9 @@ pub mod duration;
 mod error;
 mod former;
 mod handle;
+mod keys;
 #[cfg(feature = "kv")]
 pub mod kv;
-mod names;
 mod node;
 #[cfg(feature = "replication")]
 mod replicate;
@@ -104,6 +104,8 @@ pub use clock::Instant;
 pub use error::{NodeError, ReplaceError, SettingsError, StartError, Stopped};
 pub use former::*;
 pub use handle::{Handle, Subscription};
+pub use keys::{KeyError, Keyring};
+pub use raft_net::{DropReason, MAX_DATAGRAM, TimingDigest};
 pub use raft_replica::files::{Identity, MAX_TERM, StoreError};
 pub use raft_replica::member::{
     Elections, LogStatus, MemberStatus as Member, TIMING_BOUNDS, Timings, TransferError, Work,
@@ -117,7 +119,7 @@ pub use settings::{MAX_CLUSTER_NAME, Settings};
 pub use start::start;
 pub use status::{Leadership, Lost, PeerStatus, ProgramEnd, ProgramStatus, STATUS_SCHEMA, Status};
 pub use store::Store;
-pub use transport::{DropReason, KeyError, Keyring, MAX_DATAGRAM, Opened, TimingDigest, Transport};
+pub use transport::{Opened, Transport};
 
 /// Compiles the code on the repository's front page.
 #[cfg(all(doctest, feature = "replication"))]

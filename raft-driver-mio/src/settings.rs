@@ -9,7 +9,7 @@ use raft_replica::member::{self, Start};
 
 use crate::address::{Listen, PeerAddress, check_peer};
 use crate::error::SettingsError;
-use crate::transport::Keyring;
+use crate::keys::Keyring;
 
 /// The longest name of a cluster, in bytes.
 pub const MAX_CLUSTER_NAME: usize = 64;

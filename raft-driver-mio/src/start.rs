@@ -1,18 +1,16 @@
 //! Starts a node. All that can fail fails before the node sends anything.
 
 use std::io;
-use std::net::UdpSocket as StdUdpSocket;
+use std::net::UdpSocket;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::thread;
 
 use getrandom::SysRng;
-use mio::net::UdpSocket;
-use mio::{Interest, Poll, Waker};
+use mio::{Poll, Waker};
 use raft_core::{Config, Membership};
 use raft_files::StateDir;
-use raft_replica::files::Identity;
-use raft_replica::member::{self, Member, Opening, Start, takeover_wait};
+use raft_replica::member::{self, Member, Opening, Start};
 use rand_core::UnwrapErr;
 use rustix::net::sockopt::{set_socket_recv_buffer_size, socket_recv_buffer_size};
 
@@ -22,12 +20,10 @@ use crate::command::Requests;
 use crate::control::Control;
 use crate::error::{NodeError, StartError};
 use crate::handle::Handle;
-use crate::node::{CONTROL, Driver, Lanes, Network, SOCKET, StateThread, WAKER};
+use crate::node::{CONTROL, Driver, Lanes, Network, StateThread, WAKER};
 use crate::settings::Settings;
 use crate::shared::Shared;
 use crate::trace::Trace;
-use crate::transport::resolve::Resolver;
-use crate::transport::{TimingDigest, Transport};
 
 /// The size of the socket's receive buffer, in bytes. On Linux it holds some thousand small datagrams, which arrive
 /// while the node waits some tens of milliseconds for a processor. In a larger buffer, peers would wait behind a flood
@@ -72,14 +68,15 @@ pub(crate) fn start_with<T>(
         Arc::clone(&dir),
         &requests,
     )?;
-    let founders =
-        Membership::new(&member.founders()).map_err(|error| StartError::Settings(error.into()))?;
-    let identity = Identity::new(&settings.cluster, settings.id, founders);
+    let mut endpoint = raft_net::Settings::of(&member, listen, std::time::Instant::now())
+        .map_err(|error| StartError::Settings(error.into()))?;
+    endpoint.keys = settings.keys.clone().map(|keys| keys.0);
     let shared = Arc::new(Shared::new());
     let driver = Driver {
         member,
         shared: Arc::clone(&shared),
-        network: network(&settings, &config, &identity, socket, &poll, waker)?,
+        network: Network::new(endpoint, socket, poll.registry(), waker)
+            .map_err(system("the socket"))?,
         control: control(&settings, &poll)?,
         commands,
         poll,
@@ -96,30 +93,6 @@ pub(crate) fn start_with<T>(
     driver.status();
     spawn(driver, Arc::clone(&shared))?;
     Ok((Handle::new(config, listen, shared, requests), more))
-}
-
-fn network(
-    settings: &Settings,
-    config: &Config,
-    identity: &Identity,
-    socket: StdUdpSocket,
-    poll: &Poll,
-    waker: Arc<Waker>,
-) -> Result<Network, StartError> {
-    let listen = socket.local_addr().map_err(system("the socket"))?;
-    let mut socket = UdpSocket::from_std(socket);
-    let registry = poll.registry();
-    let registered = registry.register(&mut socket, SOCKET, Interest::READABLE);
-    registered.map_err(system("the socket"))?;
-    Ok(Network::new(
-        settings.id,
-        listen,
-        socket,
-        transport(settings, config, identity),
-        Resolver::new(waker),
-        &settings.peers,
-        config.election_timeout(),
-    ))
 }
 
 fn spawn(driver: Driver, shared: Arc<Shared>) -> Result<(), StartError> {
@@ -146,7 +119,7 @@ impl Drop for Ending {
 }
 
 /// An error about the lock tells more than one about the port. But a port in use must not leave a new directory.
-fn lock_and_bind(settings: &Settings) -> Result<(Arc<StateDir>, StdUdpSocket), StartError> {
+fn lock_and_bind(settings: &Settings) -> Result<(Arc<StateDir>, UdpSocket), StartError> {
     if matches!(settings.start(), Start::Found | Start::Join) {
         let socket = bind(&settings.listen)?;
         return Ok((
@@ -160,10 +133,10 @@ fn lock_and_bind(settings: &Settings) -> Result<(Arc<StateDir>, StdUdpSocket), S
     ))
 }
 
-fn bind(listen: &Listen) -> Result<StdUdpSocket, StartError> {
+fn bind(listen: &Listen) -> Result<UdpSocket, StartError> {
     let bound = match listen {
         Listen::Address(address) => {
-            let bound = StdUdpSocket::bind(address);
+            let bound = UdpSocket::bind(address);
             bound.map_err(|error| StartError::Bind(*address, error))?
         }
         Listen::Socket(socket) => socket.try_clone().map_err(system("the socket"))?,
@@ -174,7 +147,7 @@ fn bind(listen: &Listen) -> Result<StdUdpSocket, StartError> {
 }
 
 /// With a larger buffer, a flood displaces fewer datagrams of peers while the node waits for a processor or its disk.
-fn enlarge_buffer(socket: &StdUdpSocket) {
+fn enlarge_buffer(socket: &UdpSocket) {
     let is_less = |size| size < RECEIVE_BUFFER;
     if socket_recv_buffer_size(socket).is_ok_and(is_less) {
         // The node works without it, too.
@@ -205,14 +178,6 @@ fn trace(
         Ok(trace) => Ok(Some(trace)),
         Err(error) => Err(StartError::Trace(path, error)),
     }
-}
-
-fn transport(settings: &Settings, config: &Config, identity: &Identity) -> Transport {
-    let timing = TimingDigest::new(config, takeover_wait(config, settings.kill_delay));
-    Transport::new(identity, timing, settings.keys.clone(), |buffer| {
-        use rand_core::Rng;
-        UnwrapErr(SysRng).fill_bytes(buffer);
-    })
 }
 
 fn system(what: &'static str) -> impl Fn(io::Error) -> StartError {

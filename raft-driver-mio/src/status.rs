@@ -7,8 +7,7 @@ use raft_core::{LogIndex, NodeId, RoleKind, Round, Term};
 use serde::{Deserialize, Serialize};
 
 use crate::clock::Instant;
-use crate::names;
-use crate::transport::PeerReport;
+use raft_net::PeerReport;
 use raft_replica::member::{Elections, LogStatus, Timings};
 
 /// The version of [`Status`] in JSON. It grows when a field changes its meaning or goes away, not when a field is
@@ -35,7 +34,7 @@ pub struct Status {
     /// The address on which the node listens.
     pub listen: SocketAddr,
     /// Its role.
-    #[serde(with = "names::role")]
+    #[serde(with = "raft_net::role")]
     pub role: RoleKind,
     /// Its term. The term of an active node is the fencing token.
     pub term: Term,

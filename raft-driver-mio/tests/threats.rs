@@ -10,7 +10,7 @@ fn read(path: &Path) -> String {
 /// The file of `binary::module::test`, `binary::test` or `lib::module::tests::test`, and the test's name.
 fn file_of(test: &str) -> (PathBuf, &str) {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let (root, test) = match test.split_once('/') {
+    let (root, test) = match test.rsplit_once('/') {
         Some((crate_name, test)) => (here.join("..").join(crate_name), test),
         None => (here.to_owned(), test),
     };
@@ -75,7 +75,8 @@ fn the_tests_that_the_page_on_exec_names_exist() {
 /// crate can reach.
 #[test]
 fn the_libraries_of_the_streams_are_not_in_the_interface() {
-    let mut directories = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("src")];
+    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
+let mut directories = vec![here.join("src"), here.join("../raft-core/net/src")];
     let mut users = 0;
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(&directory).expect("a directory") {

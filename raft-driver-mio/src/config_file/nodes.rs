@@ -95,6 +95,9 @@ impl Node {
                 "node: node {id}: its address is a host name, on which it cannot listen: give it \
                  `listen = \"ADDRESS:{port}\"` as well"
             ))),
+            (None, (id, _)) => Err(OptionError::of(format!(
+                "node: node {id}: give it `listen`"
+            ))),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 mod lanes;
 mod network;
-mod peers;
+mod resolve;
 mod socket;
 mod status;
 
@@ -13,24 +13,25 @@ use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::Duration;
 
 use mio::{Events, Poll};
+use raft_net::Event;
 use raft_replica::member::{
     Admin, Channel, Input, Member, Notice, Output, Reply, Timings, Token, View,
 };
 use serde_json::json;
 use tracing::info;
 
-use crate::clock::Instant;
+use crate::clock::{Instant, now};
 use crate::command::Command;
 use crate::control::{Answer, Control, Request, refusal};
 use crate::error::{NodeError, Stopped};
 use crate::shared::Shared;
 use crate::status::Status;
 use crate::trace::Trace;
+use socket::SOCKET;
 
 pub(crate) use lanes::{Lanes, StateThread};
 pub(crate) use network::Network;
 
-pub(crate) const SOCKET: mio::Token = mio::Token(0);
 pub(crate) const WAKER: mio::Token = mio::Token(1);
 /// The first token of the control socket. Its clients use the following ones.
 pub(crate) const CONTROL: mio::Token = mio::Token(2);
@@ -57,6 +58,8 @@ pub(crate) struct Driver {
 pub(crate) struct Turn {
     /// When the member wants its next turn.
     due: Duration,
+    /// When the sockets are tried again without an event.
+    next_retry: Duration,
     timings: Timings,
     /// The latest request, and its reply.
     asked: (Token, Option<Reply>),
@@ -71,7 +74,7 @@ impl Driver {
             self.member.settings().config.id().0,
             self.member.state().current_term().0,
         );
-        info!(event = "ready", node, term, listen = %self.network.listen());
+        info!(event = "ready", node, term, listen = %self.network.listen);
         self.carry_out();
         let mut events = Events::with_capacity(64);
         loop {
@@ -79,11 +82,11 @@ impl Driver {
             if let Some(result) = self.turn.end.take() {
                 return result.inspect(|()| info!(event = "stopped", node));
             }
-            let due = self.network.next_deadline().min(Instant::at(self.turn.due));
+            let due = self.network.endpoint.deadline().min(self.turn.due);
             let wait = if has_more {
                 Duration::ZERO
             } else {
-                due.saturating_duration_since(Instant::now())
+                due.saturating_sub(now())
             };
             match self.poll.poll(&mut events, Some(wait)) {
                 Err(error) if error.kind() != ErrorKind::Interrupted => {
@@ -93,7 +96,7 @@ impl Driver {
             }
             for event in &events {
                 match (event.token(), &mut self.control) {
-                    (SOCKET, _) => self.network.socket_is_ready(),
+                    (SOCKET, _) => self.network.socket.is_readable = true,
                     (WAKER, _) | (_, None) => {}
                     (_, Some(control)) => control.ready(event),
                 }
@@ -104,8 +107,14 @@ impl Driver {
     /// Returns whether more waits.
     fn take_turn(&mut self) -> bool {
         let began = Instant::now();
-        if self.network.next_maintenance() <= began {
-            self.network.maintain();
+        if self.turn.next_retry <= began.since_start() {
+            self.turn.next_retry =
+                began.since_start() + self.member.settings().config.election_timeout() / 2;
+            // An error may have hidden waiting datagrams or clients.
+            self.network.socket.is_readable = true;
+            if self.lanes.state.is_some() {
+                self.network.endpoint.set_address(self.member.address());
+            }
             self.control.iter_mut().for_each(Control::retry);
         }
         let mut has_more = self.serve_commands();
@@ -119,31 +128,33 @@ impl Driver {
             has_more |= control.has_more();
             self.control = Some(control);
         }
-        for (peer, event) in self
-            .network
-            .end_turn(self.poll.registry(), self.member.takes(Channel::Ordered))
-        {
-            self.member.handle(Input::Link { peer, event });
+        self.network.flush(self.poll.registry());
+        while let Some(event) = self.network.endpoint.next_event() {
+            self.take(event);
             has_more = true;
         }
         self.turn
             .timings
             .add(Instant::now().saturating_duration_since(began));
-        has_more || self.network.has_more()
+        has_more || self.network.has_more(self.member.takes(Channel::Ordered))
     }
 
     fn serve_packets(&mut self) {
         for _ in 0..MAX_PER_TURN {
-            match self.network.receive().map(network::Received::into_packet) {
+            match self.network.receive(self.member.takes(Channel::Ordered)) {
+                Some(event) => self.take(event),
                 None => break,
-                Some(None) => {}
-                Some(Some((from, Some(packet)))) => {
-                    self.member.handle(Input::Packet { from, packet })
-                }
-                Some(Some((from, None))) => {
-                    let status = self.status();
-                    self.network.send_report(from, &status);
-                }
+            }
+        }
+    }
+
+    fn take(&mut self, event: Event) {
+        match event {
+            Event::Input(input) => self.member.handle(input),
+            Event::Resolve(lookup) => self.network.resolver.resolve(lookup),
+            Event::ReportRequest(from) => {
+                let report = (&self.status()).into();
+                self.network.endpoint.send_report(now(), from, report);
             }
         }
     }
@@ -182,10 +193,10 @@ impl Driver {
                     node = self.member.settings().config.id().0,
                     on
                 );
-                self.network.is_isolated = on;
+                self.network.socket.is_isolated = on;
             }
             Command::ReplaceKeys(keys, reply) => {
-                self.network.replace_keys(keys);
+                self.network.endpoint.replace_keys(now(), keys.0);
                 let _ = reply.try_send(());
             }
             Command::ReplaceAddresses(peers, reply) => {
@@ -229,7 +240,7 @@ impl Driver {
             Ok(Request::Isolate { on }) => self.obey(Command::Isolate(on)),
             Ok(Request::Pause) => _ = self.ask(Admin::SetPaused(true)),
             Ok(Request::Resume) => _ = self.ask(Admin::SetPaused(false)),
-            Ok(Request::AskPeers) => self.network.request_reports(),
+            Ok(Request::AskPeers) => self.network.endpoint.request_reports(now()),
         }
         Answer::Line(json!({ "ok": true }).to_string())
     }
@@ -249,11 +260,10 @@ impl Driver {
 
     /// Carries out the outputs of the member, in order, until it waits.
     fn carry_out(&mut self) {
-        let now = || Instant::now().since_start();
         while self.turn.end.is_none() {
             match self.member.next(now) {
-                Output::Send { to, packet } => self.network.send_packet(to, packet),
-                Output::Link(order) => self.network.obey(order),
+                Output::Send { to, packet } => self.network.send(to, packet),
+                Output::Link(order) => self.network.endpoint.obey(now(), order),
                 Output::Run(job) => match self.lanes.run(job) {
                     Ok(done) => done
                         .into_iter()
@@ -288,9 +298,12 @@ impl Driver {
                 reason,
                 is_usual: true,
                 ..
-            } => self.network.drops.count(reason),
+            } => self.network.endpoint.drops_mut().count(reason),
             Notice::Dropped { reason, peer, .. } => {
-                self.network.drops.warn(reason, peer, None, None)
+                self.network
+                    .endpoint
+                    .drops_mut()
+                    .warn(now(), reason, peer, None, None)
             }
             Notice::Trace(record) => {
                 if let Some(trace) = &mut self.trace {

@@ -1,26 +1,15 @@
 //! The UDP socket of a node: it never blocks, and it counts.
 
-use std::collections::BTreeMap;
-#[cfg(feature = "replication")]
-use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use mio::net::UdpSocket;
-#[cfg(feature = "replication")]
-use mio::{Interest, Registry};
-use raft_core::NodeId;
-use tracing::warn;
+use mio::{Interest, Registry, Token};
+use raft_net::{Drops, Sink, Transmit};
 
-#[cfg(feature = "replication")]
-use super::SOCKET;
-use crate::clock::Instant;
-#[cfg(not(feature = "replication"))]
-use crate::transport::MAX_DATAGRAM;
+use crate::clock::now;
 
-/// The minimum interval between two warnings with the same reason.
-const WARNING_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const SOCKET: Token = Token(0);
 
 /// Datagrams in one direction.
 #[derive(Clone, Copy, Debug, Default)]
@@ -38,13 +27,10 @@ impl Traffic {
 
 /// What one read may bring: one byte more than the longest datagram, to recognize a longer one.
 #[cfg(not(feature = "replication"))]
-const BUFFER: usize = MAX_DATAGRAM + 1;
+const BUFFER: usize = raft_net::MAX_DATAGRAM + 1;
 /// What one read may bring: the kernel joins datagrams of one sender.
 #[cfg(feature = "replication")]
 const BUFFER: usize = 1 << 16;
-/// How many datagrams may wait until the send buffer has room.
-#[cfg(feature = "replication")]
-const MAX_UNSENT: usize = 256;
 
 #[derive(Debug)]
 pub(crate) struct Socket {
@@ -52,9 +38,9 @@ pub(crate) struct Socket {
     /// Joins datagrams to send, and tells how the kernel joined received ones. `None` if the system refuses it.
     #[cfg(feature = "replication")]
     pub(super) joined: Option<quinn_udp::UdpSocketState>,
-    /// Datagrams that found the send buffer full of streams. They must not be lost: elections would follow.
-    #[cfg(feature = "replication")]
-    unsent: VecDeque<(Vec<u8>, SocketAddr)>,
+    /// Whether all datagrams are dropped, for tests and demonstrations.
+    pub(crate) is_isolated: bool,
+    awaits_room: bool,
     buffer: Vec<u8>,
     /// What is left of the last read.
     read: Option<Read>,
@@ -91,29 +77,13 @@ impl Socket {
             udp,
             #[cfg(feature = "replication")]
             joined: None,
-            #[cfg(feature = "replication")]
-            unsent: VecDeque::new(),
+            is_isolated: false,
+            awaits_room: false,
             buffer: vec![0; BUFFER],
             read: None,
             is_readable: true,
             sent: Traffic::default(),
             received: Traffic::default(),
-        }
-    }
-
-    /// Sends a datagram. One that cannot be sent is dropped, as networks do.
-    pub(crate) fn send(&mut self, datagram: &[u8], to: SocketAddr, drops: &mut Drops) {
-        match self.udp.send_to(datagram, to) {
-            Ok(_) => self.sent.add(datagram.len()),
-            #[cfg(feature = "replication")]
-            Err(error)
-                if error.kind() == ErrorKind::WouldBlock && self.unsent.len() < MAX_UNSENT =>
-            {
-                self.unsent.push_back((datagram.to_vec(), to));
-            }
-            Err(error) if error.kind() == ErrorKind::WouldBlock => drops.count("send_would_block"),
-            Err(error) if is_usual(&error) => drops.count("send_unreachable"),
-            Err(error) => drops.warn("send_failed", None, Some(to), Some(&error)),
         }
     }
 
@@ -144,7 +114,7 @@ impl Socket {
                 Err(error) if is_usual(&error) && !failed => failed = true,
                 Err(error) => {
                     if error.kind() != ErrorKind::WouldBlock {
-                        drops.warn("receive_failed", None, None, Some(&error));
+                        drops.warn(now(), "receive_failed", None, None, Some(&error));
                     }
                     self.is_readable = false;
                 }
@@ -175,35 +145,21 @@ impl Socket {
             length,
         })
     }
-}
 
-/// Streams send many datagrams of one length at once.
-#[cfg(feature = "replication")]
-impl Socket {
     /// Whether the network may split datagrams.
     pub(crate) fn may_fragment(&self) -> bool {
-        self.joined
-            .as_ref()
-            .is_none_or(|joined| joined.may_fragment())
-    }
-
-    /// How many datagrams one call may send.
-    pub(crate) fn max_joined(&self) -> usize {
-        self.joined
-            .as_ref()
-            .map_or(1, |joined| joined.max_gso_segments())
-    }
-
-    /// Sends the datagrams that found the send buffer full. False: it still is.
-    pub(crate) fn send_again(&mut self, drops: &mut Drops) -> bool {
-        for (datagram, to) in std::mem::take(&mut self.unsent) {
-            self.send(&datagram, to, drops);
+        #[cfg(feature = "replication")]
+        if let Some(joined) = &self.joined {
+            return joined.may_fragment();
         }
-        self.unsent.is_empty()
+        true
     }
 
     /// Asks for an event as soon as the send buffer has room, or not any more.
     pub(crate) fn await_room(&mut self, registry: &Registry, is_awaited: bool) -> io::Result<()> {
+        if std::mem::replace(&mut self.awaits_room, is_awaited) == is_awaited {
+            return Ok(());
+        }
         let interest = match is_awaited {
             true => Interest::READABLE | Interest::WRITABLE,
             false => Interest::READABLE,
@@ -211,42 +167,49 @@ impl Socket {
         registry.reregister(&mut self.udp, SOCKET, interest)
     }
 
-    /// Sends datagrams of `length` bytes each. False: not now, because the send buffer is full.
-    pub(crate) fn send_joined(
-        &mut self,
-        datagrams: &[u8],
-        length: Option<usize>,
-        to: SocketAddr,
-        drops: &mut Drops,
-    ) -> bool {
+    fn try_send(&self, transmit: Transmit<'_>) -> io::Result<()> {
+        #[cfg(feature = "replication")]
+        if let Some(joined) = &self.joined
+            && transmit.length.is_some()
+        {
+            let transmit = quinn_udp::Transmit {
+                destination: transmit.to,
+                ecn: None,
+                contents: transmit.bytes,
+                segment_size: transmit.length,
+                src_ip: None,
+            };
+            return joined.try_send((&self.udp).into(), &transmit);
+        }
+        self.udp.send_to(transmit.bytes, transmit.to).map(drop)
+    }
+}
+
+impl Sink for Socket {
+    #[cfg(feature = "replication")]
+    fn max_joined(&self) -> usize {
+        self.joined
+            .as_ref()
+            .map_or(1, |joined| joined.max_gso_segments())
+    }
+
+    fn send(&mut self, transmit: Transmit<'_>, drops: &mut Drops) -> bool {
+        if self.is_isolated {
+            drops.count("isolated");
+            return true;
+        }
+        #[cfg(feature = "replication")]
         let before = self.max_joined();
-        let result = match &self.joined {
-            Some(joined) => joined.try_send(
-                (&self.udp).into(),
-                &quinn_udp::Transmit {
-                    destination: to,
-                    ecn: None,
-                    contents: datagrams,
-                    segment_size: length,
-                    src_ip: None,
-                },
-            ),
-            None => self.udp.send_to(datagrams, to).map(drop),
-        };
-        match result {
-            Ok(()) => {
-                let length = length.unwrap_or(datagrams.len()).max(1);
-                datagrams
-                    .chunks(length)
-                    .for_each(|datagram| self.sent.add(datagram.len()));
-            }
+        match self.try_send(transmit) {
+            Ok(()) => transmit.datagrams().for_each(|it| self.sent.add(it.len())),
             Err(error) if error.kind() == ErrorKind::WouldBlock => return false,
             // A search for the longest datagram, or the network card cannot split them. Both are lost and sent again.
+            #[cfg(feature = "replication")]
             Err(error) if quinn_udp::is_msg_size_err(&error) || self.max_joined() < before => {
                 drops.count("send_too_long");
             }
             Err(error) if is_usual(&error) => drops.count("send_unreachable"),
-            Err(error) => drops.warn("send_failed", None, Some(to), Some(&error)),
+            Err(error) => drops.warn(now(), "send_failed", None, Some(transmit.to), Some(&error)),
         }
         true
     }
@@ -265,112 +228,12 @@ fn is_usual(error: &io::Error) -> bool {
     )
 }
 
-/// Dropped datagrams and messages, by reason. Warnings are rate-limited, so that a flood of datagrams is no flood of
-/// lines.
-#[derive(Debug)]
-pub(crate) struct Drops {
-    node: NodeId,
-    by_reason: BTreeMap<&'static str, Dropped>,
-}
-
-#[derive(Clone, Copy, Debug, Default)]
-struct Dropped {
-    count: u64,
-    /// How many were dropped since the latest warning.
-    unreported: u64,
-    warned: Option<Instant>,
-}
-
-impl Drops {
-    pub(crate) fn new(node: NodeId) -> Drops {
-        Drops {
-            node,
-            by_reason: BTreeMap::new(),
-        }
-    }
-
-    /// Counts a drop that happens in healthy networks too.
-    pub(crate) fn count(&mut self, reason: &'static str) {
-        self.by_reason.entry(reason).or_default().count += 1;
-    }
-
-    /// Counts a drop and warns of it. A warning for several drops describes the last one.
-    pub(crate) fn warn(
-        &mut self,
-        reason: &'static str,
-        peer: Option<NodeId>,
-        address: Option<SocketAddr>,
-        error: Option<&io::Error>,
-    ) {
-        self.count(reason);
-        let drops = self.by_reason.entry(reason).or_default();
-        drops.unreported += 1;
-        let now = Instant::now();
-        let is_due = |warned| now.saturating_duration_since(warned) >= WARNING_INTERVAL;
-        if drops.warned.is_none_or(is_due) {
-            warn!(
-                event = "dropped",
-                node = self.node.0,
-                reason,
-                count = drops.unreported,
-                peer = peer.map(|peer| peer.0),
-                address = address.map(display),
-                error = error.map(display),
-                remedy = remedy(reason)
-            );
-            (drops.unreported, drops.warned) = (0, Some(now));
-        }
-    }
-
-    pub(crate) fn counts(&self) -> BTreeMap<String, u64> {
-        let drops = self.by_reason.iter();
-        drops
-            .map(|(reason, drops)| ((*reason).to_owned(), drops.count))
-            .collect()
-    }
-}
-
-/// The remedy for dropped datagrams.
-fn remedy(reason: &str) -> &'static str {
-    match reason {
-        "malformed" => "another program sends to this port: stop it, or choose another port",
-        "version" => "run the same version of raft on all nodes",
-        "unsealed" => "give the sender the key file of this node",
-        "sealed" => "give this node the key file of the sender",
-        "other_cluster" => "give all nodes the same cluster name, or each cluster its own ports",
-        "other_node" => {
-            "this address belongs to another id: correct the id of this node, or its address at the sender, or finish `raft replace`"
-        }
-        "unknown_peer" | "message_unknown_sender" => {
-            "add the sender to the peers of this node, or stop it"
-        }
-        "unknown_key" | "unauthentic" => "copy the same key file to all nodes and reload them",
-        "other_timing" => "give all nodes the same heartbeat, election timeout and kill delay",
-        "other_voters" => {
-            "name the same voters on all nodes, each node and all its peers: with two lists there can be two leaders. If a node \
-             with a wrong list is in term 0, remove its state directory and start it with --init again"
-        }
-        "cloned_id" | "stale_elsewhere" => {
-            "correct the address of this peer; if it is right, two nodes use its id: start one of them with a new id and state"
-        }
-        "stream_elsewhere" => {
-            "log entries are taken from the configured address only: give this node the address from which the peer sends"
-        }
-        "implausible_term" => {
-            "the state of the sender is damaged: start it with a new id and state"
-        }
-        "lease_too_long" => "give all nodes the same election timeout",
-        "message_impossible" | "stream_malformed" => {
-            "run the same version of raft on all nodes, and no copy of a node"
-        }
-        "send_failed" | "receive_failed" => "check the network and the firewall of this host",
-        _ => "compare the versions and the options of all nodes",
-    }
-}
-
 #[cfg(all(test, feature = "replication"))]
 mod tests {
-    use mio::{Events, Interest, Poll, Token};
+    use std::time::Duration;
+
+    use mio::{Events, Poll};
+    use raft_core::NodeId;
 
     use super::*;
 
@@ -394,13 +257,14 @@ mod tests {
                 Drops::new(NodeId(1)),
             );
             let datagrams = [[1; 500].as_slice(), &[2; 500], &[3; 200]];
+            let mut send = |bytes: &[u8], length| {
+                assert!(sender.send(Transmit { to, bytes, length }, &mut drops))
+            };
             match joins {
-                true => assert!(sender.send_joined(&datagrams.concat(), Some(500), to, &mut drops)),
-                false => datagrams.iter().for_each(|datagram| {
-                    assert!(sender.send_joined(datagram, None, to, &mut drops));
-                }),
+                true => send(&datagrams.concat(), Some(500)),
+                false => datagrams.iter().for_each(|datagram| send(datagram, None)),
             }
-            sender.send(b"plain", to, &mut drops);
+            send(b"plain", None);
             let mut poll = Poll::new().expect("epoll");
             let registry = poll.registry();
             registry

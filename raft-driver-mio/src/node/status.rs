@@ -10,9 +10,9 @@ use crate::status::{Leadership, Lost, PeerStatus, Status};
 pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Timings) -> Status {
     let (now, view, mut stats) = (Instant::now(), member.view(), member.stats());
     let (state, config, leader) = (member.state(), &member.settings().config, view.leader);
-    let address_of = |id| match network.peers.get(id) {
+    let address_of = |id| match network.endpoint.peers().find(|peer| peer.id == id) {
         Some(peer) => peer.address,
-        None => (id == config.id()).then_some(network.listen()),
+        None => (id == config.id()).then_some(network.listen),
     };
     for own in stats
         .log
@@ -20,14 +20,14 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         .flat_map(|log| &mut log.members)
         .filter(|it| it.id == config.id())
     {
-        own.address = Some(network.listen().to_string());
+        own.address = Some(network.listen.to_string());
     }
     let seconds_since = |at| now.saturating_duration_since(at).as_secs_f64();
-    let peers = network.peers.iter().map(|peer| PeerStatus {
+    let peers = network.endpoint.peers().map(|peer| PeerStatus {
         id: peer.id,
         name: peer.name.to_string(),
         address: peer.address,
-        last_received_seconds: peer.last_received.map(seconds_since),
+        last_received_seconds: peer.last_received.map(Instant::at).map(seconds_since),
         last_ack_seconds: member
             .contact(peer.id)
             .and_then(|it| it.acknowledged)
@@ -38,9 +38,14 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
             .map(|it| it.round_trips)
             .unwrap_or_default(),
         reported: peer.report.as_ref().map(|(at, report)| Status {
-            age_seconds: seconds_since(*at),
-            ..Status::clone(report)
+            age_seconds: seconds_since(Instant::at(*at)),
+            ..report.clone().into()
         }),
+    });
+    // An idle peer is heard every third election timeout at the latest.
+    let heard = network.endpoint.peers().filter(|peer| {
+        state.membership().voters().any(|id| id == peer.id)
+            && peer.is_heard_within(config.election_timeout() * 4, now.since_start())
     });
     let socket = &network.socket;
     Status {
@@ -48,7 +53,7 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         node_id: config.id(),
         pid: std::process::id(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        listen: network.listen(),
+        listen: network.listen,
         role: view.role,
         term: view.term,
         leadership: view.tenure.map(|it| Leadership {
@@ -69,21 +74,18 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         fit: stats.fit,
         handing_over: view.handing_over,
         witness: config.witness(),
-        isolated: network.is_isolated,
+        isolated: socket.is_isolated,
         uptime_seconds: seconds_since(started),
         datagrams_sent: socket.sent.datagrams,
         datagrams_received: socket.received.datagrams,
         bytes_sent: socket.sent.bytes,
         bytes_received: socket.received.bytes,
-        dropped: network.drops.counts(),
+        dropped: network.endpoint.drops().counts(),
         peers: peers.collect(),
         sync_seconds: stats.sync_seconds,
         loop_seconds: turns,
         voters: state.membership().voters().count(),
-        // An idle peer is heard every third election timeout at the latest.
-        voters_reachable: 1 + network
-            .peers
-            .heard_within(config.election_timeout() * 4, now),
+        voters_reachable: 1 + heard.count(),
         leader_changes: stats.leader_changes,
         elections: stats.elections,
         log: stats.log,

@@ -44,6 +44,7 @@ pub(super) fn endpoint(
     keys: &StreamKeys,
     limits: &Arc<TransportConfig>,
     may_fragment: bool,
+    seed: [u8; 32],
 ) -> Endpoint {
     let (reset, ids) = keys.reset();
     let mut config = EndpointConfig::new(Arc::new(reset));
@@ -52,7 +53,7 @@ pub(super) fn endpoint(
     config.cid_generator(move || Box::new(HashedConnectionIdGenerator::from_key(ids)));
     // Each connection that is accepted has a configuration of its own. This one only shows us first packets.
     let server = server(keys, keys.me, limits).ok();
-    Endpoint::new(Arc::new(config), server, !may_fragment, None)
+    Endpoint::new(Arc::new(config), server, !may_fragment, Some(seed))
 }
 
 /// For a connection that `peer` begins.

@@ -1,15 +1,13 @@
 //! The peers of a node: their addresses, and their latest answers.
 
-#[cfg(feature = "replication")]
-use std::cell::Cell;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use raft_core::NodeId;
 
 use crate::address::{PeerAddress, reachable_as};
-use crate::clock::Instant;
-use crate::status::Status;
+use crate::rate::RateLimit;
+use crate::transport::PeerReport;
 
 /// How many answers to stale frames a peer gets a second, so that replayed datagrams cost it next to nothing.
 const MAX_ANSWERS: u32 = 10;
@@ -17,58 +15,43 @@ const MAX_ANSWERS: u32 = 10;
 const MAX_REPORTS: u32 = 20;
 /// The minimum interval between two lookups of a name.
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(5);
+const SECOND: Duration = Duration::from_secs(1);
 
-/// Counts events within a second.
-#[derive(Debug, Default)]
-struct RateLimit(Option<(Instant, u32)>);
-
-impl RateLimit {
-    /// Counts an event. False if there were `max` events within this second.
-    fn allows(&mut self, max: u32, now: Instant) -> bool {
-        let second = Duration::from_secs(1);
-        let (start, count) = match self.0 {
-            Some((start, count)) if now.saturating_duration_since(start) < second => (start, count),
-            Some(_) | None => (now, 0),
-        };
-        self.0 = Some((start, count.saturating_add(1)));
-        count < max
-    }
-}
-
+/// A peer, as an endpoint sees it.
 #[derive(Debug)]
-pub(crate) struct Peer {
-    pub(crate) id: NodeId,
-    pub(crate) name: PeerAddress,
+pub struct Peer {
+    /// Its id.
+    pub id: NodeId,
+    /// Its configured address, or host name and port.
+    pub name: PeerAddress,
     /// The address to which our socket sends.
-    pub(crate) address: Option<SocketAddr>,
+    pub address: Option<SocketAddr>,
     /// When the last fresh datagram of this peer arrived.
-    pub(crate) last_received: Option<Instant>,
+    pub last_received: Option<Duration>,
     /// How often it was heard again after a silence.
     pub(crate) contact: u32,
     /// Whether it was removed from the cluster.
     pub(crate) is_former: bool,
     /// Whether it got a datagram since our challenges were renewed.
     pub(crate) was_contacted: bool,
-    /// Whether this node asked for room in its streams since they began.
-    #[cfg(feature = "replication")]
-    pub(super) wants_streams: Cell<bool>,
-    /// When this node last began a connection to it.
-    #[cfg(feature = "replication")]
-    pub(super) streams_began: Option<std::time::Instant>,
+    /// Whether its address comes from a call.
+    pub(crate) is_caller: bool,
+    /// When it became a peer.
+    added: Duration,
     /// Where its last fresh datagram came from.
     source: Option<SocketAddr>,
     /// Its latest report, and when it came.
-    pub(crate) report: Option<(Instant, Box<Status>)>,
+    pub report: Option<(Duration, PeerReport)>,
     answers: RateLimit,
     reports: RateLimit,
-    resolve_started: Option<Instant>,
+    resolve_started: Option<Duration>,
     is_resolving: bool,
     /// Whether `address` still belongs to an earlier name.
     is_renamed: bool,
 }
 
 impl Peer {
-    fn new(id: NodeId, name: &PeerAddress, listen: SocketAddr) -> Peer {
+    fn new(id: NodeId, name: &PeerAddress, listen: SocketAddr, now: Duration) -> Peer {
         Peer {
             id,
             name: name.clone(),
@@ -80,10 +63,8 @@ impl Peer {
             contact: 0,
             is_former: false,
             was_contacted: false,
-            #[cfg(feature = "replication")]
-            wants_streams: Cell::new(false),
-            #[cfg(feature = "replication")]
-            streams_began: None,
+            is_caller: false,
+            added: now,
             source: None,
             report: None,
             answers: RateLimit::default(),
@@ -102,20 +83,32 @@ impl Peer {
 
     /// Whether this node sends to it. The address of a former member may belong to another node by now, even to this one. So a
     /// former member must call first. Then it hears that it was removed.
-    pub(crate) fn is_there(&self, listen: SocketAddr, silence: Duration) -> bool {
-        let is_heard = |at| Instant::now().saturating_duration_since(at) < silence;
+    /// A call may be a recording, so a caller must be heard once, too.
+    pub(crate) fn is_there(&self, listen: SocketAddr, silence: Duration, now: Duration) -> bool {
         self.address != Some(listen)
-            && (!self.is_former || self.last_received.is_some_and(is_heard))
+            && (!self.is_former || self.is_heard_within(silence, now))
+            && (!self.is_caller || self.last_received.is_some())
+    }
+
+    /// Whether a fresh datagram has arrived within this time.
+    pub fn is_heard_within(&self, time: Duration, now: Duration) -> bool {
+        self.last_received
+            .is_some_and(|at| now.saturating_sub(at) < time)
+    }
+
+    /// For how long it has not answered.
+    pub(crate) fn silence(&self, now: Duration) -> Duration {
+        now.saturating_sub(self.last_received.unwrap_or(self.added))
     }
 
     /// Whether this peer's stale frame may be answered, within its rate limit.
-    pub(crate) fn may_get_answer(&mut self, now: Instant) -> bool {
-        self.answers.allows(MAX_ANSWERS, now)
+    pub(crate) fn may_get_answer(&mut self, now: Duration) -> bool {
+        self.answers.allows(MAX_ANSWERS, SECOND, now)
     }
 
     /// Whether this peer's request for a report is within its rate limit.
-    pub(crate) fn may_get_report(&mut self, now: Instant) -> bool {
-        self.reports.allows(MAX_REPORTS, now)
+    pub(crate) fn may_get_report(&mut self, now: Duration) -> bool {
+        self.reports.allows(MAX_REPORTS, SECOND, now)
     }
 
     /// Changes the configured address. True if the address to send to changed too; a name must be looked up first.
@@ -124,6 +117,7 @@ impl Peer {
             return false;
         }
         self.name = name.clone();
+        self.is_caller = false;
         self.resolve_started = None;
         match name {
             PeerAddress::Address(address) => {
@@ -143,15 +137,14 @@ impl Peer {
     /// peer is silent for `silence` or longer.
     pub(crate) fn name_to_resolve(
         &mut self,
-        now: Instant,
+        now: Duration,
         silence: Duration,
     ) -> Option<(String, u16)> {
         let PeerAddress::Name { host, port } = &self.name else {
             return None;
         };
-        let within = |at: Option<Instant>, time| {
-            at.is_some_and(|at| now.saturating_duration_since(at) < time)
-        };
+        let within =
+            |at: Option<Duration>, time| at.is_some_and(|at| now.saturating_sub(at) < time);
         if self.is_resolving
             || within(self.resolve_started, RESOLVE_INTERVAL)
             || !self.is_renamed && within(self.last_received, silence)
@@ -203,6 +196,7 @@ impl Peers {
         &mut self,
         peers: &[(NodeId, PeerAddress)],
         listen: SocketAddr,
+        now: Duration,
     ) -> Vec<NodeId> {
         let stays = |peer: &Peer| peers.iter().any(|(id, _)| *id == peer.id);
         self.list.retain(stays);
@@ -214,7 +208,7 @@ impl Peers {
                     peer.is_some_and(|peer| peer.move_to(name, listen))
                 }
                 Err(index) => {
-                    self.list.insert(index, Peer::new(*id, name, listen));
+                    self.list.insert(index, Peer::new(*id, name, listen, now));
                     true
                 }
             };
@@ -244,48 +238,44 @@ impl Peers {
     }
 
     /// The peers that are configured to be at an address. There may be two while one replaces the other.
-    #[cfg(feature = "replication")]
+    #[cfg(feature = "quic")]
     pub(crate) fn at(&self, source: SocketAddr) -> impl Iterator<Item = &Peer> {
         let is_there = move |peer: &&Peer| peer.address.is_some() && !peer.is_elsewhere(source);
         self.list.iter().filter(is_there)
     }
 
     /// The peer whose datagrams come from an address that is not the configured one.
-    #[cfg(feature = "replication")]
+    #[cfg(feature = "quic")]
     pub(crate) fn elsewhere(&self, source: SocketAddr) -> Option<NodeId> {
         let is_it = |peer: &&Peer| peer.source == Some(source) && peer.is_elsewhere(source);
         self.list.iter().find(is_it).map(|peer| peer.id)
     }
 
-    /// The peers that got no datagram since our challenges were renewed.
-    pub(crate) fn uncontacted(&self) -> Vec<NodeId> {
-        let peers = self.list.iter().filter(|peer| !peer.was_contacted);
+    /// The ids of some peers.
+    pub(crate) fn ids(&self, which: impl Fn(&Peer) -> bool) -> Vec<NodeId> {
+        let peers = self.list.iter().filter(|peer| which(peer));
         peers.map(|peer| peer.id).collect()
     }
 
     /// Whether the peers may be asked for reports, within the rate limit.
-    pub(crate) fn may_request_reports(&mut self, now: Instant) -> bool {
-        self.report_requests.allows(MAX_REPORTS, now)
-    }
-
-    /// How many peers were heard within `time`.
-    pub(crate) fn heard_within(&self, time: Duration, now: Instant) -> usize {
-        let heard = |at| now.saturating_duration_since(at) < time;
-        let peers = self.list.iter();
-        peers
-            .filter(|peer| peer.last_received.is_some_and(heard))
-            .count()
+    pub(crate) fn may_request_reports(&mut self, now: Duration) -> bool {
+        self.report_requests.allows(MAX_REPORTS, SECOND, now)
     }
 
     /// Records a fresh datagram of a peer. True if it is the first one. A gap of `silence` begins a new contact.
-    pub(crate) fn heard(&mut self, from: NodeId, source: SocketAddr, silence: Duration) -> bool {
-        let now = Instant::now();
+    pub(crate) fn heard(
+        &mut self,
+        from: NodeId,
+        source: SocketAddr,
+        silence: Duration,
+        now: Duration,
+    ) -> bool {
         let Some(peer) = self.get_mut(from) else {
             return false;
         };
         peer.source = Some(source);
         let before = peer.last_received.replace(now);
-        if before.is_some_and(|before| now.saturating_duration_since(before) >= silence) {
+        if before.is_some_and(|before| now.saturating_sub(before) >= silence) {
             peer.contact += 1;
         }
         before.is_none()
@@ -302,7 +292,11 @@ mod tests {
     fn peer(name: &str) -> Peer {
         let name = name.parse().expect("an address");
         let mut peers = Peers::default();
-        peers.set(&[(NodeId(2), name)], ME.parse().expect("an address"));
+        peers.set(
+            &[(NodeId(2), name)],
+            ME.parse().expect("an address"),
+            Duration::ZERO,
+        );
         peers.list.remove(0)
     }
 
@@ -315,7 +309,7 @@ mod tests {
     #[test]
     fn stale_frames_get_ten_answers_a_second() {
         let mut peer = peer("127.0.0.1:7401");
-        let now = Instant::now();
+        let now = Duration::ZERO;
         let answered = (0..1000).filter(|_| peer.may_get_answer(now)).count();
         assert_eq!(answered, 10);
         assert!(!peer.may_get_answer(now + Duration::from_millis(999)));
@@ -326,7 +320,7 @@ mod tests {
     fn a_silent_name_is_resolved_again_and_a_heard_one_is_not() {
         let mut peer = peer("host.example:7401");
         let silence = Duration::from_secs(1);
-        let now = Instant::now();
+        let now = Duration::ZERO;
         assert!(peer.name_to_resolve(now, silence).is_some());
         peer.resolver_answered();
         assert!(peer.name_to_resolve(now, silence).is_none());
@@ -339,7 +333,7 @@ mod tests {
     #[test]
     fn a_name_is_not_asked_for_again_before_there_is_an_answer() {
         let mut peer = peer("host.example:7401");
-        let now = Instant::now();
+        let now = Duration::ZERO;
         let ask =
             |peer: &mut Peer, after| peer.name_to_resolve(now + after, Duration::ZERO).is_some();
         assert!(ask(&mut peer, Duration::ZERO));
@@ -352,7 +346,7 @@ mod tests {
     fn an_address_is_never_resolved() {
         assert!(
             peer("127.0.0.1:7401")
-                .name_to_resolve(Instant::now(), Duration::ZERO)
+                .name_to_resolve(Duration::ZERO, Duration::ZERO)
                 .is_none()
         );
     }

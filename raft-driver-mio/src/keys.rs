@@ -6,10 +6,9 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use chacha20poly1305::{Key, KeyInit, XChaCha20Poly1305};
-use zeroize::{Zeroize, Zeroizing};
+use raft_net::KEY_LEN;
+use zeroize::Zeroizing;
 
-const KEY_LEN: usize = 32;
 /// Enough for eight keys and a page of comments.
 const MAX_FILE_LEN: u64 = 16 * 1024;
 
@@ -33,23 +32,11 @@ const MAX_FILE_LEN: u64 = 16 * 1024;
 /// the next: add the new key, with a new id, as the *last* line; move it to the *first* line; remove the old one. A
 /// running node takes new keys by [`Handle::replace_keys`](crate::Handle::replace_keys), the program `raft` on SIGHUP.
 #[derive(Clone)]
-pub struct Keyring {
-    first: SealingKey,
-    others: Vec<SealingKey>,
-}
-
-/// A key. Its cipher wipes it when dropped.
-#[derive(Clone)]
-pub(crate) struct SealingKey {
-    pub(crate) id: u8,
-    pub(crate) cipher: XChaCha20Poly1305,
-    #[cfg(feature = "replication")]
-    pub(super) streams: super::streams::StreamSecret,
-}
+pub struct Keyring(pub(crate) raft_net::Keyring);
 
 impl Keyring {
     /// The largest number of keys in a key file.
-    pub const MAX_KEYS: usize = 8;
+    pub const MAX_KEYS: usize = raft_net::Keyring::MAX_KEYS;
 
     /// Reads a [key file](Keyring#key-files).
     ///
@@ -104,7 +91,7 @@ impl Keyring {
         file.take(MAX_FILE_LEN)
             .read_to_string(&mut text)
             .map_err(io)?;
-        Self::parse(&text).map_err(error)
+        raft_net::Keyring::parse(&text).map(Keyring).map_err(error)
     }
 
     /// Creates a key file with a new random key, whose id is 1.
@@ -149,95 +136,13 @@ impl Keyring {
                 failed(source)
             })
     }
-
-    fn parse(text: &str) -> Result<Keyring, String> {
-        let mut keys: Vec<SealingKey> = Vec::with_capacity(Self::MAX_KEYS);
-        for (index, line) in text.lines().enumerate() {
-            // On any line, because a change of keys joins files with cat(1).
-            let line = line.trim_start_matches('\u{feff}').trim();
-            if line.is_empty() || line.starts_with('#') {
-                continue;
-            }
-            let in_line = |problem: String| format!("line {}: {problem}", index + 1);
-            let key = parse_line(line).map_err(in_line)?;
-            if keys.iter().any(|other| other.id == key.id) {
-                return Err(in_line(format!(
-                    "an earlier line has the key id {} too; give each key an id of its own, as `raft keygen --id N` does",
-                    key.id
-                )));
-            }
-            if keys.len() == Self::MAX_KEYS {
-                let max = Self::MAX_KEYS;
-                return Err(in_line(format!(
-                    "there are more than {max} keys; remove the old ones"
-                )));
-            }
-            keys.push(key);
-        }
-        let mut keys = keys.into_iter();
-        let first = keys
-            .next()
-            .ok_or("holds no key; `raft keygen` writes one")?;
-        Ok(Keyring {
-            first,
-            others: keys.collect(),
-        })
-    }
-
-    /// The key that seals.
-    pub(crate) fn first(&self) -> &SealingKey {
-        &self.first
-    }
-
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &SealingKey> {
-        std::iter::once(&self.first).chain(&self.others)
-    }
 }
 
 impl fmt::Debug for Keyring {
     /// Shows only the ids of the keys.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let others: Vec<u8> = self.others.iter().map(|key| key.id).collect();
-        f.debug_struct("Keyring")
-            .field("seals_with", &self.first.id)
-            .field("opens_with_too", &others)
-            .finish()
+        self.0.fmt(f)
     }
-}
-
-fn parse_line(line: &str) -> Result<SealingKey, String> {
-    let (id, digits) = line
-        .split_once(':')
-        .ok_or("it has no colon; write ID:KEY, for example as `raft keygen` does")?;
-    let id = id.trim().parse();
-    let id = id.map_err(|_| "no key id precedes the colon; use a number from 0 to 255")?;
-    let digits = digits.trim();
-    if digits.len() != 2 * KEY_LEN {
-        return Err(format!(
-            "the key is {} characters long; it must be 64 hexadecimal digits",
-            digits.chars().count()
-        ));
-    }
-    let mut key = Key::default();
-    for (byte, pair) in key.iter_mut().zip(digits.as_bytes().chunks_exact(2)) {
-        *byte = pair
-            .iter()
-            .try_fold(0, |value, digit| {
-                let digit = char::from(*digit).to_digit(16)?;
-                u8::try_from(digit).ok().map(|digit| value << 4 | digit)
-            })
-            .ok_or("the key has a character that is no hexadecimal digit")?;
-    }
-    let cipher = XChaCha20Poly1305::new(&key);
-    #[cfg(feature = "replication")]
-    let streams = super::streams::StreamSecret::new(&key);
-    key.as_mut_slice().zeroize();
-    Ok(SealingKey {
-        id,
-        cipher,
-        #[cfg(feature = "replication")]
-        streams,
-    })
 }
 
 fn write_key(file: &mut File, id: u8, key: &[u8; KEY_LEN]) -> io::Result<()> {

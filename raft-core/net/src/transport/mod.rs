@@ -4,18 +4,15 @@ mod digest;
 mod drop_reason;
 mod frame;
 mod freshness;
-mod keys;
 mod peer_report;
-pub(crate) mod resolve;
-#[cfg(feature = "replication")]
-pub(crate) mod streams;
 
 use std::fmt;
 
 use raft_core::{Message, NodeId};
 
-use crate::status::Status;
-use frame::{Body, BootId, Challenge, Codec, Content};
+use crate::address::PeerAddress;
+use crate::keys::Keyring;
+use frame::{Body, CALL_PREFIX, Codec, Content, Frame};
 use freshness::{Freshness, Verdict};
 use peer_report::Talk;
 use raft_replica::files::Identity;
@@ -23,8 +20,8 @@ use raft_replica::files::Identity;
 pub use digest::TimingDigest;
 pub use drop_reason::DropReason;
 pub use frame::MAX_DATAGRAM;
-pub use keys::{KeyError, Keyring};
-pub(crate) use peer_report::PeerReport;
+pub(crate) use frame::{BootId, Challenge};
+pub use peer_report::PeerReport;
 
 /// The digest of a node that does not know the founding voters.
 const UNKNOWN: [u8; 4] = [0; 4];
@@ -55,8 +52,8 @@ pub enum Opened<'a> {
     Report {
         /// Its sender, a peer.
         from: NodeId,
-        /// Its status. A datagram has room for some fields only; the others have their defaults.
-        status: Box<Status>,
+        /// Its report.
+        report: PeerReport,
     },
     /// An authentic frame that echoes none of our valid challenges: the peer has not learnt the current one, or the
     /// frame is a replay. Nothing was learnt from it.
@@ -72,37 +69,7 @@ pub enum Opened<'a> {
 
 /// Seals and opens the datagrams of one run of a node.
 ///
-/// A driver has four duties:
-///
-/// - Make a new transport for each run.
-/// - Send the answer of [`Opened::Stale`] to the configured address of the peer.
-/// - Call [`renew_challenge`](Transport::renew_challenge) every few election timeouts.
-/// - After that call, send an empty frame to each peer that gets no other datagram.
-///
-/// ```
-/// # use std::time::Duration;
-/// use raft_core::{Config, Membership, Message, NodeId, Options, Term, TimeoutNow};
-/// use raft_driver_mio::{Identity, Opened, TimingDigest, Transport};
-///
-/// let (one, two) = (NodeId(1), NodeId(2));
-/// let timing = TimingDigest::new(&Config::new(one, Options::default())?, Duration::ZERO);
-/// let members = Membership::new(&[one, two])?;
-/// let transport = |id| {
-///     let random = |buffer: &mut [u8]| getrandom::fill(buffer).expect("the system has no randomness");
-///     Transport::new(&Identity::new("example", id, members.clone()), timing, None, random)
-/// };
-/// let (mut a, mut b) = (transport(one), transport(two));
-///
-/// let message = Message::TimeoutNow(TimeoutNow { term: Term(3), stopped: false });
-/// let unheard = a.seal(two, Some(&message)).to_vec();
-/// let Opened::Stale { answer, .. } = b.open(&unheard) else { panic!() };
-/// assert_eq!(a.open(&answer.to_vec()), Opened::Empty { from: two });
-/// let heard = a.seal(two, Some(&message)).to_vec();
-/// assert_eq!(b.open(&heard), Opened::Message { from: one, message });
-/// # Ok::<(), raft_core::ConfigError>(())
-/// ```
-///
-#[doc = include_str!("../../docs/transport.md")]
+/// An [`Endpoint`](crate::Endpoint) has one, and also answers stale frames and renews the challenges.
 pub struct Transport {
     timing: TimingDigest,
     founders: [u8; 4],
@@ -160,10 +127,10 @@ impl Transport {
         self.seal_fresh(to, Content::Talk(Talk::Question))
     }
 
-    /// A datagram with this node's status for `to`.
+    /// A datagram with this node's report for `to`.
     #[must_use = "send it"]
-    pub fn seal_report(&mut self, to: NodeId, status: &Status) -> &[u8] {
-        self.seal_fresh(to, Content::Talk(Talk::Answer(status.into())))
+    pub fn seal_report(&mut self, to: NodeId, report: PeerReport) -> &[u8] {
+        self.seal_fresh(to, Content::Talk(Talk::Answer(report)))
     }
 
     fn seal_fresh(&mut self, to: NodeId, content: Content) -> &[u8] {
@@ -173,18 +140,10 @@ impl Transport {
 
     /// Opens a datagram. No datagram causes a panic or an unbounded allocation.
     pub fn open(&mut self, datagram: &[u8]) -> Opened<'_> {
-        let freshness = &self.freshness;
-        let frame = match self.codec.open(datagram, |id| freshness.knows(id)) {
+        let frame = match self.authenticate(datagram, false) {
             Ok(frame) => frame,
             Err(reason) => return Opened::Dropped(reason),
         };
-        let founders = frame.body.founders;
-        if founders != self.founders && ![founders, self.founders].contains(&UNKNOWN) {
-            return Opened::Dropped(DropReason::OtherVoters);
-        }
-        if frame.body.timing != self.timing {
-            return Opened::Dropped(DropReason::OtherTiming);
-        }
         let from = frame.from;
         match self.freshness.judge(from, &frame.body, &mut *self.random) {
             Verdict::Cloned => Opened::Dropped(DropReason::ClonedId),
@@ -196,12 +155,46 @@ impl Transport {
                 Content::Message(message) => Opened::Message { from, message },
                 Content::Nothing => Opened::Empty { from },
                 Content::Talk(Talk::Question) => Opened::Question { from },
-                Content::Talk(Talk::Answer(report)) => {
-                    let status = Box::new(report.into());
-                    Opened::Report { from, status }
-                }
+                Content::Talk(Talk::Answer(report)) => Opened::Report { from, report },
+                Content::Call(_) => Opened::Dropped(DropReason::Malformed),
             },
         }
+    }
+
+    /// A call: a datagram that tells `to` the address of this node, even if `to` has never heard of it.
+    #[must_use = "send it"]
+    pub fn seal_call(&mut self, to: NodeId, address: &PeerAddress) -> &[u8] {
+        self.seal_with(to, Content::Call(address.clone()), Challenge::default())
+    }
+
+    /// The sender of a call and its address. `None` if the datagram is no call. A call is authentic, but it may be a
+    /// recording, so it changes nothing here.
+    pub fn open_call(
+        &mut self,
+        datagram: &[u8],
+    ) -> Option<Result<(NodeId, PeerAddress), DropReason>> {
+        let frame = self.authenticate(datagram.strip_prefix(CALL_PREFIX)?, true);
+        Some(frame.and_then(|frame| match frame.content {
+            Content::Call(address) => Ok((frame.from, address)),
+            _ => Err(DropReason::Malformed),
+        }))
+    }
+
+    fn authenticate(
+        &mut self,
+        datagram: &[u8],
+        admits_strangers: bool,
+    ) -> Result<Frame, DropReason> {
+        let admits = |id| admits_strangers || self.freshness.knows(id);
+        let frame = self.codec.open(datagram, admits)?;
+        let founders = frame.body.founders;
+        if founders != self.founders && ![founders, self.founders].contains(&UNKNOWN) {
+            return Err(DropReason::OtherVoters);
+        }
+        if frame.body.timing != self.timing {
+            return Err(DropReason::OtherTiming);
+        }
+        Ok(frame)
     }
 
     /// The sender of the last datagram, if that was authentic.
@@ -209,42 +202,27 @@ impl Transport {
         self.codec.sender()
     }
 
-    /// The keys for streams with the same peers.
-    #[cfg(feature = "replication")]
-    pub(crate) fn stream_keys(&self) -> streams::StreamKeys {
-        self.codec.stream_keys()
+    /// Takes the last sealed datagram without a copy. The next one is written into `spare`.
+    pub(crate) fn take_sealed(&mut self, spare: Vec<u8>) -> Vec<u8> {
+        self.codec.take_written(spare)
     }
 
-    /// What opens a connection to a peer.
-    #[cfg(feature = "replication")]
-    pub(crate) fn pass_to(&self, server: NodeId) -> streams::Pass {
-        let (_, challenge) = self.freshness.challenges(server);
-        streams::Pass {
-            client: self.codec.me(),
-            server,
-            run: self.boot,
-            challenge,
-        }
+    /// The id of this run.
+    #[cfg(feature = "quic")]
+    pub(crate) fn run(&self) -> BootId {
+        self.boot
     }
 
-    /// What a peer may show to open a connection to us.
-    #[cfg(feature = "replication")]
-    pub(crate) fn passes_of(&self, client: NodeId) -> Vec<streams::Pass> {
-        let server = self.codec.me();
-        let valid = self.freshness.valid(client).into_iter();
-        let pass = |(run, challenge)| streams::Pass {
-            client,
-            server,
-            run,
-            challenge,
-        };
-        valid.map(pass).collect()
+    #[cfg(feature = "quic")]
+    pub(crate) fn freshness(&self) -> &Freshness {
+        &self.freshness
     }
 
-    /// The current run of a peer, once it was heard.
-    #[cfg(feature = "replication")]
-    pub(crate) fn run_of(&self, id: NodeId) -> Option<BootId> {
-        self.freshness.run(id)
+    #[cfg(feature = "quic")]
+    pub(crate) fn draw_seed(&mut self) -> [u8; 32] {
+        let mut seed = [0; 32];
+        (self.random)(&mut seed);
+        seed
     }
 
     /// Replaces the peers, at first the other founders. Those that stay need not get to know this node again.

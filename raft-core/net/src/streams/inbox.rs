@@ -14,9 +14,15 @@ const PIECE: usize = 64 << 10;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Arrived {
     Frame(Bytes),
-    BulkBegan { header: Bytes },
+    /// More bytes of an unfinished frame.
+    Progress,
+    BulkBegan {
+        header: Bytes,
+    },
     Bulk(Bytes),
-    BulkEnded { complete: bool },
+    BulkEnded {
+        complete: bool,
+    },
 }
 
 /// The peer does not keep to the format.
@@ -102,14 +108,19 @@ impl Reader {
                 Part::Frame { length, .. } => length,
                 Part::Bulk => PIECE,
             };
+            let before = self.bytes.len();
             if self.end.is_none() {
                 self.end = self.read(connection, wanted);
             }
             let is_whole =
                 self.bytes.len() == wanted || self.part == Part::Bulk && !self.bytes.is_empty();
             if !is_whole {
+                let is_frame = matches!(self.part, Part::Frame { bulk: false, .. });
                 return Ok(match self.end {
                     Some(complete) => Step::Ended { complete },
+                    None if is_frame && self.bytes.len() > before => {
+                        Step::Arrived(Arrived::Progress)
+                    }
                     None => Step::Waits,
                 });
             }

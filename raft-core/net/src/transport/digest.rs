@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 pub struct TimingDigest([u8; 4]);
 
 impl TimingDigest {
-    /// The digest of a node's configuration and its [`takeover_wait`](crate::takeover_wait).
+    /// The digest of a node's configuration and its [`takeover_wait`](raft_replica::member::takeover_wait).
     pub fn new(config: &Config, takeover_wait: Duration) -> TimingDigest {
         let mut digest = crc32fast::Hasher::new();
         for value in [

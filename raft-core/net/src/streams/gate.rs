@@ -9,7 +9,7 @@ use raft_core::NodeId;
 use ring::hmac;
 use subtle::ConstantTimeEq;
 
-use crate::transport::frame::{BootId, Challenge};
+use crate::transport::{BootId, Challenge};
 
 const COUNTER: usize = 4;
 const CODE: usize = 16;

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use quinn_proto::Dir;
 use raft_core::NodeId;
 
-use super::{Arrived, Outcome, Pass, Remote, StreamKeys, StreamSecret, Streams};
+use super::keys::StreamSecret;
+use super::{Arrived, Outcome, Pass, Remote, StreamKeys, Streams};
 
 const CLIENT: NodeId = NodeId(1);
 const SERVER: NodeId = NodeId(2);
@@ -26,7 +27,11 @@ fn address(id: NodeId) -> SocketAddr {
 /// A node whose key file has these keys.
 fn node(id: NodeId, keys: &[u8]) -> Streams {
     let secrets = keys.iter().map(|key| StreamSecret::new(&[*key; 32]));
-    Streams::new(StreamKeys::new(id, b"test", secrets.collect()), false)
+    Streams::new(
+        StreamKeys::new(id, b"test", secrets.collect()),
+        false,
+        [id.0 as u8; 32],
+    )
 }
 
 struct World {

@@ -8,7 +8,7 @@ use raft_core::NodeId;
 
 use super::inbox::{Arrived, Inbox, Malformed};
 use super::outbox::Outbox;
-use crate::transport::frame::{BootId, Challenge};
+use crate::transport::{BootId, Challenge};
 
 /// A connection that takes longer to begin is given up. The next attempt shows a newer challenge.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -11,7 +11,7 @@ const FORMER_RUNS: usize = 4;
 
 /// The challenges between this node and its peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Freshness {
+pub(crate) struct Freshness {
     /// Ascending by id.
     peers: Vec<Peer>,
     /// The latest challenge to a new peer, or `NONE`.
@@ -72,20 +72,20 @@ impl Freshness {
     }
 
     /// Our challenge to a peer, and its latest challenge to us.
-    pub(super) fn challenges(&self, id: NodeId) -> (Challenge, Challenge) {
+    pub(crate) fn challenges(&self, id: NodeId) -> (Challenge, Challenge) {
         self.peer(id)
             .map_or((NONE, NONE), |peer| (peer.current, peer.learnt))
     }
 
     /// The current run of a peer.
-    #[cfg(feature = "replication")]
-    pub(super) fn run(&self, id: NodeId) -> Option<BootId> {
+    #[cfg(feature = "quic")]
+    pub(crate) fn run(&self, id: NodeId) -> Option<BootId> {
         self.peer(id)?.run
     }
 
     /// Our challenges that the current run of a peer may echo.
-    #[cfg(feature = "replication")]
-    pub(super) fn valid(&self, id: NodeId) -> Vec<(BootId, Challenge)> {
+    #[cfg(feature = "quic")]
+    pub(crate) fn valid(&self, id: NodeId) -> Vec<(BootId, Challenge)> {
         let Some((peer, run)) = self.peer(id).and_then(|peer| Some((peer, peer.run?))) else {
             return Vec::new();
         };

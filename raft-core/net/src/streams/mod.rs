@@ -24,14 +24,14 @@ use quinn_proto::{
 };
 use raft_core::NodeId;
 
-use super::frame::BootId;
+use crate::transport::BootId;
 use inbox::Inbox;
 use link::{Change, Link, Side};
 use outbox::Outbox;
 
 pub(crate) use gate::Pass;
 pub(crate) use inbox::{Arrived, Malformed};
-pub(crate) use keys::{StreamKeys, StreamSecret};
+pub(crate) use keys::StreamKeys;
 pub(crate) use link::Remote;
 
 /// The connections of a node.
@@ -52,7 +52,7 @@ pub(crate) struct Streams {
     /// Peers whose bulk transfer ended with their connection.
     broken: Vec<NodeId>,
     /// The peers to which a connection has ended.
-    pub(crate) lost: Vec<NodeId>,
+    lost: Vec<NodeId>,
 }
 
 /// What became of a datagram.
@@ -69,10 +69,10 @@ pub(crate) enum Outcome {
 
 impl Streams {
     /// `may_fragment`: whether the network may split datagrams.
-    pub(crate) fn new(keys: StreamKeys, may_fragment: bool) -> Streams {
+    pub(crate) fn new(keys: StreamKeys, may_fragment: bool, seed: [u8; 32]) -> Streams {
         let limits = config::limits();
         Streams {
-            endpoint: config::endpoint(&keys, &limits, may_fragment),
+            endpoint: config::endpoint(&keys, &limits, may_fragment, seed),
             keys,
             limits,
             may_fragment,
@@ -86,13 +86,13 @@ impl Streams {
         }
     }
 
-    /// Whether a datagram belongs to QUIC. The first byte of a [`Frame`](super::frame) is less than 0x40.
+    /// Whether a datagram belongs to QUIC. The first byte of a sealed frame is less than 0x40.
     pub(crate) fn is_theirs(datagram: &[u8]) -> bool {
         datagram.first().is_some_and(|first| first & 0x40 != 0)
     }
 
     /// Ends all connections, unless the keys stay. New ones have the new keys.
-    pub(crate) fn replace_keys(&mut self, now: Instant, keys: StreamKeys) {
+    pub(crate) fn replace_keys(&mut self, now: Instant, keys: StreamKeys, seed: [u8; 32]) {
         if keys.are_like(&self.keys) {
             return;
         }
@@ -103,7 +103,7 @@ impl Streams {
             farewells: take(&mut self.farewells),
             broken: take(&mut self.broken),
             lost: take(&mut self.lost),
-            ..Streams::new(keys, self.may_fragment)
+            ..Streams::new(keys, self.may_fragment, seed)
         };
     }
 
@@ -324,6 +324,11 @@ impl Streams {
             }
         }
         None
+    }
+
+    /// Takes a peer to which a connection has ended.
+    pub(crate) fn take_lost(&mut self) -> Option<NodeId> {
+        self.lost.pop()
     }
 
     /// Whether `next` may return something.

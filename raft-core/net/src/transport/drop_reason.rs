@@ -33,7 +33,7 @@ pub enum DropReason {
     OtherTiming,
     /// Two running nodes use the sender's id, for example a virtual machine and its copy.
     ClonedId,
-    /// No cluster can reach its term ([`MAX_TERM`](crate::MAX_TERM)): the sender's state is damaged.
+    /// No cluster can reach its term ([`MAX_TERM`](raft_replica::files::MAX_TERM)): the sender's state is damaged.
     ImplausibleTerm,
 }
 

@@ -4,7 +4,6 @@ use raft_core::{LogIndex, NodeId, RoleKind, Term};
 use serde::{Deserialize, Serialize};
 
 use super::drop_reason::DropReason;
-use crate::names;
 
 /// First bytes of a question and an answer. Messages of the core begin with lower numbers.
 const QUESTION: u8 = 0x80;
@@ -16,25 +15,35 @@ const VERSION: u8 = 2;
 /// Length of a question, and upper bound for an answer: an answer must not amplify a flood.
 const LEN: usize = 80;
 
-/// The part of a [`Status`](crate::Status) that fits into a datagram, in the order of its bytes.
+/// The part of a node's status that fits into a datagram, in the order of its bytes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct PeerReport {
-    #[serde(with = "names::role")]
-    pub(crate) role: RoleKind,
-    pub(crate) term: Term,
-    pub(crate) leader: Option<NodeId>,
-    pub(crate) active: bool,
+pub struct PeerReport {
+    /// Its role.
+    #[serde(with = "crate::role")]
+    pub role: RoleKind,
+    /// Its term.
+    pub term: Term,
+    /// The leader of that term, if it is known.
+    pub leader: Option<NodeId>,
+    /// Whether it does a leader's work now.
+    pub active: bool,
     /// 0 unless the node is active.
-    pub(crate) lease_remaining_seconds: f64,
-    pub(crate) paused: bool,
-    pub(crate) fit: bool,
-    pub(crate) witness: bool,
-    pub(crate) uptime_seconds: f64,
-    pub(crate) voters_reachable: u8,
+    pub lease_remaining_seconds: f64,
+    /// Whether an operator paused it.
+    pub paused: bool,
+    /// Whether its host can do a leader's work.
+    pub fit: bool,
+    /// Whether it never campaigns.
+    pub witness: bool,
+    /// How long it has been running.
+    pub uptime_seconds: f64,
+    /// How many voters it hears, including itself.
+    pub voters_reachable: u8,
     /// The last committed entry that the node knows; 0 without a log.
     #[serde(default)]
-    pub(crate) commit: LogIndex,
-    pub(crate) version: String,
+    pub commit: LogIndex,
+    /// The version of its program, in at most 20 bytes.
+    pub version: String,
 }
 
 /// The content of a frame that is no message of the core.

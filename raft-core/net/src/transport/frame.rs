@@ -10,8 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use super::digest::TimingDigest;
 use super::drop_reason::DropReason;
-use super::keys::Keyring;
 use super::peer_report::{self as report, Talk};
+use crate::address::PeerAddress;
+use crate::keys::Keyring;
 use raft_replica::files::MAX_TERM;
 
 /// The longest datagram, in bytes. Every IPv6 path carries it in one piece.
@@ -23,15 +24,21 @@ const VERSION_MASK: u8 = 0xf0;
 const UNSEALED: u8 = VERSION;
 const SEALED: u8 = VERSION | 1;
 
+/// These bytes precede the frame of a call. A node that knows no calls takes them for another version of QUIC, which it
+/// counts without a warning.
+pub(super) const CALL_PREFIX: &[u8] = b"\xc0call";
+/// The content of a call begins with its kind and its version.
+const CALL: [u8; 2] = [0x82, 1];
+
 const MAX_HEADER: usize = 6 + 10 + 10;
 const NONCE: usize = 24;
 const CHECKSUM: usize = 4;
 const BODY: usize = 4 + 4 + 4 + 8 + 8;
 
 /// A fresh frame echoes one of these: a counter that starts at a random number, then four random bytes.
-pub(super) type Challenge = [u8; 8];
+pub(crate) type Challenge = [u8; 8];
 /// One run of a node. It is drawn at random when the process starts.
-pub(super) type BootId = [u8; 4];
+pub(crate) type BootId = [u8; 4];
 
 /// The clear beginning of a frame.
 #[derive(Debug, Serialize, Deserialize)]
@@ -72,6 +79,8 @@ pub(super) enum Content {
     Nothing,
     Message(Message),
     Talk(Talk),
+    /// The address of the sender.
+    Call(PeerAddress),
 }
 
 /// Writes and reads frames. It reuses its buffers.
@@ -107,21 +116,9 @@ impl Codec {
         }
     }
 
-    #[cfg(feature = "replication")]
-    pub(super) fn me(&self) -> NodeId {
-        self.me
-    }
-
-    /// The keys of streams, derived from those that seal.
-    #[cfg(feature = "replication")]
-    pub(super) fn stream_keys(&self) -> super::streams::StreamKeys {
-        use super::streams::{StreamKeys, StreamSecret};
-        let secrets = match &self.keys {
-            Some(keys) => keys.iter().map(|key| key.streams.clone()).collect(),
-            None => vec![StreamSecret::public()],
-        };
-        let name = self.associated.get(..self.named).unwrap_or_default();
-        StreamKeys::new(self.me, name, secrets)
+    /// Takes the last written frame, and writes the next one into `spare`.
+    pub(super) fn take_written(&mut self, spare: Vec<u8>) -> Vec<u8> {
+        std::mem::replace(&mut self.written, spare)
     }
 
     pub(super) fn replace_keys(&mut self, keys: Option<Keyring>) {
@@ -147,6 +144,9 @@ impl Codec {
         append::<MAX_HEADER>(&mut self.written, &header);
         self.associated.truncate(self.named);
         self.associated.extend_from_slice(&self.written);
+        if matches!(content, Content::Call(_)) {
+            self.written.splice(..0, CALL_PREFIX.iter().copied());
+        }
 
         let mut nonce = [0; NONCE];
         if key.is_some() {
@@ -163,6 +163,10 @@ impl Codec {
                     .extend_from_slice(wire::encode(&message, &mut buffer));
             }
             Content::Talk(talk) => report::write(&talk, &mut self.written),
+            Content::Call(address) => {
+                self.written.extend(CALL);
+                self.written.extend(address.to_string().bytes());
+            }
         }
         let (_, inner) = self.written.split_at_mut(start);
         match key {
@@ -278,6 +282,13 @@ impl fmt::Debug for Codec {
 fn read_content(bytes: &[u8]) -> Result<Content, DropReason> {
     if bytes.is_empty() {
         return Ok(Content::Nothing);
+    }
+    if let Some(address) = bytes.strip_prefix(&CALL) {
+        let address = str::from_utf8(address).ok().and_then(|it| it.parse().ok());
+        return address
+            .filter(PeerAddress::is_one_host)
+            .map(Content::Call)
+            .ok_or(DropReason::Malformed);
     }
     if let Some(talk) = report::read(bytes) {
         return talk.map(Content::Talk);

@@ -23,6 +23,8 @@ use rustls::{
 };
 use zeroize::Zeroizing;
 
+use crate::keys::Keyring;
+
 const SECRET: usize = 32;
 /// An Ed25519 key in PKCS #8 is this and a seed.
 const PKCS8: [u8; 16] = [
@@ -72,6 +74,18 @@ pub(crate) struct StreamKeys {
 }
 
 impl StreamKeys {
+    pub(crate) fn derive(me: NodeId, cluster: &str, keys: Option<&Keyring>) -> StreamKeys {
+        let secrets = match keys {
+            Some(keys) => keys
+                .iter()
+                .map(|key| StreamSecret::new(&*key.bytes))
+                .collect(),
+            None => vec![StreamSecret::public()],
+        };
+        let length = (cluster.len() as u64).to_le_bytes();
+        StreamKeys::new(me, &[&length, cluster.as_bytes()].concat(), secrets)
+    }
+
     pub(crate) fn new(me: NodeId, cluster: &[u8], secrets: Vec<StreamSecret>) -> StreamKeys {
         let gate = |secret: &StreamSecret| {
             let key = secret.derive(b"gate", NodeId(0), cluster);

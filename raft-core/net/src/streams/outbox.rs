@@ -50,10 +50,10 @@ impl Outbox {
         self.bulk = Some(bulk);
     }
 
-    /// `None`: there is no transfer.
-    pub(crate) fn bulk_room(&self) -> Option<usize> {
+    /// The room of the current transfer, or else of a new one.
+    pub(crate) fn bulk_room(&self) -> usize {
         let bulk = self.bulk.as_ref().filter(|bulk| !bulk.has_ended);
-        bulk.map(Pipe::room)
+        bulk.map_or(QUEUE, Pipe::room)
     }
 
     pub(crate) fn write_bulk(&mut self, bytes: Bytes) {

@@ -1,0 +1,118 @@
+//! The counters of dropped datagrams.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use raft_core::NodeId;
+use tracing::warn;
+
+/// The minimum interval between two warnings with the same reason.
+const WARNING_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Dropped datagrams and messages, by reason. Warnings are rate-limited, so that a flood of datagrams is no flood of
+/// lines.
+#[derive(Debug)]
+pub struct Drops {
+    node: NodeId,
+    by_reason: BTreeMap<&'static str, Dropped>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Dropped {
+    count: u64,
+    /// How many were dropped since the latest warning.
+    unreported: u64,
+    warned: Option<Duration>,
+}
+
+impl Drops {
+    /// Counters whose warnings name this node.
+    pub fn new(node: NodeId) -> Drops {
+        Drops {
+            node,
+            by_reason: BTreeMap::new(),
+        }
+    }
+
+    /// Counts a drop that happens in healthy networks too.
+    pub fn count(&mut self, reason: &'static str) {
+        self.by_reason.entry(reason).or_default().count += 1;
+    }
+
+    /// Counts a drop and warns of it. A warning for several drops describes the last one.
+    pub fn warn(
+        &mut self,
+        now: Duration,
+        reason: &'static str,
+        peer: Option<NodeId>,
+        address: Option<SocketAddr>,
+        error: Option<&io::Error>,
+    ) {
+        self.count(reason);
+        let drops = self.by_reason.entry(reason).or_default();
+        drops.unreported += 1;
+        let is_due = |warned| now.saturating_sub(warned) >= WARNING_INTERVAL;
+        if drops.warned.is_none_or(is_due) {
+            warn!(
+                event = "dropped",
+                node = self.node.0,
+                reason,
+                count = drops.unreported,
+                peer = peer.map(|peer| peer.0),
+                address = address.map(display),
+                error = error.map(display),
+                remedy = remedy(reason)
+            );
+            (drops.unreported, drops.warned) = (0, Some(now));
+        }
+    }
+
+    /// The number of drops for each reason.
+    pub fn counts(&self) -> BTreeMap<String, u64> {
+        let drops = self.by_reason.iter();
+        drops
+            .map(|(reason, drops)| ((*reason).to_owned(), drops.count))
+            .collect()
+    }
+}
+
+/// The remedy for dropped datagrams.
+fn remedy(reason: &str) -> &'static str {
+    match reason {
+        "malformed" => "another program sends to this port: stop it, or choose another port",
+        "version" => "run the same version of raft on all nodes",
+        "unsealed" => "give the sender the key file of this node",
+        "sealed" => "give this node the key file of the sender",
+        "other_cluster" => "give all nodes the same cluster name, or each cluster its own ports",
+        "other_node" => {
+            "this address belongs to another id: correct the id of this node, or its address at the sender, or finish `raft replace`"
+        }
+        "unknown_peer" | "message_unknown_sender" => {
+            "add the sender to the peers of this node, or stop it"
+        }
+        "unknown_key" | "unauthentic" => "copy the same key file to all nodes and reload them",
+        "other_timing" => "give all nodes the same heartbeat, election timeout and kill delay",
+        "other_voters" => {
+            "name the same voters on all nodes, each node and all its peers: with two lists there can be two leaders. If a node \
+             with a wrong list is in term 0, remove its state directory and start it with --init again"
+        }
+        "cloned_id" | "stale_elsewhere" => {
+            "correct the address of this peer; if it is right, two nodes use its id: start one of them with a new id and state"
+        }
+        "stream_elsewhere" => {
+            "log entries are taken from the configured address only: give this node the address from which the peer sends"
+        }
+        "implausible_term" => {
+            "the state of the sender is damaged: start it with a new id and state"
+        }
+        "no_streams" => "build raft-net with the feature `quic`",
+        "lease_too_long" => "give all nodes the same election timeout",
+        "message_impossible" | "stream_malformed" => {
+            "run the same version of raft on all nodes, and no copy of a node"
+        }
+        "send_failed" | "receive_failed" => "check the network and the firewall of this host",
+        _ => "compare the versions and the options of all nodes",
+    }
+}

@@ -1,0 +1,193 @@
+//! Sealed datagrams and streams on one socket.
+
+#[cfg(all(test, feature = "quic"))]
+mod tests;
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use raft_core::NodeId;
+use raft_replica::member::{self, LinkOrder, Packet};
+use rand_core::Rng;
+
+use crate::address::PeerAddress;
+use crate::datagrams::Datagrams;
+use crate::drops::Drops;
+use crate::io::{Event, Lookup, Sink};
+use crate::keys::Keyring;
+use crate::peers::Peer;
+use crate::settings::Settings;
+use crate::transport::{PeerReport, Transport};
+#[cfg(feature = "quic")]
+use crate::{channels::Channels, streams::Streams};
+
+/// The transport of one run of a member. The [crate's documentation](crate) lists the duties of its host.
+#[derive(Debug)]
+pub struct Endpoint {
+    datagrams: Datagrams,
+    #[cfg(feature = "quic")]
+    channels: Channels,
+}
+
+impl Endpoint {
+    /// An endpoint that has heard nobody. Outside of tests, `rng` must be unpredictable: it makes nonces and challenges.
+    pub fn new(now: Duration, settings: &Settings, mut rng: Box<dyn Rng + Send>) -> Endpoint {
+        let mut seed = [0; 32];
+        rng.fill_bytes(&mut seed);
+        let random = move |buffer: &mut [u8]| rng.fill_bytes(buffer);
+        let keys = settings.keys.clone();
+        let transport = Transport::new(&settings.identity, settings.timing, keys, random);
+        Endpoint {
+            datagrams: Datagrams::new(now, settings, transport),
+            #[cfg(feature = "quic")]
+            channels: Channels::new(settings, seed),
+        }
+    }
+
+    /// Takes a datagram. None causes a panic or an unbounded allocation.
+    #[must_use = "carry it out"]
+    pub fn receive(&mut self, now: Duration, datagram: &[u8], source: SocketAddr) -> Option<Event> {
+        let datagrams = &mut self.datagrams;
+        // First, so that no recording is fresh after the machine has slept.
+        datagrams.maintain(now);
+        match datagrams.transport.open_call(datagram) {
+            Some(Ok((from, address))) => datagrams.called(now, from, &address),
+            Some(Err(reason)) => datagrams.refuse(now, reason, source),
+            #[cfg(feature = "quic")]
+            None if Streams::is_theirs(datagram) => {
+                self.channels.receive(now, datagram, source, datagrams);
+                None
+            }
+            None => datagrams.receive(now, datagram, source),
+        }
+    }
+
+    /// Takes the next arrival from the streams. While the host does not read, the senders find their windows full.
+    #[must_use = "carry it out"]
+    #[cfg_attr(not(feature = "quic"), allow(unused_variables))]
+    pub fn read(&mut self, now: Duration) -> Option<Event> {
+        #[cfg(feature = "quic")]
+        return self.channels.read(now, &mut self.datagrams);
+        #[cfg(not(feature = "quic"))]
+        None
+    }
+
+    /// Whether [`read`](Endpoint::read) may return more.
+    pub fn is_readable(&self) -> bool {
+        #[cfg(feature = "quic")]
+        return self.channels.is_readable();
+        #[cfg(not(feature = "quic"))]
+        false
+    }
+
+    /// Takes a packet of the member. It leaves with a flush. At most 256 sealed datagrams wait for one.
+    pub fn send(&mut self, now: Duration, to: NodeId, packet: Packet) {
+        if let Packet::Message(message) = &packet {
+            self.datagrams.maintain(now);
+            self.datagrams.send(now, to, Some(message));
+        } else {
+            #[cfg(feature = "quic")]
+            self.channels.send(to, packet);
+        }
+    }
+
+    /// Takes an order of the member. A peer whose address is no [`PeerAddress`] is left out.
+    pub fn obey(&mut self, now: Duration, order: LinkOrder) {
+        match order {
+            LinkOrder::Peers(peers) => {
+                let parse = |peer: &member::Peer| Some((peer.id, peer.address.parse().ok()?));
+                let parsed: Vec<_> = peers.iter().filter_map(parse).collect();
+                let is_former = |id| peers.iter().any(|peer| peer.id == id && peer.is_former);
+                self.datagrams.set_peers(now, &parsed, is_former);
+            }
+            #[cfg(feature = "quic")]
+            LinkOrder::Connect(peer, channel) => self.channels.want(peer, channel),
+            #[cfg(feature = "quic")]
+            LinkOrder::Reset(peer) => self.channels.reset(now, peer),
+            #[cfg(not(feature = "quic"))]
+            LinkOrder::Connect(peer, _) | LinkOrder::Reset(peer) => {
+                self.drops_mut()
+                    .warn(now, "no_streams", Some(peer), None, None);
+            }
+        }
+    }
+
+    /// Serves the timers, and sends the sealed datagrams and then up to 256 KiB of the streams. False if the sink is full:
+    /// flush again when it has room.
+    pub fn flush(&mut self, now: Duration, sink: &mut dyn Sink) -> bool {
+        self.datagrams.maintain(now);
+        #[cfg(feature = "quic")]
+        return self.channels.flush(now, &mut self.datagrams, sink);
+        #[cfg(not(feature = "quic"))]
+        self.datagrams.flush(sink)
+    }
+
+    /// Sends only the sealed datagrams, so that they need not wait for the end of a turn.
+    pub fn flush_datagrams(&mut self, sink: &mut dyn Sink) {
+        self.datagrams.flush(sink);
+    }
+
+    /// Takes the next event after a flush.
+    #[must_use = "carry it out"]
+    pub fn next_event(&mut self) -> Option<Event> {
+        #[cfg(feature = "quic")]
+        if let Some(event) = self.channels.next_event() {
+            return Some(event);
+        }
+        self.datagrams.lookups.pop().map(Event::Resolve)
+    }
+
+    /// When the next flush is due, if nothing was passed in since the last one.
+    pub fn deadline(&self) -> Duration {
+        let deadline = self.datagrams.next_maintenance;
+        #[cfg(feature = "quic")]
+        let deadline = deadline.min(self.channels.deadline());
+        deadline
+    }
+
+    /// Takes the result of [`Event::Resolve`].
+    pub fn resolved(&mut self, now: Duration, lookup: Lookup, result: io::Result<Vec<SocketAddr>>) {
+        self.datagrams.resolved(now, lookup, result);
+    }
+
+    /// Sets the address of a member with a log. The endpoint tells it to peers that do not answer, because they may never
+    /// have heard of this member.
+    pub fn set_address(&mut self, address: Option<&str>) {
+        let address = address.and_then(|text| text.parse().ok());
+        self.datagrams.address = address.filter(PeerAddress::is_one_host);
+    }
+
+    /// Replaces the keys. If they differ, all connections begin again.
+    #[cfg_attr(not(feature = "quic"), allow(unused_variables))]
+    pub fn replace_keys(&mut self, now: Duration, keys: Keyring) {
+        #[cfg(feature = "quic")]
+        self.channels.replace_keys(now, &keys, &mut self.datagrams);
+        self.datagrams.replace_keys(keys);
+    }
+
+    /// Asks all peers for their [reports](Peer::report), at most 20 times a second.
+    pub fn request_reports(&mut self, now: Duration) {
+        self.datagrams.request_reports(now);
+    }
+
+    /// Answers [`Event::ReportRequest`], at most 20 times a second for each peer.
+    pub fn send_report(&mut self, now: Duration, to: NodeId, report: PeerReport) {
+        self.datagrams.send_report(now, to, report);
+    }
+
+    /// All peers, by ascending id.
+    pub fn peers(&self) -> impl Iterator<Item = &Peer> {
+        self.datagrams.peers.iter()
+    }
+
+    /// The counters of dropped datagrams.
+    pub fn drops(&self) -> &Drops {
+        &self.datagrams.drops
+    }
+
+    /// The counters, to add the drops of the socket and of the member.
+    pub fn drops_mut(&mut self) -> &mut Drops {
+        &mut self.datagrams.drops
+    }
+}

@@ -1,0 +1,192 @@
+//! The channels of an endpoint.
+
+mod calls;
+mod pair;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::{Heartbeat, Message, NodeId, Round, Term};
+use raft_replica::member::{Channel, LinkEvent, LinkOrder, Packet};
+
+use crate::{Drops, Sink, Transmit};
+use pair::{A, B, Node, Pair, T, address, keyring, settings};
+
+const HEARTBEAT: Packet = Packet::Message(Message::Heartbeat(Heartbeat {
+    term: Term(1),
+    round: Round(1),
+    lease: Duration::ZERO,
+}));
+
+#[test]
+fn a_bulk_transfer_begins_and_ends_beside_frames() {
+    let mut pair = Pair::connected();
+    pair.send(Packet::BulkBegan(Bytes::from_static(b"header")));
+    let mut left = 3_000_000;
+    while left > 0 {
+        let room = pair.room(Channel::Bulk).min(left);
+        assert_ne!(room, 0);
+        pair.send(Packet::Bulk(vec![7; room].into()));
+        left -= room;
+    }
+    pair.write(b"frame");
+    pair.send(Packet::BulkEnded { complete: true });
+    pair.pass(T);
+    let [
+        Packet::BulkBegan(header),
+        between @ ..,
+        Packet::BulkEnded { complete: true },
+    ] = &pair.b.packets[..]
+    else {
+        panic!("no whole transfer");
+    };
+    assert_eq!(&header[..], b"header");
+    assert_eq!(pair.b.frames(), [b"frame"]);
+    assert_eq!(between.iter().map(Packet::size).sum::<usize>(), 3_000_005);
+}
+
+/// A follower whose disk is slow must not collect entries in memory, and must still answer heartbeats.
+#[test]
+fn frames_wait_for_a_node_that_does_not_take_them_and_datagrams_do_not() {
+    let mut pair = Pair::connected();
+    pair.b.reads = false;
+    let mut written = 0;
+    while pair.room(Channel::Ordered) > 0 {
+        pair.write(&[7; 100_000]);
+        written += 1;
+        assert!(written < 50);
+    }
+    pair.send(HEARTBEAT);
+    pair.pass(T);
+    assert_eq!(pair.b.packets, [HEARTBEAT]);
+    pair.b.reads = true;
+    pair.pass(T);
+    assert_eq!(pair.b.frames().len(), written);
+}
+
+#[test]
+fn an_unfinished_frame_is_reported_while_its_bytes_flow() {
+    let mut pair = Pair::connected();
+    pair.assert_carries(b"short");
+    assert_eq!(pair.b.events, []);
+    pair.step = T / 8;
+    pair.write(&vec![7; 8 << 20]);
+    for _ in 0..2 {
+        pair.b.events.clear();
+        pair.pass(T);
+        assert_eq!(pair.b.count(&LinkEvent::Receiving), 4);
+    }
+    pair.is_cut = true;
+    pair.pass(T * 2);
+    assert_eq!((pair.b.events.len(), pair.b.frames().len()), (4, 1));
+}
+
+#[test]
+fn a_full_socket_loses_no_heartbeat_up_to_a_limit() {
+    struct Full;
+    impl Sink for Full {
+        fn send(&mut self, _: Transmit<'_>, _: &mut Drops) -> bool {
+            false
+        }
+    }
+    let mut pair = Pair::connected();
+    pair.write(b"frame");
+    assert!(!pair.a.endpoint.flush(pair.now, &mut Full));
+    (0..300).for_each(|_| pair.send(HEARTBEAT));
+    assert!(!pair.a.endpoint.flush(pair.now, &mut Full));
+    assert!(pair.a.endpoint.deadline() > pair.now);
+    pair.pass(pair.step);
+    assert_eq!(pair.b.packets[..256], [HEARTBEAT; 256]);
+    assert_eq!(pair.b.frames(), [b"frame"]);
+    assert_eq!(pair.a.dropped("send_would_block"), 44);
+}
+
+#[test]
+fn a_peer_that_restarts_is_written_to_again() {
+    let mut pair = Pair::connected();
+    pair.assert_carries(b"before");
+    pair.b = Node::start(pair.now, &settings(B, &[A]));
+    pair.pass(T / 10);
+    assert_eq!(pair.a.events, [LinkEvent::Broken]);
+    pair.assert_carries(b"after");
+}
+
+/// An old connection probes the network less and less often, so entries would wait as long again as the silence lasted.
+#[test]
+fn a_peer_that_was_silent_gets_a_new_connection() {
+    let mut pair = Pair::connected();
+    for is_cut in [true, false] {
+        assert_eq!(pair.a.events, []);
+        pair.is_cut = is_cut;
+        pair.pass(T * 4);
+    }
+    assert_eq!(pair.a.events, [LinkEvent::Broken]);
+    pair.assert_carries(b"after");
+}
+
+#[test]
+fn keys_change_while_frames_flow() {
+    let mut pair = Pair::connected();
+    // Each node takes each step of a rotation at another time.
+    let steps: [&[u8]; 6] = [&[1, 2], &[1, 2], &[2, 1], &[2, 1], &[2], &[2]];
+    for (step, keys) in steps.into_iter().enumerate() {
+        // A removed key must not live on in a connection. The same file, read again, ends none.
+        for reading in 0..2 {
+            let node = if step % 2 == 0 {
+                &mut pair.a
+            } else {
+                &mut pair.b
+            };
+            node.endpoint.replace_keys(pair.now, keyring(keys));
+            pair.pass(T / 10);
+            assert_eq!(pair.a.count(&LinkEvent::Broken), step + 1);
+            pair.assert_carries(&[step as u8, reading]);
+        }
+    }
+}
+
+#[test]
+fn a_peer_that_is_removed_loses_its_connection_and_can_come_back() {
+    let mut pair = Pair::connected();
+    pair.a.endpoint.obey(pair.now, LinkOrder::Peers(Vec::new()));
+    assert_eq!(pair.room(Channel::Ordered), 0);
+    let datagrams = &mut pair.a.endpoint.datagrams;
+    datagrams.set_peers(pair.now, &[(B, address(B).into())], |_| false);
+    pair.assert_carries(b"back");
+}
+
+#[test]
+fn the_host_looks_up_the_name_of_a_peer() {
+    let mut named = settings(A, &[]);
+    named.peers = vec![(B, "b.example:7400".parse().unwrap())];
+    let mut pair = Pair::new(&named, &settings(B, &[A]));
+    assert_eq!(pair.room(Channel::Ordered), 0);
+    let [lookup] = &pair.a.lookups[..] else {
+        panic!("{:?}", pair.a.lookups)
+    };
+    assert_eq!((&*lookup.host, lookup.port), ("b.example", 7400));
+    pair.a
+        .endpoint
+        .resolved(pair.now, lookup.clone(), Ok(vec![address(B)]));
+    pair.assert_carries(b"found");
+}
+
+/// Otherwise entries would never arrive, and only heartbeats would, without a word about the reason.
+#[test]
+fn streams_from_another_address_than_the_configured_one_are_refused_and_reported() {
+    let mut pair = Pair::new(&settings(A, &[B]), &settings(B, &[A]));
+    pair.a.source = address(NodeId(9));
+    assert_eq!(pair.room(Channel::Ordered), 0);
+    assert!(pair.b.dropped("stream_elsewhere") > 0);
+}
+
+/// A new node may have the address of a dead one, and not know all that still send there. They run the same version.
+#[test]
+fn streams_of_a_stranger_are_counted_as_such() {
+    let mut pair = Pair::connected();
+    pair.b = Node::start(pair.now, &settings(B, &[NodeId(3)]));
+    pair.write(b"frame");
+    pair.pass(T);
+    assert!(pair.b.dropped("stream_unknown") > 0);
+    assert_eq!(pair.b.dropped("version"), 0);
+}

@@ -1,0 +1,127 @@
+//! `a` calls `b`, which has never heard of it.
+
+use std::net::SocketAddr;
+
+use raft_core::{Membership, NodeId};
+use raft_replica::files::Identity;
+use raft_replica::member::LinkEvent;
+
+use super::pair::{A, B, Node, Pair, T, address, keyring, settings};
+
+fn strangers() -> Pair {
+    let mut pair = Pair::new(&settings(A, &[B]), &settings(B, &[]));
+    pair.a.endpoint.set_address(Some(&address(A).to_string()));
+    pair
+}
+
+fn called(address: SocketAddr) -> LinkEvent {
+    LinkEvent::Called(Some(address.to_string()))
+}
+
+fn call(node: &mut Node, address: SocketAddr) -> Vec<u8> {
+    let transport = &mut node.endpoint.datagrams.transport;
+    transport.seal_call(B, &address.into()).to_vec()
+}
+
+fn calls_of(node: &Node) -> usize {
+    let sent = node.sent.iter();
+    sent.filter(|(_, it)| it.starts_with(b"\xc0call")).count()
+}
+
+/// As the member of `b` does.
+fn name_caller(pair: &mut Pair, address: SocketAddr, is_former: bool) {
+    let datagrams = &mut pair.b.endpoint.datagrams;
+    datagrams.set_peers(pair.now, &[(A, address.into())], |_| is_former);
+}
+
+#[test]
+fn an_unanswered_node_calls_until_it_is_heard() {
+    for is_former in [false, true] {
+        let mut pair = strangers();
+        pair.pass(T * 4);
+        assert_eq!(calls_of(&pair.a), 0);
+        pair.pass(T * 5);
+        assert_eq!(pair.b.count(&called(address(A))), 3);
+        assert_eq!(pair.b.sent, []);
+        name_caller(&mut pair, address(A), is_former);
+        pair.pass(T / 10);
+        assert!(pair.b.endpoint.datagrams.sends_to(pair.now, A));
+        pair.assert_carries(b"heard");
+        pair.pass(T * 10);
+        assert_eq!(calls_of(&pair.a), 3);
+    }
+}
+
+#[test]
+fn a_recorded_call_gets_one_shorter_answer_and_keeps_no_caller_out() {
+    let (mut pair, old, source) = (strangers(), address(NodeId(8)), address(NodeId(9)));
+    let recording = call(&mut pair.a, old);
+    pair.is_cut = true;
+    pair.b.endpoint.set_address(Some(&address(B).to_string()));
+    (0..100).for_each(|_| pair.b.receive(pair.now, &recording, source));
+    assert_eq!(pair.b.events, [called(old)]);
+    name_caller(&mut pair, old, false);
+    for _ in 0..20 {
+        pair.b.receive(pair.now, &recording, source);
+        pair.pass(T);
+    }
+    assert!(matches!(&pair.b.sent[..], [(to, it)] if *to == old && it.len() < recording.len()));
+
+    pair.is_cut = false;
+    pair.pass(T * 2);
+    name_caller(&mut pair, address(A), false);
+    pair.assert_carries(b"heard");
+    pair.b.receive(pair.now, &recording, source);
+    assert_eq!(pair.b.events, [called(old), called(address(A))]);
+}
+
+#[test]
+fn a_call_moves_no_configured_peer() {
+    let mut pair = Pair::new(&settings(A, &[B]), &settings(B, &[A]));
+    let call = call(&mut pair.a, address(NodeId(8)));
+    pair.b.receive(T * 20, &call, address(A));
+    assert_eq!(pair.b.events, []);
+}
+
+#[test]
+fn a_call_needs_the_key_the_founders_and_the_address_of_one_host() {
+    let mut pair = strangers();
+    let (mut thief, mut foreign) = (settings(A, &[B]), settings(A, &[B]));
+    thief.keys = Some(keyring(&[2]));
+    foreign.identity = Identity::new("test", A, Membership::new(&[A]).unwrap());
+    let mut refused =
+        Vec::from([thief, foreign].map(|it| call(&mut Node::start(T, &it), address(A))));
+    for address in ["0.0.0.0:1", "10.0.0.1:0", "224.0.0.1:1"] {
+        refused.push(call(&mut pair.a, address.parse().unwrap()));
+    }
+    let right = call(&mut pair.a, address(A));
+    for place in 0..right.len() {
+        let mut changed = right.clone();
+        changed[place] ^= 1;
+        refused.extend([changed, right[..place].to_vec()]);
+    }
+    refused
+        .iter()
+        .for_each(|it| pair.b.receive(T, it, address(A)));
+    assert_eq!(pair.b.events, []);
+    let counts = pair.b.endpoint.drops().counts();
+    assert_eq!(counts.values().sum::<u64>(), refused.len() as u64);
+}
+
+/// An earlier release gives a call to QUIC.
+#[test]
+fn a_node_that_knows_no_calls_counts_them_without_warning_or_answer() {
+    let mut pair = Pair::connected();
+    pair.pass(T / 2);
+    let (call, old) = (call(&mut pair.a, address(A)), &mut pair.b.endpoint);
+    assert!(crate::streams::Streams::is_theirs(&call));
+    old.channels
+        .receive(pair.now, &call, address(A), &mut old.datagrams);
+    let mut sent = Vec::new();
+    old.flush(pair.now, &mut sent);
+    assert_eq!(sent, []);
+    assert_eq!(
+        pair.b.dropped("stream_unknown") + pair.b.dropped("stream_refused"),
+        1
+    );
+}

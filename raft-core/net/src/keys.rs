@@ -1,0 +1,123 @@
+//! The pre-shared keys of a cluster.
+
+use std::fmt;
+
+use chacha20poly1305::{KeyInit, XChaCha20Poly1305};
+use zeroize::Zeroizing;
+
+/// The length of a key, in bytes.
+pub const KEY_LEN: usize = 32;
+
+/// The keys that the nodes of a cluster share. The first one seals, all open. They are wiped from memory when the
+/// keyring is dropped.
+#[derive(Clone)]
+pub struct Keyring {
+    first: SealingKey,
+    others: Vec<SealingKey>,
+}
+
+/// A key. It is wiped when dropped.
+#[derive(Clone)]
+pub(crate) struct SealingKey {
+    pub(crate) id: u8,
+    pub(crate) cipher: XChaCha20Poly1305,
+    /// The keys of streams are derived from these.
+    #[cfg(feature = "quic")]
+    pub(crate) bytes: Zeroizing<[u8; KEY_LEN]>,
+}
+
+impl Keyring {
+    /// The largest number of keys.
+    pub const MAX_KEYS: usize = 8;
+
+    /// Reads the text of a key file. A line is `ID:KEY`: a decimal id from 0 to 255, and 64 hexadecimal digits. Blank lines
+    /// and lines that begin with `#` are skipped.
+    ///
+    /// # Errors
+    ///
+    /// The line, its mistake and the remedy. The text never shows a key.
+    pub fn parse(text: &str) -> Result<Keyring, String> {
+        let mut keys: Vec<SealingKey> = Vec::with_capacity(Self::MAX_KEYS);
+        for (index, line) in text.lines().enumerate() {
+            // On any line, because a change of keys joins files with cat(1).
+            let line = line.trim_start_matches('\u{feff}').trim();
+            if line.is_empty() || line.starts_with('#') {
+                continue;
+            }
+            let in_line = |problem: String| format!("line {}: {problem}", index + 1);
+            let key = parse_line(line).map_err(in_line)?;
+            if keys.iter().any(|other| other.id == key.id) {
+                return Err(in_line(format!(
+                    "an earlier line has the key id {} too; give each key an id of its own, as `raft keygen --id N` does",
+                    key.id
+                )));
+            }
+            if keys.len() == Self::MAX_KEYS {
+                let max = Self::MAX_KEYS;
+                return Err(in_line(format!(
+                    "there are more than {max} keys; remove the old ones"
+                )));
+            }
+            keys.push(key);
+        }
+        let mut keys = keys.into_iter();
+        let first = keys
+            .next()
+            .ok_or("holds no key; `raft keygen` writes one")?;
+        Ok(Keyring {
+            first,
+            others: keys.collect(),
+        })
+    }
+
+    /// The key that seals.
+    pub(crate) fn first(&self) -> &SealingKey {
+        &self.first
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &SealingKey> {
+        std::iter::once(&self.first).chain(&self.others)
+    }
+}
+
+impl fmt::Debug for Keyring {
+    /// Shows only the ids of the keys.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let others: Vec<u8> = self.others.iter().map(|key| key.id).collect();
+        f.debug_struct("Keyring")
+            .field("seals_with", &self.first.id)
+            .field("opens_with_too", &others)
+            .finish()
+    }
+}
+
+fn parse_line(line: &str) -> Result<SealingKey, String> {
+    let (id, digits) = line
+        .split_once(':')
+        .ok_or("it has no colon; write ID:KEY, for example as `raft keygen` does")?;
+    let id = id.trim().parse();
+    let id = id.map_err(|_| "no key id precedes the colon; use a number from 0 to 255")?;
+    let digits = digits.trim();
+    if digits.len() != 2 * KEY_LEN {
+        return Err(format!(
+            "the key is {} characters long; it must be 64 hexadecimal digits",
+            digits.chars().count()
+        ));
+    }
+    let mut key = Zeroizing::new([0; KEY_LEN]);
+    for (byte, pair) in key.iter_mut().zip(digits.as_bytes().chunks_exact(2)) {
+        *byte = pair
+            .iter()
+            .try_fold(0, |value, digit| {
+                let digit = char::from(*digit).to_digit(16)?;
+                u8::try_from(digit).ok().map(|digit| value << 4 | digit)
+            })
+            .ok_or("the key has a character that is no hexadecimal digit")?;
+    }
+    Ok(SealingKey {
+        id,
+        cipher: XChaCha20Poly1305::new((&*key).into()),
+        #[cfg(feature = "quic")]
+        bytes: key,
+    })
+}

@@ -1,0 +1,19 @@
+//! Rate limits.
+
+use std::time::Duration;
+
+/// Counts events within a period.
+#[derive(Debug, Default)]
+pub(crate) struct RateLimit(Option<(Duration, u32)>);
+
+impl RateLimit {
+    /// Counts an event. False if there were `max` events within this period.
+    pub(crate) fn allows(&mut self, max: u32, period: Duration, now: Duration) -> bool {
+        let (start, count) = match self.0 {
+            Some((start, count)) if now.saturating_sub(start) < period => (start, count),
+            Some(_) | None => (now, 0),
+        };
+        self.0 = Some((start, count.saturating_add(1)));
+        count < max
+    }
+}

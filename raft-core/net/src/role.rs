@@ -1,0 +1,32 @@
+//! A role for serde: its name in snake case in JSON, its number in datagrams.
+
+use raft_core::RoleKind;
+use raft_replica::member::snake_case;
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+const ROLES: [RoleKind; 4] = [
+    RoleKind::Follower,
+    RoleKind::PreCandidate,
+    RoleKind::Candidate,
+    RoleKind::Leader,
+];
+
+pub fn serialize<S: Serializer>(role: &RoleKind, to: S) -> Result<S::Ok, S::Error> {
+    if to.is_human_readable() {
+        to.serialize_str(&snake_case(role))
+    } else {
+        role.serialize(to)
+    }
+}
+
+pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<RoleKind, D::Error> {
+    if !from.is_human_readable() {
+        return RoleKind::deserialize(from);
+    }
+    let name = String::deserialize(from)?;
+    ROLES
+        .into_iter()
+        .find(|role| snake_case(role) == name)
+        .ok_or_else(|| D::Error::custom(format!("`{name}` is no role")))
+}
