@@ -1,6 +1,6 @@
 //! Former names, so that older programs still build. `raft-core/docs/compatibility.md` lists those that could not stay.
 
-use crate::{Handle, Status};
+use crate::status::Status;
 
 #[doc(hidden)]
 #[deprecated(note = "use `Status`")]
@@ -14,24 +14,16 @@ pub type Reported = Status;
 #[deprecated(note = "use `Status`")]
 pub type PeerReport = Status;
 
-#[doc(hidden)]
-impl Handle {
-    #[deprecated(note = "use `latest`")]
-    pub fn view(&self) -> Status {
-        self.latest()
-    }
-}
-
 pub(crate) mod in_control {
     #[doc(hidden)]
     #[deprecated(note = "use `Status`")]
-    pub type Change = crate::Status;
+    pub type Change = crate::status::Status;
 
     #[doc(hidden)]
     #[deprecated(note = "use `raft_driver_mio::Lost`")]
-    pub type Lost = crate::Lost;
+    pub type Lost = crate::status::Lost;
 
     #[doc(hidden)]
     #[deprecated(note = "use `STATUS_SCHEMA`")]
-    pub const CHANGE_SCHEMA: u32 = crate::STATUS_SCHEMA;
+    pub const CHANGE_SCHEMA: u32 = crate::status::STATUS_SCHEMA;
 }

@@ -145,6 +145,12 @@ impl Handle {
         self.inner.shared.status()
     }
 
+    #[doc(hidden)]
+    #[deprecated(note = "use `latest`")]
+    pub fn view(&self) -> Status {
+        self.latest()
+    }
+
     /// A subscription to the changes of the node's status. It begins with the latest one.
     pub fn subscribe(&self) -> Subscription {
         Subscription {

@@ -11,11 +11,12 @@ use std::time::Duration;
 use raft_core::NodeId;
 use serde::{Deserialize, Deserializer};
 
-use crate::PeerAddress;
+use crate::address::PeerAddress;
 use crate::duration;
 
 pub use error::{FileError, OptionError};
-pub use nodes::Node;
+pub use nodes::{Node, parse_listen};
+use nodes::{check, optional_address, pick};
 
 /// The file of `--config`. Each field is the option of `raft node` or `raft exec` with the same name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -73,27 +74,6 @@ fn optional_duration<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Durati
         .map_err(serde::de::Error::custom)
 }
 
-fn optional_address<'de, D: Deserializer<'de>>(from: D) -> Result<Option<SocketAddr>, D::Error> {
-    let text = String::deserialize(from)?;
-    parse_listen(&text)
-        .map(Some)
-        .map_err(serde::de::Error::custom)
-}
-
-/// Reads the address to listen on.
-///
-/// # Errors
-///
-/// The text has another form.
-pub fn parse_listen(text: &str) -> Result<SocketAddr, OptionError> {
-    text.parse().map_err(|_| {
-        OptionError::of(format!(
-            "`{text}` is no address to listen on: write ADDRESS:PORT, as in 10.0.0.1:7400 or [::1]:7400; \
-             a host name will not do"
-        ))
-    })
-}
-
 impl File {
     /// Reads a file.
     ///
@@ -124,6 +104,54 @@ impl File {
             toml::from_str(text).map_err(|error| OptionError::of_toml(&error, text))?;
         file.check_nodes()?;
         Ok(file)
+    }
+
+    /// Checks the table of nodes, and that no key outside of it is for a single node.
+    fn check_nodes(&self) -> Result<(), OptionError> {
+        if self.node.is_empty() {
+            return Ok(());
+        }
+        let for_one_node = [
+            ("id", self.id.is_some()),
+            ("listen", self.listen.is_some()),
+            ("peer", !self.peer.is_empty()),
+            ("witness", self.witness),
+        ];
+        if let Some((name, _)) = for_one_node.iter().find(|(_, given)| *given) {
+            return Err(OptionError::of(format!(
+                "{name}: the file has a [[node]] table and is for all hosts: write it there, for each node"
+            )));
+        }
+        check(&self.node)
+    }
+
+    /// The id of the node in the table that runs on `host`: the one with that id if one is given, or else the
+    /// one whose `host` this is, in full or by its first label.
+    ///
+    /// # Errors
+    ///
+    /// No node matches.
+    pub fn pick(&self, id: Option<u64>, host: &str) -> Result<u64, OptionError> {
+        pick(&self.node, id, host).map(|node| node.id)
+    }
+
+    /// Sets `id`, `listen`, `witness` and `peer` from the table. A given `listen` has precedence.
+    ///
+    /// # Errors
+    ///
+    /// The table does not say where the node listens, or names no such node.
+    pub fn narrow(&mut self, id: u64, listen: Option<SocketAddr>) -> Result<(), OptionError> {
+        let me = pick(&self.node, Some(id), "")?;
+        self.listen = match listen {
+            Some(listen) => Some(listen),
+            None => Some(me.listen()?),
+        };
+        (self.id, self.witness) = (Some(me.id), me.witness);
+        let others = self.node.iter().filter(|node| node.id != id);
+        self.peer = others
+            .map(|node| format!("{}={}", node.id, node.address))
+            .collect();
+        Ok(())
     }
 }
 

@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 
 use raft_core::NodeId;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
-use super::{File, OptionError};
-use crate::PeerAddress;
+use super::error::OptionError;
+use crate::address::PeerAddress;
 
 /// One voter of the cluster, in a file for all hosts.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -20,61 +20,11 @@ pub struct Node {
     /// The name of its host, by which it finds itself.
     pub host: Option<String>,
     /// Where it listens, if not at its address.
-    #[serde(default, deserialize_with = "super::optional_address")]
+    #[serde(default, deserialize_with = "optional_address")]
     pub listen: Option<SocketAddr>,
     /// Whether it votes and never leads.
     #[serde(default)]
     pub witness: bool,
-}
-
-impl File {
-    /// Checks the table of nodes, and that no key outside of it is for a single node.
-    pub(super) fn check_nodes(&self) -> Result<(), OptionError> {
-        if self.node.is_empty() {
-            return Ok(());
-        }
-        let for_one_node = [
-            ("id", self.id.is_some()),
-            ("listen", self.listen.is_some()),
-            ("peer", !self.peer.is_empty()),
-            ("witness", self.witness),
-        ];
-        if let Some((name, _)) = for_one_node.iter().find(|(_, given)| *given) {
-            return Err(OptionError::of(format!(
-                "{name}: the file has a [[node]] table and is for all hosts: write it there, for each node"
-            )));
-        }
-        check(&self.node)
-    }
-
-    /// The id of the node in the table that runs on `host`: the one with that id if one is given, or else the
-    /// one whose `host` this is, in full or by its first label.
-    ///
-    /// # Errors
-    ///
-    /// No node matches.
-    pub fn pick(&self, id: Option<u64>, host: &str) -> Result<u64, OptionError> {
-        pick(&self.node, id, host).map(|node| node.id)
-    }
-
-    /// Sets `id`, `listen`, `witness` and `peer` from the table. A given `listen` has precedence.
-    ///
-    /// # Errors
-    ///
-    /// The table does not say where the node listens, or names no such node.
-    pub fn narrow(&mut self, id: u64, listen: Option<SocketAddr>) -> Result<(), OptionError> {
-        let me = pick(&self.node, Some(id), "")?;
-        self.listen = match listen {
-            Some(listen) => Some(listen),
-            None => Some(me.listen()?),
-        };
-        (self.id, self.witness) = (Some(me.id), me.witness);
-        let others = self.node.iter().filter(|node| node.id != id);
-        self.peer = others
-            .map(|node| format!("{}={}", node.id, node.address))
-            .collect();
-        Ok(())
-    }
 }
 
 impl Node {
@@ -88,7 +38,7 @@ impl Node {
         }
     }
 
-    fn listen(&self) -> Result<SocketAddr, OptionError> {
+    pub(super) fn listen(&self) -> Result<SocketAddr, OptionError> {
         match (self.listen, self.peer()?) {
             (Some(listen), _) | (None, (_, PeerAddress::Address(listen))) => Ok(listen),
             (None, (id, PeerAddress::Name { port, .. })) => Err(OptionError::of(format!(
@@ -103,7 +53,7 @@ impl Node {
 }
 
 /// Checks the addresses, and that ids and hosts are unique.
-fn check(nodes: &[Node]) -> Result<(), OptionError> {
+pub(super) fn check(nodes: &[Node]) -> Result<(), OptionError> {
     for (index, node) in nodes.iter().enumerate() {
         node.peer()?;
         for other in nodes.iter().take(index) {
@@ -128,7 +78,11 @@ fn check(nodes: &[Node]) -> Result<(), OptionError> {
     Ok(())
 }
 
-fn pick<'a>(nodes: &'a [Node], id: Option<u64>, host: &str) -> Result<&'a Node, OptionError> {
+pub(super) fn pick<'a>(
+    nodes: &'a [Node],
+    id: Option<u64>,
+    host: &str,
+) -> Result<&'a Node, OptionError> {
     let is_here = |node: &&Node| match id {
         Some(id) => node.id == id,
         None => node.host.as_ref().is_some_and(|name| is_named(host, name)),
@@ -155,4 +109,27 @@ fn is_named(host: &str, name: &str) -> bool {
     [host, label]
         .iter()
         .any(|host| host.eq_ignore_ascii_case(name))
+}
+
+pub(super) fn optional_address<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<Option<SocketAddr>, D::Error> {
+    let text = String::deserialize(from)?;
+    parse_listen(&text)
+        .map(Some)
+        .map_err(serde::de::Error::custom)
+}
+
+/// Reads the address to listen on.
+///
+/// # Errors
+///
+/// The text has another form.
+pub fn parse_listen(text: &str) -> Result<SocketAddr, OptionError> {
+    text.parse().map_err(|_| {
+        OptionError::of(format!(
+            "`{text}` is no address to listen on: write ADDRESS:PORT, as in 10.0.0.1:7400 or [::1]:7400; \
+             a host name will not do"
+        ))
+    })
 }
