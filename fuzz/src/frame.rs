@@ -5,14 +5,13 @@
 //! checksum.
 
 use core::time::Duration;
-use std::os::unix::fs::PermissionsExt;
-use std::sync::OnceLock;
 
 use arbitrary::Arbitrary;
 use raft_core::{Config, Membership, Message, NodeId, Options, Term, wire};
-use raft_driver_mio::{
-    Identity, Keyring, MAX_DATAGRAM, MAX_TERM, Opened, Status, TimingDigest, Transport,
+use raft_driver_mio::raft_net::{
+    Keyring, MAX_DATAGRAM, Opened, PeerAddress, PeerReport, TimingDigest, Transport,
 };
+use raft_driver_mio::{Identity, MAX_TERM, Status};
 use raft_driver_sim::{Random, Stream};
 use rand_core::Rng;
 
@@ -75,7 +74,8 @@ enum Content {
     Empty,
     Message(Message),
     StatusRequest,
-    Status(Box<Status>),
+    Status(PeerReport),
+    Call(PeerAddress),
 }
 
 impl Content {
@@ -84,14 +84,18 @@ impl Content {
             0 => Content::Empty,
             1 => Content::StatusRequest,
             2 => Content::Status(status(fields.number, fields.kind)),
+            3 => Content::Call(PeerAddress::Name {
+                host: format!("host{}", fields.number),
+                port: 7400,
+            }),
             _ => Content::Message(fields.message()),
         }
     }
 }
 
-fn status(number: u64, flags: u8) -> Box<Status> {
+fn status(number: u64, flags: u8) -> PeerReport {
     let flag = |bit: u8| flags & 1 << bit != 0;
-    let mut status = Box::<Status>::default();
+    let mut status = Status::default();
     status.term = Term(number);
     status.leader = flag(0).then_some(NodeId(number));
     status.active = flag(1);
@@ -103,7 +107,7 @@ fn status(number: u64, flags: u8) -> Box<Status> {
     status.uptime_seconds = number as f64;
     status.voters_reachable = flags.into();
     status.version = "10.100.10000-rc.1000".to_owned();
-    status
+    (&status).into()
 }
 
 struct Frame {
@@ -178,6 +182,7 @@ impl Link {
                 if !self.sealed {
                     let forged = forge(usize::from(end), inner);
                     self.open_anything(usize::from(end), &forged);
+                    self.forge_call(usize::from(end), inner);
                 }
             }
             Operation::Decode(bytes) => decode(bytes),
@@ -200,11 +205,22 @@ impl Link {
             Content::Empty => from.seal(NODES[to], None),
             Content::Message(message) => from.seal(NODES[to], Some(message)),
             Content::StatusRequest => from.seal_question(NODES[to]),
-            Content::Status(status) => from.seal_report(NODES[to], status),
+            Content::Status(status) => from.seal_report(NODES[to], status.clone()),
+            Content::Call(address) => from.seal_call(NODES[to], address),
         }
         .to_vec();
         assert!(!bytes.is_empty() && bytes.len() <= MAX_DATAGRAM);
         self.transmit(to, bytes, content);
+    }
+
+    /// A correct call with any bytes as its address.
+    fn forge_call(&mut self, to: usize, address: &[u8]) {
+        let empty = self.ends[1 - to].seal(NODES[to], None);
+        // Between the header and the checksum.
+        let body = &empty[9..empty.len() - 4];
+        let frame = forge(to, &[body, &[0x82, 1], address].concat());
+        self.open_anything(to, &frame);
+        self.open_anything(to, &[b"\xc0call", &frame[..]].concat());
     }
 
     fn transmit(&mut self, to: usize, bytes: Vec<u8>, content: Content) {
@@ -237,11 +253,16 @@ impl Link {
             ref content,
             epoch,
         } = self.frames[place];
+        let call = self.ends[to].open_call(bytes);
+        if let Content::Call(address) = content {
+            return assert_eq!(call, Some(Ok((NODES[1 - to], address.clone()))));
+        }
+        assert_eq!(call, None);
         let (sender, opened) = match self.ends[to].open(bytes) {
             Opened::Message { from, message } => (from, Content::Message(message)),
             Opened::Empty { from } => (from, Content::Empty),
             Opened::Question { from } => (from, Content::StatusRequest),
-            Opened::Report { from, status } => (from, Content::Status(status)),
+            Opened::Report { from, report } => (from, Content::Status(report)),
             Opened::Stale { from, answer } => {
                 assert_eq!(from, NODES[1 - to]);
                 check_answer(answer, bytes);
@@ -268,6 +289,9 @@ impl Link {
     }
 
     fn corrupt(&mut self, to: usize, bytes: &[u8], changed: bool) {
+        if let Some(call) = self.ends[to].open_call(bytes) {
+            return assert!(!changed || call.is_err(), "a changed call is opened");
+        }
         let opened = self.ends[to].open(bytes);
         // The checksum of four bytes detects each single changed byte.
         let dropped = matches!(opened, Opened::Dropped(_));
@@ -275,13 +299,18 @@ impl Link {
     }
 
     fn open_anything(&mut self, end: usize, bytes: &[u8]) {
+        if let Some(Ok((from, address))) = self.ends[end].open_call(bytes) {
+            assert!(!self.sealed, "a forged call is opened");
+            assert_eq!(address.to_string().parse(), Ok(address));
+            return check_answer(self.ends[end].seal(from, None), bytes);
+        }
         match self.ends[end].open(bytes) {
             Opened::Dropped(_) => return,
             Opened::Stale { answer, .. } => return check_answer(answer, bytes),
             Opened::Message { message, .. } => assert!(message.term() < MAX_TERM),
             Opened::Question { from } => {
                 check_answer(
-                    self.ends[end].seal_report(from, &status(u64::MAX, u8::MAX)),
+                    self.ends[end].seal_report(from, status(u64::MAX, u8::MAX)),
                     bytes,
                 );
             }
@@ -348,17 +377,5 @@ fn transport(end: usize, sealed: bool, seed: u64) -> Transport {
 }
 
 fn keys() -> Keyring {
-    static KEYS: OnceLock<Keyring> = OnceLock::new();
-    let read = || {
-        let file = tempfile::NamedTempFile::new().expect("a temporary file");
-        let owner_alone = std::fs::Permissions::from_mode(0o600);
-        file.as_file()
-            .set_permissions(owner_alone)
-            .expect("permissions");
-        // The same key in each run, so that an input repeats.
-        let key = format!("1:{}\n", "5a".repeat(32));
-        std::fs::write(file.path(), key).expect("a written file");
-        Keyring::read(file.path()).expect("a key")
-    };
-    KEYS.get_or_init(read).clone()
+    Keyring::parse(&format!("1:{}", "5a".repeat(32))).expect("a key")
 }

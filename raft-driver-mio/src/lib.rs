@@ -97,6 +97,7 @@ mod transport;
 mod worker;
 
 pub use raft_core;
+pub use raft_net;
 pub use raft_replica;
 
 pub use address::{Listen, PeerAddress, PeerAddressError};

@@ -174,7 +174,7 @@ fn nanos(duration: Duration) -> u64 {
 #[cfg(test)]
 mod tests {
     use getrandom::SysRng;
-    use raft_core::{HardState, LogPosition, Options, Raft};
+    use raft_core::{Event, HardState, LogPosition, Options, Raft};
     use rand_core::UnwrapErr;
 
     use super::*;
@@ -199,20 +199,23 @@ mod tests {
         let path = dir.path().join("trace");
         for _ in 0..2 {
             let mut trace = Trace::start(&path, &config(), &members()).expect("a trace");
-            trace.event(
-                &Event::Pause,
-                Raft::restore(
-                    config(),
-                    members(),
-                    HardState::first_boot(),
-                    LogPosition::default(),
-                    UnwrapErr(SysRng),
-                )
-                .expect("a node")
-                .0
-                .state(),
+            trace.push(
+                What::Event(Event::Pause),
+                Some(
+                    Raft::restore(
+                        config(),
+                        members(),
+                        HardState::first_boot(),
+                        LogPosition::default(),
+                        UnwrapErr(SysRng),
+                    )
+                    .expect("a node")
+                    .0
+                    .state()
+                    .clone(),
+                ),
             );
-            trace.stopped();
+            trace.push(What::Stopped {}, None);
         }
         let lines = lines(&path);
         assert_eq!(lines.len(), 6);
@@ -265,7 +268,7 @@ mod tests {
             written,
         };
         for _ in 0..4 {
-            trace.synced();
+            trace.push(What::Synced {}, None);
         }
         assert!(matches!(
             waiting.recv(),
@@ -274,7 +277,7 @@ mod tests {
                 ..
             })
         ));
-        trace.synced();
+        trace.push(What::Synced {}, None);
         let next = waiting.recv().expect("a record");
         assert!(matches!(next.what, What::Dropped { count: 3 }));
         drop(done);
