@@ -61,7 +61,8 @@ impl Batches {
                 shared.append(command);
             }
             self.under_way.push(Batch {
-                proposal: store.proposal(shared),
+                // Each client has only one command under way.
+                proposal: store.proposal(shared).in_any_order(),
                 clients,
                 since: Instant::now(),
             });

@@ -123,9 +123,11 @@ impl Client {
             }
             match self.connection.next(now) {
                 Next::Read if store.is_latest() => {
-                    store.peek(|store| self.connection.read(store, now));
+                    self.read(store, now);
                 }
-                Next::Peek => store.peek(|store| self.connection.peek(store, now)),
+                Next::Peek => store
+                    .try_peek(|store| self.connection.peek(store, now))
+                    .map_err(io::Error::other)?,
                 Next::Read => self.wait(Work::Read(Box::pin(store.catch_up()))),
                 Next::Propose(command) => {
                     self.wait(Work::Answer);
@@ -246,7 +248,7 @@ impl Client {
             Some(Work::Answer) => return false,
             Some(Work::Read(read)) => match read.as_mut().poll(&mut context) {
                 Poll::Pending => return false,
-                Poll::Ready(Ok(_)) => store.peek(|store| self.connection.read(store, now)),
+                Poll::Ready(Ok(_)) => self.read(store, now),
                 Poll::Ready(Err(refusal)) => {
                     self.connection.refuse(&CommandError::Refused(refusal))
                 }
@@ -254,6 +256,12 @@ impl Client {
         }
         self.waits_for = None;
         true
+    }
+
+    fn read(&mut self, store: &Replicated<Store>, now: &Now) {
+        if let Err(refusal) = store.try_peek(|store| self.connection.read(store, now)) {
+            self.connection.refuse(&CommandError::Refused(refusal));
+        }
     }
 
     fn receive(&mut self, buffer: &mut [u8]) -> io::Result<usize> {

@@ -182,6 +182,7 @@ impl Service {
                 look_at = Instant::now() + self.expire_keys();
                 self.queue_due();
                 self.shared.tidy();
+                self.load.version = self.store.version();
             }
             self.serve_queue(&now);
             if swept.elapsed() >= SWEEP {
@@ -389,7 +390,7 @@ impl Service {
 
     /// Only an entry makes a key expire. Without other traffic, the leader adds an empty one. Returns when to look again.
     fn expire_keys(&self) -> Duration {
-        let next = self.store.peek(Store::next_expiry);
+        let next = self.store.try_peek(Store::next_expiry).ok().flatten();
         let Some(next) = next.filter(|_| self.store.lease().is_some()) else {
             return LOOK;
         };

@@ -77,7 +77,7 @@ impl<'de> Deserialize<'de> for Bytes {
 
 /// The name of a value.
 ///
-/// Keys are ordered by a hash. So a number is enough for a client to go on with `SCAN` behind any key, and most comparisons of keys
+/// Keys are ordered by a hash. So a number is enough for a client to go on with `SCAN` after any key, and most comparisons of keys
 /// read no memory beyond the map's.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Bytes", into = "Bytes")]

@@ -155,7 +155,7 @@ pub(crate) struct Set {
     pub(crate) get: bool,
 }
 
-/// When a key ends.
+/// When a key expires.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Expiry {
     #[default]

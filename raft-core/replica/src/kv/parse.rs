@@ -268,14 +268,18 @@ pub(crate) fn flush(call: &Call) -> Parsed<Write> {
 }
 
 pub(crate) fn info(call: &Call) -> Parsed<Read> {
-    let is_named = |name: &&str| {
-        call.arguments
+    let mut named = [None; SECTIONS.len()];
+    for word in call.arguments.iter() {
+        if let Some(place) = SECTIONS
             .iter()
-            .any(|it| it.eq_ignore_ascii_case(name.as_bytes()))
-    };
+            .position(|it| word.eq_ignore_ascii_case(it.as_bytes()))
+        {
+            named[place] = Some(SECTIONS[place]);
+        }
+    }
     // No section at all would select every one.
     let unknown = (call.len() > 1).then_some("");
-    let sections = SECTIONS.into_iter().filter(is_named).chain(unknown);
+    let sections = named.into_iter().flatten().chain(unknown);
     Ok(Read::Info(sections.map(String::from).collect()))
 }
 

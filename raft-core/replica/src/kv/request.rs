@@ -98,7 +98,7 @@ enum Expected {
     #[default]
     Request,
     Length,
-    /// This many bytes of an argument, with the line break behind it.
+    /// This many bytes of an argument, with the line break after it.
     Bytes(usize),
 }
 
@@ -287,7 +287,7 @@ fn split(line: &[u8]) -> Option<Arguments> {
     }
 }
 
-/// Reads what follows a backslash, and returns what is behind it.
+/// Reads what follows a backslash, and returns what is after it.
 fn unescape<'a>(text: &'a [u8], word: &mut Vec<u8>) -> Option<&'a [u8]> {
     let digit = |at: usize| {
         text.get(at)

@@ -26,7 +26,7 @@ pub(crate) const LOCKS: &[(&str, &str)] = &[
         "-NOT yours -NOT yours +OK +OK :180",
     ),
     (
-        "if redis.call('get', KEYS[1]) ~= ARGV[1] then return 7 end local left = redis.call('pttl', KEYS[1]) if left < 0 then return 8 end local t = ARGV[2] if ARGV[3] == '0' then t = left + t end return redis.call('pexpire', KEYS[1], t)",
+        "if redis.call('get', KEYS[1]) ~= ARGV[1] then return 7 end local left = redis.call('pttl', KEYS[1]) if left < 0 then return 8 end local t = ARGV[2] if ARGV[3] == '0' then t = left + t end if tonumber(t) <= 0 then return 9 end return redis.call('pexpire', KEYS[1], t)",
         ":7 :7 :1 :8 :140",
     ),
 ];

@@ -20,6 +20,7 @@ pub(crate) struct Returns([Reply; 4]);
 pub(super) struct Lock {
     key: Input,
     token: Input,
+    positive: Option<Input>,
     table: Table,
     /// The table that holds instead if an input has a certain text.
     switched: Option<(Input, String, Table)>,
@@ -74,6 +75,7 @@ impl Lock {
         Ok(Lock {
             key,
             token,
+            positive: roles.positive,
             table,
             switched,
         })
@@ -83,6 +85,7 @@ impl Lock {
     pub(super) fn write(&self, call: &Call) -> Parsed<Write> {
         let key: Key = call.key(place(self.key, call)?);
         let value = call.bytes(place(self.token, call)?);
+        millis(Time(1, self.positive), 1, call)?;
         let has = |input, text: &str| {
             place(input, call).is_ok_and(|at| call.arguments.at(at) == text.as_bytes())
         };

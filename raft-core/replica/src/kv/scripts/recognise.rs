@@ -199,6 +199,16 @@ impl<'a> Reader<'a, '_, '_> {
             "redis" | "server" => self.call(runs)?,
             name @ ("tonumber" | "tostring") => match (name, &self.arguments(runs)?[..]) {
                 ("tonumber", [Value::Input(input)]) => Value::Scaled(*input, 1),
+                (
+                    "tonumber",
+                    [
+                        number @ (Value::Number(_)
+                        | Value::Scaled(..)
+                        | Value::Left(_)
+                        | Value::Prolonged(_)),
+                    ],
+                ) => *number,
+                _ if !runs => Value::Nil,
                 ("tostring", [input @ Value::Input(_)]) => *input,
                 _ => return Err(format!("it has `{name}` of more than an argument")),
             },

@@ -60,6 +60,8 @@ pub(super) struct Roles {
     pub(super) token: Option<Input>,
     /// An input that selects a branch if it has this text.
     pub(super) switch: Option<(Input, String)>,
+    /// An input that the script compares with 0. A call is refused unless it is greater.
+    pub(super) positive: Option<Input>,
 }
 
 pub(super) struct Situation<'r> {
@@ -126,6 +128,10 @@ impl Situation<'_> {
             (_, ">=", _) => Bool(!self.operate(left, "<", right)?.is_true()),
             (_, "<=", _) => Bool(!self.operate(right, "<", left)?.is_true()),
             (Number(left), "<", Number(right)) => Bool(left < right),
+            (Number(0), "<", Scaled(input, 1..) | Prolonged(input)) => {
+                assign(&mut self.roles.positive, input, "time")?;
+                Bool(true)
+            }
             (Left(_), "<", Number(..=0)) => Bool(false),
             (Number(..0), "<", Left(_)) => Bool(true),
             (Input(input) | Scaled(input, 1), "*", Number(factor))

@@ -186,7 +186,7 @@ impl Changes {
         self.last
     }
 
-    /// The changes behind a place. None if some of them are no longer kept, or if the place belongs to a store that was lost.
+    /// The changes after a place. None if some of them are no longer kept, or if the place belongs to a store that was lost.
     pub(crate) fn after(&self, place: Place) -> Option<impl Iterator<Item = &(Place, Change)>> {
         let seen = self.blocks.partition_point(|block| block.last() <= place);
         let changes = self.blocks.range(seen..).flat_map(move |block| {

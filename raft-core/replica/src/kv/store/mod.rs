@@ -45,7 +45,7 @@ const FREED_AT_MOST: usize = 400_000;
 const ENTRY: u64 = 170;
 
 /// While keys expire, the log has an entry at least this often, in microseconds. A new leader knows the time of the last entry only, so
-/// keys end later by this at most.
+/// keys expire later by this at most.
 const STAMPED: u64 = 5_000_000;
 
 /// The expiry of keys without one.

@@ -20,7 +20,7 @@ pub(crate) fn matches(pattern: &[u8], text: &[u8], budget: &mut Budget) -> Resul
 /// None after `most` steps.
 fn compare(pattern: &[u8], text: &[u8], steps: &mut u64, most: u64) -> Option<bool> {
     let (mut pattern, mut text) = (pattern, text);
-    // Behind the last star, and the text that it has not taken yet.
+    // After the last star, and the text that it has not taken yet.
     let mut retry: Option<(&[u8], &[u8])> = None;
     while *steps < most {
         *steps += 1;

@@ -162,7 +162,7 @@ impl Keys {
     ) -> Result<u64, E> {
         let (mut has_enough, mut last) = (false, None);
         for (key, entry) in self.entries.from(&Key::first(cursor)) {
-            // The next scan begins behind all keys with this hash.
+            // The next scan begins after all keys with this hash.
             if has_enough && last != Some(key.hash()) {
                 return Ok(key.hash());
             }

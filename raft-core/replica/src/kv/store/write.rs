@@ -251,7 +251,7 @@ impl Store {
     }
 }
 
-/// The time that is so much later. The log's time is exact to a microsecond, and no key may end too early.
+/// The time that is so much later. The log's time is exact to a microsecond, and no key may expire early.
 fn due(begin: u64, millis: u64) -> u64 {
     let rounding = u64::from(millis > 0);
     let micros = millis.saturating_mul(1_000).saturating_add(rounding);
