@@ -19,6 +19,10 @@ use crate::member::packet::{LinkOrder, Peer};
 const ADDRESSES: u8 = 0xc1;
 /// How many addresses a member keeps that are not in its log.
 const MAX_HINTS: usize = 2 * Membership::MAX_MEMBERS;
+/// After this many election timeouts with a leader, the log has all addresses that matter.
+const HINT_TICKS: u32 = 20;
+/// After this many election timeouts without a leader, a member asks whether the cluster has moved on without it.
+const LONELY_TICKS: u32 = 3;
 
 pub(super) type Addresses = BTreeMap<NodeId, String>;
 
@@ -41,6 +45,9 @@ pub(crate) struct Directory {
     /// The peers that the transport was told, and the members at that time. `None` if an address may have changed.
     peers: Vec<Peer>,
     announced: Option<LogPosition>,
+    /// The election timeouts with a leader since the latest hint, and without a leader in a row.
+    hint_age: u32,
+    lonely: u32,
     is_called: bool,
     is_removed: bool,
 }
@@ -209,26 +216,49 @@ impl Directory {
             }
             self.hints.insert(id, address);
         }
+        self.hint_age = 0;
         self.announced = None;
     }
 
     /// A node has called that is none of the peers. This member may have been away for long.
-    pub(super) fn called(&mut self) {
+    pub(super) fn called(&mut self, id: NodeId, address: Option<String>) {
         self.is_called = true;
+        // It may be a voter that was added meanwhile, and the only one that is up.
+        if let Some(address) = address {
+            self.hint([(id, address)].into());
+        }
     }
 
     /// Asks the peers for the members, if this member may not know them all.
-    pub(super) fn find_members(&mut self, cx: &mut Context, links: &mut Links) {
-        let knows_all = cx
-            .state()
-            .membership()
-            .peers_of(cx.id)
-            .all(|id| self.of_peer(id).is_some());
-        if std::mem::take(&mut self.is_called) || cx.is_joining() || !knows_all {
+    pub(super) fn tick(&mut self, cx: &mut Context, links: &mut Links) {
+        match cx.known_leader() {
+            Some(_) => (self.lonely, self.hint_age) = (0, self.hint_age.saturating_add(1)),
+            None => self.lonely = self.lonely.saturating_add(1),
+        }
+        let members = cx.state().membership();
+        if self.hint_age == HINT_TICKS {
+            self.hints.retain(|id, _| members.slot_of(*id).is_some());
+            self.announced = None;
+        }
+        let knows_all =
+            !cx.is_joining() && members.peers_of(cx.id).all(|id| self.of_peer(id).is_some());
+        if (std::mem::take(&mut self.is_called) || !knows_all || self.lonely > LONELY_TICKS)
+            && !self.is_removed
+        {
             self.peers
                 .iter()
                 .for_each(|peer| links.send_note(cx, peer.id, Note::FindMembers));
         }
+    }
+
+    /// Answers [`Note::FindMembers`].
+    pub(super) fn tell_members(&self, cx: &mut Context, links: &mut Links, to: NodeId) {
+        let committed = cx.state().members_at(cx.state().commit());
+        if committed.is_some_and(|members| self.committed.was_removed(to, members)) {
+            links.send_note(cx, to, Note::Removed);
+        }
+        let addresses = self.addresses(cx);
+        links.send_note(cx, to, Note::MembersAre(addresses));
     }
 
     /// A change of members counts as soon as it is in the log.

@@ -51,6 +51,39 @@ pub(super) enum Note {
     MembersAre(BTreeMap<NodeId, String>),
     /// The answer to [`Note::Full`]: a follower's disk has room.
     HasRoom,
+    /// The answer to [`Note::FindMembers`] of a former voter.
+    #[serde(skip)]
+    Removed,
+    /// A follower's disk is full.
+    #[serde(skip)]
+    NoRoom,
+}
+
+/// The first release with a log resets its stream at an unknown note, but ignores an answer to a question that it has not asked.
+/// So later notes without content travel as answers to this question, with their place in the list as the index.
+const NEVER_ASKED: u64 = u64::MAX;
+static LATER_NOTES: [Note; 2] = [Note::Removed, Note::NoRoom];
+
+impl Note {
+    fn wrapped(&self) -> Note {
+        match LATER_NOTES.iter().position(|later| later == self) {
+            Some(place) => Note::ReadIndexIs {
+                question: NEVER_ASKED,
+                index: LogIndex(place as u64),
+            },
+            None => self.clone(),
+        }
+    }
+
+    fn unwrapped(self) -> Note {
+        match self {
+            Note::ReadIndexIs {
+                question: NEVER_ASKED,
+                index,
+            } => LATER_NOTES.get(index.0 as usize).cloned().unwrap_or(self),
+            other => other,
+        }
+    }
 }
 
 /// The beginning of a frame. The content of its entries follows.
@@ -76,7 +109,7 @@ impl Frame {
                 (Head::Entries(*message, sizes), &**entries)
             }
             Frame::Request(request) => (Head::Request, &[Some(request.clone())][..]),
-            Frame::Note(note) => (Head::Note(note.clone()), none),
+            Frame::Note(note) => (Head::Note(note.wrapped()), none),
         };
         // Only a sequence without a length cannot be written, and there is none.
         let mut first = postcard::to_extend(&head, Vec::new()).unwrap_or_default();
@@ -95,7 +128,7 @@ impl Frame {
         let mut content = frame.slice_ref(content);
         let frame = match head {
             Head::Request => return Some(Frame::Request(content)),
-            Head::Note(note) => Frame::Note(note),
+            Head::Note(note) => Frame::Note(note.unwrapped()),
             Head::Entries(_, sizes) if sizes.len() > MAX_ENTRIES => return None,
             Head::Entries(message, sizes) => {
                 let entries = sizes.into_iter().map(|size| match size.checked_sub(1) {
@@ -132,13 +165,13 @@ mod tests {
         frame.encode().concat().into()
     }
 
-    /// These bytes are released. A new note comes last, and goes only to peers that know it.
+    /// These bytes are released.
     #[test]
     fn golden_bytes() {
         let (term, index, id) = (Term(3), LogIndex(9), NodeId(4));
         let (position, question) = (LogPosition { term, index }, 7);
         let change_is = |change, step| Note::ChangeIs(change, step);
-        let notes: [(Note, &[u8]); 13] = [
+        let notes: [(Note, &[u8]); 15] = [
             (Note::ReadIndex { question }, &[2, 0, 7]),
             (Note::ReadIndexIs { question, index }, &[2, 1, 7, 9]),
             (Note::NeedSnapshot { at_least: position }, &[2, 2, 3, 9]),
@@ -173,6 +206,14 @@ mod tests {
                 &[2, 9, 1, 4, 1, 97],
             ),
             (Note::HasRoom, &[2, 10]),
+            (
+                Note::Removed,
+                &[2, 1, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1, 0],
+            ),
+            (
+                Note::NoRoom,
+                &[2, 1, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1, 1],
+            ),
         ];
         let message = AppendEntries {
             term: Term(5),

@@ -213,10 +213,9 @@ impl Replication {
             }
             Note::Change(_) => {}
             Note::ChangeIs(change, step) => self.changes.answered(change, step),
-            Note::FindMembers => {
-                let addresses = self.directory.addresses(cx);
-                links.send_note(cx, from, Note::MembersAre(addresses));
-            }
+            Note::FindMembers => self.directory.tell_members(cx, links, from),
+            Note::Removed => self.directory.removed(cx),
+            Note::NoRoom => {}
             Note::MembersAre(addresses) => self.directory.hint(addresses),
         }
     }
@@ -249,7 +248,7 @@ impl Replication {
                 }
             }
             LinkEvent::Receiving => {}
-            LinkEvent::Called(_) => self.directory.called(),
+            LinkEvent::Called(address) => self.directory.called(peer, address),
         }
     }
 
@@ -340,7 +339,7 @@ impl Replication {
     pub(super) fn tick(&mut self, cx: &mut Context) {
         self.links.tick(|id| self.directory.of_peer(id).is_some());
         self.reads.tick();
-        self.directory.find_members(cx, &mut self.links);
+        self.directory.tick(cx, &mut self.links);
         cx.notify(Notice::Caller(News::Tick));
     }
 
