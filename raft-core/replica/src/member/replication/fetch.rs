@@ -16,13 +16,17 @@ use crate::member::error::Failure;
 use crate::member::job::{Fetched, Task, TransferTask};
 use crate::member::packet::Packet;
 
-/// How long a sender may be silent.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// A sender may be silent for two election timeouts. Each failure in a row doubles this, because its disk or the link may be slow.
+const MAX_DOUBLINGS: u32 = 4;
+/// The pause after a file that could not be stored. It doubles too.
+const PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
 pub(super) struct Fetch {
     download: Option<Download>,
     attempt: u64,
+    failures: u32,
+    not_before: Duration,
     /// The snapshots that the core may install.
     received: Vec<Snapshot>,
 }
@@ -71,17 +75,36 @@ impl Fetch {
         let is_silent = |download: &mut Download| {
             let waits = matches!(download.stage, Stage::Asked(_) | Stage::Receiving)
                 && download.unwritten == 0;
-            waits && cx.since(download.moved) > PATIENCE
+            waits && cx.since(download.moved) > cx.election_timeout() * (2 << self.failures)
         };
-        self.download.take_if(is_silent);
-        if self.download.is_none() {
+        if self.download.take_if(is_silent).is_some() {
+            self.failures = MAX_DOUBLINGS.min(self.failures + 1);
+        }
+        if self.download.is_none() && self.not_before <= cx.now {
             links.send_note(cx, from, Note::NeedSnapshot { at_least });
         }
     }
 
+    /// The sender leads no more, or the link to it has broken. The file stays for the next attempt.
+    pub(super) fn give_up(&mut self) {
+        self.download
+            .take_if(|download| download.stage != Stage::Checking);
+    }
+
+    /// Bytes of a piece have arrived.
+    pub(super) fn moves(&mut self, cx: &Context) {
+        self.download
+            .iter_mut()
+            .for_each(|download| download.moved = cx.now);
+    }
+
     pub(super) fn offered(&mut self, cx: &mut Context, from: NodeId, position: LogPosition) {
         let is_needed = cx.is_joining() || position.index > cx.state().commit();
-        if self.download.is_none() && is_needed && cx.state().leader() == Some(from) {
+        if self.download.is_none()
+            && is_needed
+            && self.not_before <= cx.now
+            && cx.state().leader() == Some(from)
+        {
             self.attempt += 1;
             self.download = Some(Download {
                 from,
@@ -143,7 +166,7 @@ impl Fetch {
                 download.unwritten = download.unwritten.saturating_sub(bytes)
             }
             Ok(Fetched::Whole(snapshot)) => {
-                self.download = None;
+                (self.download, self.failures) = (None, 0);
                 let members = Box::new(snapshot.members.clone());
                 cx.step(Event::SnapshotReceived { position, members });
                 if cx.state().log().is_some_and(|log| log.base() == position) {
@@ -156,6 +179,8 @@ impl Fetch {
             Err(error) => {
                 // The core asks again.
                 self.download = None;
+                self.not_before = cx.now + PAUSE * (1 << self.failures);
+                self.failures = MAX_DOUBLINGS.min(self.failures + 1);
                 warn!(event = "snapshot_not_received", node = cx.id.0, %error);
             }
         }

@@ -332,6 +332,7 @@ impl Replication {
     fn repeat(&mut self, cx: &mut Context) {
         self.requests.clear();
         self.reads.repeat();
+        self.fetch.give_up();
         cx.notify(Notice::Caller(News::Repeat));
     }
 
