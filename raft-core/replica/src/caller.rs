@@ -25,6 +25,9 @@ const IDLE: Duration = Duration::from_secs(1_800);
 /// How long new commands are refused after the news that a disk is full.
 const FULL: Duration = Duration::from_secs(1);
 
+/// Large commands are not repeated before a link of this many bytes a second has carried them.
+const SLOW_LINK: usize = 256 << 10;
+
 /// How often the wait for an answer doubles at the most.
 const MAX_DOUBLINGS: u32 = 5;
 
@@ -129,7 +132,12 @@ impl<S: StateMachine> Caller<S> {
     /// When [`request`](Caller::request) repeats the requests that have no answer. None if no answer is awaited.
     pub fn deadline(&self) -> Option<Duration> {
         let (since, _) = self.awaited?;
-        Some(since.saturating_add(self.patience.saturating_mul(1 << self.doublings)))
+        let on_the_wire = Duration::from_secs((self.session.waiting_bytes() / SLOW_LINK) as u64);
+        Some(
+            since
+                .saturating_add(self.patience.saturating_mul(1 << self.doublings))
+                .saturating_add(on_the_wire),
+        )
     }
 
     fn repeat_if_late(&mut self, now: Duration) {

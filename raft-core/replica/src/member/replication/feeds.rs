@@ -2,13 +2,16 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use raft_core::{AppendEntries, Entries, LogIndex, LogPosition, NodeId};
+use raft_core::{
+    AppendEntries, AppendEntriesResponse, AppendResult, Entries, LogIndex, LogPosition, Message,
+    NodeId,
+};
 
 use super::frames::{Frame, MAX_ENTRIES};
 use super::links::Links;
 use super::log::{Log, size};
 use crate::member::context::{Contents, Context};
-use crate::member::packet::Channel;
+use crate::member::packet::{Channel, Packet};
 
 /// How many messages may wait for a follower. They hold positions only. Raft repairs the loss of further ones.
 const MAX_WAITING: usize = 64;
@@ -46,6 +49,25 @@ impl Feeds {
         for follower in std::mem::take(&mut self.0).into_keys() {
             links.reset(cx, follower);
         }
+    }
+}
+
+/// A leader gives up if no majority answers about its log. A follower that still receives a large entry, or makes room for it, gives
+/// the answer that is always true and promises nothing: both logs are equal up to entry 0.
+pub(super) fn show_life(cx: &mut Context, leader: NodeId) {
+    if cx.state().leader() == Some(leader) && !cx.is_joining() && !cx.node.is_stalled(cx.now) {
+        let (term, round) = (cx.state().current_term(), cx.state().round());
+        let response = AppendEntriesResponse {
+            term,
+            round,
+            result: AppendResult::Matched {
+                through: LogIndex(0),
+            },
+        };
+        cx.send(
+            leader,
+            Packet::Message(Message::AppendEntriesResponse(response)),
+        );
     }
 }
 

@@ -247,6 +247,10 @@ impl Replication {
                     self.repeat(cx);
                 }
             }
+            LinkEvent::Receiving if cx.state().leader() == Some(peer) => {
+                self.fetch.moves(cx);
+                feeds::show_life(cx, peer);
+            }
             LinkEvent::Receiving => {}
             LinkEvent::Called(address) => self.directory.called(peer, address),
         }
