@@ -53,6 +53,8 @@ pub struct Caller<S: StateMachine> {
     /// When the latest command came.
     used: Duration,
     full_until: Duration,
+    /// The commands that have made way for a deletion. Their owners hear of it with its answer.
+    displaced: Vec<Ticket>,
     /// Why no command is taken any more.
     end: Option<Refusal>,
 }
@@ -83,6 +85,7 @@ impl<S: StateMachine> Caller<S> {
             can_upgrade: false,
             used: now,
             full_until: now,
+            displaced: Vec::new(),
             end: None,
         }
     }
@@ -102,7 +105,7 @@ impl<S: StateMachine> Caller<S> {
         let (size, limit) = (command.size(), MAX_COMMAND);
         match self.end {
             Some(refusal) => return Err(refusal),
-            None if now < self.full_until => return Err(Refusal::Full),
+            None if now < self.full_until && !command.shrinks => return Err(Refusal::Full),
             None if size > limit => return Err(Refusal::TooLarge { size, limit }),
             None => {}
         }
@@ -149,6 +152,11 @@ impl<S: StateMachine> Caller<S> {
         } else if self.deadline().is_some_and(|deadline| deadline <= now) {
             self.awaited = Some((now, oldest));
             self.doublings = MAX_DOUBLINGS.min(self.doublings + 1);
+            if now < self.full_until {
+                // The link is not the reason.
+                self.doublings = 0;
+                self.displaced.extend(self.session.make_way());
+            }
             self.send_again();
         }
     }
@@ -187,7 +195,8 @@ impl<S: StateMachine> Caller<S> {
     /// Takes the outcomes of an entry. Returns the tickets that now have an [`answer`](Caller::answer).
     pub fn receive(&mut self, outcomes: &[Outcome<S::Answer>]) -> Vec<Ticket> {
         let session = self.session.id();
-        let tickets = self.session.receive(outcomes);
+        let mut tickets = self.session.receive(outcomes);
+        tickets.append(&mut self.displaced);
         if self.session.id() != session {
             self.awaited = None;
         }
@@ -234,7 +243,8 @@ impl<S: StateMachine> Caller<S> {
         answer.unwrap_or_else(|| Err(self.session.abandon(ticket)))
     }
 
-    /// The disk of this member or of the leader is full. New commands are refused for a second, or until the leader changes.
+    /// The disk of this member or of the leader is full. New commands are refused for a second, or until the leader
+    /// changes, unless they [shrink](StateMachine::shrinks) the state.
     pub fn disk_is_full(&mut self, now: Duration) {
         self.full_until = now + FULL;
     }

@@ -79,11 +79,23 @@ impl<C: Serialize + DeserializeOwned> Request<C> {
     }
 }
 
+/// Whether no command of a request makes the state larger.
+pub(crate) fn shrinks<S: StateMachine>(bytes: &[u8]) -> bool {
+    let all = |request: Request<S::Command>| {
+        request
+            .commands
+            .iter()
+            .all(|(_, command)| S::shrinks(command))
+    };
+    Request::<S::Command>::is_understood(bytes) && rmp_serde::from_slice(bytes).is_ok_and(all)
+}
+
 /// A command as bytes that read back equal. Making it takes time, so a driver does that outside of its locks.
 #[derive(Clone, Debug)]
 pub struct Prepared<S> {
     pub(crate) written: Written,
     pub(crate) needs: u32,
+    pub(crate) shrinks: bool,
     pub(crate) keeps_order: bool,
     machine: PhantomData<fn() -> S>,
 }
@@ -98,6 +110,7 @@ impl<S: StateMachine> Prepared<S> {
         Ok(Prepared {
             written: value::write_command(command)?,
             needs: S::needs(command),
+            shrinks: S::shrinks(command),
             keeps_order: true,
             machine: PhantomData,
         })

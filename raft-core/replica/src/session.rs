@@ -212,6 +212,31 @@ impl<S: StateMachine> Session<S> {
         !sent.numbers.is_empty()
     }
 
+    /// Ends the commands that a full disk refuses and that hold up a later deletion. Returns their tickets, which have an answer now.
+    pub(crate) fn make_way(&mut self) -> Vec<Ticket> {
+        if !self.waiting.values().any(|waiting| waiting.command.shrinks) {
+            return Vec::new();
+        }
+        let growing = self
+            .waiting
+            .iter()
+            .filter(|(_, waiting)| !waiting.command.shrinks);
+        let ended: Vec<_> = growing
+            .map(|(number, waiting)| (*number, waiting.may_have_run))
+            .collect();
+        for &(number, may_have_run) in &ended {
+            self.forget(number);
+            if !may_have_run {
+                self.answers
+                    .insert(number, Err(CommandError::Refused(Refusal::Full)));
+            }
+        }
+        ended
+            .into_iter()
+            .map(|(number, _)| Ticket(number))
+            .collect()
+    }
+
     /// Puts everything that has no answer into the next request again.
     pub fn repeat(&mut self) {
         self.opens = self.id.is_none();

@@ -83,6 +83,7 @@ pub(super) struct Writer {
     pub(super) file: Box<dyn File>,
     pub(super) length: u64,
     synced: u64,
+    limit: u64,
 }
 
 impl Writer {
@@ -91,12 +92,26 @@ impl Writer {
             file,
             length,
             synced: length,
+            limit: u64::MAX,
         }
+    }
+
+    /// The same writer, which fails before less than `floor` of the disk is free.
+    pub(super) fn leaving(self, dir: &dyn Dir, floor: u64) -> io::Result<Writer> {
+        Ok(Writer {
+            limit: self
+                .length
+                .saturating_add(dir.free()?.saturating_sub(floor)),
+            ..self
+        })
     }
 }
 
 impl Write for Writer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.length + bytes.len() as u64 > self.limit {
+            return Err(ErrorKind::StorageFull.into());
+        }
         self.file.write_at(self.length, bytes)?;
         self.length += bytes.len() as u64;
         if self.length >= self.synced + SYNC_EVERY {

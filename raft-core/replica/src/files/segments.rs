@@ -57,6 +57,10 @@ impl Files for SegmentFiles {
         read_part(file, 0, u64::MAX)
     }
 
+    fn read_part(&mut self, number: u64, offset: u64, length: u64) -> io::Result<Vec<u8>> {
+        read_part(self.dir.open(&name(number))?, offset, length)
+    }
+
     fn create(&mut self, number: u64, content: &[u8]) -> io::Result<()> {
         let file = self.dir.create(TEMPORARY)?;
         file.write_at(0, content)?;

@@ -70,11 +70,14 @@ impl Snapshots {
         mut snapshot: Snapshot,
         image: WriteImage,
         check: CheckImage,
+        floor: u64,
     ) -> io::Result<Snapshot> {
         let temporary = name(snapshot.position, WRITTEN);
         let write = || {
-            let mut file =
-                BufWriter::with_capacity(1 << 16, Writer::new(self.0.create(&temporary)?, 0));
+            let mut file = BufWriter::with_capacity(
+                1 << 16,
+                Writer::new(self.0.create(&temporary)?, 0).leaving(&*self.0, floor)?,
+            );
             let header = postcard::to_extend(&snapshot, Vec::new()).map_err(io::Error::other)?;
             file.write_all(MAGIC)?;
             file.write_all(&(header.len() as u32).to_le_bytes())?;
@@ -92,7 +95,7 @@ impl Snapshots {
     }
 
     /// Begins to receive a snapshot, or goes on after the sound part of an earlier attempt. Other attempts are removed.
-    pub(crate) fn receive(&self, position: LogPosition) -> io::Result<Incoming> {
+    pub(crate) fn receive(&self, position: LogPosition, floor: u64) -> io::Result<Incoming> {
         self.remove_received(Some(position))?;
         let name = name(position, RECEIVED);
         let writer = match self.resume(&name) {
@@ -101,7 +104,7 @@ impl Snapshots {
         };
         Ok(Incoming {
             snapshots: self.clone(),
-            writer,
+            writer: writer.leaving(&*self.0, floor)?,
             position,
         })
     }
@@ -132,8 +135,12 @@ impl Snapshots {
         used: &[LogPosition],
     ) -> io::Result<()> {
         let is_old = |it: &LogPosition| it.index < newest.index && !used.contains(it);
-        let mut old = self.positions("")?.into_iter().filter(is_old);
-        old.try_for_each(|position| self.0.remove(&name(position, "")))
+        for suffix in ["", RECEIVED] {
+            for position in self.positions(suffix)?.into_iter().filter(is_old) {
+                self.0.remove(&name(position, suffix))?;
+            }
+        }
+        Ok(())
     }
 
     /// A part of a snapshot's file.

@@ -2,11 +2,13 @@
 
 use std::io;
 
-use raft_core::{LogIndex, LogPosition, Membership, MemoryLog, NodeId};
+use raft_core::{Entry, LogIndex, LogPosition, Membership, MemoryLog, NodeId};
 
 use super::batch::Batch;
-use super::frame::{Damage, End, Frame};
-use super::recovery::Recovery;
+use super::error::OpenError;
+use super::frame::{End, Frame};
+use super::places::{Place, Places};
+use super::recovery::{Recovery, read_place};
 use super::segments::Segments;
 
 /// A segment that is longer gets a successor.
@@ -28,6 +30,20 @@ pub trait Files {
     ///
     /// An error of the disk.
     fn read(&mut self, number: u64) -> io::Result<Vec<u8>>;
+
+    /// Reads a part of a file.
+    ///
+    /// # Errors
+    ///
+    /// An error of the disk.
+    fn read_part(&mut self, number: u64, offset: u64, length: u64) -> io::Result<Vec<u8>> {
+        Ok(self
+            .read(number)?
+            .into_iter()
+            .skip(offset as usize)
+            .take(length as usize)
+            .collect())
+    }
 
     /// Makes a file, or replaces it. After a crash there is all of it or nothing.
     ///
@@ -83,8 +99,11 @@ pub struct DiskLog<F> {
     node: NodeId,
     end: End,
     segments: Segments,
+    places: Places,
     /// A segment that is longer gets a successor.
     limit: u64,
+    /// Whether the next segment may exist already. No more frames may go to the last one then.
+    has_successor: bool,
 }
 
 /// The end of a log that a crash has torn. It was cut off, and had never been acknowledged.
@@ -126,7 +145,9 @@ impl<F: Files> DiskLog<F> {
             node,
             end,
             segments,
+            places: Places::default(),
             limit: SEGMENT,
+            has_successor: false,
         })
     }
 
@@ -172,7 +193,9 @@ impl<F: Files> DiskLog<F> {
             node,
             end,
             segments: found.segments,
+            places: found.places,
             limit: SEGMENT,
+            has_successor: false,
         };
         Ok((log, found.log, cut))
     }
@@ -189,7 +212,13 @@ impl<F: Files> DiskLog<F> {
     ///
     /// An error of the files.
     pub fn write(&mut self, batch: &mut Batch) -> io::Result<()> {
-        self.write_frame(batch.frame())?;
+        let begin = self.write_frame(batch.frame())?;
+        self.places.wrote(Place {
+            after: batch.after(),
+            segment: self.segments.last(),
+            begin,
+            end: self.end.length,
+        });
         self.segments.wrote(batch.after());
         Ok(())
     }
@@ -202,6 +231,7 @@ impl<F: Files> DiskLog<F> {
     pub fn install(&mut self, position: LogPosition, members: &Membership) -> io::Result<()> {
         self.write_frame(&mut Frame::installed(position, Some(members)))?;
         self.segments.installed();
+        self.places = Places::default();
         self.remove_segments(position.index)
     }
 
@@ -216,6 +246,38 @@ impl<F: Files> DiskLog<F> {
         self.remove_segments(through.index)
     }
 
+    /// Ends the last segment early, so that a deletion up to `last`, the last entry, can remove it.
+    pub(crate) fn end_segment(&mut self, last: Option<LogIndex>) -> io::Result<()> {
+        self.begin_segment()?;
+        last.into_iter().for_each(|last| self.segments.wrote(last));
+        Ok(())
+    }
+
+    /// Reads some entries from `first` on. None if the files do not hold it, or are damaged.
+    pub(crate) fn read<T>(
+        &mut self,
+        first: LogIndex,
+        command: fn(&[u8]) -> T,
+    ) -> Option<Vec<Entry<T>>> {
+        let (place, last) = self.places.find(first)?;
+        let bytes = self
+            .files
+            .read_part(
+                place.segment,
+                place.begin.length,
+                place.end - place.begin.length,
+            )
+            .ok()?;
+        let entries = read_place(place, &bytes, command)?
+            .into_iter()
+            .zip(place.after.0 + 1..);
+        let wanted: Vec<_> = entries
+            .filter(|(_, index)| (first.0..=last.0).contains(index))
+            .map(|(entry, _)| entry)
+            .collect();
+        (!wanted.is_empty()).then_some(wanted)
+    }
+
     /// Writes an empty frame. Damage to the last entries does not look like a torn write any more. Do this when no write has come for a
     /// second, and at the end.
     ///
@@ -223,7 +285,7 @@ impl<F: Files> DiskLog<F> {
     ///
     /// An error of the files.
     pub fn mark(&mut self) -> io::Result<()> {
-        self.write_frame(&mut Frame::mark())
+        self.write_frame(&mut Frame::mark()).map(drop)
     }
 
     /// The length of all files.
@@ -241,21 +303,22 @@ impl<F: Files> DiskLog<F> {
         &mut self.files
     }
 
-    fn write_frame(&mut self, frame: &mut Frame) -> io::Result<()> {
-        if self.end.length >= self.limit {
+    /// Returns where the frame begins.
+    fn write_frame(&mut self, frame: &mut Frame) -> io::Result<End> {
+        if self.end.length >= self.limit || self.has_successor {
             self.begin_segment()?;
         }
         let (bytes, end) = self.end.place(frame);
         self.files
             .append(self.segments.last(), self.end.length, bytes)?;
-        self.end = end;
-        Ok(())
+        Ok(std::mem::replace(&mut self.end, end))
     }
 
     /// Begins a segment. If this fails because the disk is full, it replaces the new file next time.
     fn begin_segment(&mut self) -> io::Result<()> {
         let last = self.segments.last();
         let salt = self.files.salt()?;
+        self.has_successor = true;
         let (segment, begin) = End::begin(Some(self.end), last + 1, salt, &self.cluster, self.node);
         self.files.create(last + 1, &segment)?;
         // Only now: without its successor, a segment with this frame is damaged.
@@ -264,7 +327,7 @@ impl<F: Files> DiskLog<F> {
         self.files.append(last, self.end.length, bytes)?;
         self.segments.end(end.length);
         self.segments.begin(last + 1);
-        self.end = begin;
+        (self.end, self.has_successor) = (begin, false);
         Ok(())
     }
 
@@ -273,30 +336,8 @@ impl<F: Files> DiskLog<F> {
         while let Some(number) = self.segments.unneeded(through) {
             self.files.remove(number)?;
             self.segments.remove_first();
+            self.places.segment_removed(number);
         }
         Ok(())
-    }
-}
-
-/// Why a log cannot be opened.
-#[derive(Debug)]
-pub enum OpenError {
-    /// There is no log.
-    Absent,
-    /// The disk failed.
-    Io(io::Error),
-    /// The log is damaged.
-    Damaged(Damage),
-}
-
-impl From<io::Error> for OpenError {
-    fn from(error: io::Error) -> Self {
-        OpenError::Io(error)
-    }
-}
-
-impl From<Damage> for OpenError {
-    fn from(damage: Damage) -> Self {
-        OpenError::Damaged(damage)
     }
 }

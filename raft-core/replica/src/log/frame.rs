@@ -144,7 +144,11 @@ impl End {
 
     /// Reads the frame at this place. Returns its record and the end behind it.
     pub(super) fn read<'a>(&self, segment: &'a [u8]) -> Result<(&'a [u8], End), Broken> {
-        let rest = segment.get(self.length as usize..).unwrap_or_default();
+        self.read_first(segment.get(self.length as usize..).unwrap_or_default())
+    }
+
+    /// The same for the part of a segment that begins at this place.
+    pub(super) fn read_first<'a>(&self, rest: &'a [u8]) -> Result<(&'a [u8], End), Broken> {
         let Some(header) = Header::read(self.salt, self.length, rest) else {
             // A frame behind this one was written after this one was synced.
             let at =

@@ -41,14 +41,17 @@
 
 mod batch;
 mod disk_log;
+mod error;
 mod frame;
 mod memory;
+mod places;
 mod recovery;
 mod segments;
 #[cfg(test)]
 mod tests;
 
 pub use batch::Batch;
-pub use disk_log::{Cut, DiskLog, Files, OpenError};
+pub use disk_log::{Cut, DiskLog, Files};
+pub use error::OpenError;
 pub use frame::Damage;
 pub use memory::MemoryFiles;

@@ -6,8 +6,9 @@ use raft_core::{
     Append, Change, Entries, Entry, LogIndex, LogPosition, Membership, MemoryLog, NodeId, Term,
 };
 
-use super::disk_log::OpenError;
+use super::error::OpenError;
 use super::frame::{Damage, End};
+use super::places::{Place, Places};
 use super::segments::Segments;
 use crate::storage::decode;
 
@@ -42,6 +43,7 @@ pub(super) struct Recovery<T> {
     first: LogIndex,
     entries: VecDeque<Entry<T>>,
     segments: Segments,
+    places: Places,
     /// Where the readable part of the latest segment ends, and its length.
     end: Option<End>,
     length: u64,
@@ -56,6 +58,7 @@ pub(super) struct Recovery<T> {
 pub(super) struct Recovered<T> {
     pub(super) log: MemoryLog<T>,
     pub(super) segments: Segments,
+    pub(super) places: Places,
     /// The end of the last segment, and the length of its file. A crash has torn what is between them.
     pub(super) end: End,
     pub(super) length: u64,
@@ -72,6 +75,7 @@ impl<T> Recovery<T> {
             first: LogIndex(0),
             entries: VecDeque::new(),
             segments: Segments::default(),
+            places: Places::default(),
             end: None,
             length: 0,
             broken: None,
@@ -112,6 +116,14 @@ impl<T> Recovery<T> {
                 Ok((record, next)) => {
                     self.take(record, number, end == begin)
                         .map_err(|reason| damage(&end, reason))?;
+                    if let Some((after, _)) = entries_in(record) {
+                        self.places.wrote(Place {
+                            after,
+                            segment: number,
+                            begin: end,
+                            end: next.length,
+                        });
+                    }
                     // The last frame of a segment may be missing, so the next segment follows the one before it.
                     let last = if self.continues { end.last } else { next.last };
                     end = End { last, ..next };
@@ -164,6 +176,7 @@ impl<T> Recovery<T> {
                 if kind == kind::INSTALLED {
                     self.entries.clear();
                     self.segments.installed();
+                    self.places = Places::default();
                 }
                 self.delete(index);
                 self.base = Some((LogPosition { term, index }, members));
@@ -253,10 +266,39 @@ impl<T> Recovery<T> {
         Ok(Recovered {
             log,
             segments: self.segments,
+            places: self.places,
             end,
             length: self.length,
         })
     }
+}
+
+/// The entry before those of a record, and their bytes. `None` for other records.
+fn entries_in(record: &[u8]) -> Option<(LogIndex, Fields<'_>)> {
+    let mut fields = Fields(record.strip_prefix(&[kind::ENTRIES])?);
+    Some((LogIndex(fields.number()?), fields))
+}
+
+/// The entries in the bytes of a place. `None` if they are damaged.
+pub(super) fn read_place<T>(
+    place: Place,
+    bytes: &[u8],
+    command: fn(&[u8]) -> T,
+) -> Option<Vec<Entry<T>>> {
+    let (mut at, mut entries) = (place.begin, Vec::new());
+    while at.length < place.end {
+        let (record, next) = at
+            .read_first(bytes.get((at.length - place.begin.length) as usize..)?)
+            .ok()?;
+        at = next;
+        if let Some((after, mut fields)) = entries_in(record) {
+            entries.truncate(after.0.checked_sub(place.after.0)? as usize);
+            while !fields.0.is_empty() {
+                entries.push(fields.entry(command)?);
+            }
+        }
+    }
+    Some(entries)
 }
 
 fn next(index: LogIndex) -> LogIndex {

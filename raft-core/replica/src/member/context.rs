@@ -70,6 +70,22 @@ impl Context {
             .get(self.state().membership().slot_of(id)?)
     }
 
+    /// Whether this member leads, and the other one has answered within four election timeouts.
+    pub(super) fn is_in_touch(&self, id: NodeId) -> bool {
+        let (Role::Leader(leader), Some(slot)) =
+            (self.state().role(), self.state().membership().slot_of(id))
+        else {
+            return false;
+        };
+        let missed = self
+            .state()
+            .round()
+            .0
+            .saturating_sub(leader.answered.get(slot).map_or(0, |round| round.0));
+        u128::from(missed) * self.settings.config.heartbeat_interval().as_nanos()
+            < 4 * self.election_timeout().as_nanos()
+    }
+
     /// Whether the node has no part of the log yet.
     pub(super) fn is_joining(&self) -> bool {
         self.state().log().is_some_and(|log| !log.has_base())

@@ -20,6 +20,8 @@ pub struct Disk {
     pub(super) log: Option<DiskLog<SegmentFiles>>,
     pub(super) snapshots: Snapshots,
     pub(super) incoming: Option<Incoming>,
+    /// How much of the disk a snapshot leaves free.
+    pub(super) floor: u64,
 }
 
 impl Disk {
@@ -30,6 +32,7 @@ impl Disk {
             state: self.state.take_if(|_| lane == Lane::State),
             log: self.log.take_if(|_| lane == Lane::Log),
             snapshots: self.snapshots.clone(),
+            floor: self.floor,
             incoming: self.incoming.take_if(|_| lane == Lane::Transfer),
         }
     }
@@ -61,10 +64,21 @@ impl Disk {
             .log
             .as_mut()
             .ok_or_else(|| io::Error::other("the log is closed"))?;
+        let mut read = None;
         let changed = match &mut task {
             LogTask::Write(batch) => log.write(batch),
             LogTask::Install(position, members) => log.install(*position, members),
             LogTask::Delete(through, members) => log.delete(*through, members),
+            LogTask::EndSegment(last) => log.end_segment(*last),
+            LogTask::Read(to, first) => {
+                read = Some((
+                    *to,
+                    *first,
+                    log.read(*first, bytes::Bytes::copy_from_slice)
+                        .unwrap_or_default(),
+                ));
+                Ok(())
+            }
             LogTask::Mark => log.mark(),
             LogTask::Measure => Ok(()),
         };
@@ -76,6 +90,7 @@ impl Disk {
         Ok(Finished::Log(LogResult {
             undone,
             bytes: log.bytes(),
+            read,
             free,
         }))
     }
@@ -84,7 +99,7 @@ impl Disk {
         match task {
             ImageTask::Write(snapshot, image, check) => {
                 let written = catch_unwind(AssertUnwindSafe(|| {
-                    self.snapshots.write(snapshot, image, check)
+                    self.snapshots.write(snapshot, image, check, self.floor)
                 }));
                 let panicked = |_| {
                     Err(io::Error::new(
@@ -95,7 +110,10 @@ impl Disk {
                 return Finished::SnapshotWritten(written.unwrap_or_else(panicked));
             }
             // After an error, the files take room until the next snapshot.
-            ImageTask::Prune(newest, used) => _ = self.snapshots.remove_before(newest, &used),
+            ImageTask::Prune(newest, used) => {
+                let _ = self.snapshots.remove_before(newest, &used);
+                return Finished::Pruned;
+            }
             ImageTask::Free(entries) => drop(entries),
         }
         Finished::Nothing
@@ -119,8 +137,12 @@ impl Disk {
                     self.snapshots.read(position, offset, limit).map(Into::into),
                 );
             }
+            (TransferTask::Check(position), incoming) => {
+                self.incoming = incoming;
+                return Finished::SnapshotChecked(position, self.snapshots.check(position).err());
+            }
             (TransferTask::Begin(position), _) => {
-                let begun = self.snapshots.receive(position).map_err(failed);
+                let begun = self.snapshots.receive(position, self.floor).map_err(failed);
                 begun.map(|incoming| Fetched::Begun(self.incoming.insert(incoming).offset()))
             }
             (TransferTask::Append(bytes), Some(mut incoming)) => {

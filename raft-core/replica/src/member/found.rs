@@ -21,8 +21,14 @@ pub(super) struct FoundLog {
     pub(super) snapshot: Option<Snapshot>,
     pub(super) applied: Applied,
     pub(super) free: u64,
-    /// Whether the state machine can read a request.
+    pub(super) checks: RequestChecks,
+}
+
+/// The questions about a request that need the type of the state machine.
+#[derive(Clone, Copy)]
+pub(super) struct RequestChecks {
     pub(super) can_read: fn(&[u8]) -> bool,
+    pub(super) shrinks: fn(&[u8]) -> bool,
 }
 
 /// The log as the core sees it.

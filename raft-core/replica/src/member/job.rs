@@ -45,6 +45,10 @@ pub(super) enum LogTask {
     Write(Batch),
     Install(LogPosition, Membership),
     Delete(LogPosition, Membership),
+    /// With the last entry, if all entries are about to be deleted.
+    EndSegment(Option<LogIndex>),
+    /// Reads old entries for a follower.
+    Read(NodeId, LogIndex),
     Mark,
     Measure,
 }
@@ -81,6 +85,7 @@ pub(super) enum TransferTask {
         offset: u64,
         limit: u64,
     },
+    Check(LogPosition),
     Begin(LogPosition),
     Append(Bytes),
     /// With the id of this node if it has no log yet.
@@ -112,6 +117,8 @@ pub(super) enum Finished {
     ImageTaken(WriteImage, CheckImage),
     SnapshotWritten(io::Result<Snapshot>),
     SnapshotRead(u64, io::Result<Bytes>),
+    SnapshotChecked(LogPosition, Option<StoreError>),
+    Pruned,
     Fetched(u64, Result<Fetched, StoreError>),
 }
 
@@ -121,6 +128,8 @@ pub(super) struct LogResult {
     /// The length of the log's files.
     pub(super) bytes: u64,
     pub(super) free: Option<u64>,
+    /// The follower, the first entry, and the entries unless they are unreadable.
+    pub(super) read: Option<(NodeId, LogIndex, Vec<Entry<Bytes>>)>,
 }
 
 /// How far the state machine is.
@@ -133,6 +142,7 @@ pub(super) struct Applied {
     pub(super) time: Duration,
     /// The version that all members know.
     pub(super) version: u32,
+    pub(super) size: Option<u64>,
     pub(super) is_awaited: bool,
 }
 

@@ -178,6 +178,7 @@ impl<S: Storage> Machine<S> {
         Applied {
             through: self.through,
             time: self.replica.time(),
+            size: self.replica.state().size_hint(),
             version,
             ..Applied::default()
         }

@@ -8,7 +8,7 @@ use raft_core::{LogIndex, Membership, MemoryLog};
 use rand_core::Rng;
 
 use super::error::OpenError;
-use super::found::{Found, FoundLog};
+use super::found::{Found, FoundLog, RequestChecks};
 use super::machine::Machine;
 use super::opening::{Opening, cannot_found, voters};
 use super::settings::{Settings, Start};
@@ -85,7 +85,10 @@ pub fn open<S: Storage>(
         snapshot,
         applied: machine.progress(),
         free,
-        can_read: Replica::<S>::can_read,
+        checks: RequestChecks {
+            can_read: Replica::<S>::can_read,
+            shrinks: crate::request::shrinks::<S>,
+        },
     };
     let member = Member::restore(
         settings,

@@ -190,6 +190,7 @@ impl Opening {
             log,
             snapshots: Snapshots(self.dir),
             incoming: None,
+            floor: self.settings.limits.floor(),
         })
     }
 

@@ -93,6 +93,11 @@ impl Limits {
         self.log.min(64 << 20)
     }
 
+    /// The part of the reserve that only votes and the deletion of entries may use.
+    pub(super) fn floor(&self) -> u64 {
+        self.segment() / 8
+    }
+
     /// The growth of the log at which the successor of a snapshot of this size is due.
     pub fn log_after(&self, snapshot: u64) -> u64 {
         self.log.max(snapshot.saturating_mul(2).min(1 << 30))

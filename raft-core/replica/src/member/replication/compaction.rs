@@ -1,54 +1,120 @@
-//! When a member writes a snapshot, and which entries and older snapshots it then deletes.
+//! When a member writes a snapshot, and when it removes older ones.
 
 use std::io;
+use std::time::Duration;
 
-use raft_core::{Event, LogIndex, LogPosition};
+use raft_core::LogPosition;
 use tracing::{info, warn};
 
 use super::directory::Directory;
-use super::log::Log;
+use crate::files::StoreError;
 use crate::files::snapshots::{CheckImage, Snapshot};
 use crate::member::context::Context;
 use crate::member::job::{ApplyTask, ImageTask, Task};
 use crate::storage::WriteImage;
 
-/// This part of the limit of the log stays before a snapshot, for followers that lag a little.
-const KEPT: u64 = 8;
+/// How long a snapshot waits after the state has shrunk, because more deletions may follow, and at least after a failure.
+const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct Compaction {
     newest: Option<Snapshot>,
-    /// The size of the entries that were committed since the latest snapshot began.
+    is_damaged: bool,
+    /// The size of the committed entries after the newest snapshot.
     grown: u64,
-    /// Whether a follower needs a newer snapshot.
     is_wanted: bool,
-    writing: Option<Snapshot>,
+    writing: Option<Attempt>,
+    ended: Duration,
+    /// After a failure: the earliest time for the next attempt, and the growth at which it is due anyway.
+    retry: Option<(Duration, u64)>,
+    /// The present size of the state, the largest since the latest snapshot began, and since when it is much smaller.
+    size: u64,
+    peak: u64,
+    shrunk: Option<Duration>,
     /// The newest snapshot and those in use, when older files were removed last.
     pruned: (LogPosition, Vec<LogPosition>),
+    is_pruning: bool,
+}
+
+/// A snapshot that is being written.
+pub(super) struct Attempt {
+    pub(super) snapshot: Snapshot,
+    /// The size of the entries between it and the one before.
+    pub(super) covers: u64,
+    /// Whether the state has shrunk, so that the log before it should go at once.
+    pub(super) frees_space: bool,
+    began: Duration,
 }
 
 impl Compaction {
+    /// The newest snapshot, unless it is damaged.
     pub(super) fn newest(&self) -> Option<&Snapshot> {
-        self.newest.as_ref()
+        self.newest.as_ref().filter(|_| !self.is_damaged)
     }
 
-    fn due_at(&self, cx: &Context) -> u64 {
-        cx.settings
-            .limits
-            .log_after(self.newest.as_ref().map_or(0, |newest| newest.length))
+    /// The size of the newest snapshot.
+    pub(super) fn length(&self) -> u64 {
+        self.newest.as_ref().map_or(0, |newest| newest.length)
+    }
+
+    pub(super) fn grown(&self) -> u64 {
+        self.grown
+    }
+
+    /// Whether the disk holds a file that is about to go.
+    pub(super) fn is_busy(&self) -> bool {
+        self.writing.is_some() || self.is_pruning
+    }
+
+    /// Whether a new snapshot may end a lack of room: commands have run, and have not left the state as large as it was.
+    pub(super) fn may_be_smaller(&self, cx: &Context) -> bool {
+        self.grown > 0 && (self.size < self.peak || self.peak == 0) && cx.since(self.ended) >= PAUSE
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.retry.is_some()
     }
 
     pub(super) fn committed(&mut self, bytes: usize) {
         self.grown += bytes as u64;
     }
 
+    /// The state has this size now, and the log's files this length.
+    pub(super) fn measured(&mut self, cx: &Context, size: u64, log: u64) {
+        (self.size, self.peak) = (size, self.peak.max(size));
+        let pays = self.peak - size > self.peak / 4
+            && self.length() + log > 2 * cx.settings.limits.segment();
+        self.shrunk = pays.then(|| self.shrunk.unwrap_or(cx.now));
+    }
+
+    /// A follower needs a newer snapshot, or the disk needs room.
     pub(super) fn want(&mut self) {
-        self.is_wanted = self.writing.is_none();
+        self.is_wanted = true;
+    }
+
+    /// The state in memory is whole, so a new snapshot repairs the damage.
+    pub(super) fn damaged(&mut self, cx: &Context, position: LogPosition, error: &StoreError) {
+        if self
+            .newest()
+            .is_some_and(|newest| newest.position == position)
+        {
+            self.is_damaged = true;
+            let error = match error {
+                StoreError::SnapshotDamaged(path, _) => format!("{} has changed", path.display()),
+                other => other.to_string(),
+            };
+            warn!(
+                event = "snapshot_damaged",
+                node = cx.id.0,
+                error,
+                remedy = "check the disk: this member writes a new snapshot"
+            );
+        }
     }
 
     /// The state machine goes on from this snapshot.
     pub(super) fn installed(&mut self, snapshot: Snapshot) {
-        (self.newest, self.grown) = (Some(snapshot), 0);
+        (self.newest, self.is_damaged, self.grown, self.retry) = (Some(snapshot), false, 0, None);
     }
 
     /// Asks the state machine for an image as of `position`, the last entry that it was given.
@@ -58,55 +124,60 @@ impl Compaction {
         directory: &Directory,
         position: LogPosition,
     ) {
-        let is_new = self
-            .newest
-            .as_ref()
-            .is_none_or(|newest| newest.position.index < position.index);
-        if self.writing.is_none()
-            && is_new
-            && (self.is_wanted || self.grown >= self.due_at(cx))
+        let (not_before, due_at) = self
+            .retry
+            .unwrap_or((Duration::ZERO, cx.settings.limits.log_after(self.length())));
+        let has_shrunk = self.shrunk.is_some_and(|at| cx.since(at) >= PAUSE);
+        if (std::mem::take(&mut self.is_wanted)
+            || self.is_damaged
+            || has_shrunk
+            || self.grown >= due_at)
+            && !self.is_busy()
+            && !cx.is_joining()
+            && not_before <= cx.now
+            && self
+                .newest()
+                .is_none_or(|newest| newest.position.index < position.index)
             && let Some(members) = cx.state().members_at(position.index).cloned()
         {
-            (self.is_wanted, self.grown) = (false, 0);
-            self.writing = Some(Snapshot {
+            let snapshot = Snapshot {
                 position,
                 members,
                 directory: directory.store(),
                 length: 0,
+            };
+            self.writing = Some(Attempt {
+                snapshot,
+                covers: self.grown,
+                frees_space: false,
+                began: cx.now,
             });
             cx.run(Task::Apply(ApplyTask::TakeImage));
         }
     }
 
-    pub(super) fn image_taken(&self, cx: &mut Context, image: WriteImage, check: CheckImage) {
-        if let Some(snapshot) = self.writing.clone() {
-            cx.run(Task::Image(ImageTask::Write(snapshot, image, check)));
+    pub(super) fn image_taken(&mut self, cx: &mut Context, image: WriteImage, check: CheckImage) {
+        if let Some(attempt) = &mut self.writing {
+            (attempt.frees_space, self.peak) = (self.shrunk.take().is_some(), self.size);
+            cx.run(Task::Image(ImageTask::Write(
+                attempt.snapshot.clone(),
+                image,
+                check,
+            )));
         }
     }
 
-    /// Shortens the log, but keeps the entries after `needed`.
+    /// Returns the attempt if its snapshot is the newest now.
     pub(super) fn written(
         &mut self,
-        cx: &mut Context,
-        log: &mut Log,
-        needed: LogIndex,
+        cx: &Context,
         written: io::Result<Snapshot>,
-    ) {
-        self.writing = None;
-        let snapshot = match written {
-            Ok(snapshot) => snapshot,
-            Err(error) => {
-                // It tries again when the log has grown by another eighth.
-                self.grown += self.due_at(cx) / 8 * 7;
-                let remedy = match error.kind() {
-                    io::ErrorKind::InvalidData => {
-                        "correct the type of the state: the log grows until a snapshot is written"
-                    }
-                    _ => "free the disk: the log grows until a snapshot is written",
-                };
-                return warn!(event = "snapshot_failed", node = cx.id.0, %error, remedy);
-            }
-        };
+    ) -> Option<Attempt> {
+        let attempt = self.writing.take()?;
+        self.ended = cx.now;
+        let snapshot = written
+            .inspect_err(|error| self.failed(cx, &attempt, error))
+            .ok()?;
         let LogPosition { term, index } = snapshot.position;
         info!(
             event = "snapshot_written",
@@ -115,23 +186,38 @@ impl Compaction {
             term = term.0,
             bytes = snapshot.length
         );
+        self.pruned = Default::default();
         // A snapshot of the leader may have overtaken this one.
         if self
             .newest
             .as_ref()
             .is_some_and(|newest| newest.position.index > index)
         {
-            return self.pruned = Default::default();
+            return None;
         }
-        self.newest = Some(snapshot);
-        let through = log.before(index, cx.settings.limits.log / KEPT).min(needed);
-        if through > log.entries().base().index
-            && let Some(position) = log.entries().position(through)
-            && let Some(members) = cx.state().members_at(through).cloned()
+        let grown = self.grown.saturating_sub(attempt.covers);
+        self.installed(snapshot);
+        self.grown = grown;
+        Some(attempt)
+    }
+
+    fn failed(&mut self, cx: &Context, attempt: &Attempt, error: &io::Error) {
+        let due_at = self.grown + cx.settings.limits.log_after(self.length()) / 8;
+        if attempt.frees_space {
+            self.peak = u64::MAX;
+        }
+        if self
+            .retry
+            .replace((cx.now + PAUSE.max(cx.since(attempt.began)), due_at))
+            .is_none()
         {
-            cx.step(Event::Compacted { through });
-            log.forget(cx, position, members.clone());
-            log.delete(position, members);
+            let remedy = match error.kind() {
+                io::ErrorKind::InvalidData => {
+                    "correct the type of the state: the log grows until a snapshot is written"
+                }
+                _ => "free the disk: the log grows until a snapshot is written",
+            };
+            warn!(event = "snapshot_failed", node = cx.id.0, %error, remedy);
         }
     }
 
@@ -145,9 +231,13 @@ impl Compaction {
             used.filter(|used| used.index < newest.index)
                 .collect::<Vec<_>>(),
         );
-        if kept != self.pruned {
+        if kept != self.pruned && !self.is_pruning {
             cx.run(Task::Image(ImageTask::Prune(newest, kept.1.clone())));
-            self.pruned = kept;
+            (self.pruned, self.is_pruning) = (kept, true);
         }
+    }
+
+    pub(super) fn pruned(&mut self) {
+        self.is_pruning = false;
     }
 }

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use bytes::Bytes;
 use raft_core::{
-    AppendEntries, AppendEntriesResponse, AppendResult, Entries, LogIndex, LogPosition, Message,
-    NodeId,
+    AppendEntries, AppendEntriesResponse, AppendResult, Entries, Entry, LogIndex, LogPosition,
+    Message, NodeId,
 };
 
 use super::frames::{Frame, MAX_ENTRIES};
@@ -22,6 +23,9 @@ pub(super) struct Feeds(BTreeMap<NodeId, Feed>);
 #[derive(Default)]
 struct Feed {
     waiting: VecDeque<AppendEntries>,
+    /// Entries that only the disk still had, and the index of the first one.
+    old: (u64, Vec<Entry<Bytes>>),
+    is_reading: bool,
 }
 
 impl Feeds {
@@ -29,7 +33,7 @@ impl Feeds {
         &mut self,
         cx: &mut Context,
         links: &mut Links,
-        log: &Log,
+        log: &mut Log,
         to: NodeId,
         message: AppendEntries,
     ) {
@@ -38,10 +42,28 @@ impl Feeds {
         feed.serve(cx, links, log, to);
     }
 
-    pub(super) fn serve(&mut self, cx: &mut Context, links: &mut Links, log: &Log) {
+    pub(super) fn serve(&mut self, cx: &mut Context, links: &mut Links, log: &mut Log) {
         for (to, feed) in &mut self.0 {
             feed.serve(cx, links, log, *to);
         }
+    }
+
+    /// The disk has read old entries for a follower.
+    pub(super) fn read(&mut self, follower: NodeId, first: LogIndex, entries: Vec<Entry<Bytes>>) {
+        if let Some(feed) = self.0.get_mut(&follower) {
+            if entries.is_empty() {
+                feed.waiting.clear();
+            }
+            (feed.old, feed.is_reading) = ((first.0, entries), false);
+        }
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        self.0.values().flat_map(|feed| &feed.old.1).map(size).sum()
+    }
+
+    pub(super) fn retain(&mut self, is_peer: impl Fn(NodeId) -> bool) {
+        self.0.retain(|id, _| is_peer(*id));
     }
 
     /// A member that no longer leads sends no entries under its old term.
@@ -88,18 +110,48 @@ impl Feed {
                 kept => last.entries.count = kept as u32,
             }
         }
-        if self.waiting.len() < MAX_WAITING {
+        // A newer message asks and tells all that an older one without entries does.
+        if self
+            .waiting
+            .back()
+            .is_some_and(|last| last.entries.count == 0)
+        {
+            self.waiting.pop_back();
+        }
+        if let Some(last) = self.waiting.back_mut()
+            && (end(last), last.entries.term, last.change, message.change)
+                == (first, message.entries.term, None, None)
+            && let Some(count) = last.entries.count.checked_add(message.entries.count)
+        {
+            *last = AppendEntries {
+                prev_log: last.prev_log,
+                entries: Entries {
+                    count,
+                    ..last.entries
+                },
+                ..message
+            };
+        } else if self.waiting.len() < MAX_WAITING {
             self.waiting.push_back(message);
         }
     }
 
     /// Sends as much as the channel takes, in pieces, so that the follower writes while it receives.
-    fn serve(&mut self, cx: &mut Context, links: &mut Links, log: &Log, to: NodeId) {
+    fn serve(&mut self, cx: &mut Context, links: &mut Links, log: &mut Log, to: NodeId) {
         while let Some(&message) = self.waiting.front()
             && links.request_room(cx, to, Channel::Ordered)
         {
+            let next = LogIndex(message.prev_log.index.0 + 1);
+            let is_on_disk = next <= log.entries().base().index
+                && cx.state().log().is_some_and(|it| next > it.base().index);
+            if message.entries.count > 0 && is_on_disk && self.entry(log, next.0).is_none() {
+                if !std::mem::replace(&mut self.is_reading, true) {
+                    log.read(to, next);
+                }
+                return;
+            }
             self.waiting.pop_front();
-            let Some(contents) = piece(log, &message, cx.settings.limits.packet) else {
+            let Some(contents) = self.piece(log, &message, cx.settings.limits.packet) else {
                 continue;
             };
             let (term, count) = (message.entries.term, contents.len() as u32);
@@ -124,22 +176,33 @@ impl Feed {
             }
             links.send_frame(cx, to, &Frame::Entries(first, contents));
         }
-    }
-}
-
-/// The contents of the first entries of a message. `None` if the log has other entries by now.
-fn piece(log: &Log, message: &AppendEntries, limit: usize) -> Option<Contents> {
-    let (mut contents, mut bytes) = (Vec::new(), 0);
-    for index in (message.prev_log.index.0 + 1..=end(message)).take(MAX_ENTRIES) {
-        let entry = log
-            .entries()
-            .entry(LogIndex(index))
-            .filter(|entry| entry.term == message.entries.term)?;
-        bytes += size(entry);
-        if bytes > limit && !contents.is_empty() {
-            break;
+        if self.waiting.is_empty() {
+            self.old = Default::default();
         }
-        contents.push(entry.command.clone());
     }
-    Some(contents)
+
+    fn entry<'a>(&'a self, log: &'a Log, index: u64) -> Option<&'a Entry<Bytes>> {
+        let old = || self.old.1.get(index.checked_sub(self.old.0)? as usize);
+        log.entries().entry(LogIndex(index)).or_else(old)
+    }
+
+    /// The contents of the first entries of a message. `None` if the log has other entries by now.
+    fn piece(&self, log: &Log, message: &AppendEntries, limit: usize) -> Option<Contents> {
+        let (mut contents, mut bytes) = (Vec::new(), 0);
+        let entry = |index| {
+            self.entry(log, index)
+                .filter(|entry| entry.term == message.entries.term)
+        };
+        for entry in (message.prev_log.index.0 + 1..=end(message))
+            .take(MAX_ENTRIES)
+            .map_while(entry)
+        {
+            bytes += size(entry);
+            if bytes > limit && !contents.is_empty() {
+                break;
+            }
+            contents.push(entry.command.clone());
+        }
+        (message.entries.count == 0 || !contents.is_empty()).then_some(contents)
+    }
 }

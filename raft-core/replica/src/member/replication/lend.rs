@@ -5,7 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{AppendResult, LogPosition, Membership, NodeId};
+use raft_core::{AppendResult, LogIndex, LogPosition, Membership, NodeId, SendMode};
 
 use super::compaction::Compaction;
 use super::frames::{Note, bulk_header};
@@ -14,7 +14,7 @@ use crate::member::context::Context;
 use crate::member::job::{Task, TransferTask};
 use crate::member::packet::{Channel, Packet};
 
-/// How long a snapshot stays for a follower that takes nothing of it.
+/// How long a snapshot stays for a follower that is silent.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
@@ -23,12 +23,16 @@ pub(super) struct Loans {
     /// The members whose latest answer showed that they have a log.
     with_log: BTreeSet<NodeId>,
     attempts: u64,
+    /// How many checks of sent snapshots are under way.
+    checks: usize,
 }
 
 struct Loan {
     position: LogPosition,
     until: Duration,
     upload: Option<Upload>,
+    /// Whether a part was sent, but not all.
+    is_begun: bool,
 }
 
 struct Upload {
@@ -42,6 +46,24 @@ impl Loans {
     /// The snapshots that followers are fetching.
     pub(super) fn positions(&self) -> impl Iterator<Item = LogPosition> {
         self.by_follower.values().map(|loan| loan.position)
+    }
+
+    /// The last entry that each follower has, or will have with its snapshot.
+    pub(super) fn reached(&self, cx: &Context) -> Vec<LogIndex> {
+        let reached = |id| {
+            let progress = cx
+                .progress(id)
+                .filter(|it| cx.is_in_touch(id) && !it.lost_entries)?;
+            match progress.mode {
+                SendMode::Stream => Some(progress.matched),
+                SendMode::Probe => Some(LogIndex(progress.next.0.saturating_sub(1))),
+                SendMode::Snapshot => None,
+            }
+        };
+        let followers = cx.state().membership().peers_of(cx.id).filter_map(reached);
+        followers
+            .chain(self.positions().map(|position| position.index))
+            .collect()
     }
 
     pub(super) fn answered(&mut self, cx: &Context, from: NodeId, result: AppendResult) {
@@ -61,8 +83,21 @@ impl Loans {
         to: NodeId,
         at_least: LogPosition,
     ) {
-        if !cx.leads() {
+        if !cx.leads() || self.checks > 0 {
             return;
+        }
+        // After a broken link, a follower goes on with the snapshot of which it has a part.
+        let begun = self
+            .by_follower
+            .get(&to)
+            .filter(|loan| loan.is_begun && loan.position >= at_least);
+        if let Some(&Loan { position, .. }) = begun
+            && cx
+                .state()
+                .members_at(position.index)
+                .is_some_and(|members| self.shows_vote(cx, to, members))
+        {
+            return links.send_note(cx, to, Note::HaveSnapshot { position });
         }
         let newest = compaction
             .newest()
@@ -81,6 +116,7 @@ impl Loans {
                 Loan {
                     position,
                     until: cx.now + PATIENCE,
+                    is_begun: false,
                     upload: None,
                 },
             );
@@ -121,6 +157,7 @@ impl Loans {
                 Loan {
                     position,
                     until: cx.now + PATIENCE,
+                    is_begun: false,
                     upload,
                 },
             );
@@ -129,7 +166,17 @@ impl Loans {
 
     /// Reads the next piece for each channel that has room.
     pub(super) fn serve(&mut self, cx: &mut Context, links: &mut Links) {
-        self.by_follower.retain(|_, loan| loan.until > cx.now);
+        let base = cx.state().log().map_or(LogIndex(0), |log| log.base().index);
+        self.by_follower.retain(|id, loan| {
+            let progress = cx.progress(*id).filter(|it| !it.lost_entries);
+            if progress.is_some() && cx.is_in_touch(*id) {
+                loan.until = cx.now + PATIENCE;
+            }
+            let has_arrived = progress
+                .is_some_and(|it| it.mode == SendMode::Stream && it.matched >= loan.position.index);
+            // Without the entries after it, the follower needs a newer snapshot anyway.
+            loan.until > cx.now && !has_arrived && loan.position.index >= base
+        });
         for (
             to,
             Loan {
@@ -176,13 +223,21 @@ impl Loans {
             };
             loan.until = cx.now + PATIENCE;
             (upload.offset, upload.is_reading) = (upload.offset + piece.len() as u64, false);
+            loan.is_begun = !piece.is_empty();
             if piece.is_empty() {
                 // After an error too: the follower checks the file.
                 loan.upload = None;
+                // A damaged file must not be sent over and over.
+                self.checks += 1;
+                cx.run(Task::Transfer(attempt, TransferTask::Check(loan.position)));
                 return links.send(cx, *to, Packet::BulkEnded { complete: true });
             }
             return links.send(cx, *to, Packet::Bulk(piece));
         }
+    }
+
+    pub(super) fn checked(&mut self) {
+        self.checks = self.checks.saturating_sub(1);
     }
 
     pub(super) fn broken(&mut self, peer: NodeId) {

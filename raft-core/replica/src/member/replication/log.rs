@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{Append, Entry, LogIndex, LogPosition, Membership, MemoryLog};
+use raft_core::{Append, Entry, LogIndex, LogPosition, Membership, MemoryLog, NodeId};
 
 use crate::files::snapshots::Snapshot;
 use crate::log::Batch;
@@ -44,6 +44,7 @@ pub(super) struct Log {
 enum Awaited {
     Sync,
     Install,
+    Measure,
     Nothing,
 }
 
@@ -58,7 +59,7 @@ impl Log {
             batch: Batch::default(),
             lowest: None,
             syncing: Default::default(),
-            tasks: VecDeque::new(),
+            tasks: [LogTask::Measure].into(),
             running: None,
             not_before: Duration::ZERO,
             is_installing: false,
@@ -155,6 +156,31 @@ impl Log {
         self.tasks.push_back(LogTask::Delete(through, members));
     }
 
+    /// Lets the following deletion remove the last file too.
+    pub(super) fn end_segment(&mut self, through: LogPosition) {
+        self.tasks.push_back(LogTask::EndSegment(
+            (through == self.entries.last()).then_some(through.index),
+        ));
+    }
+
+    pub(super) fn read(&mut self, follower: NodeId, first: LogIndex) {
+        self.tasks.push_back(LogTask::Read(follower, first));
+    }
+
+    /// Other files have changed.
+    pub(super) fn measure_again(&mut self) {
+        self.tasks.push_back(LogTask::Measure);
+    }
+
+    /// Whether the free space is known, after the latest change of other files.
+    pub(super) fn is_measured(&self) -> bool {
+        let waits = self
+            .tasks
+            .iter()
+            .any(|task| matches!(task, LogTask::Measure));
+        self.bytes > 0 && !waits && !matches!(self.running, Some((Awaited::Measure, _)))
+    }
+
     /// Starts the next task. Call this only while the state file is not being written.
     pub(super) fn start_job(&mut self, cx: &mut Context) {
         if self.running.is_some() || cx.now < self.not_before {
@@ -170,14 +196,17 @@ impl Log {
         let (awaited, unmarked) = match task {
             LogTask::Write(_) => (Awaited::Sync, Some(cx.now)),
             LogTask::Install(..) => (Awaited::Install, Some(cx.now)),
-            LogTask::Delete(..) => (Awaited::Nothing, Some(cx.now)),
+            LogTask::Delete(..) | LogTask::EndSegment(_) => (Awaited::Nothing, Some(cx.now)),
             LogTask::Mark => (Awaited::Nothing, None),
-            LogTask::Measure => (Awaited::Nothing, self.unmarked),
+            LogTask::Measure => (Awaited::Measure, self.unmarked),
+            LogTask::Read(..) => (Awaited::Nothing, self.unmarked),
         };
         (self.running, self.unmarked) = (Some((awaited, cx.now)), unmarked);
         let has_grown = self.measured.1 >= cx.settings.limits.segment() / 16;
-        let measures =
-            is_stale || has_grown || self.free == 0 || !matches!(task, LogTask::Write(_));
+        let measures = is_stale
+            || has_grown
+            || self.free == 0
+            || !matches!(task, LogTask::Write(_) | LogTask::Read(..));
         cx.run(Task::Log(task, measures));
     }
 
@@ -204,7 +233,7 @@ impl Log {
                 cx.node.synced();
             }
             Awaited::Install => self.is_installing = false,
-            Awaited::Nothing => {}
+            Awaited::Measure | Awaited::Nothing => {}
         }
     }
 

@@ -12,6 +12,7 @@ mod links;
 mod log;
 mod reads;
 mod requests;
+mod retention;
 mod space;
 
 use bytes::Bytes;
@@ -42,6 +43,7 @@ use links::Links;
 use log::Log;
 use reads::Reads;
 use requests::Requests;
+use retention::Retention;
 use space::Space;
 
 pub(super) struct Replication {
@@ -55,6 +57,7 @@ pub(super) struct Replication {
     directory: Directory,
     changes: Changes,
     compaction: Compaction,
+    retention: Retention,
     loans: Loans,
     fetch: Fetch,
     /// The leader that got the requests and questions that are on their way.
@@ -81,12 +84,13 @@ impl Replication {
             links: Links::default(),
             feeds: Feeds::default(),
             applier: Applier::new(given, found.applied),
-            requests: Requests::new(found.can_read, seed),
+            requests: Requests::new(found.checks, seed),
             reads: Reads::new(seed >> 1),
             space: Space::default(),
             directory,
             changes: Changes::default(),
             compaction,
+            retention: Retention::installed(given.index),
             loans: Loans::default(),
             fetch: Fetch::new(found.snapshot),
             leader: None,
@@ -110,7 +114,8 @@ impl Replication {
                 to,
                 message: Message::AppendEntries(message),
             }) => {
-                self.feeds.send(cx, &mut self.links, &self.log, to, message);
+                self.feeds
+                    .send(cx, &mut self.links, &mut self.log, to, message);
             }
             Next::CarryOut(Action::Log(LogAction::Commit { through })) => {
                 let bytes = self.applier.commit(cx, &self.log, through);
@@ -132,6 +137,7 @@ impl Replication {
                 self.directory.load(&snapshot.directory, None);
                 self.applier.load(cx, &snapshot);
                 self.compaction.installed(snapshot);
+                self.retention = Retention::installed(position.index);
             }
             Next::CarryOut(Action::Leadership(Leadership::Gained { .. })) => {
                 self.requests.begin_to_lead(cx, &self.applier)
@@ -182,7 +188,15 @@ impl Replication {
             // The frames after it are still in order, and Raft repairs a loss.
             None => cx.warn_of_drop("stream_malformed", Some(from)),
             Some(Frame::Entries(message, contents)) => {
-                cx.receive(from, Message::AppendEntries(message), contents)
+                let bytes = contents
+                    .iter()
+                    .flatten()
+                    .map(|content| content.len() as u64)
+                    .sum();
+                match self.space.accepts(cx, &self.log, &message, bytes) {
+                    true => cx.receive(from, Message::AppendEntries(message), contents),
+                    false => feeds::show_life(cx, from),
+                }
             }
             Some(Frame::Request(request)) if cx.leads() => self.requests.push(cx, request),
             // The caller repeats it to the right leader.
@@ -215,7 +229,7 @@ impl Replication {
             Note::ChangeIs(change, step) => self.changes.answered(change, step),
             Note::FindMembers => self.directory.tell_members(cx, links, from),
             Note::Removed => self.directory.removed(cx),
-            Note::NoRoom => {}
+            Note::NoRoom => self.space.follower_is_full(cx, from),
             Note::MembersAre(addresses) => self.directory.hint(addresses),
         }
     }
@@ -263,20 +277,44 @@ impl Replication {
         finished: Finished,
     ) -> Result<(), Failure> {
         match finished {
-            Finished::Log(result) => self.log.finished(cx, durable, result),
+            Finished::Log(mut result) => {
+                if let Some((follower, first, entries)) = result.read.take() {
+                    if entries.is_empty() {
+                        self.retention.give_up();
+                    }
+                    self.feeds.read(follower, first, entries);
+                }
+                self.log.finished(cx, durable, result);
+            }
             Finished::Applied(applied) => {
                 self.applier.finished(applied);
+                self.compaction
+                    .measured(cx, applied.size.unwrap_or(0), self.log.bytes());
                 self.requests.follow_time(cx, &self.applier);
             }
             Finished::ImageTaken(image, check) => self.compaction.image_taken(cx, image, check),
             Finished::SnapshotWritten(written) => {
-                let needed = self.loans.positions().map(|position| position.index).min();
-                self.compaction.written(
-                    cx,
-                    &mut self.log,
-                    needed.unwrap_or(LogIndex(u64::MAX)),
-                    written,
-                );
+                self.log.measure_again();
+                if let Some(new) = self.compaction.written(cx, written) {
+                    let between = cx.settings.limits.log_after(self.compaction.length());
+                    self.retention.written(
+                        cx,
+                        new.snapshot.position.index,
+                        new.covers,
+                        between,
+                        new.frees_space,
+                    );
+                }
+            }
+            Finished::Pruned => {
+                self.compaction.pruned();
+                self.log.measure_again();
+            }
+            Finished::SnapshotChecked(position, damage) => {
+                self.loans.checked();
+                damage
+                    .iter()
+                    .for_each(|error| self.compaction.damaged(cx, position, error));
             }
             Finished::SnapshotRead(attempt, piece) => {
                 self.loans.read(cx, &mut self.links, attempt, piece)
@@ -293,29 +331,48 @@ impl Replication {
     pub(super) fn serve(&mut self, cx: &mut Context) {
         self.directory.follow_members(cx);
         self.follow_leader(cx);
-        self.space.measure(cx, &self.log);
         self.reads.serve(cx, &mut self.links);
-        self.feeds.serve(cx, &mut self.links, &self.log);
+        self.feeds.serve(cx, &mut self.links, &mut self.log);
         self.loans.serve(cx, &mut self.links);
         self.applier.save_if_due(cx);
-        self.compaction
-            .begin_if_due(cx, &self.directory, self.applier.given());
-        self.compaction.prune(
-            cx,
-            self.loans
-                .positions()
-                .chain(self.applier.loading().iter().copied()),
-        );
-        if self.requests.bytes() == 0 {
-        } else if !self.space.has_room() {
-            // A follower without room takes no entries, so it would never see the answer.
-            self.requests.clear();
-            self.space.refuse(cx, &mut self.links);
-        } else if cx.leads() {
-            self.requests.propose(cx, &self.applier);
-        } else {
-            self.requests.forward(cx, &mut self.links);
+        self.make_room(cx);
+        match cx.leads() {
+            true => self.requests.propose(
+                cx,
+                &self.applier,
+                &mut self.links,
+                &self.log,
+                &mut self.space,
+            ),
+            false => self.requests.forward(cx, &mut self.links),
         }
+    }
+
+    fn make_room(&mut self, cx: &mut Context) {
+        let Replication {
+            compaction,
+            retention,
+            space,
+            log,
+            loans,
+            applier,
+            ..
+        } = self;
+        compaction.measured(cx, applier.applied().size.unwrap_or(0), log.bytes());
+        compaction.prune(
+            cx,
+            loans.positions().chain(applier.loading().iter().copied()),
+        );
+        space.measure(
+            cx,
+            log,
+            compaction,
+            self.requests.uncommitted(cx),
+            retention.keeps_any(),
+        );
+        space.announce(cx, &mut self.links);
+        retention.trim(cx, log, space.needs_room(), |cx| loans.reached(cx));
+        compaction.begin_if_due(cx, &self.directory, applier.given());
     }
 
     fn follow_leader(&mut self, cx: &mut Context) {
@@ -343,6 +400,7 @@ impl Replication {
     /// The work of each election timeout.
     pub(super) fn tick(&mut self, cx: &mut Context) {
         self.links.tick(|id| self.directory.of_peer(id).is_some());
+        self.feeds.retain(|id| self.directory.of_peer(id).is_some());
         self.reads.tick();
         self.directory.tick(cx, &mut self.links);
         cx.notify(Notice::Caller(News::Tick));
@@ -364,8 +422,7 @@ impl Replication {
 
     pub(super) fn takes(&self, cx: &Context) -> bool {
         let backlog = (self.log.unsynced() + self.applier.backlog()).max(self.fetch.unwritten());
-        !cx.node.is_stalled(cx.now)
-            && (cx.leads() || self.space.has_room() && backlog < cx.settings.limits.backlog)
+        !cx.node.is_stalled(cx.now) && (cx.leads() || backlog < cx.settings.limits.backlog)
     }
 
     pub(super) fn start_log_job(&mut self, cx: &mut Context) {
@@ -395,7 +452,11 @@ impl Replication {
 
     pub(super) fn memory(&self) -> usize {
         let entries: usize = self.log.entries().entries().map(log::size).sum();
-        entries + self.log.unsynced() + self.requests.bytes() + self.fetch.unwritten()
+        self.feeds.memory()
+            + entries
+            + self.log.unsynced()
+            + self.requests.bytes()
+            + self.fetch.unwritten()
     }
 
     pub(super) fn status(&self, cx: &Context) -> LogStatus {

@@ -8,7 +8,10 @@ use bytes::Bytes;
 use super::applier::Applier;
 use super::frames::Frame;
 use super::links::Links;
+use super::log::Log;
+use super::space::{Admission, Space};
 use crate::member::context::Context;
+use crate::member::found::RequestChecks;
 use crate::member::packet::Channel;
 use crate::stamp::{Clock, Stamp};
 
@@ -23,19 +26,18 @@ pub(super) struct Requests {
     /// The cluster's time, as this leader continues it.
     clock: Clock,
     seed: u64,
-    /// Whether the state machine can read a request.
-    can_read: fn(&[u8]) -> bool,
+    checks: RequestChecks,
 }
 
 impl Requests {
-    pub(super) fn new(can_read: fn(&[u8]) -> bool, seed: u64) -> Requests {
+    pub(super) fn new(checks: RequestChecks, seed: u64) -> Requests {
         Requests {
             waiting: VecDeque::new(),
             bytes: 0,
             uncommitted: 0,
             clock: Clock::new(Duration::ZERO),
             seed,
-            can_read,
+            checks,
         }
     }
 
@@ -73,6 +75,10 @@ impl Requests {
         self.clock.time(applier.applied().time, cx.now)
     }
 
+    pub(super) fn uncommitted(&self, cx: &Context) -> usize {
+        if cx.leads() { self.uncommitted } else { 0 }
+    }
+
     pub(super) fn committed(&mut self, bytes: usize) {
         self.uncommitted = self.uncommitted.saturating_sub(bytes);
     }
@@ -90,16 +96,35 @@ impl Requests {
         }
     }
 
-    pub(super) fn propose(&mut self, cx: &mut Context, applier: &Applier) {
+    pub(super) fn propose(
+        &mut self,
+        cx: &mut Context,
+        applier: &Applier,
+        links: &mut Links,
+        log: &Log,
+        space: &mut Space,
+    ) {
         if cx.node.raft().proposal_refusal().is_some() {
             return;
         }
-        let mut contents = Vec::new();
+        let (mut contents, before) = (Vec::new(), self.uncommitted);
         while contents.len() < MAX_PROPOSED
             && self.uncommitted.max(applier.backlog()) < cx.settings.limits.uncommitted
             && let Some(request) = self.pop()
         {
-            if !(self.can_read)(&request) {
+            let bytes = (self.uncommitted - before + request.len()) as u64;
+            match space.admit(cx, links, log, bytes, contents.is_empty(), || {
+                (self.checks.shrinks)(&request)
+            }) {
+                Admission::Take => {}
+                Admission::Refuse => continue,
+                Admission::Wait => {
+                    self.bytes += request.len();
+                    self.waiting.push_front(request);
+                    break;
+                }
+            }
+            if !(self.checks.can_read)(&request) {
                 // As an entry, it would stop all members.
                 cx.warn_of_drop("request_unreadable", None);
                 continue;

@@ -1,10 +1,22 @@
-//! Full disks: which requests are refused, and when a leader gives way.
+//! Keeps the log from filling the disk.
+//!
+//! Only a new snapshot makes the log shorter, and it must fit beside the old one. So the member keeps *slack*: the room that is left
+//! beside the log and two snapshots, if every entry since the latest one has made the state larger. The reserve is one segment.
+//!
+//! | when | then |
+//! |---|---|
+//! | the slack nears half the reserve | a snapshot is written early, and all entries before it are deleted |
+//! | it is under a quarter | a leader lets requests wait for that snapshot |
+//! | it is under an eighth | a follower drops entries, unless the cluster cannot commit without it |
+//! | even without a log it is under the reserve | the disk is *full*: only commands that shrink the state are taken |
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raft_core::NodeId;
-use tracing::info;
+use raft_core::{AppendEntries, NodeId};
+use tracing::{info, warn};
 
+use super::compaction::Compaction;
 use super::frames::Note;
 use super::links::Links;
 use super::log::Log;
@@ -15,13 +27,38 @@ use crate::member::io::{News, Notice};
 /// How long a leader that gave way for lack of room does not do so again, unless it had room in between. A preferred voter
 /// leads again soon.
 const REST: Duration = Duration::from_secs(60);
+/// How often a full disk is announced, and how long a follower's announcement counts.
+const REPEAT: Duration = Duration::from_millis(250);
+const VALID: Duration = Duration::from_secs(2);
+/// How often a follower without room lets its leader learn how far it is. Each time the leader sends entries in vain.
+const REPORT: Duration = Duration::from_secs(4);
 
 #[derive(Default)]
 pub(super) struct Space {
+    /// The room for the log and the snapshots. `None` before the first measurement.
+    capacity: Option<u64>,
+    /// The largest size that the next snapshot can have.
+    estimate: u64,
     is_full: bool,
-    /// How many requests were refused for lack of room.
+    needs_room: bool,
+    /// Whether a snapshot or a deletion is going to make room.
+    expects_room: bool,
+    /// The size of the request or the entries that wait for room.
+    awaited: Option<u64>,
+    /// Since when the cluster commits nothing beyond this follower's log, and when the follower last told how far it is.
+    needed_since: Option<Duration>,
+    reported: Duration,
+    full_followers: BTreeMap<NodeId, Duration>,
+    next_announcement: Duration,
     refused: u64,
     gave_way: Option<Duration>,
+}
+
+/// The fate of a request at a leader.
+pub(super) enum Admission {
+    Take,
+    Wait,
+    Refuse,
 }
 
 impl Space {
@@ -29,26 +66,169 @@ impl Space {
         !self.is_full
     }
 
+    /// Whether entries that a snapshot holds should go at once.
+    pub(super) fn needs_room(&self) -> bool {
+        self.needs_room
+    }
+
+    /// How many requests were refused for lack of room.
     pub(super) fn refused(&self) -> u64 {
         self.refused
     }
 
-    pub(super) fn measure(&mut self, cx: &Context, log: &Log) {
-        self.is_full = log.free() < cx.settings.limits.segment();
+    /// The slack after `more` bytes of entries that are not written yet.
+    fn slack(&self, log: &Log, more: u64) -> u64 {
+        let needed = log.bytes() + 2 * self.estimate + 3 * (log.unsynced() as u64 + more);
+        self.capacity
+            .unwrap_or(u64::MAX)
+            .saturating_sub(needed)
+            .min(log.free().saturating_sub(more))
+    }
+
+    /// `keeps_any` tells whether the log has files that the newest snapshot makes needless.
+    pub(super) fn measure(
+        &mut self,
+        cx: &Context,
+        log: &Log,
+        compaction: &mut Compaction,
+        uncommitted: usize,
+        keeps_any: bool,
+    ) {
+        let (reserve, grown) = (cx.settings.limits.segment(), compaction.grown());
+        let is_settled = !compaction.is_busy() && log.is_measured();
+        self.estimate = compaction.length() + grown + uncommitted as u64;
+        if is_settled {
+            let capacity = log
+                .free()
+                .saturating_add(log.unsynced() as u64 + log.bytes() + compaction.length());
+            self.capacity = Some(capacity);
+            let is_stuck =
+                log.free() == 0 || compaction.has_failed() && self.slack(log, 0) < reserve / 2;
+            self.set_full(cx, is_stuck || capacity < reserve + 2 * compaction.length());
+        }
+        self.needs_room =
+            self.is_full || self.slack(log, self.awaited.unwrap_or(0)) < reserve / 2 + grown;
+        let pays = log.bytes() > reserve / 16 || self.awaited.is_some() && grown > 0;
+        if self.needs_room
+            && is_settled
+            && !keeps_any
+            && (pays || self.is_full && compaction.may_be_smaller(cx))
+        {
+            compaction.want();
+        }
+        self.expects_room =
+            !compaction.has_failed() && (!is_settled || keeps_any || grown > 0 || uncommitted > 0);
         self.gave_way = self
             .gave_way
             .filter(|at| self.is_full && cx.since(*at) < REST);
     }
 
-    /// If this member leads, all members refuse new commands for a while, and if not, only this one does.
-    pub(super) fn refuse(&mut self, cx: &mut Context, links: &mut Links) {
-        self.refused += 1;
+    fn set_full(&mut self, cx: &Context, is_full: bool) {
+        let remedy = "free the disk, or delete data: it must hold the state twice";
+        match (std::mem::replace(&mut self.is_full, is_full), is_full) {
+            (false, true) => warn!(event = "disk_full", node = cx.id.0, remedy),
+            (true, false) => info!(event = "disk_has_room", node = cx.id.0),
+            _ => {}
+        }
+    }
+
+    /// Lets callers refuse new commands while this member has no room, or no majority has. A command that was never sent has a
+    /// clear answer, and holds up no deletion.
+    pub(super) fn announce(&mut self, cx: &mut Context, links: &mut Links) {
+        self.full_followers
+            .retain(|_, at| cx.leads() && cx.since(*at) < VALID);
+        let members = cx.state().membership();
+        let has_room = |id: &NodeId| !self.full_followers.contains_key(id) && cx.is_in_touch(*id);
+        let lacks_majority = !self.full_followers.is_empty()
+            && members.voters().filter(has_room).count() < members.majority();
+        if self.is_full || lacks_majority {
+            self.tell_full(cx, links);
+        }
+    }
+
+    fn tell_full(&mut self, cx: &mut Context, links: &mut Links) {
+        if cx.now < self.next_announcement {
+            return;
+        }
+        self.next_announcement = cx.now + REPEAT;
         cx.notify(Notice::Caller(News::Full));
         if cx.leads() {
             for follower in cx.state().membership().peers_of(cx.id).collect::<Vec<_>>() {
                 links.send_note(cx, follower, Note::Full);
             }
+        } else if let Some(leader) = cx.known_leader() {
+            links.send_note(cx, leader, Note::NoRoom);
         }
+    }
+
+    /// Decides about a leader's request, which brings its next proposal to `bytes`.
+    pub(super) fn admit(
+        &mut self,
+        cx: &mut Context,
+        links: &mut Links,
+        log: &Log,
+        bytes: u64,
+        is_first: bool,
+        shrinks: impl Fn() -> bool,
+    ) -> Admission {
+        let limits = cx.settings.limits;
+        self.awaited = None;
+        if self.slack(log, bytes) >= limits.segment() / 4 {
+            return Admission::Take;
+        }
+        if self.expects_room || !is_first {
+            self.awaited = Some(bytes);
+            return Admission::Wait;
+        }
+        if log.free() >= limits.floor() + bytes && shrinks() {
+            return Admission::Take;
+        }
+        self.refused += 1;
+        self.tell_full(cx, links);
+        Admission::Refuse
+    }
+
+    /// Whether a follower looks at a message with `bytes` of entries. The leader repeats a message that is dropped.
+    pub(super) fn accepts(
+        &mut self,
+        cx: &Context,
+        log: &Log,
+        message: &AppendEntries,
+        bytes: u64,
+    ) -> bool {
+        let (last, floor) = (cx.state().last_log().index, cx.settings.limits.floor());
+        let follows = message.prev_log.index <= last;
+        let size = if follows {
+            bytes
+        } else {
+            self.awaited.unwrap_or(0)
+        };
+        if size == 0 || message.compacted {
+            return true;
+        }
+        if self.slack(log, size) >= floor {
+            (self.awaited, self.needed_since) = (None, None);
+            return true;
+        }
+        self.awaited = Some(size);
+        self.needed_since =
+            (message.leader_commit <= last).then(|| self.needed_since.unwrap_or(cx.now));
+        let is_needed = self
+            .needed_since
+            .is_some_and(|since| cx.since(since) >= cx.election_timeout());
+        if is_needed && !self.expects_room && log.free() >= floor / 2 + size {
+            return true;
+        }
+        // The leader may have a smaller snapshot by now.
+        let reports = !follows && cx.since(self.reported) >= REPORT;
+        if reports {
+            self.reported = cx.now;
+        }
+        reports
+    }
+
+    pub(super) fn follower_is_full(&mut self, cx: &Context, follower: NodeId) {
+        self.full_followers.insert(follower, cx.now);
     }
 
     /// A follower that has room offers to take over.

@@ -1,0 +1,28 @@
+//! Why a log cannot be opened.
+
+use std::io;
+
+use super::frame::Damage;
+
+/// Why a log cannot be opened.
+#[derive(Debug)]
+pub enum OpenError {
+    /// There is no log.
+    Absent,
+    /// The disk failed.
+    Io(io::Error),
+    /// The log is damaged.
+    Damaged(Damage),
+}
+
+impl From<io::Error> for OpenError {
+    fn from(error: io::Error) -> Self {
+        OpenError::Io(error)
+    }
+}
+
+impl From<Damage> for OpenError {
+    fn from(damage: Damage) -> Self {
+        OpenError::Damaged(damage)
+    }
+}

@@ -1,0 +1,52 @@
+//! Where entries are in the files, to read them again.
+
+use std::collections::VecDeque;
+
+use raft_core::LogIndex;
+
+use super::frame::End;
+
+/// Frames share a place until it has this many bytes, so that the list stays short.
+const SHARED: u64 = 64 << 10;
+
+/// Ascending. A place replaces the entries of earlier ones from its first entry on.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Places(VecDeque<Place>);
+
+/// Frames in a row.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Place {
+    /// The entry before the first one.
+    pub(super) after: LogIndex,
+    pub(super) segment: u64,
+    pub(super) begin: End,
+    pub(super) end: u64,
+}
+
+impl Places {
+    pub(super) fn wrote(&mut self, new: Place) {
+        self.0
+            .truncate(self.0.partition_point(|place| place.after < new.after));
+        match self.0.back_mut() {
+            Some(last) if last.segment == new.segment && new.end - last.begin.length <= SHARED => {
+                last.end = new.end
+            }
+            _ => self.0.push_back(new),
+        }
+    }
+
+    pub(super) fn segment_removed(&mut self, number: u64) {
+        self.0
+            .drain(..self.0.partition_point(|place| place.segment <= number));
+    }
+
+    /// The place of an entry, and the last entry that may still count there.
+    pub(super) fn find(&self, index: LogIndex) -> Option<(Place, LogIndex)> {
+        let next = self.0.partition_point(|place| place.after < index);
+        let last = self
+            .0
+            .get(next)
+            .map_or(LogIndex(u64::MAX), |next| next.after);
+        Some((*self.0.get(next.checked_sub(1)?)?, last))
+    }
+}
