@@ -11,7 +11,7 @@ use crate::storage::WriteImage;
 pub(crate) const NAME: &str = "founding";
 const TEMPORARY: &str = "founding.tmp";
 
-/// The file appears when it is durable and reads back.
+/// The file appears when its content is durable and reads back. Sync the directory before there is a log.
 pub(crate) fn write(dir: &dyn Dir, image: WriteImage, check: CheckImage) -> io::Result<()> {
     let write = || {
         let mut writer = BufWriter::new(Writer::new(dir.create(TEMPORARY)?, 0));
@@ -21,8 +21,7 @@ pub(crate) fn write(dir: &dyn Dir, image: WriteImage, check: CheckImage) -> io::
             .map_err(io::IntoInnerError::into_error)?;
         check(&mut open(dir, TEMPORARY)?)?;
         writer.file.sync()?;
-        dir.rename(TEMPORARY, NAME)?;
-        dir.sync("")
+        dir.rename(TEMPORARY, NAME)
     };
     write().inspect_err(|_| drop(dir.remove(TEMPORARY)))
 }

@@ -17,6 +17,8 @@ pub(crate) mod segments;
 pub(crate) mod snapshots;
 mod state_file;
 mod state_format;
+#[cfg(test)]
+pub(crate) mod tests;
 
 pub use dir::{Dir, File};
 pub use error::{MAX_TERM, StoreError};

@@ -39,6 +39,8 @@ mod settings;
 mod stats;
 mod take_back;
 mod takeover;
+#[cfg(test)]
+mod tests;
 mod timings;
 mod turn;
 mod view;

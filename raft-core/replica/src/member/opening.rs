@@ -228,6 +228,18 @@ impl Opening {
             // The last process may have been killed before it did this.
             self.dir.sync(folder)?;
         }
+        // A copy of the directory may still be in the cache. The segments were synced when they were read.
+        let images = self
+            .dir
+            .list(snapshots::FOLDER)?
+            .into_iter()
+            .map(|name| format!("{}/{name}", snapshots::FOLDER));
+        for file in images
+            .chain([founding::NAME.to_owned()])
+            .filter_map(|name| self.dir.open(&name).ok())
+        {
+            file.sync()?;
+        }
         self.dir.sync("")?;
         let id = self.settings.config.id();
         let log = match log {

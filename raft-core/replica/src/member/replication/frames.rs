@@ -218,7 +218,7 @@ mod tests {
         let message = AppendEntries {
             term: Term(5),
             round: Round(6),
-            lease: Duration::new(1, 2),
+            lease: Duration::from_micros(2),
             prev_log: position,
             entries: raft_core::Entries { term, count: 2 },
             change: None,
@@ -229,7 +229,7 @@ mod tests {
             (Frame::Request("a".into()), &[1, 97]),
             (
                 Frame::Entries(message, vec![None, Some("a".into())]),
-                &[0, 5, 6, 1, 2, 3, 9, 3, 2, 0, 8, 0, 2, 0, 2, 97],
+                &[0, 5, 6, 2, 3, 9, 3, 2, 0, 8, 0, 2, 0, 2, 97],
             ),
         ];
         for (frame, bytes) in notes

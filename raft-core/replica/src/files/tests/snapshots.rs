@@ -1,0 +1,194 @@
+//! The files of snapshots.
+
+use std::io::{self, Read};
+
+use raft_core::NodeId;
+
+use super::{Memory, Text, at, members, with_folder};
+use crate::files::StoreError;
+use crate::files::snapshots::{FOLDER, Snapshot, Snapshots};
+use crate::{Replica, WriteImage};
+
+fn folder() -> (Memory, Snapshots) {
+    let memory = with_folder(FOLDER);
+    (memory.clone(), Snapshots(memory.dir()))
+}
+
+fn header(index: u64) -> Snapshot {
+    Snapshot {
+        position: at(2, index),
+        members: members(),
+        directory: b"addresses".to_vec(),
+        length: 0,
+    }
+}
+
+fn image(text: &str) -> WriteImage {
+    Replica::open(Text(text.to_owned()))
+        .unwrap()
+        .image()
+        .unwrap()
+}
+
+/// Writes a snapshot of a text at this entry, and returns its file.
+fn write(snapshots: &Snapshots, index: u64, text: &str) -> Vec<u8> {
+    snapshots
+        .write(header(index), image(text), |_| Ok(()), 0)
+        .unwrap();
+    snapshots.read(at(2, index), 0, u64::MAX).unwrap()
+}
+
+fn receive(
+    snapshots: &Snapshots,
+    file: &[u8],
+    joining: Option<NodeId>,
+) -> Result<Snapshot, StoreError> {
+    let mut incoming = snapshots.receive(at(2, 9), 0).unwrap();
+    incoming
+        .append(&file[incoming.offset() as usize..])
+        .unwrap();
+    incoming.finish(joining)
+}
+
+#[test]
+fn the_newest_whole_snapshot_counts() {
+    let (memory, snapshots) = folder();
+    for index in [8, 9, 10] {
+        write(&snapshots, index, "text");
+        assert_eq!(memory.durable(), memory.files());
+    }
+    memory.put("snapshots/11-2.tmp", b"raft");
+    assert_eq!(snapshots.reaching(at(2, 9)).unwrap(), [at(2, 10), at(2, 9)]);
+    snapshots.remove_before(at(2, 10), &[at(2, 8)]).unwrap();
+    assert_eq!(snapshots.reaching(at(0, 0)).unwrap(), [at(2, 10), at(2, 8)]);
+}
+
+/// Half a snapshot would fill the disk further, and an unreadable one would block the next start.
+#[test]
+fn a_snapshot_that_finds_no_room_or_does_not_read_back_leaves_nothing() {
+    let (memory, snapshots) = folder();
+    let unreadable = snapshots.write(
+        header(9),
+        image("text"),
+        |_| Err(io::ErrorKind::InvalidData.into()),
+        0,
+    );
+    assert_eq!(unreadable.unwrap_err().kind(), io::ErrorKind::InvalidData);
+    memory.content().room = Some(1_000);
+    let too_large = snapshots.write(header(10), image("text"), |_| Ok(()), 990);
+    assert_eq!(too_large.unwrap_err().kind(), io::ErrorKind::StorageFull);
+    assert!(memory.dir().list(FOLDER).unwrap().is_empty());
+}
+
+/// A node that started without the snapshot would answer from an empty state.
+#[test]
+fn a_log_without_its_snapshot_is_refused() {
+    let (_, snapshots) = folder();
+    write(&snapshots, 9, "nine");
+    assert!(snapshots.reaching(at(2, 9)).is_ok());
+    let error = snapshots.reaching(at(2, 10)).unwrap_err().to_string();
+    assert!(error.contains("the log begins after entry 10"), "{error}");
+}
+
+#[test]
+fn a_changed_byte_in_a_snapshot_is_noticed() {
+    let (memory, snapshots) = folder();
+    let whole = write(&snapshots, 9, "nine");
+    snapshots.check(at(2, 9)).unwrap();
+    for place in 0..whole.len() {
+        let mut flipped = whole.clone();
+        flipped[place] ^= 1;
+        for damaged in [&flipped, &whole[..place]] {
+            memory.put("snapshots/9-2", damaged);
+            assert!(
+                matches!(
+                    snapshots.check(at(2, 9)),
+                    Err(StoreError::SnapshotDamaged(..))
+                ),
+                "byte {place}"
+            );
+        }
+    }
+}
+
+/// Another leader has other bytes for the same entry. The mixture must not become a snapshot, nor be in the way of the next try.
+#[test]
+fn a_mixture_of_two_snapshots_is_thrown_away() {
+    let [first, second] = ["first", "other"].map(|text| write(&folder().1, 9, text));
+    let ((memory, receiver), split) = (folder(), first.len() - 20);
+    let mixed = receive(
+        &receiver,
+        &[&first[..split], &second[split..]].concat(),
+        None,
+    );
+    assert!(matches!(mixed, Err(StoreError::SnapshotDamaged(..))));
+    assert!(memory.dir().list(FOLDER).unwrap().is_empty());
+    receive(&receiver, &second, None).unwrap();
+    assert_eq!(memory.durable()["snapshots/9-2"], second);
+}
+
+/// As a snapshot, the file would make the node vote after a restart, without the entries that it had confirmed.
+#[test]
+fn a_voter_that_joins_anew_gets_no_snapshot() {
+    let (file, (_, receiver)) = (write(&folder().1, 9, "text"), folder());
+    for (joining, is_refused) in [(1, true), (99, false)] {
+        let finished = receive(&receiver, &file, Some(NodeId(joining)));
+        assert_eq!(
+            matches!(finished, Err(StoreError::LostVoter(..))),
+            is_refused
+        );
+        assert_eq!(receiver.reaching(at(0, 0)).unwrap().is_empty(), is_refused);
+    }
+}
+
+#[test]
+fn a_snapshot_travels_in_pieces() {
+    let text = "text".repeat(500_000);
+    let (file, (memory, receiver)) = (write(&folder().1, 9, &text), folder());
+    receiver
+        .receive(at(2, 9), 0)
+        .unwrap()
+        .append(&file[..1_500_000])
+        .unwrap();
+    memory.dir().sync(FOLDER).unwrap();
+    // The receiver loses its power.
+    let receiver = Snapshots(Memory::with(memory.durable()).dir());
+    assert!(receiver.reaching(at(0, 0)).unwrap().is_empty());
+    assert!(receiver.receive(at(2, 9), 0).unwrap().offset() > 1_000_000);
+    assert_eq!(
+        receive(&receiver, &file, None).unwrap().directory,
+        b"addresses"
+    );
+    let mut replica = Replica::open(Text::default()).unwrap();
+    replica.restore(receiver.image(at(2, 9)).unwrap()).unwrap();
+    assert!(replica.state().0 == text);
+    let mut rest = Vec::new();
+    receiver
+        .image(at(2, 9))
+        .unwrap()
+        .read_to_end(&mut rest)
+        .unwrap();
+    assert!(file.ends_with(&rest));
+}
+
+/// The tests of released directories hold the image in this file.
+#[test]
+fn golden_header() {
+    let released = include_bytes!(
+        "../../../../../raft-driver-mio/tests/released/c35adea/members/4/snapshots/53-1"
+    );
+    let (memory, snapshots) = folder();
+    memory.put("snapshots/53-1", released);
+    let read = snapshots.check(at(1, 53)).unwrap();
+    assert!(read.members.voters().eq([1, 2, 3].map(NodeId)));
+    let mut image = snapshots.image(read.position).unwrap();
+    snapshots
+        .write(
+            read,
+            Box::new(move |to| io::copy(&mut image, to).map(drop)),
+            |_| Ok(()),
+            0,
+        )
+        .unwrap();
+    assert_eq!(memory.durable()["snapshots/53-1"], released);
+}

@@ -1,0 +1,250 @@
+//! Members on a perfect network, whose jobs a test can hold back one lane at a time. Random faults are the simulator's part.
+
+mod opening;
+mod order;
+mod progress;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use raft_core::{Config, NodeId, Options};
+
+use super::*;
+use crate::files::tests::{Memory, Text};
+
+#[path = "../../../../benches/units/split_mix.rs"]
+mod split_mix;
+
+const T: Duration = Duration::from_millis(500);
+const STEP: Duration = Duration::from_millis(10);
+
+fn settings(id: u64, voters: &[u64], start: Start) -> Settings {
+    let mut settings = Settings::new(
+        "test",
+        Config::new(NodeId(id), Options::default()).unwrap(),
+        start,
+    );
+    settings.address = Some(id.to_string());
+    settings.peers = voters
+        .iter()
+        .filter(|peer| **peer != id)
+        .map(|peer| (NodeId(*peer), peer.to_string()))
+        .collect();
+    (settings.limits.log, settings.limits.packet) = (4_000, 500);
+    settings
+}
+
+fn open_in(memory: &Memory, settings: Settings, now: Duration) -> Result<Inline<Text>, OpenError> {
+    let rng = split_mix::SplitMix64(settings.config.id().0 + now.as_nanos() as u64);
+    Inline::open(settings, memory.dir(), Text::default(), Box::new(rng), now)
+}
+
+struct Host {
+    member: Inline<Text>,
+    memory: Memory,
+    peers: Vec<Peer>,
+    /// The lane whose jobs wait, and these jobs.
+    held: Option<Lane>,
+    jobs: Vec<Job>,
+    /// Its packets, views and replies.
+    outputs: Vec<Output>,
+    end: Option<Result<(), Failure>>,
+}
+
+#[derive(Default)]
+struct Hosts {
+    all: BTreeMap<u64, Host>,
+    now: Duration,
+    /// Nothing passes to or from these hosts.
+    cut: BTreeSet<u64>,
+}
+
+impl Hosts {
+    /// A cluster that node 1 leads.
+    fn found(voters: &[u64]) -> Hosts {
+        let mut hosts = Hosts::default();
+        for id in voters {
+            hosts.start(Memory::default(), settings(*id, voters, Start::Found));
+            hosts.ask(*id, Admin::SetPaused(*id != 1));
+        }
+        hosts.write(1, "first");
+        voters
+            .iter()
+            .for_each(|id| hosts.ask(*id, Admin::SetPaused(false)));
+        hosts.pass(T);
+        hosts
+    }
+
+    fn start(&mut self, memory: Memory, settings: Settings) {
+        let (id, mut member) = (
+            settings.config.id().0,
+            open_in(&memory, settings, self.now).unwrap(),
+        );
+        [
+            Lane::State,
+            Lane::Log,
+            Lane::Apply,
+            Lane::Image,
+            Lane::Transfer,
+        ]
+        .into_iter()
+        .for_each(|lane| member.defer(lane));
+        self.all.insert(
+            id,
+            Host {
+                member,
+                memory,
+                peers: Vec::new(),
+                held: None,
+                jobs: Vec::new(),
+                outputs: Vec::new(),
+                end: None,
+            },
+        );
+    }
+
+    fn host(&mut self, id: u64) -> &mut Host {
+        self.all.get_mut(&id).unwrap()
+    }
+
+    fn member(&self, id: u64) -> &Member {
+        self.all[&id].member.member()
+    }
+
+    fn log(&self, id: u64) -> LogStatus {
+        self.member(id).stats().log.unwrap()
+    }
+
+    fn text(&self, id: u64) -> &str {
+        &self.all[&id].member.machine().state().unwrap().0
+    }
+
+    fn ask(&mut self, id: u64, request: Admin) {
+        self.host(id).member.handle(Input::Admin(Token(0), request));
+    }
+
+    fn propose(&mut self, id: u64, text: &str) {
+        let now = self.now;
+        self.host(id).member.propose(&text.to_owned(), now).unwrap();
+    }
+
+    fn write(&mut self, id: u64, text: &str) {
+        self.propose(id, text);
+        self.until(|hosts| {
+            hosts
+                .host(id)
+                .member
+                .next_answer()
+                .is_some_and(|(_, answer)| answer.is_ok())
+        });
+    }
+
+    /// Writes until this member has a new snapshot.
+    fn compact(&mut self, id: u64) {
+        let before = self.log(id).snapshot;
+        while self.log(id).snapshot == before {
+            self.write(id, "some text");
+        }
+        self.pass(5 * STEP);
+    }
+
+    fn change(&mut self, id: u64, change: &MemberChange) {
+        self.host(id).outputs.clear();
+        self.until(|hosts| {
+            hosts.ask(id, Admin::ChangeMembers(change.clone()));
+            hosts.host(id).outputs.iter().any(|it| {
+                matches!(
+                    it,
+                    Output::Notice(Notice::Reply(_, Reply::Step(Step::Done)))
+                )
+            })
+        });
+    }
+
+    /// Fails after ten election timeouts.
+    #[track_caller]
+    fn until(&mut self, mut holds: impl FnMut(&mut Hosts) -> bool) {
+        let deadline = self.now + 10 * T;
+        while !holds(self) {
+            assert!(self.now < deadline, "it never holds");
+            self.pass(STEP);
+        }
+    }
+
+    fn pass(&mut self, time: Duration) {
+        let end = self.now + time;
+        while self.now < end {
+            self.now += STEP;
+            for id in self.all.keys().copied().collect::<Vec<_>>() {
+                self.serve(id);
+            }
+        }
+    }
+
+    fn serve(&mut self, id: u64) {
+        loop {
+            let (now, host) = (self.now, self.host(id));
+            host.jobs
+                .extract_if(.., |job| Some(job.lane()) != host.held)
+                .for_each(|job| host.member.run(job));
+            match host.member.next(|| now) {
+                Output::Wait(_) => return,
+                Output::Run(job) => host.jobs.push(job),
+                Output::Stop(end) => host.end = Some(end),
+                Output::Link(LinkOrder::Peers(peers)) => host.peers = peers,
+                Output::Link(LinkOrder::Connect(peer, channel)) => {
+                    host.member.handle(Input::Link {
+                        peer,
+                        event: LinkEvent::Room(channel, 1),
+                    })
+                }
+                Output::Send { to, packet } => {
+                    host.outputs.push(Output::Send {
+                        to,
+                        packet: packet.clone(),
+                    });
+                    self.deliver(
+                        NodeId(id),
+                        to,
+                        Packet::from_bytes(packet.to_bytes()).unwrap(),
+                    );
+                }
+                output => host.outputs.push(output),
+            }
+        }
+    }
+
+    fn deliver(&mut self, from: NodeId, to: NodeId, packet: Packet) {
+        let knows = |host: &Host, id| host.peers.iter().any(|peer| peer.id == id);
+        let leaves = knows(&self.all[&from.0], to)
+            && !self.cut.contains(&from.0)
+            && !self.cut.contains(&to.0);
+        if let Some(host) = self.all.get_mut(&to.0).filter(|_| leaves) {
+            host.member.handle(match knows(host, from) {
+                true => Input::Packet { from, packet },
+                false => Input::Link {
+                    peer: from,
+                    event: LinkEvent::Called(Some(from.to_string())),
+                },
+            });
+        }
+    }
+
+    /// How many of the packets that a host has sent are of a kind.
+    fn sent(&self, id: u64, is_it: impl Fn(&Packet) -> bool) -> usize {
+        self.all[&id]
+            .outputs
+            .iter()
+            .filter(|it| matches!(it, Output::Send { packet, .. } if is_it(packet)))
+            .count()
+    }
+
+    /// Three members, of which member 3 is cut off and needs a snapshot.
+    fn with_one_far_behind() -> Hosts {
+        let mut hosts = Hosts::found(&[1, 2, 3]);
+        hosts.cut.insert(3);
+        hosts.pass(5 * T);
+        hosts.compact(1);
+        hosts
+    }
+}

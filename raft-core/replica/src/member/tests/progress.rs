@@ -1,0 +1,115 @@
+//! A cluster with a majority does not stay stuck, and a member that has lost its disk does not come back.
+
+use super::*;
+
+fn is_transfer(packet: &Packet) -> bool {
+    matches!(packet, Packet::BulkBegan(_))
+}
+
+fn add_fourth(hosts: &mut Hosts) {
+    hosts.start(Memory::default(), settings(4, &[1, 2], Start::Join));
+    hosts.change(1, &MemberChange::Add(NodeId(4), "4".to_owned()));
+}
+
+#[test]
+fn a_majority_elects_although_one_has_never_heard_of_the_other() {
+    let mut hosts = Hosts::found(&[1, 2, 3]);
+    hosts.cut = [3].into();
+    add_fourth(&mut hosts);
+    hosts.change(2, &MemberChange::Remove(NodeId(1)));
+    hosts.cut = [1, 2].into();
+    hosts.write(3, "second");
+    assert_eq!(hosts.text(3), "firstsecond");
+}
+
+#[test]
+fn a_removed_member_learns_it_from_any_member_that_has_forgotten_its_address() {
+    let mut hosts = Hosts::found(&[1, 2, 3]);
+    hosts.cut = [3].into();
+    hosts.change(1, &MemberChange::Remove(NodeId(3)));
+    add_fourth(&mut hosts);
+    hosts.ask(2, Admin::SetAddresses(BTreeMap::new()));
+    hosts.until(|hosts| hosts.host(2).peers.iter().all(|peer| peer.id != NodeId(3)));
+    hosts.cut = [1, 4].into();
+    hosts.until(|hosts| hosts.member(3).view().removed);
+}
+
+/// The leader's snapshot is older than the promotion. With it, the node would vote without the entries that it had acknowledged.
+#[test]
+fn an_added_voter_that_was_wiped_cannot_join_under_its_id() {
+    for changes_leader in [false, true] {
+        let mut hosts = Hosts::found(&[1, 2, 3]);
+        add_fourth(&mut hosts);
+        hosts.all.remove(&4);
+        for (from, to) in [(1, 2), (2, 1)].into_iter().filter(|_| changes_leader) {
+            hosts.ask(from, Admin::Transfer(Some(NodeId(to))));
+            hosts.pass(2 * T);
+        }
+        hosts.start(Memory::default(), settings(4, &[1, 2], Start::Join));
+        hosts.until(|hosts| hosts.host(4).end.is_some());
+        let error = hosts.host(4).end.take().unwrap().unwrap_err().to_string();
+        assert!(
+            error.contains("node 4 is a voter of this cluster"),
+            "{error}"
+        );
+        assert!(
+            hosts
+                .host(4)
+                .memory
+                .dir()
+                .list("snapshots")
+                .unwrap()
+                .is_empty()
+        );
+    }
+}
+
+#[test]
+fn the_death_of_a_leader_that_sends_a_snapshot_is_an_ordinary_failover() {
+    let mut hosts = Hosts::with_one_far_behind();
+    hosts.host(1).held = Some(Lane::Transfer);
+    hosts.cut.clear();
+    hosts.until(|hosts| hosts.sent(1, is_transfer) == 1);
+    hosts.all.remove(&1);
+    let died = hosts.now;
+    hosts.write(2, "last");
+    assert!(hosts.now - died < 3 * T);
+}
+
+#[test]
+fn a_damaged_snapshot_is_sent_once_and_written_anew() {
+    let mut hosts = Hosts::with_one_far_behind();
+    let memory = &hosts.host(1).memory;
+    let (name, mut file) = memory
+        .files()
+        .into_iter()
+        .find(|(name, _)| name.starts_with("snapshots/"))
+        .unwrap();
+    file[200] ^= 1;
+    memory.put(&name, &file);
+    hosts.cut.clear();
+    hosts.until(|hosts| hosts.text(3) == hosts.text(1));
+    assert_eq!(hosts.sent(1, is_transfer), 2);
+}
+
+#[test]
+fn a_slow_follower_gets_old_entries_from_the_disk_up_to_a_limit() {
+    for (compactions, transfers) in [(2, 1), (4, 2)] {
+        let mut hosts = Hosts::with_one_far_behind();
+        hosts.cut.clear();
+        hosts.until(|hosts| {
+            hosts
+                .host(3)
+                .memory
+                .files()
+                .keys()
+                .any(|name| name.ends_with(".part"))
+        });
+        hosts.host(3).held = Some(Lane::Transfer);
+        (0..compactions).for_each(|_| hosts.compact(1));
+        assert_eq!(hosts.member(1).memory(), hosts.member(2).memory());
+        hosts.host(3).held = None;
+        hosts.until(|hosts| hosts.text(3) == hosts.text(1));
+        assert_eq!(hosts.sent(1, is_transfer), transfers);
+    }
+}
