@@ -13,7 +13,7 @@ use super::settings::{Settings, Start};
 use crate::files::segments::{self, SegmentFiles};
 use crate::files::snapshots::{self, CheckImage, Snapshots};
 use crate::files::{Dir, Identity, StateFile, StoreError, founding};
-use crate::log::{self, Cut, Damage, DiskLog, Files};
+use crate::log::{self, Cut, DiskLog, Files};
 use crate::storage::WriteImage;
 
 /// Files that were read, and not changed. So a start that is refused, by the member or by its host, leaves them to the program that
@@ -127,17 +127,9 @@ impl Opening {
                 Err(log::OpenError::Io(error)) => {
                     return Err(StoreError::Io(folder, "read", error).into());
                 }
-                Err(log::OpenError::Damaged(Damage {
-                    segment,
-                    offset,
-                    reason,
-                })) => {
-                    return Err(StoreError::LogDamaged(
-                        dir.path(&segments::name(segment)),
-                        offset,
-                        reason,
-                    )
-                    .into());
+                Err(log::OpenError::Damaged(damage)) => {
+                    let path = dir.path(&segments::name(damage.segment));
+                    return Err(StoreError::LogDamaged(path, damage.offset, damage.reason).into());
                 }
             };
             (state, log)

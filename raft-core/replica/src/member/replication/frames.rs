@@ -215,6 +215,16 @@ mod tests {
                 &[2, 1, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1, 1],
             ),
         ];
+        notes
+            .into_iter()
+            .for_each(|(note, bytes)| has_bytes(Frame::Note(note), bytes));
+        assert_eq!(*bulk_header(position, 300), [3, 9, 172, 2]);
+    }
+
+    #[test]
+    fn golden_bytes_of_entries_and_requests() {
+        let (term, index) = (Term(3), LogIndex(9));
+        let position = LogPosition { term, index };
         let message = AppendEntries {
             term: Term(5),
             round: Round(6),
@@ -232,15 +242,14 @@ mod tests {
                 &[0, 5, 6, 2, 3, 9, 3, 2, 0, 8, 0, 2, 0, 2, 97],
             ),
         ];
-        for (frame, bytes) in notes
-            .map(|(note, bytes)| (Frame::Note(note), bytes))
+        others
             .into_iter()
-            .chain(others)
-        {
-            assert_eq!(joined(&frame), bytes);
-            assert_eq!(Frame::decode(&Bytes::from_static(bytes)), Some(frame));
-        }
-        assert_eq!(*bulk_header(position, 300), [3, 9, 172, 2]);
+            .for_each(|(frame, bytes)| has_bytes(frame, bytes));
+    }
+
+    fn has_bytes(frame: Frame, bytes: &'static [u8]) {
+        assert_eq!(joined(&frame), bytes);
+        assert_eq!(Frame::decode(&Bytes::from_static(bytes)), Some(frame));
     }
 
     #[test]
