@@ -193,6 +193,7 @@ mod event;
 mod former;
 mod invariants;
 mod log;
+mod log_error;
 mod membership;
 mod message;
 mod raft;
@@ -218,6 +219,7 @@ pub use event::{Event, Timer};
 pub use former::*;
 pub use invariants::Violation;
 pub use log::{Entries, Log};
+pub use log_error::LogError;
 pub use membership::{Change, ChangeRefusal, MemberSet, Membership};
 pub use message::{
     AppendEntries, AppendEntriesResponse, AppendResult, Heartbeat, HeartbeatResponse, Message,
@@ -234,7 +236,7 @@ pub use role::{
     SendMode, Transfer,
 };
 pub use state::State;
-pub use stored_log::{LogError, RestoreError, StoredLog};
+pub use stored_log::{RestoreError, StoredLog};
 pub use types::{HardState, LogIndex, LogPosition, NodeId, Round, Term};
 
 /// The guide's code compiles. It uses Linux's clock.

@@ -4,8 +4,8 @@ use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
+use crate::log_error::LogError;
 use crate::membership::{Change, Membership};
-use crate::stored_log::LogError;
 use crate::types::{LogIndex, LogPosition, Term};
 
 /// Consecutive entries of one term. Their bytes travel beside the message.

@@ -9,12 +9,13 @@ use crate::action::{Action, Actions, Leadership};
 use crate::config::{Config, Protocol, Turn};
 use crate::event::{Event, Timer};
 use crate::log::Log;
+use crate::log_error::LogError;
 use crate::membership::Membership;
 use crate::message::{AppendEntries, Heartbeat, Message, MessageKind};
 use crate::report::{DropReason, LostReason, Report, TransitionReason};
 use crate::role::{Follower, Part, Role};
 use crate::state::State;
-use crate::stored_log::{LogError, RestoreError, StoredLog, check_hard_state};
+use crate::stored_log::{RestoreError, StoredLog, check_hard_state};
 use crate::timers::Timers;
 use crate::types::{HardState, LogIndex, LogPosition, NodeId, Round, Term};
 

@@ -5,9 +5,10 @@ use std::time::Duration;
 use raft_core::NodeId;
 
 use crate::error::{CommandError, Refusal};
-use crate::replica::{Outcome, Replica};
+use crate::outcome::{Outcome, Ticket};
+use crate::replica::Replica;
 use crate::request::Prepared;
-use crate::session::{Sent, Session, Ticket};
+use crate::session::{Sent, Session};
 use crate::{StateMachine, Storage};
 
 /// The largest command, in bytes.

@@ -6,7 +6,7 @@ use raft_core::{LogIndex, NodeId};
 use thiserror::Error;
 
 use crate::At;
-use crate::session::Ticket;
+use crate::outcome::Ticket;
 
 /// Why a command has no answer, told apart by what its caller may conclude.
 #[derive(Clone, Copy, PartialEq, Eq, Error)]

@@ -115,6 +115,7 @@
 //! with `panic = "abort"` ends without that file.
 
 mod caller;
+mod encoding;
 mod error;
 pub mod files;
 mod image;
@@ -122,71 +123,23 @@ mod image;
 pub mod kv;
 pub mod log;
 pub mod member;
+mod outcome;
 mod progress;
 mod replica;
 mod request;
 mod session;
 mod stamp;
+mod state_machine;
 mod storage;
 mod value;
 
 pub use caller::{Caller, MAX_COMMAND};
 pub use error::{ApplyError, CommandError, Refusal};
 pub use image::{IMAGE_CHUNK, check_image, checked_length};
-pub use replica::{Outcome, Replica};
+pub use outcome::{Outcome, SessionId, Ticket};
+pub use replica::Replica;
 pub use request::Prepared;
-pub use session::{Session, SessionId, Ticket};
+pub use session::Session;
 pub use stamp::{Clock, Stamp};
+pub use state_machine::{At, StateMachine};
 pub use storage::{Storage, WriteImage};
-
-use std::time::Duration;
-
-use raft_core::{LogIndex, Term};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-
-/// A state that every member keeps, and the commands that change it. See the [crate's documentation](crate).
-pub trait StateMachine {
-    /// A change of the state.
-    type Command: Clone + Serialize + DeserializeOwned;
-    /// What the caller of a command learns. An error of the application is an answer, too.
-    type Answer: Clone + Serialize + DeserializeOwned;
-
-    /// The newest version of commands that this program knows.
-    const VERSION: u32 = 1;
-
-    /// Carries out a committed command.
-    fn apply(&mut self, command: Self::Command, at: &At) -> Self::Answer;
-
-    /// The version that all members must know before this command is proposed.
-    fn needs(_command: &Self::Command) -> u32 {
-        1
-    }
-
-    /// Whether a command never makes the state larger. A cluster whose disks are full still takes such commands, so that its users
-    /// can make room.
-    fn shrinks(_command: &Self::Command) -> bool {
-        false
-    }
-
-    /// The size of the state in any unit, if it is known at once. When it falls by a quarter, the member gives the disk space back
-    /// within seconds. Without it, that happens with the next snapshot.
-    fn size_hint(&self) -> Option<u64> {
-        None
-    }
-}
-
-/// The place of a command in the log. It is the same on every member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct At {
-    /// The entry. Several commands may share it.
-    pub index: LogIndex,
-    /// The term in which the entry was proposed.
-    pub term: Term,
-    /// The cluster's time. It never runs back, and stands still while nobody leads.
-    pub time: Duration,
-    /// A number for random choices, another one for each command.
-    pub seed: u64,
-    /// The version that all members know.
-    pub version: u32,
-}

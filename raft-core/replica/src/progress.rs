@@ -8,8 +8,7 @@ use raft_core::{LogPosition, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::error::ApplyError;
-use crate::replica::Outcome;
-use crate::session::SessionId;
+use crate::outcome::{Outcome, SessionId};
 use crate::{StateMachine, value};
 
 /// How long the members remember a session without requests, in the cluster's time.

@@ -10,13 +10,14 @@ use std::time::Duration;
 use raft_core::{LogPosition, NodeId};
 use serde::{Deserialize, Serialize};
 
+use crate::encoding::{decode, encode};
 use crate::error::ApplyError;
 use crate::image::{ChunkReader, ChunkWriter};
+use crate::outcome::{Outcome, SessionId};
 use crate::progress::Progress;
 use crate::request::{Request, Sender};
-use crate::session::SessionId;
 use crate::stamp::Stamp;
-use crate::storage::{Storage, WriteImage, decode, encode};
+use crate::storage::{Storage, WriteImage};
 use crate::{At, StateMachine};
 
 /// A state machine with everything that all members must agree on beside it.
@@ -25,45 +26,6 @@ pub struct Replica<S: StateMachine> {
     progress: Progress<S::Answer>,
     state: S,
     stopped: Option<ApplyError>,
-}
-
-/// The outcome of a part of an entry, for the session that waits for it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub enum Outcome<A> {
-    /// A session was opened.
-    Opened {
-        /// The number by which its owner recognizes it.
-        nonce: u64,
-        /// Its identity.
-        session: SessionId,
-        /// The version that all members know.
-        version: u32,
-    },
-    /// All members know this version from now on.
-    Upgraded {
-        /// The version.
-        version: u32,
-    },
-    /// A command has run, now or earlier.
-    Answered {
-        /// The session.
-        session: SessionId,
-        /// The number of the command.
-        number: u64,
-        /// The answer of its first run.
-        answer: A,
-    },
-    /// The session is unknown. None of the commands ran.
-    Forgotten {
-        /// The session.
-        session: SessionId,
-    },
-    /// A member has begun with another founding state than this replica. Tell the operator.
-    FoundersDiffer {
-        /// That member.
-        member: NodeId,
-    },
 }
 
 impl<S: Storage> Replica<S> {

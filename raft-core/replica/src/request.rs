@@ -7,9 +7,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::StateMachine;
+use crate::encoding::{encode, encode_to};
 use crate::error::Refusal;
-use crate::session::SessionId;
-use crate::storage::{encode, encode_to};
+use crate::outcome::SessionId;
 use crate::value::{self, Written};
 
 /// The memory of a command beside its content, about, in bytes.

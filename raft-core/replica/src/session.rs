@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
-use raft_core::{LogIndex, NodeId};
+use raft_core::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::StateMachine;
 use crate::error::{CommandError, Refusal};
-use crate::replica::Outcome;
+use crate::outcome::{Outcome, SessionId, Ticket};
 use crate::request::{Prepared, Request, Sender};
 use crate::value::MeantFields;
 
@@ -17,15 +17,6 @@ const KEPT_ANSWERS: usize = 10_000;
 
 /// The size at which a request takes no further command, in bytes.
 const MAX_REQUEST: usize = 1 << 20;
-
-/// The identity of a session: the entry that opened it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct SessionId(pub(crate) LogIndex);
-
-/// A command under way.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Ticket(u64);
 
 /// The commands of one client. Each of them runs once, however often it is proposed.
 ///

@@ -99,20 +99,3 @@ where
         value::fingerprint(self).map(Some)
     }
 }
-
-/// Writes a value with the names of its fields, so that a newer program reads what an older one wrote.
-pub(crate) fn encode_to(to: &mut impl Write, value: &impl Serialize) -> io::Result<()> {
-    rmp_serde::encode::write_named(to, value).map_err(io::Error::other)
-}
-
-pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    // Writing to memory fails only for types that no format can express.
-    let _ = encode_to(&mut bytes, value);
-    bytes
-}
-
-/// Reads one value, and leaves what follows it.
-pub(crate) fn decode<T: DeserializeOwned>(from: impl Read) -> io::Result<T> {
-    rmp_serde::from_read(from).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
-}

@@ -5,9 +5,10 @@ use alloc::vec::Vec;
 
 use crate::action::Append;
 use crate::log::Entries;
+use crate::log_error::LogError;
 use crate::membership::{Change, Membership};
 use crate::message::Message;
-use crate::stored_log::{LogError, StoredLog};
+use crate::stored_log::StoredLog;
 use crate::types::{LogIndex, LogPosition, Term};
 
 /// An entry of a log, as a driver stores it.

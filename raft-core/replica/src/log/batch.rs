@@ -2,8 +2,7 @@
 
 use raft_core::{Append, Change, LogIndex};
 
-use super::frame::Frame;
-use super::recovery::kind;
+use super::frame::{Frame, kind};
 
 /// Everything that a node appends between two syncs. It becomes one frame, and so one write.
 #[derive(Clone, Debug, Default)]

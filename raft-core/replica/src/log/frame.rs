@@ -5,8 +5,23 @@ use std::fmt;
 use crc32fast::Hasher;
 use raft_core::{LogPosition, Membership, NodeId};
 
-use super::recovery::kind;
-use crate::storage::encode;
+/// The kinds of records, and of entries.
+pub(super) mod kind {
+    pub(in super::super) const SEGMENT: u8 = 0;
+    pub(in super::super) const ENTRIES: u8 = 1;
+    pub(in super::super) const DELETED: u8 = 2;
+    pub(in super::super) const INSTALLED: u8 = 3;
+    pub(in super::super) const MARK: u8 = 4;
+    pub(in super::super) const END: u8 = 5;
+
+    pub(in super::super) const BLANK: u8 = 0;
+    pub(in super::super) const COMMAND: u8 = 1;
+    pub(in super::super) const ADD_LEARNER: u8 = 2;
+    pub(in super::super) const PROMOTE: u8 = 3;
+    pub(in super::super) const REMOVE: u8 = 4;
+}
+
+use crate::encoding::encode;
 
 const MAGIC: &[u8; 8] = b"raftlog1";
 /// The length of a frame's header.

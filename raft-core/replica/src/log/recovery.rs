@@ -7,26 +7,10 @@ use raft_core::{
 };
 
 use super::error::OpenError;
-use super::frame::{Damage, End};
+use super::frame::{Damage, End, kind};
 use super::places::{Place, Places};
 use super::segments::Segments;
-use crate::storage::decode;
-
-/// The kinds of records, and of entries.
-pub(super) mod kind {
-    pub(in super::super) const SEGMENT: u8 = 0;
-    pub(in super::super) const ENTRIES: u8 = 1;
-    pub(in super::super) const DELETED: u8 = 2;
-    pub(in super::super) const INSTALLED: u8 = 3;
-    pub(in super::super) const MARK: u8 = 4;
-    pub(in super::super) const END: u8 = 5;
-
-    pub(in super::super) const BLANK: u8 = 0;
-    pub(in super::super) const COMMAND: u8 = 1;
-    pub(in super::super) const ADD_LEARNER: u8 = 2;
-    pub(in super::super) const PROMOTE: u8 = 3;
-    pub(in super::super) const REMOVE: u8 = 4;
-}
+use crate::encoding::decode;
 
 const NONSENSE: &str = "a record makes no sense";
 

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 
 use super::walk::Field;
 use super::{Written, fingerprint_in};
-use crate::storage::encode_to;
+use crate::encoding::encode_to;
 
 /// Contents that no command has, in the plain form.
 const ODD_NUMBER: &[u8] = b"\xcb\x41\x23\x45\x67\x89\xab\xcd\xef";

@@ -14,8 +14,8 @@ use std::io::{self, Read, Write};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::encoding::{decode, encode_to};
 use crate::error::Refusal;
-use crate::storage::{decode, encode_to};
 
 pub(crate) use fields::{MeantFields, depth, ignored_part};
 pub(crate) use fingerprint::ByteCounts;
