@@ -23,7 +23,7 @@ ROOT = HERE.parent.parent
 WORK = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "mutants"
 SOURCE, BUILD = WORK / "source", WORK / "build"
 NONE = "none"
-BUGS = {bug["name"]: bug for bug in tomllib.loads((HERE / "bugs.toml").read_text())["bug"]}
+BUGS = {bug["name"]: bug for file in ["bugs.toml", "member.toml"] for bug in tomllib.loads((HERE / file).read_text())["bug"]}
 
 CORE = ["-p", "raft-core"]
 SIM = ["-p", "raft-driver-sim"]
@@ -40,6 +40,8 @@ LAYERS = {
     "replica": (["-p", "raft-replica", "--test", "all"], ["replica::"]),
     "simulated-replica": (SIM + ["--test", "all"], ["replicated::"]),
     "lab-4": (SIM + ["--test", "all"], ["lab_4"]),
+    "member": (["-p", "raft-replica", "--lib"], ["member::", "files::"]),
+    "simulated-member": (SIM + ["--test", "all"], ["members::"]),
     "figure2": (FUZZ, ["figure2"]),
     "fuzz": (FUZZ, ["--skip", "figure2"]),
 }
@@ -63,7 +65,7 @@ def plant():
     roots = [core / "lib.rs", ROOT / "raft-core" / "replica" / "src" / "lib.rs"]
     changed = {root: root.read_text() + PLANTED for root in roots}
     for name, bug in BUGS.items():
-        if len(bug["layers"]) < 2 or not set(bug["layers"]) <= set(LAYERS):
+        if len(bug["layers"]) < (1 if bug["layers"][0].endswith("member") else 2) or not set(bug["layers"]) <= set(LAYERS):
             fail(f"bugs.toml: {name}: name two of the layers {', '.join(LAYERS)}")
         for edit in bug["edit"]:
             path, find = (core / edit["file"]).resolve(), edit["find"]
@@ -118,6 +120,9 @@ def main(arguments):
         plant()
         print(f"{len(BUGS)} bugs can be planted")
         return True
+    if len(arguments) == 2 and arguments[0] == "--layer":
+        names = [name for name, bug in BUGS.items() if arguments[1] in bug["layers"]]
+        return all([main([name, arguments[1]]) for name in [NONE, *names]])
     names = arguments[:1] or [NONE, *BUGS]
     if len(arguments) > 2 or names[0] not in [NONE, *BUGS] or not set(arguments[1:]) <= set(LAYERS):
         fail(__doc__)
