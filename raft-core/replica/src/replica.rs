@@ -8,7 +8,6 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use raft_core::{LogPosition, NodeId};
-use serde::{Deserialize, Serialize};
 
 use crate::encoding::{decode, encode};
 use crate::error::ApplyError;

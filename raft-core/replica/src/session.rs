@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use raft_core::NodeId;
-use serde::{Deserialize, Serialize};
 
 use crate::StateMachine;
 use crate::error::{CommandError, Refusal};
