@@ -76,7 +76,7 @@ fn the_tests_that_the_page_on_exec_names_exist() {
 #[test]
 fn the_libraries_of_the_streams_are_not_in_the_interface() {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-let mut directories = vec![here.join("src"), here.join("../raft-core/net/src")];
+    let mut directories = vec![here.join("src"), here.join("../raft-core/net/src")];
     let mut users = 0;
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(&directory).expect("a directory") {

@@ -69,6 +69,8 @@ impl Disk {
             LogTask::Write(batch) => log.write(batch),
             LogTask::Install(position, members) => log.install(*position, members),
             LogTask::Delete(through, members) => log.delete(*through, members),
+            // The deletion itself may still fit into the last file.
+            LogTask::EndSegment(_) if self.snapshots.0.free()? <= self.floor => Ok(()),
             LogTask::EndSegment(last) => log.end_segment(*last),
             LogTask::Read(to, first) => {
                 read = Some((

@@ -242,11 +242,12 @@ impl Handover {
     }
 
     /// Gives way to a preferred voter.
-    pub(super) fn tick(&mut self, cx: &mut Context) {
+    pub(super) fn tick(&mut self, cx: &mut Context, has_room: impl Fn(NodeId) -> bool) {
         self.contacts.forget_strangers(cx.state().membership());
         if let (Some(term), None, None) =
             (cx.node.lease().valid_at(cx.now), self.requested, self.end)
             && let Some(to) = self.take_back.successor(cx.now)
+            && has_room(to)
         {
             info!(event = "giving_way", node = cx.id.0, to = to.0);
             // After a refusal the next tick tries again.

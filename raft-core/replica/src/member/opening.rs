@@ -182,7 +182,7 @@ impl Opening {
             log,
             snapshots: Snapshots(self.dir),
             incoming: None,
-            floor: self.settings.limits.floor(),
+            floor: self.settings.limits.floor() / 8,
         })
     }
 

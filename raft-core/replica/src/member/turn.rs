@@ -225,7 +225,11 @@ impl Member {
             if let Some(replication) = &mut self.replication {
                 replication.tick(cx);
             }
-            self.handover.tick(cx);
+            self.handover.tick(cx, |id| {
+                self.replication
+                    .as_ref()
+                    .is_none_or(|it| it.follower_has_room(id))
+            });
         } else {
             return self.handover.expire(cx);
         }
@@ -271,10 +275,8 @@ impl Member {
             .any(|action| matches!(action, Action::Report(Report::Dropped { .. })))
         {
             self.handover.note(from, &message, self.cx.now);
-            if let (Message::AppendEntriesResponse(response), Some(replication)) =
-                (message, &mut self.replication)
-            {
-                replication.answered(&mut self.cx, from, response.result);
+            if let Some(replication) = &mut self.replication {
+                replication.heard(&mut self.cx, from, &message);
             }
         }
     }

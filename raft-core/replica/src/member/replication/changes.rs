@@ -1,6 +1,6 @@
 //! The steps of a change of members. The operator repeats the request, so no member remembers an unfinished change.
 
-use raft_core::{Change, ChangeRefusal, Event, NodeId};
+use raft_core::{Change, ChangeRefusal, Event, LogIndex, NodeId};
 
 use super::directory::Directory;
 use super::frames::{Frame, Note};
@@ -9,6 +9,7 @@ use crate::member::admin::{MemberChange, Step, TransferError};
 use crate::member::context::Context;
 use crate::member::handover::Handover;
 use crate::member::packet::Channel;
+use crate::member::stats::MemberStatus;
 
 /// A follower's part: it asks the leader, and keeps the latest answer.
 #[derive(Default)]
@@ -188,4 +189,24 @@ fn refusal(reason: ChangeRefusal) -> Step {
         }
         _ => Step::Waiting(reason.to_string().replace(": try again", "")),
     }
+}
+
+/// The members, as an operator sees them.
+pub(super) fn members(cx: &Context, directory: &Directory) -> Vec<MemberStatus> {
+    let (state, mut addresses) = (cx.state(), directory.addresses(cx));
+    let (members, last) = (state.membership(), state.last_log().index);
+    // A follower knows only how far it is itself, once a leader has found an entry of its log to be right. It finds none
+    // if the node has lost its disk.
+    let verified = state.log().filter(|log| log.verified() > LogIndex(0));
+    let own_lag = verified.map(|log| log.leader_commit().0.saturating_sub(log.commit().0));
+    let member = |id| MemberStatus {
+        id,
+        votes: members.voters().any(|voter| voter == id),
+        address: addresses.remove(&id),
+        lacks: cx
+            .progress(id)
+            .map(|it| last.0.saturating_sub(it.matched.0))
+            .or(own_lag.filter(|_| id == cx.id)),
+    };
+    members.iter().map(member).collect()
 }

@@ -71,6 +71,11 @@ impl Compaction {
         self.grown > 0 && (self.size < self.peak || self.peak == 0) && cx.since(self.ended) >= PAUSE
     }
 
+    /// Whether an older snapshot stays, because it is in use.
+    pub(super) fn keeps_older(&self) -> bool {
+        !self.pruned.1.is_empty()
+    }
+
     pub(super) fn has_failed(&self) -> bool {
         self.retry.is_some()
     }

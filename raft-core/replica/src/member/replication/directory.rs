@@ -251,12 +251,16 @@ impl Directory {
         }
     }
 
-    /// Answers [`Note::FindMembers`].
-    pub(super) fn tell_members(&self, cx: &mut Context, links: &mut Links, to: NodeId) {
+    pub(super) fn tell_if_removed(&self, cx: &mut Context, links: &mut Links, to: NodeId) {
         let committed = cx.state().members_at(cx.state().commit());
         if committed.is_some_and(|members| self.committed.was_removed(to, members)) {
             links.send_note(cx, to, Note::Removed);
         }
+    }
+
+    /// Answers [`Note::FindMembers`].
+    pub(super) fn tell_members(&self, cx: &mut Context, links: &mut Links, to: NodeId) {
+        self.tell_if_removed(cx, links, to);
         let addresses = self.addresses(cx);
         links.send_note(cx, to, Note::MembersAre(addresses));
     }

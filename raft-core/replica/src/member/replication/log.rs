@@ -86,6 +86,11 @@ impl Log {
             .saturating_sub(self.measured.1 + self.unsynced() as u64)
     }
 
+    /// Whether the disk takes nothing at all.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.free == 0
+    }
+
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -223,7 +228,12 @@ impl Log {
             // Nothing was acknowledged, and the log is as before. The member falls silent like one whose disk hangs, and goes on
             // when there is room.
             self.not_before = cx.now + PAUSE;
-            return self.tasks.push_front(task);
+            match task {
+                // These can wait, and must not hold up a deletion.
+                LogTask::Mark | LogTask::EndSegment(_) => self.unmarked = Some(cx.now),
+                task => self.tasks.push_front(task),
+            }
+            return;
         }
         match awaited {
             Awaited::Sync => {

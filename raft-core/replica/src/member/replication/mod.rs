@@ -30,7 +30,7 @@ use super::handover::Handover;
 use super::io::{Input, News, Notice};
 use super::job::{ApplyTask, Done, Finished, Task};
 use super::packet::{LinkEvent, Packet};
-use super::stats::{LogStatus, MemberStatus};
+use super::stats::LogStatus;
 use applier::Applier;
 use changes::Changes;
 use compaction::Compaction;
@@ -234,8 +234,15 @@ impl Replication {
         }
     }
 
-    /// The core has accepted a follower's answer about its log.
-    pub(super) fn answered(&mut self, cx: &mut Context, from: NodeId, result: AppendResult) {
+    /// The core has accepted a message.
+    pub(super) fn heard(&mut self, cx: &mut Context, from: NodeId, message: &Message) {
+        let result = match message {
+            Message::AppendEntriesResponse(response) => response.result,
+            Message::RequestPreVote(_) | Message::RequestVote(_) => {
+                return self.directory.tell_if_removed(cx, &mut self.links, from);
+            }
+            _ => return,
+        };
         self.loans.answered(cx, from, result);
         // The core offers no snapshot to a voter that has lost its disk. This one makes it stop, and name the remedy.
         if result == AppendResult::NoBase
@@ -425,6 +432,10 @@ impl Replication {
         !cx.node.is_stalled(cx.now) && (cx.leads() || backlog < cx.settings.limits.backlog)
     }
 
+    pub(super) fn follower_has_room(&self, follower: NodeId) -> bool {
+        self.space.follower_has_room(follower)
+    }
+
     pub(super) fn start_log_job(&mut self, cx: &mut Context) {
         self.log.start_job(cx);
     }
@@ -460,24 +471,9 @@ impl Replication {
     }
 
     pub(super) fn status(&self, cx: &Context) -> LogStatus {
-        let (state, mut addresses) = (cx.state(), self.directory.addresses(cx));
-        let (members, last) = (state.membership(), state.last_log().index);
-        // A follower knows only how far it is itself, once a leader has found an entry of its log to be right. It finds none
-        // if the node has lost its disk.
-        let verified = state.log().filter(|log| log.verified() > LogIndex(0));
-        let own_lag = verified.map(|log| log.leader_commit().0.saturating_sub(log.commit().0));
-        let member = |id| MemberStatus {
-            id,
-            votes: members.voters().any(|voter| voter == id),
-            address: addresses.remove(&id),
-            lacks: cx
-                .progress(id)
-                .map(|it| last.0.saturating_sub(it.matched.0))
-                .or(own_lag.filter(|_| id == cx.id)),
-        };
         LogStatus {
-            last,
-            commit: state.commit(),
+            last: cx.state().last_log().index,
+            commit: cx.state().commit(),
             applied: self.applier.applied().through,
             snapshot: self
                 .compaction
@@ -488,7 +484,7 @@ impl Replication {
             sync_seconds: self.log.syncs(),
             refused: self.space.refused(),
             removed: self.is_removed(),
-            members: members.iter().map(member).collect(),
+            members: changes::members(cx, &self.directory),
         }
     }
 }

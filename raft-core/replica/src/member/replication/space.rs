@@ -13,7 +13,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raft_core::{AppendEntries, NodeId};
+use raft_core::{AppendEntries, LogIndex, NodeId};
 use tracing::{info, warn};
 
 use super::compaction::Compaction;
@@ -24,9 +24,8 @@ use crate::member::context::Context;
 use crate::member::handover::Handover;
 use crate::member::io::{News, Notice};
 
-/// How long a leader that gave way for lack of room does not do so again, unless it had room in between. A preferred voter
-/// leads again soon.
-const REST: Duration = Duration::from_secs(60);
+/// After this many election timeouts, a full leader tries again to give way.
+const REST: u32 = 3;
 /// How often a full disk is announced, and how long a follower's announcement counts.
 const REPEAT: Duration = Duration::from_millis(250);
 const VALID: Duration = Duration::from_secs(2);
@@ -39,14 +38,17 @@ pub(super) struct Space {
     capacity: Option<u64>,
     /// The largest size that the next snapshot can have.
     estimate: u64,
+    /// The slack without a log.
+    spare: u64,
     is_full: bool,
     needs_room: bool,
     /// Whether a snapshot or a deletion is going to make room.
     expects_room: bool,
     /// The size of the request or the entries that wait for room.
     awaited: Option<u64>,
-    /// Since when the cluster commits nothing beyond this follower's log, and when the follower last told how far it is.
-    needed_since: Option<Duration>,
+    /// The leader's commit index, and since when later entries wait.
+    uncommitted: Option<(LogIndex, Duration)>,
+    /// When this follower last told how far it is.
     reported: Duration,
     full_followers: BTreeMap<NodeId, Duration>,
     next_announcement: Duration,
@@ -102,25 +104,32 @@ impl Space {
                 .free()
                 .saturating_add(log.unsynced() as u64 + log.bytes() + compaction.length());
             self.capacity = Some(capacity);
-            let is_stuck =
-                log.free() == 0 || compaction.has_failed() && self.slack(log, 0) < reserve / 2;
-            self.set_full(cx, is_stuck || capacity < reserve + 2 * compaction.length());
         }
-        self.needs_room =
-            self.is_full || self.slack(log, self.awaited.unwrap_or(0)) < reserve / 2 + grown;
+        // Files that stay for followers go before the disk counts as full.
+        let is_final = is_settled && !keeps_any && !compaction.keeps_older();
+        let is_stuck =
+            log.is_blocked() || compaction.has_failed() && self.slack(log, 0) < reserve / 2;
+        self.spare = self
+            .capacity
+            .unwrap_or(u64::MAX)
+            .saturating_sub(2 * compaction.length());
+        self.set_full(
+            cx,
+            is_stuck || self.spare < reserve && (is_final || self.is_full),
+        );
+        self.needs_room = self.is_full
+            || self.spare < reserve
+            || self.slack(log, self.awaited.unwrap_or(0)) < reserve / 2 + grown;
         let pays = log.bytes() > reserve / 16 || self.awaited.is_some() && grown > 0;
-        if self.needs_room
-            && is_settled
-            && !keeps_any
-            && (pays || self.is_full && compaction.may_be_smaller(cx))
-        {
+        if self.needs_room && is_final && (pays || self.is_full && compaction.may_be_smaller(cx)) {
             compaction.want();
         }
-        self.expects_room =
-            !compaction.has_failed() && (!is_settled || keeps_any || grown > 0 || uncommitted > 0);
+        self.expects_room = !compaction.has_failed()
+            && !log.is_blocked()
+            && (!is_final || grown > 0 || uncommitted > 0);
         self.gave_way = self
             .gave_way
-            .filter(|at| self.is_full && cx.since(*at) < REST);
+            .filter(|at| self.is_full && cx.since(*at) < REST * cx.election_timeout());
     }
 
     fn set_full(&mut self, cx: &Context, is_full: bool) {
@@ -207,16 +216,25 @@ impl Space {
             return true;
         }
         if self.slack(log, size) >= floor {
-            (self.awaited, self.needed_since) = (None, None);
+            (self.awaited, self.uncommitted) = (None, None);
             return true;
         }
         self.awaited = Some(size);
-        self.needed_since =
-            (message.leader_commit <= last).then(|| self.needed_since.unwrap_or(cx.now));
+        let commit = message.leader_commit;
+        self.uncommitted.take_if(|(earlier, _)| *earlier != commit);
+        if message
+            .prev_log
+            .index
+            .0
+            .saturating_add(message.entries.count.into())
+            > commit.0
+        {
+            self.uncommitted.get_or_insert((commit, cx.now));
+        }
         let is_needed = self
-            .needed_since
-            .is_some_and(|since| cx.since(since) >= cx.election_timeout());
-        if is_needed && !self.expects_room && log.free() >= floor / 2 + size {
+            .uncommitted
+            .is_some_and(|(_, since)| cx.since(since) >= cx.election_timeout());
+        if (is_needed || !self.is_full) && !self.expects_room && log.free() >= floor / 2 + size {
             return true;
         }
         // The leader may have a smaller snapshot by now.
@@ -227,6 +245,10 @@ impl Space {
         reports
     }
 
+    pub(super) fn follower_has_room(&self, follower: NodeId) -> bool {
+        !self.full_followers.contains_key(&follower)
+    }
+
     pub(super) fn follower_is_full(&mut self, cx: &Context, follower: NodeId) {
         self.full_followers.insert(follower, cx.now);
     }
@@ -234,7 +256,8 @@ impl Space {
     /// A follower that has room offers to take over.
     pub(super) fn leader_is_full(&self, cx: &mut Context, links: &mut Links, leader: NodeId) {
         cx.notify(Notice::Caller(News::Full));
-        if self.has_room() {
+        // With less, it would soon hand the leadership back.
+        if self.has_room() && self.spare >= cx.settings.limits.segment() / 2 * 3 {
             links.send_note(cx, leader, Note::HasRoom);
         }
     }
