@@ -311,7 +311,9 @@ fn on_change_is_told_every_change_of_leader() {
     let leader = nodes.iter_mut().find(|node| leads(node));
     leader.expect("a leader").kill();
     wait_until("another leader", || {
-        told(place + 1).is_some_and(|(_, next)| next > term)
+        // On a busy machine the node may lose the old leader and find it again first.
+        let mut later = place + 1..lines(&hosts).len();
+        later.any(|after| told(after).is_some_and(|(_, next)| next > term))
     });
     nodes[0].signal(Signal::TERM);
     assert_eq!(nodes[0].wait(), Some(0));
