@@ -62,6 +62,9 @@ pub enum StartError {
     /// The system refuses this resource.
     #[error("{0}: {1}")]
     System(&'static str, io::Error),
+    /// This backup cannot be read.
+    #[error("{0}: the backup cannot be restored: {1}")]
+    Backup(PathBuf, io::Error),
 }
 
 /// A mistake in a node's settings. The text names the remedy.

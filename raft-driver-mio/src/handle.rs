@@ -138,6 +138,24 @@ impl Handle {
         self.inner.shared.leadership()
     }
 
+    /// Waits until this node leads and a majority has confirmed it. Then ask [`active`](Handle::active) before each piece of work.
+    /// The future suits any runtime, may be dropped at any time, and does not keep the node running.
+    pub fn leading(&self) -> impl Future<Output = Result<Leadership, Stopped>> + Send + use<> {
+        Arc::clone(&self.inner.shared).until(|status| status.leadership.filter(|it| it.confirmed))
+    }
+
+    /// Waits in the same way until this node does not lead in `term`, or has stopped. Its [lease](Handle::lease) may end earlier.
+    pub fn leadership_ended(&self, term: Term) -> impl Future<Output = ()> + Send + use<> {
+        let has_ended = move |status: &Status| {
+            status
+                .leadership
+                .is_none_or(|it| it.term != term)
+                .then_some(())
+        };
+        let ended = Arc::clone(&self.inner.shared).until(has_ended);
+        async { ended.await.unwrap_or(()) }
+    }
+
     /// The latest status, without waiting for the node's thread. Its state is durable. Counters and peers are older:
     /// see [`Status::age_seconds`].
     #[must_use]
@@ -352,6 +370,13 @@ impl Subscription {
         }
         self.seen = Some(latest.seq);
         Some(latest)
+    }
+
+    /// The same as a future without a time limit, for any runtime. If it is dropped, the next call returns the change.
+    pub async fn changed(&mut self) -> Option<Status> {
+        let is_new = |status: &Status| (Some(status.seq) > self.seen).then_some(());
+        Arc::clone(&self.shared).until(is_new).await.ok()?;
+        self.wait_changed(Duration::ZERO)
     }
 
     /// Waits until a status fulfils `condition`, at most for `timeout`. `None` after the timeout, or when the node has

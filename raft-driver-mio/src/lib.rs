@@ -115,7 +115,7 @@ pub use raft_replica::member::{
 #[cfg(feature = "replication")]
 pub use raft_replica::member::{MemberChange, Step, Survivor};
 #[cfg(feature = "replication")]
-pub use replicate::{MAX_COMMAND, Proposal, Replicated, recover, replicate};
+pub use replicate::{BackupError, MAX_COMMAND, Proposal, Replicated, recover, replicate, restore};
 pub use settings::{MAX_CLUSTER_NAME, Settings};
 pub use start::start;
 pub use status::{Leadership, Lost, PeerStatus, ProgramEnd, ProgramStatus, STATUS_SCHEMA, Status};

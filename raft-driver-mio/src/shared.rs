@@ -1,7 +1,10 @@
 //! The state that the node's thread shows to other threads. No lock here is held across a system call that can block:
 //! a slow disk must not extend a lease.
 
+use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::task::{Poll, Waker};
 use std::time::{Duration, Instant as StdInstant};
 
 use raft_core::{LogPosition, Term};
@@ -24,6 +27,19 @@ struct Watched {
     /// The latest log position that the node has not seen yet.
     log_tail: Option<LogPosition>,
     ended: Option<Result<(), Arc<NodeError>>>,
+    /// The tasks that wait for a change, by the number of their wait.
+    tasks: BTreeMap<u64, Waker>,
+    last_wait: u64,
+}
+
+/// Forgets a task when its future is dropped.
+struct Wait<'a>(&'a Shared, u64);
+
+impl Drop for Wait<'_> {
+    fn drop(&mut self) {
+        // A waker is dropped outside the lock: it may own a task with another wait.
+        let _waker = lock(&self.0.watched).tasks.remove(&self.1);
+    }
 }
 
 /// The node's thread writes, other threads read.
@@ -53,6 +69,8 @@ impl Shared {
                 idle: false,
                 log_tail: None,
                 ended: None,
+                tasks: BTreeMap::new(),
+                last_wait: 0,
             }),
             changed: Condvar::new(),
         }
@@ -146,9 +164,40 @@ impl Shared {
         };
         watched.written = StdInstant::now();
         if news(&watched.status) != before {
-            watched.status.seq += 1;
-            self.changed.notify_all();
+            self.announce(watched);
         }
+    }
+
+    /// Counts a change, and wakes all threads and tasks that wait for one.
+    fn announce(&self, mut watched: MutexGuard<'_, Watched>) {
+        watched.status.seq += 1;
+        let tasks = std::mem::take(&mut watched.tasks);
+        drop(watched);
+        self.changed.notify_all();
+        tasks.into_values().for_each(Waker::wake);
+    }
+
+    /// Waits until `find` has a result for the latest status.
+    pub(crate) async fn until<T>(
+        self: Arc<Self>,
+        find: impl Fn(&Status) -> Option<T>,
+    ) -> Result<T, Stopped> {
+        let wait = {
+            let mut watched = lock(&self.watched);
+            watched.last_wait += 1;
+            Wait(&self, watched.last_wait)
+        };
+        poll_fn(|context| {
+            let mut watched = lock(&self.watched);
+            let found = find(&watched.status);
+            if found.is_some() || watched.status.stopped {
+                return Poll::Ready(found.ok_or(Stopped));
+            }
+            let _earlier = watched.tasks.insert(wait.1, context.waker().clone());
+            drop(watched);
+            Poll::Pending
+        })
+        .await
     }
 
     /// Stores the latest log position for the node. True if the node must be woken, because it has seen the previous
@@ -170,12 +219,11 @@ impl Shared {
         lock(&self.view).lease = None;
         self.lease_changed.notify_all();
         let mut watched = lock(&self.watched);
-        watched.status.seq += 1;
         watched.status.leadership = None;
         watched.status.handing_over = false;
         watched.status.stopped = true;
         watched.ended.get_or_insert(result.map_err(Arc::new));
-        self.changed.notify_all();
+        self.announce(watched);
     }
 
     /// The latest status. Lease and program are those of this moment.

@@ -74,6 +74,21 @@ impl<S: Storage> Replica<S> {
         Ok(())
     }
 
+    /// The same with the state of an image of another cluster. Its time and version go on, because the state may depend on them.
+    pub(crate) fn found_from(&mut self, image: &mut dyn Read) -> io::Result<()> {
+        // First, so that a state machine on disk keeps the data of another log.
+        self.found()?;
+        let mut chunks = ChunkReader::new(image)?;
+        let old = Progress::<S::Answer>::read::<S>(&mut chunks)?;
+        self.state.restore(&mut chunks)?;
+        io::copy(&mut chunks, &mut io::sink())?;
+        (self.progress.time, self.progress.version) = (old.time, old.version);
+        // Founders with equal states from different times would differ later.
+        let origin = crc32fast::hash(&encode(&(old.applied, old.time, old.version)));
+        self.progress.founded = Some(self.state.fingerprint()?.unwrap_or(0) ^ u64::from(origin));
+        Ok(())
+    }
+
     pub(crate) fn founded(&self) -> Option<u64> {
         self.progress.founded
     }

@@ -1,5 +1,6 @@
 //! The thread that applies committed entries. A slow state machine delays answers, but no heartbeat.
 
+use std::io::Read;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
@@ -44,6 +45,7 @@ pub(super) fn open<S>(
     settings: member::Settings,
     dir: Arc<StateDir>,
     state: S,
+    backup: Option<&mut dyn Read>,
     requests: &Requests,
 ) -> Result<(Opened, Arc<SharedState<S>>), StartError>
 where
@@ -57,10 +59,11 @@ where
         machine,
         caller,
         ..
-    } = member::open(
+    } = member::open_with_backup(
         settings,
         dir,
         state,
+        backup,
         Box::new(UnwrapErr(SysRng)),
         Duration::ZERO,
     )?;

@@ -1,6 +1,7 @@
 //! A state that all members keep: [`replicate`] it, then [`propose`](Replicated::propose) commands and
 //! [`read`](Replicated::read) it on any member.
 
+mod backup;
 mod calls;
 mod machine;
 mod progress;
@@ -9,13 +10,15 @@ mod proposal;
 mod recover;
 
 use std::fmt;
+use std::io::Read;
 use std::ops::Deref;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::LogIndex;
 use raft_replica::member::{Input, View};
-use raft_replica::{CommandError, Prepared, Refusal, StateMachine, Storage, Ticket};
+use raft_replica::{CommandError, Prepared, Refusal, Replica, StateMachine, Storage, Ticket};
 
 use crate::command::Command;
 use crate::error::StartError;
@@ -26,6 +29,7 @@ use crate::start::start_with;
 use machine::SharedState;
 use promise::wait;
 
+pub use backup::BackupError;
 pub use proposal::Proposal;
 pub use recover::recover;
 
@@ -88,7 +92,46 @@ pub struct Replicated<S: StateMachine> {
 /// # Errors
 ///
 /// [`StartError`] names the problem and the remedy.
-pub fn replicate<S>(mut settings: Settings, state: S) -> Result<Replicated<S>, StartError>
+pub fn replicate<S>(settings: Settings, state: S) -> Result<Replicated<S>, StartError>
+where
+    S: Storage + Send + Sync + 'static,
+    S::Command: Send,
+    S::Answer: Send + Sync,
+{
+    start(settings, state, None)
+}
+
+/// Founds a new cluster from a [backup](Replicated::backup), whose state replaces `state`. Call it for the first start of each founder,
+/// with the same backup and a new state directory. Later starts use [`replicate`].
+///
+/// The members may be others than before. Give the cluster a new name or key, so that no old member is heard. Its time and version go
+/// on. **Terms and indexes begin anew**, so a resource that remembers fencing tokens must forget them.
+///
+/// # Errors
+///
+/// [`StartError::Backup`] before any file is made, or an error of [`replicate`]. A directory that holds a member is refused.
+pub fn restore<S>(
+    mut settings: Settings,
+    state: S,
+    backup: impl AsRef<Path>,
+) -> Result<Replicated<S>, StartError>
+where
+    S: Storage + Send + Sync + 'static,
+    S::Command: Send,
+    S::Answer: Send + Sync,
+{
+    let path = backup.as_ref();
+    let file = backup::open(path, |image| Replica::<S>::check_image(image));
+    let mut file = file.map_err(|error| StartError::Backup(path.to_owned(), error))?;
+    settings.first_start = !settings.join;
+    start(settings, state, Some(&mut file))
+}
+
+fn start<S>(
+    mut settings: Settings,
+    state: S,
+    backup: Option<&mut dyn Read>,
+) -> Result<Replicated<S>, StartError>
 where
     S: Storage + Send + Sync + 'static,
     S::Command: Send,
@@ -96,7 +139,7 @@ where
 {
     settings.has_log = true;
     let (node, shared) = start_with(settings, |settings, dir, requests| {
-        machine::open(settings, dir, state, requests)
+        machine::open(settings, dir, state, backup, requests)
     })?;
     Ok(Replicated { node, shared })
 }
@@ -156,6 +199,39 @@ impl<S: Storage> Replicated<S> {
         let latest = wait(&mut Box::pin(self.catch_up()), PATIENCE);
         latest.unwrap_or(Err(Refusal::NoLeader))?;
         self.try_peek(look)
+    }
+
+    /// The same as a future, for any runtime. It has no time limit, and may be dropped at any time. Its last poll waits for a running
+    /// `apply`.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::Stopped`], [`Refusal::Removed`].
+    pub async fn reading<T>(&self, look: impl FnOnce(&S) -> T) -> Result<T, Refusal> {
+        if !self.is_latest() {
+            self.catch_up().await?;
+        }
+        self.try_peek(look)
+    }
+
+    /// Writes the state to a file for [`restore`], and returns the last entry in it. It includes every command that was answered before
+    /// this call. Commands wait only while the [image](Storage::image) is taken.
+    ///
+    /// This thread writes the file with mode 0600, syncs it and reads it back. Only then it replaces an earlier one.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`read`](Replicated::read), or of the file.
+    pub fn backup(&self, path: impl AsRef<Path>) -> Result<LogIndex, BackupError> {
+        self.read(|_| ())?;
+        let (path, machine) = (path.as_ref(), self.shared.machine());
+        machine.state()?;
+        let (image, applied) = (machine.replica().image(), machine.applied());
+        drop(machine);
+        image
+            .and_then(|image| backup::write(path, image, |image| Replica::<S>::check_image(image)))
+            .map_err(|error| BackupError::Write(path.to_owned(), error))?;
+        Ok(applied)
     }
 
     /// Whether this member leads and its state includes everything that was committed. Nobody else can have committed more while it
@@ -229,10 +305,22 @@ impl<S: Storage> Replicated<S> {
     ///
     /// [`Refusal::Stopped`], [`Refusal::Removed`]: no entry will follow.
     pub fn try_wait(&self, seen: LogIndex, timeout: Duration) -> Result<Option<LogIndex>, Refusal> {
-        let (progress, next) = (&self.shared.progress, LogIndex(seen.0.saturating_add(1)));
-        let ended = wait(&mut progress.reaches(next), timeout);
-        let applied = ended.map(|applied| applied.ok_or_else(|| progress.refusal()));
-        applied.transpose()
+        wait(&mut std::pin::pin!(self.changed(seen)), timeout).transpose()
+    }
+
+    /// The same as a future, for any runtime. It has no time limit, and may be dropped at any time. Take `seen` from
+    /// [`applied`](Replicated::applied) before you look at the state, and no change is missed. Some entries change nothing.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::Stopped`], [`Refusal::Removed`]: no entry will follow.
+    pub fn changed(
+        &self,
+        seen: LogIndex,
+    ) -> impl Future<Output = Result<LogIndex, Refusal>> + Send + use<S> {
+        let progress = Arc::clone(&self.shared.progress);
+        let applied = progress.reaches(LogIndex(seen.0.saturating_add(1)));
+        async move { applied.await.ok_or_else(|| progress.refusal()) }
     }
 
     /// The node: who leads, who is a member, and leadership transfer.

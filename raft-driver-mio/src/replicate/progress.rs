@@ -1,5 +1,6 @@
 //! The progress of the state machine, as other threads see it.
 
+use std::mem::take;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -120,8 +121,10 @@ impl Progress {
     pub(super) fn stop(&self, reason: Refusal) {
         let mut reached = self.lock();
         reached.end.get_or_insert(reason);
-        reached.waiting.clear();
-        reached.reads.clear();
+        let ended = (take(&mut reached.waiting), take(&mut reached.reads));
+        // The lock goes first: a waker may poll its task at once.
+        drop(reached);
+        drop(ended);
     }
 }
 

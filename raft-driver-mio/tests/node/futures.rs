@@ -1,16 +1,18 @@
 //! Callers that await their answers, without a runtime.
 
 use std::future::poll_fn;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::mpsc::channel;
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::Instant;
 
 use raft_driver_mio::raft_replica::{CommandError, Refusal};
+use raft_driver_mio::{Handle, Proposal, Replicated, Subscription};
 
-use super::replicated::{start, three};
+use super::replicated::{Visits, start, three};
 use crate::common::cluster::Cluster;
 use crate::common::{PATIENCE, wait_until};
 
@@ -48,8 +50,7 @@ fn answers_and_reads_can_be_awaited() {
         for (count, member) in (1..=9).zip(members.iter().cycle()) {
             assert_eq!(member.proposal("home".to_owned()).await, Ok(count));
             let next = &members[count as usize % 3];
-            next.catch_up().await.expect("a leader");
-            assert_eq!(next.peek(|visits| visits.0["home"]), count);
+            assert_eq!(next.reading(|visits| visits.0["home"]).await, Ok(count));
         }
     });
 }
@@ -116,3 +117,96 @@ fn callers_wait_for_room_or_are_told_that_there_is_none() {
     let _others = [1, 2].map(start);
     assert_eq!(late.join().expect("an answer"), Ok(1));
 }
+
+struct Tell(Sender<()>);
+
+impl Wake for Tell {
+    fn wake(self: Arc<Self>) {
+        let _ = self.0.send(());
+    }
+}
+
+/// A future that was polled once and waits.
+struct Task<'a, T>(Pin<Box<dyn Future<Output = T> + Send + 'a>>, Receiver<()>);
+
+impl<'a, T> Task<'a, T> {
+    fn pending(future: impl Future<Output = T> + Send + 'a) -> Self {
+        let ((sender, woken), mut future) = (channel(), Box::pin(future));
+        let waker = Waker::from(Arc::new(Tell(sender)));
+        assert!(
+            future
+                .as_mut()
+                .poll(&mut Context::from_waker(&waker))
+                .is_pending()
+        );
+        Task(future, woken)
+    }
+
+    fn result(self) -> T {
+        self.1.recv_timeout(PATIENCE).expect("a wake-up");
+        block_on(self.0)
+    }
+
+    fn cancel(self) {
+        drop(self.0);
+        let gone = Err(std::sync::mpsc::TryRecvError::Disconnected);
+        wait_until("the waker is dropped", || self.1.try_recv() == gone);
+    }
+}
+
+#[test]
+fn tasks_are_woken_for_leadership_a_read_and_a_change() {
+    let cluster = Cluster::bind(2, "127.0.0.1").expect("the loopback");
+    let first = start(&cluster.members[0], true);
+    let leading = Task::pending(first.leading());
+    let read = Task::pending(first.reading(|visits| visits.0.len()));
+    let changed = Task::pending(first.changed(first.applied()));
+    let mut witness = cluster.members[1].settings(true);
+    witness.options.witness = true;
+    let second = raft_driver_mio::replicate(witness, Visits::default()).expect("a member");
+    let leadership = leading.result().expect("it leads");
+    assert!(leadership.confirmed);
+    assert_eq!(read.result(), Ok(0));
+    let mut seen = changed.result().expect("an entry");
+    let _news = second.try_propose("news".to_owned()).expect("room");
+    while first.peek(|visits| visits.0.is_empty()) {
+        let next = block_on(first.changed(seen)).expect("an entry");
+        assert!(next > seen);
+        seen = next;
+    }
+    second.abort();
+    block_on(first.leadership_ended(leadership.term));
+    assert_ne!(first.leadership().map(|it| it.term), Some(leadership.term));
+}
+
+#[test]
+fn a_dropped_future_leaves_no_waker_and_a_stop_ends_the_others() {
+    let cluster = Cluster::bind(2, "127.0.0.1").expect("the loopback");
+    // A lone witness never changes its status.
+    let mut settings = cluster.members[0].settings(true);
+    settings.options.witness = true;
+    let member = raft_driver_mio::replicate(settings, Visits::default()).expect("a member");
+    let mut states = member.subscribe();
+    assert!(block_on(states.changed()).is_some());
+    Task::pending(member.leading()).cancel();
+    Task::pending(member.reading(|_| ())).cancel();
+    Task::pending(member.changed(member.applied())).cancel();
+    Task::pending(states.changed()).cancel();
+
+    let leading = Task::pending(member.leading());
+    let read = Task::pending(member.reading(|_| ()));
+    let changed = Task::pending(member.changed(member.applied()));
+    let last = Task::pending(states.changed());
+    member.abort();
+    leading.result().expect_err("it has stopped");
+    assert_eq!(read.result(), Err(Refusal::Stopped));
+    assert_eq!(changed.result(), Err(Refusal::Stopped));
+    assert!(last.result().expect("a status").stopped);
+    assert!(block_on(states.changed()).is_none());
+}
+
+/// Programs rely on these traits of the released types.
+const _: () = {
+    const fn is_shareable<T: Send + Sync + Unpin + UnwindSafe + RefUnwindSafe>() {}
+    is_shareable::<(Handle, Subscription, Replicated<Visits>, Proposal<Visits>)>();
+};

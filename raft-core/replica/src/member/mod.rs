@@ -55,7 +55,7 @@ pub use job::{Done, Job, Lane};
 pub use machine::{Machine, Outcomes};
 #[doc(hidden)]
 pub use names::snake_case;
-pub use open::{Parts, open, open_without_log};
+pub use open::{Parts, open, open_with_backup, open_without_log};
 pub use opening::Opening;
 pub use packet::{Channel, LinkEvent, LinkOrder, Packet, Peer};
 pub use recover::{Survivor, recover};

@@ -1,5 +1,6 @@
 //! Makes the parts of a member from its directory.
 
+use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,9 +44,31 @@ pub fn open<S: Storage>(
     settings: Settings,
     dir: Arc<dyn Dir>,
     state: S,
+    rng: Box<dyn Rng + Send>,
+    now: Duration,
+) -> Result<Parts<S>, OpenError> {
+    open_with_backup(settings, dir, state, None, rng, now)
+}
+
+/// As [`open`]. With a `backup`, which is an [image](Replica::image) of another cluster, its state replaces `state` and founds this
+/// cluster. All founders need the same backup.
+///
+/// # Errors
+///
+/// As for [`open`]. A backup is refused unless the start is [`Start::Found`].
+pub fn open_with_backup<S: Storage>(
+    settings: Settings,
+    dir: Arc<dyn Dir>,
+    state: S,
+    backup: Option<&mut dyn Read>,
     mut rng: Box<dyn Rng + Send>,
     now: Duration,
 ) -> Result<Parts<S>, OpenError> {
+    let founds = settings.start == Start::Found;
+    if backup.is_some() && !founds {
+        let error = "a backup founds a new cluster: join or restart without it";
+        return Err(OpenError::Settings(error.to_owned()));
+    }
     let (mut files, entries) = Opening::with_log(&settings, Arc::clone(&dir), rng.next_u64())?;
     let (id, snapshots) = (settings.config.id(), Snapshots(Arc::clone(&dir)));
     let mut machine = Machine::new(
@@ -57,15 +80,17 @@ pub fn open<S: Storage>(
     let replica = &mut machine.replica;
     // A node that joins will get a snapshot.
     let replays_all = snapshot.is_none() && entries != MemoryLog::joining() && !replica.has_begun();
-    let founds = settings.start == Start::Found;
     if !founds
         && replays_all
         && let Some(image) = founding::read(&*dir)?
     {
         replica.restore(image).map_err(OpenError::State)?;
     } else if founds || replays_all {
-        let image = replica
-            .found()
+        let founded = match backup {
+            Some(backup) => replica.found_from(backup),
+            None => replica.found(),
+        };
+        let image = founded
             .and_then(|()| replica.image())
             .map_err(cannot_found)?;
         files.founding = Some((image, |image| Replica::<S>::check_image(image)));

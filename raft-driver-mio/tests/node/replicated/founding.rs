@@ -3,13 +3,13 @@
 use std::net::UdpSocket;
 
 use raft_driver_mio::raft_core::NodeId;
-use raft_driver_mio::{MemberChange, Settings, Step};
+use raft_driver_mio::{MemberChange, Settings, Step, restore};
 
 use super::*;
 
 /// Jobs, in version `V` of a program. The answer is the version under which a job was added.
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct Jobs<const V: u32>(Vec<u32>);
+pub(super) struct Jobs<const V: u32>(Vec<u32>);
 
 impl<const V: u32> StateMachine for Jobs<V> {
     type Command = u32;
@@ -119,4 +119,20 @@ fn the_version_rises_without_a_command_when_the_last_member_is_upgraded() {
     let downgraded = start::<1>(&cluster.members[2], false, &[]);
     let error = downgraded.join().expect_err("it is too old").to_string();
     assert!(error.contains("upgrade it"), "{error}");
+}
+
+#[test]
+fn a_backup_keeps_time_and_version_and_suits_no_older_program() {
+    let [old, new] = [1, 2].map(|size| Cluster::bind(size, "127.0.0.1").expect("the loopback"));
+    let path = old.members[0].state_dir.with_file_name("backup");
+    let member = start::<2>(&old.members[0], true, &[7]);
+    wait_until("version 2", || member.version() == 2);
+    member.backup(&path).expect("a backup");
+    let settings = || new.members[0].settings(true);
+    let error = restore(settings(), Jobs::<1>::default(), &path).expect_err("too old");
+    assert!(error.to_string().contains("upgrade it"), "{error}");
+    // Without a majority, only the backup can tell them.
+    let alone = restore(settings(), Jobs::<2>::default(), &path).expect("a member");
+    assert_eq!(alone.version(), 2);
+    assert!(alone.time() > Duration::ZERO);
 }

@@ -1,5 +1,6 @@
 //! Commands and reads while all is well.
 
+mod backup;
 mod founding;
 
 use std::collections::BTreeMap;

@@ -1,0 +1,75 @@
+//! A backup is a file with an image of the replica, as in a snapshot.
+
+use std::fmt;
+use std::fs::File;
+use std::io::{self, BufReader, ErrorKind, Seek};
+use std::path::{Path, PathBuf};
+
+use raft_replica::{Refusal, WriteImage, check_image};
+
+/// Tells whether the state machine can restore an image.
+type Check = fn(&mut dyn io::Read) -> io::Result<()>;
+
+/// Why there is no new backup. An earlier one at the path is replaced only by a whole one.
+#[derive(thiserror::Error)]
+#[non_exhaustive]
+pub enum BackupError {
+    /// The member cannot tell the latest state.
+    #[error("no backup was made: {0}")]
+    Refused(#[from] Refusal),
+    /// This file cannot be written, or does not read back.
+    #[error("{0}: the backup cannot be written: {1}")]
+    Write(PathBuf, io::Error),
+}
+
+// `main` prints the error that it returns with `Debug`, so that is the message, too.
+impl fmt::Debug for BackupError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+/// The file gets its name when it is durable and reads back.
+pub(super) fn write(path: &Path, image: WriteImage, check: Check) -> io::Result<()> {
+    refuse_special(path)?;
+    // A link may lead to the disk that is meant for backups.
+    let path = path.canonicalize().or_else(|_| std::path::absolute(path))?;
+    let folder = path.parent().unwrap_or(&path);
+    let mut file = tempfile::NamedTempFile::new_in(folder)?;
+    image(&mut file)?;
+    file.as_file().sync_all()?;
+    file.rewind()?;
+    check(&mut file)?;
+    file.persist(&path)?;
+    File::open(folder)?.sync_all()
+}
+
+/// Opens a backup, and checks all of it.
+pub(super) fn open(path: &Path, check: Check) -> io::Result<BufReader<File>> {
+    let invalid = |text: &str| io::Error::new(ErrorKind::InvalidData, text);
+    refuse_special(path)?;
+    let mut file = BufReader::new(File::open(path)?);
+    check_image(&mut file).map_err(|error| match error.kind() {
+        ErrorKind::InvalidData => {
+            invalid("it is damaged, incomplete or no backup: use another copy")
+        }
+        _ => error,
+    })?;
+    file.rewind()?;
+    check(&mut file).map_err(|error| match error.kind() {
+        ErrorKind::InvalidData => invalid(&format!(
+            "it holds a state of another type ({error}): use the program that wrote it, or mark new fields with #[serde(default)]"
+        )),
+        _ => error,
+    })?;
+    file.rewind()?;
+    Ok(file)
+}
+
+/// A pipe cannot be read twice, and a rename would replace a device.
+fn refuse_special(path: &Path) -> io::Result<()> {
+    match path.metadata() {
+        Ok(found) if !found.is_file() => Err(io::Error::other("it is no regular file: name one")),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,110 @@
+//! A backup of a running cluster founds a new one.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use raft_driver_mio::{BackupError, StartError, restore};
+
+use super::*;
+
+fn hosts(count: u64) -> Cluster {
+    Cluster::bind(count, "127.0.0.1").expect("the loopback")
+}
+
+#[test]
+fn a_backup_amid_commands_founds_another_cluster_that_restarts_without_it() {
+    let (old, members) = three();
+    let [path, later] =
+        ["backup", "later"].map(|name| old.members[0].state_dir.with_file_name(name));
+    assert_eq!(members[0].propose("home".to_owned()), Ok(1));
+    let pages = ["a", "b"].repeat(50).into_iter();
+    let _under_way: Vec<_> = pages
+        .map(|page| members[0].try_propose(page.to_owned()))
+        .collect();
+    let index = members[1].backup(&path).expect("a backup");
+    assert_eq!(
+        path.metadata().expect("a file").permissions().mode() & 0o777,
+        0o600
+    );
+    assert_eq!(members[0].propose("home".to_owned()), Ok(2));
+    assert!(members[2].backup(&later).expect("a backup") > index);
+    drop(members);
+
+    let new = hosts(3);
+    let found = |index: usize, path| {
+        restore(new.members[index].settings(false), Visits::default(), path).expect("a member")
+    };
+    let founders = [0, 1].map(|index| found(index, &path));
+    assert_eq!(founders[0].propose("home".to_owned()), Ok(2));
+    let state = founders[1].read(Visits::clone).expect("a leader");
+    let [a, b] = ["a", "b"].map(|page| state.0.get(page).copied().unwrap_or(0));
+    assert!(a == b || a == b + 1, "no prefix of the commands: {state:?}");
+    let error = found(2, &later).join().expect_err("another backup");
+    assert!(error.to_string().contains("differs"), "{error}");
+
+    founders[0].abort();
+    founders[0].join().expect("an orderly end");
+    let again = restore(new.members[0].settings(true), Visits::default(), &later);
+    assert!(matches!(again, Err(StartError::Store(_))), "{again:?}");
+    fs::remove_file(&path).expect("a file");
+    assert_eq!(start(&new.members[0], false).read(Visits::clone), Ok(state));
+}
+
+#[test]
+fn a_failed_backup_keeps_the_old_one_and_a_damaged_one_is_refused() {
+    let (old, new) = (hosts(1), hosts(1));
+    let folder = tempfile::tempdir().expect("a folder");
+    let (member, path) = (start(&old.members[0], true), folder.path().join("backup"));
+    member.backup(&path).expect("a backup");
+    assert_eq!(member.propose("home".to_owned()), Ok(1));
+    member.backup(&path).expect("it replaces the first");
+    let whole = fs::read(&path).expect("a file");
+    for wrong in [folder.path(), &folder.path().join("missing/backup")] {
+        assert!(matches!(member.backup(wrong), Err(BackupError::Write(..))));
+    }
+    member.abort();
+    member.join().expect("an orderly end");
+    assert!(matches!(
+        member.backup(&path),
+        Err(BackupError::Refused(Refusal::Stopped))
+    ));
+    assert_eq!(fs::read(&path).expect("a file"), whole);
+    assert_eq!(folder.path().read_dir().expect("a folder").count(), 1);
+
+    let jobs = founding::Jobs::<1>::default();
+    let error = restore(new.members[0].settings(true), jobs, &path).expect_err("no jobs");
+    assert!(error.to_string().contains("another type"), "{error}");
+
+    let found = |bytes: &[u8], join| {
+        let _ = fs::remove_file(&path);
+        fs::write(&path, bytes).expect("a file");
+        let mut settings = new.members[0].settings(true);
+        if join {
+            settings.join = true;
+            settings.peers = vec![(
+                raft_driver_mio::raft_core::NodeId(9),
+                member.local_address().into(),
+            )];
+        }
+        restore(settings, Visits::default(), &path).map_err(|error| error.to_string())
+    };
+    let damaged = format!(
+        "{}: the backup cannot be restored: it is damaged, incomplete or no backup: use another copy",
+        path.display()
+    );
+    for at in 0..whole.len() {
+        let mut flipped = whole.clone();
+        flipped[at] ^= 1;
+        assert_eq!(found(&flipped, false).expect_err("a wrong bit"), damaged);
+        assert_eq!(found(&whole[..at], false).expect_err("a part"), damaged);
+    }
+    assert!(!new.members[0].state_dir.exists());
+    let error = found(&whole, true).expect_err("it joins");
+    assert!(error.contains("founds a new cluster"), "{error}");
+    assert_eq!(
+        found(&whole, false)
+            .expect("a member")
+            .propose("home".to_owned()),
+        Ok(2)
+    );
+}
