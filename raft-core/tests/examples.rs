@@ -6,10 +6,6 @@ mod members;
 #[path = "../examples/threads.rs"]
 mod threads;
 
-#[cfg(feature = "serde")]
-#[path = "../examples/tokio.rs"]
-mod tokio_udp;
-
 #[test]
 fn a_cluster_grows_by_snapshots() {
     members::main().unwrap();
@@ -18,10 +14,4 @@ fn a_cluster_grows_by_snapshots() {
 #[test]
 fn threads_replicate_a_map_and_replace_leaders() {
     threads::main().unwrap();
-}
-
-#[cfg(feature = "serde")]
-#[test]
-fn tokio_tasks_continue_from_their_files() {
-    tokio_udp::main().unwrap();
 }

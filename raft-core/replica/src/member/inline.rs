@@ -7,7 +7,7 @@ use std::time::Duration;
 use raft_core::LogIndex;
 use rand_core::Rng;
 
-use super::admin::Token;
+use super::admin::{Admin, MemberChange, Reply, Step, Token};
 use super::disk::Disk;
 use super::error::OpenError;
 use super::io::{Input, News, Notice, Output};
@@ -37,6 +37,10 @@ pub struct Inline<S: StateMachine> {
     last_read: Token,
     reads: BTreeMap<LogIndex, Token>,
     readable: Token,
+    /// The latest read that `next_read` has returned.
+    returned: Token,
+    /// The unfinished change of members, and when its next step is due.
+    change: Option<(Token, MemberChange, Duration)>,
     end: Option<Refusal>,
 }
 
@@ -53,12 +57,21 @@ impl<S: Storage> Inline<S> {
         rng: Box<dyn Rng + Send>,
         now: Duration,
     ) -> Result<Self, OpenError> {
+        Inline::new(open(settings, dir, state, rng, now)?)
+    }
+
+    /// Starts a member from its parts, such as those of [`open_with_backup`](super::open_with_backup).
+    ///
+    /// # Errors
+    ///
+    /// The files cannot be written.
+    pub fn new(parts: Parts<S>) -> Result<Self, OpenError> {
         let Parts {
             member,
             files,
             machine,
             caller,
-        } = open(settings, dir, state, rng, now)?;
+        } = parts;
         Ok(Inline {
             member,
             disk: files.accept()?,
@@ -70,6 +83,8 @@ impl<S: Storage> Inline<S> {
             last_read: Token(0),
             reads: BTreeMap::new(),
             readable: Token(0),
+            returned: Token(0),
+            change: None,
             end: None,
         })
     }
@@ -101,9 +116,18 @@ impl<S: Storage> Inline<S> {
                 Output::Notice(Notice::Read(token, index)) => self.await_entry(token, index),
                 Output::Notice(Notice::Caller(News::Removed)) => self.stop(Refusal::Removed),
                 Output::Notice(Notice::Caller(news)) => news.pass_to(&mut self.caller, now()),
+                Output::Notice(Notice::Reply(token, Reply::Step(step))) => {
+                    self.change
+                        .take_if(|(own, ..)| *own == token && !matches!(step, Step::Waiting(_)));
+                    return Output::Notice(Notice::Reply(token, Reply::Step(step)));
+                }
                 Output::Wait(time) => match self.caller.request(now()) {
                     Some(request) => self.member.handle(Input::Request(request.into())),
-                    None => return Output::Wait(time),
+                    None => {
+                        if let Some(due) = self.continue_change(&now) {
+                            return Output::Wait(time.min(due));
+                        }
+                    }
                 },
                 Output::Stop(result) => {
                     self.stop(Refusal::Stopped);
@@ -192,6 +216,37 @@ impl<S: Storage> Inline<S> {
         }
     }
 
+    /// Takes the next [read](Inline::read) that has ended. Reads end in the order in which they began.
+    pub fn next_read(&mut self) -> Option<(Token, Result<&S, Refusal>)> {
+        let next = Token(self.returned.0 + 1);
+        if next > self.last_read || self.read(next).is_none() {
+            return None;
+        }
+        self.returned = next;
+        Some((next, self.read(next)?))
+    }
+
+    /// Adds or removes a member. A step is taken at each heartbeat, and has a [`Reply::Step`] with this token, until the change is done
+    /// or refused. Another call ends these attempts: give it another token. To remove this member, ask another one.
+    pub fn change_members(&mut self, token: Token, change: MemberChange) {
+        self.change = Some((token, change, Duration::ZERO));
+    }
+
+    /// Asks for the next step of the change, or returns how long none is due.
+    fn continue_change(&mut self, now: &dyn Fn() -> Duration) -> Option<Duration> {
+        let Some((token, change, due)) = &mut self.change else {
+            return Some(Duration::MAX);
+        };
+        let now = now();
+        if now < *due {
+            return Some(*due - now);
+        }
+        *due = now + self.member.settings().config.heartbeat_interval();
+        self.member
+            .handle(Input::Admin(*token, Admin::ChangeMembers(change.clone())));
+        None
+    }
+
     /// The member, for its view and its figures.
     pub fn member(&self) -> &Member {
         &self.member
@@ -219,7 +274,7 @@ impl<S: Storage> Inline<S> {
     }
 
     fn stop(&mut self, reason: Refusal) {
-        self.end = Some(reason);
+        (self.end, self.change) = (Some(reason), None);
         self.caller.stop(reason);
         for ticket in std::mem::take(&mut self.waiting) {
             self.answers.insert(ticket, self.caller.give_up(ticket));

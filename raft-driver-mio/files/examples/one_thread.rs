@@ -1,0 +1,126 @@
+//! Three whole members on one thread, without a runtime: `cargo run -p raft-files --example one_thread`.
+//!
+//! The files are real. The network is a queue, and the clock jumps over each wait. In an event loop, `serve` stays as it is.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::path::Path;
+use std::time::Duration;
+
+use raft_core::{Config, NodeId, Options};
+use raft_files::StateDir;
+use raft_replica::member::{Inline, Input, LinkEvent, LinkOrder, Output, Settings, Start};
+use raft_replica::{At, StateMachine};
+
+type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
+/// Inputs on their way, each with its receiver.
+type Network = VecDeque<(NodeId, Input)>;
+
+const IDS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
+struct Sum(u64);
+
+impl StateMachine for Sum {
+    type Command = u64;
+    type Answer = u64;
+
+    fn apply(&mut self, number: u64, _: &At) -> u64 {
+        self.0 += number;
+        self.0
+    }
+}
+
+/// Carries out all duties of a member, and returns how long it may wait. Call it after each input.
+fn serve(
+    member: &mut Inline<Sum>,
+    network: &mut Network,
+    now: impl Fn() -> Duration,
+) -> Result<Duration> {
+    let from = member.member().settings().config.id();
+    loop {
+        match member.next(&now) {
+            Output::Send { to, packet } => network.push_back((to, Input::Packet { from, packet })),
+            Output::Link(LinkOrder::Connect(peer, channel)) => {
+                // This arrives when the earlier packets have left the queue.
+                let event = LinkEvent::Room(channel, 1 << 20);
+                network.push_back((from, Input::Link { peer, event }));
+            }
+            Output::Run(job) => _ = member.run(job),
+            Output::Link(_) | Output::Publish(_) | Output::Notice(_) => {}
+            Output::Stop(result) => result?,
+            Output::Wait(time) => return Ok(time),
+        }
+    }
+}
+
+#[derive(Default)]
+struct Cluster {
+    members: BTreeMap<NodeId, Inline<Sum>>,
+    network: Network,
+    now: Duration,
+}
+
+impl Cluster {
+    fn start(&mut self, folder: &Path, id: NodeId, start: Start) -> Result {
+        let mut settings = Settings::new("sum", Config::new(id, Options::default())?, start);
+        settings.peers = IDS.map(|id| (id, id.to_string())).into();
+        let dir = StateDir::create(&folder.join(id.to_string()))?;
+        let rng = Box::new(rand_core::UnwrapErr(getrandom::SysRng));
+        let member = Inline::open(settings, dir, Sum(0), rng, self.now)?;
+        self.members.insert(id, member);
+        Ok(())
+    }
+
+    fn member(&mut self, id: NodeId) -> Result<&mut Inline<Sum>> {
+        Ok(self.members.get_mut(&id).ok_or("the member is down")?)
+    }
+
+    /// Runs all members until `find` has a result for one of them.
+    fn until<T>(&mut self, id: NodeId, find: fn(&mut Inline<Sum>) -> Option<T>) -> Result<T> {
+        while self.now < Duration::from_secs(600) {
+            let mut wait = Duration::MAX;
+            for member in self.members.values_mut() {
+                wait = wait.min(serve(member, &mut self.network, || self.now)?);
+            }
+            if let Some(found) = find(self.member(id)?) {
+                return Ok(found);
+            }
+            match self.network.pop_front() {
+                Some((to, input)) => _ = self.member(to).map(|member| member.handle(input)),
+                None => self.now += wait,
+            }
+        }
+        Err("no progress".into())
+    }
+}
+
+fn main() -> Result {
+    let (folder, mut cluster) = (tempfile::tempdir()?, Cluster::default());
+    for id in IDS {
+        cluster.start(folder.path(), id, Start::Found)?;
+    }
+    let leader = cluster.until(IDS[0], |it| it.member().view().leader)?;
+    let (follower, now) = (NodeId(leader.0 % 3 + 1), cluster.now);
+    cluster.member(follower)?.propose(&5, now)?;
+    cluster.until(leader, |it| {
+        (it.machine().state().ok()?.0 == 5).then_some(())
+    })?;
+    cluster.members.remove(&leader);
+    cluster.network.clear();
+    println!("the leader has added 5, and dies before it tells the follower");
+
+    // The follower repeats its command to the next leader.
+    let (_, answer) = cluster.until(follower, Inline::next_answer)?;
+    println!("the follower gets the answer {}", answer?);
+    let now = cluster.now;
+    cluster.member(follower)?.propose(&2, now)?;
+    let (_, answer) = cluster.until(follower, Inline::next_answer)?;
+    println!("it adds 2, and gets {}", answer?);
+
+    cluster.start(folder.path(), leader, Start::Restart)?;
+    let now = cluster.now;
+    cluster.member(leader)?.begin_read(now);
+    let sum = cluster.until(leader, |it| Some(it.next_read()?.1.map(|sum| sum.0)))?;
+    println!("the old leader restarts, and reads {}", sum?);
+    Ok(())
+}

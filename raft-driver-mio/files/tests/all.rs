@@ -1,0 +1,154 @@
+//! Runs the programs in `examples/`. `cargo test -p raft-files` builds them, but not with a filter or `--test`.
+
+use std::io::{BufRead, BufReader, Write};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{Receiver, channel};
+use std::time::{Duration, Instant};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+fn example(name: &str) -> Command {
+    let test = std::env::current_exe().unwrap();
+    let path = test.parent().unwrap().with_file_name("examples").join(name);
+    assert!(path.exists(), "run cargo build -p raft-files --examples");
+    Command::new(path)
+}
+
+#[test]
+fn on_one_thread_a_repeated_command_runs_once() {
+    let output = example("one_thread").output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let text = String::from_utf8(output.stdout).unwrap();
+    let ends = text.lines().filter_map(|line| line.rsplit(' ').next());
+    assert!(ends.eq(["follower", "5", "7", "7"]), "{text}");
+}
+
+/// A process of the tokio program. A drop kills it.
+struct Member {
+    id: u64,
+    process: Child,
+    lines: Receiver<String>,
+}
+
+impl Member {
+    fn start(folder: &Path, id: u64, start: &str) -> Member {
+        // The ports are fixed, so each run has a loopback address of its own.
+        let [_, a, b, c] = std::process::id().to_be_bytes();
+        let mut process = example("tokio")
+            .args([&id.to_string(), start])
+            .env("VISITS_HOST", format!("127.{}.{b}.{c}", a | 128))
+            .current_dir(folder)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let output = BufReader::new(process.stdout.take().unwrap());
+        let (sender, lines) = channel();
+        std::thread::spawn(move || {
+            output
+                .lines()
+                .map_while(Result::ok)
+                .try_for_each(|line| sender.send(line))
+        });
+        Member { id, process, lines }
+    }
+
+    fn send(&self, line: &str) {
+        writeln!(self.process.stdin.as_ref().unwrap(), "{line}").unwrap();
+    }
+
+    #[track_caller]
+    fn answer(&self) -> String {
+        let began = Instant::now();
+        loop {
+            let line = self.lines.recv_timeout(PATIENCE).expect("an answer");
+            if !line.starts_with("Waiting") || began.elapsed() > PATIENCE {
+                return line;
+            }
+        }
+    }
+
+    #[track_caller]
+    fn ask(&self, line: &str) -> String {
+        self.send(line);
+        self.answer()
+    }
+
+    /// Reads the visits of the only page.
+    #[track_caller]
+    fn read(&self) -> u64 {
+        let state = self.ask("read");
+        state
+            .trim_matches(|it: char| !it.is_ascii_digit())
+            .parse()
+            .expect(&state)
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+fn take_leader(members: &mut Vec<Member>) -> Member {
+    loop {
+        // A read waits for a leader.
+        members[0].read();
+        let leads =
+            |it: &Member| it.ask("leader") == format!("{:?}", Some(raft_core::NodeId(it.id)));
+        if let Some(index) = members.iter().position(leads) {
+            return members.remove(index);
+        }
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs many loopback addresses")]
+fn tokio_members_are_killed_restarted_and_replaced() {
+    let folder = tempfile::tempdir().unwrap();
+    let start = |id, how| Member::start(folder.path(), id, how);
+    let mut members = Vec::from([1, 2, 3].map(|id| start(id, "found")));
+    let visit = format!("visit {}", "x".repeat(2_000));
+
+    // Followers forward, and a read on another member has each answered command.
+    for count in 1..=3 {
+        assert_eq!(members[count - 1].ask(&visit), format!("Ok({count})"));
+        assert_eq!(members[count % 3].read(), count as u64);
+    }
+    assert!(members[0].ask("add four").starts_with("type:"));
+
+    // Exactly once: ten commands are under way when the leader is killed.
+    let leader = take_leader(&mut members);
+    let (old, mut leader) = (leader.id, Some(leader));
+    (0..10).for_each(|_| members[0].send(&visit));
+    for count in 4..=200 {
+        assert_eq!(members[0].answer(), format!("Ok({count})"));
+        if count <= 190 {
+            members[0].send(&visit);
+        }
+        leader.take_if(|_| count == 20);
+    }
+
+    // Snapshots have replaced the start of the log. The first read of a member that lags waits for all of it.
+    let dir = folder.path().join(format!("tokio-{}", members[0].id));
+    assert!(dir.join("snapshots").read_dir().unwrap().count() > 0);
+    assert!(!dir.join("log/0000000001").exists());
+    let restarted = start(old, "restart");
+    assert_eq!(restarted.read(), 200);
+
+    let joined = start(4, "join");
+    assert_eq!(restarted.ask("add 4"), "Done");
+    assert_eq!(joined.ask(&format!("remove {old}")), "Done");
+    assert!(joined.ask(&format!("add {old}")).starts_with("Refused"));
+    assert_eq!(members[0].ask(&visit), "Ok(201)");
+
+    // All are killed. These two are a majority only if both changes are on their disks.
+    let survivor = members[0].id;
+    drop((members, restarted, joined));
+    let [survivor, joined] = [survivor, 4].map(|id| start(id, "restart"));
+    assert_eq!(joined.read(), 201);
+    assert_eq!(survivor.ask(&visit), "Ok(202)");
+}
