@@ -2,6 +2,7 @@
 //! everything that was committed.
 //!
 //! `cargo run -p raft-core --example threads`
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 use std::collections::BTreeMap;
 use std::error::Error;

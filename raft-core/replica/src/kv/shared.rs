@@ -1,4 +1,8 @@
 //! The state that the connections of one member share. None of it is replicated.
+#![allow(
+    clippy::disallowed_types,
+    reason = "connections share this, and any thread may serve them"
+)]
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
