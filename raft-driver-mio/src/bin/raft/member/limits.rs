@@ -17,7 +17,7 @@ pub(crate) struct LimitOptions {
     /// Largest value, at most --kv-max-request
     #[arg(long, value_name = "SIZE", value_parser = size, env = "RAFT_KV_MAX_VALUE", default_value = "1MiB")]
     kv_max_value: usize,
-    /// Largest command or transaction. Together with --kv-max-pipeline at most 4.5MiB
+    /// Largest command or transaction: at most 4MiB, and 4.5MiB together with --kv-max-pipeline
     #[arg(long, value_name = "SIZE", value_parser = size, env = "RAFT_KV_MAX_REQUEST", default_value = "4MiB")]
     kv_max_request: usize,
     /// Memory for all keys and values
@@ -45,10 +45,10 @@ impl LimitOptions {
         let (key, value, request) = (self.kv_max_key, self.kv_max_value, self.kv_max_request);
         let (pipeline, clients) = (self.kv_max_pipeline, self.kv_max_clients);
         let entry = request.saturating_add(pipeline);
-        if entry > ENTRY {
+        if entry > ENTRY || request.max(pipeline) > 4 << 20 {
             return Err(format!(
-                "kv-max-request and kv-max-pipeline: together they have {entry} bytes, and a log entry holds {ENTRY}: \
-                 lower one of them"
+                "kv-max-request and kv-max-pipeline: {request} and {pipeline} bytes do not fit into a log entry: give \
+                 at most 4MiB each, and 4.5MiB together"
             ));
         }
         for (name, size, least, reason) in [
