@@ -1,11 +1,13 @@
 //! The fuzz targets. `fuzz_targets/` has their programs for libFuzzer. `tests/` runs the committed inputs on stable
 //! Rust.
 //!
-//! Each target is a type that is made from bytes and checks itself. It panics if a check fails.
+//! Each target is a function of bytes, or a type that is made from bytes and checks itself. It panics if a check fails.
 
+pub mod backup;
 pub mod cluster;
 pub mod figure2;
 pub mod frame;
+pub mod kv;
 pub mod log;
 mod message;
 pub mod node;
@@ -32,13 +34,17 @@ pub struct Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 6] = [
+pub const TARGETS: [Target; 10] = [
     scene::<node::Run>("node"),
     scene::<cluster::Run>("cluster"),
     scene::<figure2::Run>("figure2"),
     other("frame", |bytes| check(bytes, frame::Run::check)),
     other("state_file", |bytes| check(bytes, state_file::Run::check)),
     other("log", |bytes| check(bytes, log::Run::check)),
+    other("protocol", kv::protocol::check),
+    other("commands", kv::commands::check),
+    other("scripts", kv::scripts::check),
+    other("backup", backup::check),
 ];
 
 const fn scene<S: Scene + for<'a> Arbitrary<'a>>(name: &'static str) -> Target {

@@ -86,7 +86,9 @@ fn changes_of_logs(name: &str) -> BTreeSet<&'static str> {
 fn run_made_inputs(name: &str) {
     let (target, seeds) = (target(name), seeds(name));
     let mut random = Random::new(0, Stream::Script);
-    for number in 0..MADE {
+    // Each input of these runs many commands, in code that is not optimized.
+    let is_slow = ["protocol", "commands", "scripts"].contains(&name);
+    for number in 0..if is_slow { MADE / 10 } else { MADE } {
         let bytes = if number % 2 == 0 {
             let mut bytes = vec![0; random.below(LONGEST + 1) as usize];
             random.fill_bytes(&mut bytes);
@@ -131,7 +133,7 @@ macro_rules! tests {
     };
 }
 
-tests! { node cluster figure2 frame state_file log }
+tests! { node cluster figure2 frame state_file log protocol commands scripts backup }
 
 /// When the format of an input changes, the committed ones may do nothing any more.
 #[test]

@@ -1,0 +1,60 @@
+//! The reader of `raft restore`.
+
+#[path = "../../raft-driver-mio/src/bin/raft/kv/format.rs"]
+mod format;
+
+use format::{Entry, Reader, Summary};
+
+/// Checks the bytes as a file, as lines before a right checksum, and as keys and values.
+pub fn check(bytes: &[u8]) {
+    let mut summed = [bytes.trim_ascii(), b"\n"].concat();
+    let (keys, crc32) = (lines(&summed).count(), crc32fast::hash(&summed));
+    summed.extend(format!("{{\"keys\":{keys},\"crc32\":{crc32}}}").bytes());
+    for entries in [read(bytes), read(&summed)].into_iter().flatten() {
+        assert_eq!(read(&write(&entries)), Some(entries));
+    }
+
+    let entry = |line: &[u8]| {
+        let (key, value) = line.split_at(line.len() / 3);
+        Entry {
+            key: key.into(),
+            value: value.into(),
+            expires: key.first_chunk().copied().map(u64::from_le_bytes),
+        }
+    };
+    let entries: Vec<Entry> = lines(bytes).map(entry).collect();
+    let mut file = write(&entries);
+    let edited = format!(
+        "\u{feff}{}\r\n",
+        str::from_utf8(&file).unwrap().replace('\n', "\r\n")
+    );
+    for whole in [&file, edited.as_bytes()] {
+        assert_eq!(read(whole).as_ref(), Some(&entries));
+    }
+    assert_eq!(read(&file.repeat(2)), None, "two backups in one file");
+    // The last byte only ends the line.
+    let place = crc32 as usize % (file.len() - 1);
+    assert_eq!(read(&file[..place]), None, "cut at {place}");
+    file[place] ^= 1 << (crc32 >> 29);
+    assert_eq!(read(&file), None, "changed at {place}");
+}
+
+fn lines(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    bytes.split_inclusive(|byte| *byte == b'\n')
+}
+
+fn read(file: &[u8]) -> Option<Vec<Entry>> {
+    let mut reader = Reader::new(file);
+    std::iter::from_fn(|| reader.entry().transpose())
+        .map(Result::ok)
+        .collect()
+}
+
+fn write(entries: &[Entry]) -> Vec<u8> {
+    let (mut file, mut summary) = (Vec::new(), Summary::default());
+    for entry in entries {
+        summary.write(entry, &mut file).unwrap();
+    }
+    assert_eq!(summary.finish(&mut file).unwrap(), entries.len() as u64);
+    file
+}

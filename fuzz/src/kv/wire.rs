@@ -1,0 +1,50 @@
+//! A client's side of the Redis protocol. It shares no code with the store.
+
+/// An answer, in either version of the protocol.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Answer {
+    Nil,
+    Number(i64),
+    Text(Vec<u8>),
+    Error(String),
+    List(Vec<Answer>),
+}
+
+pub(super) fn request(words: &[&[u8]]) -> Vec<u8> {
+    let mut bytes = format!("*{}\r\n", words.len()).into_bytes();
+    for word in words {
+        bytes.extend([format!("${}\r\n", word.len()).as_bytes(), word, b"\r\n"].concat());
+    }
+    bytes
+}
+
+/// Panics unless the bytes are whole answers.
+pub(super) fn answers(mut bytes: &[u8]) -> Vec<Answer> {
+    std::iter::from_fn(|| (!bytes.is_empty()).then(|| answer(&mut bytes))).collect()
+}
+
+fn answer(bytes: &mut &[u8]) -> Answer {
+    let end = bytes.iter().position(|byte| b"\r\n".contains(byte));
+    let (kind, line) = take(bytes, end.expect("a whole line"))
+        .split_first()
+        .expect("a type");
+    let text = String::from_utf8_lossy(line);
+    let length = || text.parse::<usize>().expect("a length");
+    match kind {
+        b'_' => Answer::Nil,
+        b'$' | b'*' if text == "-1" => Answer::Nil,
+        b':' => Answer::Number(text.parse().expect("a number")),
+        b'+' => Answer::Text(line.to_vec()),
+        b'-' => Answer::Error(text.into_owned()),
+        b'$' | b'=' => Answer::Text(take(bytes, length()).to_vec()),
+        b'*' | b'>' => Answer::List((0..length()).map(|_| answer(bytes)).collect()),
+        b'%' => Answer::List((0..2 * length()).map(|_| answer(bytes)).collect()),
+        _ => panic!("no answer begins with {kind}"),
+    }
+}
+
+fn take<'a>(bytes: &mut &'a [u8], length: usize) -> &'a [u8] {
+    let (taken, rest) = bytes.split_at(length);
+    *bytes = rest.strip_prefix(b"\r\n").expect("the end of a line");
+    taken
+}
