@@ -3,14 +3,14 @@
 
 use std::process::{Command, Output};
 
-fn raft_sim(arguments: &[&str]) -> Output {
+pub(crate) fn raft_sim(arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_raft-sim"))
         .args(arguments)
         .output()
         .expect("the program starts")
 }
 
-fn json(arguments: &[&str]) -> serde_json::Value {
+pub(crate) fn json(arguments: &[&str]) -> serde_json::Value {
     let output = raft_sim(arguments);
     serde_json::from_slice(&output.stdout).expect("one JSON object")
 }

@@ -40,6 +40,7 @@ mod record;
 mod recovery;
 mod run;
 mod search;
+mod shape;
 mod shrink;
 mod step;
 mod store;
@@ -58,6 +59,7 @@ use serde::Serialize;
 
 pub use self::bounds::Bounds;
 pub use self::links::Network;
+pub use self::shape::Shape;
 pub use self::trace::{Replayed, Trace};
 pub use self::walk::{Walk, Walked, walk};
 pub use crate::former::in_explore::*;
@@ -138,7 +140,7 @@ pub fn explore(
     options: Options,
     progress: &(dyn Fn(&Report) + Sync),
 ) -> Result<Report, ExploreError> {
-    run(bounds, options, progress).map(|(report, _)| report)
+    finish(Search::new(bounds, options)?, options, progress).map(|(report, _)| report)
 }
 
 /// Searches a box and writes its graph, one JSON object a line: the box, the states, the transitions.
@@ -152,17 +154,16 @@ pub fn explore_graph(
     progress: &(dyn Fn(&Report) + Sync),
     out: &mut dyn io::Write,
 ) -> Result<Report, ExploreError> {
-    let (report, search) = run(bounds, options, progress)?;
+    let (report, search) = finish(Search::new(bounds, options)?, options, progress)?;
     graph::write(&search, out).map_err(|error| ExploreError::Graph(error.to_string()))?;
     Ok(report)
 }
 
-fn run(
-    bounds: Bounds,
+fn finish(
+    mut search: Search,
     options: Options,
     progress: &(dyn Fn(&Report) + Sync),
 ) -> Result<(Report, Search), ExploreError> {
-    let mut search = Search::new(bounds, options)?;
     let end = search.run(progress)?;
     let mut report = search.report(0);
     report.exhausted = matches!(end, End::Exhausted);

@@ -52,7 +52,7 @@ enum Stop {
 pub(super) struct Search {
     tables: RwLock<Tables>,
     pub(super) store: Store,
-    recovery: Recovery,
+    pub(super) recovery: Recovery,
     options: Options,
     started: Instant,
     /// The time of the last check of the limits, and the time of the last report.

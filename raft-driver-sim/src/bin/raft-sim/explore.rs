@@ -1,14 +1,14 @@
 //! `raft-sim explore`.
 
 use std::fs::{self, File};
-use std::io::{BufWriter, Write as _};
+use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
 use raft_core::Protocol;
 use raft_driver_sim::explore::{
-    Bounds, Network, Options, Report, Trace, Walk, Walked, explore, explore_graph, walk,
+    Bounds, Network, Options, Report, Shape, Trace, Walk, Walked, explore, explore_graph, walk,
 };
 use serde_json::json;
 
@@ -62,7 +62,7 @@ pub(crate) struct Arguments {
     no_dead_ends: bool,
     /// Check also that the cluster finds a leader again with broken links.
     #[arg(long, value_name = "KIND", value_parser = network)]
-    network: Option<Network>,
+    network: Option<Kind>,
     /// Search states separately that differ only in the names of the nodes.
     #[arg(long)]
     no_symmetry: bool,
@@ -102,15 +102,19 @@ pub(crate) struct Arguments {
     replay: Option<PathBuf>,
 }
 
-fn network(name: &str) -> Result<Network, String> {
-    // Each former kind is a part of one of today's.
-    let name = match name {
-        "chain" | "star" | "ring" | "bridge" | "cut" => Network::TwoWay.name(),
-        "deaf" | "mute" => Network::OneWay.name(),
-        name => name,
-    };
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    Network(Network),
+    Shape(Shape),
+}
+
+fn network(name: &str) -> Result<Kind, String> {
+    if let Some(shape) = Shape::named(name) {
+        return Ok(Kind::Shape(shape));
+    }
     let named = |network: &Network| network.name() == name;
-    Network::ALL.into_iter().find(named).ok_or_else(|| {
+    let network = Network::ALL.into_iter().find(named);
+    network.map(Kind::Network).ok_or_else(|| {
         let names = Network::ALL.map(Network::name).join(", ");
         format!("choose one of {names}")
     })
@@ -162,17 +166,25 @@ fn search(arguments: &Arguments) -> Result<ExitCode, String> {
         symmetry: !arguments.no_symmetry,
         forget: !arguments.no_forget,
         dead_ends: !arguments.no_dead_ends,
-        network: arguments.network,
+        network: match arguments.network {
+            Some(Kind::Network(network)) => Some(network),
+            Some(Kind::Shape(_)) | None => None,
+        },
         max_states: arguments.max_states,
         memory: arguments.memory.map(|mib| mib.saturating_mul(MIB)),
     };
     let progress = |report: &Report| eprintln!("{}", counts(report));
+    let run = |graph: Option<&mut dyn Write>| match (arguments.network, graph) {
+        (Some(Kind::Shape(shape)), graph) => shape.explore(bounds, options, &progress, graph),
+        (_, Some(graph)) => explore_graph(bounds, options, &progress, graph),
+        (_, None) => explore(bounds, options, &progress),
+    };
     let report = match &arguments.dump {
-        None => explore(bounds, options, &progress),
+        None => run(None),
         Some(file) => {
             let named = |error| format!("{}: {error}", file.display());
             let mut graph = BufWriter::new(File::create(file).map_err(named)?);
-            let report = explore_graph(bounds, options, &progress, &mut graph);
+            let report = run(Some(&mut graph));
             graph.flush().map_err(named)?;
             report
         }

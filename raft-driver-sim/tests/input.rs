@@ -1,0 +1,165 @@
+//! Input as people type and save it.
+#![cfg(feature = "cli")]
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use raft_driver_sim::scenario::{Scenario, Step};
+use raft_driver_sim::swarm::Swarm;
+use raft_driver_sim::timeline::{Recording, Timeline};
+use tempfile::TempDir;
+
+const SCENARIO: &str = "title = 'x'\nduration = '1s'\nscript = [\n'900ms crash 1',\n]\n";
+
+/// A working directory with a file of each kind, and with the home directory `home`.
+struct Files(TempDir);
+
+impl Files {
+    fn new() -> Files {
+        let files = Files(TempDir::new().expect("a directory"));
+        files.write("scenario.toml", SCENARIO);
+        let mut swarm = Swarm::with_nodes(1, 1);
+        swarm.steps.clear();
+        swarm.duration = Default::default();
+        files.write(
+            "failure",
+            &serde_json::to_string_pretty(&swarm).expect("JSON"),
+        );
+        files.run("raft-sim run --scenario scenario.toml --trace trace");
+        files.run("raft-sim explore --plain --network two-way --threads 1 --trace violation");
+        files
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        let path = self.0.path().join(name);
+        fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
+        fs::write(path, text).expect("a file");
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.0.path().join(name)).expect(name)
+    }
+
+    /// Runs a line in a shell, and returns its output. A replayed violation ends with status 1.
+    fn run(&self, line: &str) -> String {
+        let programs = Path::new(env!("CARGO_BIN_EXE_raft-sim")).parent();
+        let output = Command::new("/bin/sh")
+            .args(["-c", &format!("{line} 2>&1")])
+            .current_dir(&self.0)
+            .env("PATH", programs.expect("a directory"))
+            .env("HOME", self.0.path().join("home"))
+            .output()
+            .expect("a shell");
+        let text = String::from_utf8_lossy(&output.stdout).into_owned();
+        assert!(
+            matches!(output.status.code(), Some(0 | 1)),
+            "{line}: {text}"
+        );
+        text
+    }
+}
+
+/// Every command that reads a file, and its file. The first four record a run.
+const READERS: [(&str, &str); 6] = [
+    ("raft-sim run --scenario", "scenario.toml"),
+    ("raft-sim run --failure", "failure"),
+    ("raft-sim run --explored", "violation"),
+    ("raft-sim view", "trace"),
+    ("raft-sim swarm --replay", "failure"),
+    ("raft-sim explore --replay", "violation"),
+];
+
+#[test]
+fn every_file_is_read_as_windows_saves_it_and_found_in_the_home_directory() {
+    let files = Files::new();
+    for (command, name) in READERS {
+        let expected = files.run(&format!("{command} {name}"));
+        let saved = format!("\u{feff}{}\n\n \n", files.read(name)).replace('\n', "\r\n");
+        files.write("home/saved", &saved);
+        for path in [
+            "home/saved",
+            "'~/saved'",
+            "'$HOME/saved'",
+            "'${HOME}/saved'",
+        ] {
+            assert_eq!(files.run(&format!("{command} {path}")), expected);
+        }
+    }
+}
+
+#[test]
+fn an_existing_name_and_a_name_that_is_no_variable_stay_literal() {
+    let files = Files::new();
+    let written = |typed: &str, found: &str| {
+        files.run(&format!("NAME=b raft-sim view trace '--trace={typed}'"));
+        assert_eq!(files.read(found), files.read("trace"));
+    };
+    files.write("home/other", "");
+    written("~/a", "home/a");
+    written("home/$NAME", "home/b");
+    written("a$NO_VARIABLE", "a$NO_VARIABLE");
+    for directory in ["~", "$HOME"] {
+        files.write(&format!("{directory}/scenario"), SCENARIO);
+        files.run(&format!("raft-sim run --scenario '{directory}/scenario'"));
+        written(&format!("{directory}/c"), &format!("{directory}/c"));
+    }
+}
+
+#[test]
+fn a_printed_command_runs_in_a_shell() {
+    let (files, odd) = (Files::new(), "it's a (file).x");
+    // Like the trace of a real node, it then names no command.
+    files.write(
+        "trace",
+        &files.read("trace").replace("\"command\":", "\"other\":"),
+    );
+    for (command, name) in &READERS[..4] {
+        files.write(odd, &files.read(name));
+        let first = files.run(&format!("{command} \"{odd}\" --trace out"));
+        let traces = Recording::read_all(files.read("out").as_bytes()).expect("a trace");
+        let printed = traces[0].header.command.as_ref().expect("a command");
+        assert!(printed.starts_with(command), "{printed}");
+        assert_eq!(files.run(printed), first);
+    }
+    let found = files.run("raft-sim explore --plain --network two-way '--trace=-a b'");
+    let (_, printed) = found.split_once("to replay it: ").expect("a command");
+    assert!(files.run(printed.trim()).contains("violated: "));
+}
+
+#[test]
+fn a_step_is_read_however_it_is_spaced() {
+    for (typed, meant) in [
+        ("1m30s crash 1, 2", "90s crash 1,2"),
+        (" 1m 30s\tcut 0 ,1 -> 2 ", "90s cut 0,1 -> 2"),
+        ("5 s partition 0, 1|2", "5s partition 0 1 | 2"),
+        ("1s links 0-1, 1-2", "1s links 0-1 1-2"),
+        ("1s disk 0, 1 1 ms .. 5 ms", "1s disk 0,1 1ms..5ms"),
+        ("1s loss 10 %", "1s loss 10%"),
+    ] {
+        assert_eq!(typed.parse::<Step>().expect(typed).to_string(), meant);
+    }
+    for wrong in [
+        "",
+        "1s",
+        "1,5s heal",
+        "1s crash 1 2",
+        "1s crash 1,,2",
+        "1s delay",
+    ] {
+        assert!(wrong.parse::<Step>().is_err(), "{wrong}");
+    }
+}
+
+#[test]
+fn a_title_stays_text() {
+    let mut scenario = Scenario::parse(SCENARIO).expect("a scenario");
+    let mut page = |text: &str| {
+        scenario.title = text.to_owned();
+        Timeline::new(&scenario.record(1, text)).page()
+    };
+    let title = "{{title}} {{style}} {{scripts}} {{timeline}}";
+    let plain = page("PLAIN");
+    assert!(plain.contains("<h1>PLAIN</h1>"));
+    assert!(page(title) == plain.replace("PLAIN", title));
+}
