@@ -2,6 +2,7 @@
 
 mod bytes;
 mod directories;
+mod moved;
 mod names;
 
 use std::path::{Path, PathBuf};
