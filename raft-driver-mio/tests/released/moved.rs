@@ -1,17 +1,21 @@
-//! Released items that this crate now re-exports from `raft-replica`. `cargo semver-checks` cannot follow them there, so
+//! Released items that this crate now re-exports from other crates. `cargo semver-checks` cannot follow them there, so
 //! `.ci/semver` excuses the names of the import below, and the compiler checks their released shapes here.
 
 use std::error::Error;
-use std::fmt::Debug;
+use std::fmt::{Debug, Display};
+use std::hash::Hash;
 use std::io;
+use std::net::SocketAddr;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::path::PathBuf;
+use std::str::FromStr;
 use std::time::Duration;
 
 use raft_core::{Config, LogIndex, LogPosition, Membership, NodeId, Term, TransferRefusal};
 use raft_driver_mio::{
-    Elections, Identity, LogStatus, MAX_TERM, Member, MemberChange, Step, StoreError, Survivor,
-    TIMING_BOUNDS, Timings, TransferError, Work, kill_budget, takeover_wait,
+    DropReason, Elections, Identity, LogStatus, MAX_DATAGRAM, MAX_TERM, Member, MemberChange,
+    PeerAddress, PeerAddressError, Step, StoreError, Survivor, TIMING_BOUNDS, TimingDigest,
+    Timings, TransferError, Work, kill_budget, takeover_wait,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -78,3 +82,33 @@ traits! { Elections, Identity, Member, MemberChange, Step, Survivor, TransferErr
 traits! { Elections, LogStatus, Timings, Work: Default }
 traits! { Elections, Timings, TransferError, Work: Copy }
 traits! { StoreError, TransferError: Error }
+
+variants! { PeerAddress { Address(SocketAddr) } }
+const _: fn(String, u16) -> PeerAddress = |host, port| PeerAddress::Name { host, port };
+const _: usize = MAX_DATAGRAM;
+const _: fn(&Config, Duration) -> TimingDigest = TimingDigest::new;
+const _: &str = DropReason::ALL[0].name();
+const _: [DropReason; 13] = {
+    use DropReason::*;
+    [
+        Malformed,
+        Version,
+        Unsealed,
+        Sealed,
+        OtherCluster,
+        OtherNode,
+        UnknownPeer,
+        UnknownKey,
+        Unauthentic,
+        OtherVoters,
+        OtherTiming,
+        ClonedId,
+        ImplausibleTerm,
+    ]
+};
+
+traits! { DropReason, PeerAddress, PeerAddressError, TimingDigest: Clone + Eq + UnwindSafe + RefUnwindSafe }
+traits! { DropReason: Copy + Ord + Hash + Display }
+traits! { PeerAddress: Display + From<SocketAddr> + FromStr<Err = PeerAddressError> }
+traits! { PeerAddressError: Error }
+traits! { TimingDigest: Copy + Hash + Serialize + DeserializeOwned }
