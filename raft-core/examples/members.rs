@@ -2,6 +2,7 @@
 //! longer has the first entries.
 //!
 //! `cargo run -p raft-core --example members`
+#![allow(clippy::disallowed_methods)]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
