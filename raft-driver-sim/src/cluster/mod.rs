@@ -44,3 +44,6 @@ pub use ledger::{Ledger, Receipt, Write};
 pub use members::Cluster;
 pub use setup::Setup;
 pub use transport::address;
+
+pub(crate) use members::{hash, image_of};
+pub(crate) use transport::Agenda;

@@ -17,7 +17,9 @@
 //!
 //! The lab numbers entries. These tests number commands, because a leader begins its term with an entry that has none.
 //!
-//! The clients of Lab 4 are [sessions](raft_replica::Session) on the same network. They wait for 15 ms between two operations, so
+//! The servers of Lab 4 are [whole members](crate::cluster). Their entries travel in ordered channels, where a loss is a delay. A log
+//! may exceed the lab's 8,000 bytes once the snapshot has more than 2,000, because a member compacts at twice that size.
+//! The clients are [sessions](raft_replica::Session) on the same network. They wait for 15 ms between two operations, so
 //! that they run about as many as in the lab's sample output.
 //!
 //! As in the lab, RPCs are sent requests, and bytes are those of sent requests and delivered responses, encoded by
@@ -107,7 +109,7 @@ pub struct Lab {
     pub network: Network,
     /// The protocol. Default: [`Protocol::Standard`].
     pub protocol: Protocol,
-    /// Whether heartbeats and votes postpone elections. Default: they do.
+    /// Whether heartbeats and votes postpone elections. Default: they do. In Lab 4 they always do.
     pub postponing: bool,
 }
 
@@ -124,7 +126,7 @@ impl Default for Lab {
 impl Lab {
     /// Runs a test.
     pub fn run(&self, test: Test, seed: u64) -> Outcome {
-        self.run_observed(test, seed, ()).0
+        suite::run_unobserved(self, test, seed)
     }
 
     /// Runs a test with an observer, and returns both.

@@ -6,15 +6,18 @@ use std::rc::Rc;
 
 use raft_core::NodeId;
 
-use super::clerks::{Script, Servers, Service};
-use super::harness::Harness;
-use super::store::{Command, check};
-use super::{ELECTION, HEARTBEAT, Network, Test};
-use crate::random::Random;
+use super::clerks::{Script, Service};
+use super::store::{Command, Store, check};
+use super::{ELECTION, HEARTBEAT, Lab, Network, Outcome, Test};
+use crate::cluster::{Cluster, Crash, Setup, hash, image_of};
+use crate::random::{Random, Stream};
+use crate::time::Time;
 use crate::world::Observer;
 
 /// The `maxraftstate` of the tests with snapshots, in bytes. A log may be eight times as long.
 const LOG_STATE: usize = 1_000;
+/// After how many entries the servers compare their states.
+const COMPARE_EVERY: u64 = 100;
 /// The largest snapshot of [`Test::SnapshotSize`].
 const SNAPSHOT: usize = 500;
 /// The number of operations of the speed tests, and how many the lab wants in a heartbeat interval.
@@ -33,18 +36,78 @@ enum Trouble {
     RandomKeys,
 }
 
-pub(super) fn run<O: Observer>(test: Test, lab: &mut Harness<(Servers, O)>) -> Result<(), String> {
+pub(super) fn run(
+    lab: &Lab,
+    test: Test,
+    seed: u64,
+    observer: Option<&mut dyn Observer>,
+) -> Outcome {
+    let mut setup = Setup {
+        founders: test.peers(),
+        spares: 0,
+        options: lab.settings(test, seed).options,
+        // The lab's disk is memory.
+        jobs: Duration::ZERO..=Duration::ZERO,
+        ..Setup::default()
+    };
+    if test.function().ends_with("4B") {
+        setup.limits.log = 4 * LOG_STATE as u64;
+    }
+    let mut cluster = Cluster::new(
+        &setup,
+        seed,
+        |_| Store::default(),
+        observer.map(|it| it as _),
+    )
+    .expect("the lab's setup is valid");
+    cluster.compare_by(|replica| {
+        Ok(if replica.applied().index.0 % COMPARE_EVERY == 0 {
+            hash(&image_of(replica)?)
+        } else {
+            0
+        })
+    });
+    let mut service = Service::new(cluster, Random::new(seed, Stream::Script));
+    service.set_network(lab.network);
+    let failure = steps(test, &mut service).err();
+    let Service {
+        cluster,
+        history,
+        leaders_lost,
+        ..
+    } = service;
+    let counts = cluster.node_ids().map(|id| cluster.counts(id));
+    let terms = cluster
+        .node_ids()
+        .filter_map(|id| Some(cluster.view(id)?.term.0))
+        .max()
+        .unwrap_or_default();
+    Outcome {
+        test,
+        seed,
+        commits: history.len() as u64,
+        failure: failure.or_else(|| check(history).err()),
+        time: cluster.now().since(Time::default()),
+        peers: test.peers(),
+        rpcs: counts.clone().map(|it| it.requests).sum(),
+        bytes: counts.map(|it| it.bytes).sum(),
+        terms,
+        leaders_lost,
+        excess_terms: terms.saturating_sub(1 + leaders_lost),
+        to_leader: Vec::new(),
+    }
+}
+
+fn steps(test: Test, service: &mut Service<'_>) -> Result<(), String> {
     use Trouble::{Crashes, Partitions, RandomKeys, Unreliable};
 
-    let mut service = Service::new(lab);
-    service.snapshots = test.function().ends_with("4B");
     let all = [Unreliable, Crashes, Partitions, RandomKeys];
     let (clients, troubles): (u64, &[Trouble]) = match test {
-        Test::Speed | Test::SnapshotSpeed => return speed(&mut service),
-        Test::UnreliableOneKey => return one_key(&mut service),
-        Test::OnePartition => return one_partition(&mut service),
-        Test::SnapshotRpc => return snapshot_rpc(&mut service),
-        Test::SnapshotSize => return snapshot_size(&mut service),
+        Test::Speed | Test::SnapshotSpeed => return speed(service),
+        Test::UnreliableOneKey => return one_key(service),
+        Test::OnePartition => return one_partition(service),
+        Test::SnapshotRpc => return snapshot_rpc(service),
+        Test::SnapshotSize => return snapshot_size(service),
         Test::Concurrent => (5, &[]),
         Test::Unreliable | Test::SnapshotUnreliable => (5, &[Unreliable]),
         Test::ManyPartitionsOneClient => (1, &[Partitions]),
@@ -64,21 +127,17 @@ pub(super) fn run<O: Observer>(test: Test, lab: &mut Harness<(Servers, O)>) -> R
         // `Test::Basic`. The other tests are those of Lab 3.
         _ => (1, &[]),
     };
-    generic(&mut service, clients, troubles)
+    generic(service, clients, troubles)
 }
 
 /// `GenericTest`: clients append to values and read them for five seconds, three times.
-fn generic<O: Observer>(
-    service: &mut Service<'_, O>,
-    clients: u64,
-    troubles: &[Trouble],
-) -> Result<(), String> {
+fn generic(service: &mut Service<'_>, clients: u64, troubles: &[Trouble]) -> Result<(), String> {
     let has = |trouble| troubles.contains(&trouble);
     if has(Trouble::Unreliable) {
-        service.lab.set_network(Network::Unreliable);
+        service.set_network(Network::Unreliable);
     }
     service.pause = PAUSE;
-    let servers: Vec<NodeId> = service.lab.world.node_ids().collect();
+    let servers: Vec<NodeId> = service.cluster.node_ids().collect();
     let reader = service.clerk(servers.clone());
     for _ in 0..3 {
         let stops = Rc::new(Cell::new(false));
@@ -96,11 +155,14 @@ fn generic<O: Observer>(
         if has(Trouble::Partitions) {
             service.sleep(Duration::from_secs(1))?;
             for _ in 0..5 {
-                let halves = service.lab.draw();
-                let half = |which| servers.iter().filter(move |it| halves >> it.0 & 1 == which);
-                let [a, b] = [0, 1].map(|which| half(which).copied().collect::<Vec<_>>());
-                service.lab.world.partition(&[&a, &b]);
-                let more = service.lab.random.below(200);
+                let halves = service.random.below(u64::MAX);
+                let half: Vec<_> = servers
+                    .iter()
+                    .copied()
+                    .filter(|it| halves >> it.0 & 1 == 0)
+                    .collect();
+                service.cluster.partition(&half);
+                let more = service.random.below(200);
                 service.sleep(ELECTION + Duration::from_millis(more))?;
             }
         } else {
@@ -108,15 +170,18 @@ fn generic<O: Observer>(
         }
         stops.set(true);
         if has(Trouble::Partitions) {
-            service.lab.world.heal_all();
+            service.cluster.partition(&[]);
             service.sleep(ELECTION)?;
         }
         if has(Trouble::Crashes) {
-            servers.iter().for_each(|server| service.shut_down(*server));
+            service.leaders_lost += u64::from(service.cluster.leader().is_some());
+            servers
+                .iter()
+                .for_each(|server| service.cluster.crash(*server, Crash::PowerCut));
             service.sleep(ELECTION)?;
             servers
                 .iter()
-                .for_each(|server| service.lab.revive(*server));
+                .for_each(|server| service.cluster.start(*server));
         }
         service.wait_for(&clerks, super::suite::LIMIT)?;
         for (number, count) in counts.iter().enumerate() {
@@ -127,7 +192,7 @@ fn generic<O: Observer>(
         }
         check_log_size(service)?;
     }
-    check(service.take_history())
+    Ok(())
 }
 
 /// What a client appends. The value has it once.
@@ -193,16 +258,32 @@ fn check_appends(value: &str, client: u64, count: u64) -> Result<(), String> {
     Ok(())
 }
 
-fn check_log_size<O: Observer>(service: &mut Service<'_, O>) -> Result<(), String> {
-    let size = service.log_size();
-    if service.snapshots && size > 8 * LOG_STATE {
-        return Err(format!("logs were not trimmed ({size} > 8*{LOG_STATE})"));
+/// A member lets its log grow to twice the size of its snapshot, so that it does not write a large state over and over. The lab's
+/// limit applies to the rest.
+fn check_log_size(service: &Service<'_>) -> Result<(), String> {
+    let cluster = &service.cluster;
+    for server in cluster.node_ids() {
+        let member = cluster.member(server).ok_or("a server is down")?.member();
+        let snapshot = cluster
+            .disk(server)
+            .files("snapshots/")
+            .iter()
+            .map(|(_, length)| *length)
+            .max();
+        let limits = member.settings().limits;
+        let (size, limit) = (
+            member.memory() as u64,
+            limits.log + limits.log_after(snapshot.unwrap_or(0)),
+        );
+        if size > limit {
+            return Err(format!("logs were not trimmed ({size} > {limit})"));
+        }
     }
     Ok(())
 }
 
-fn check_value<O: Observer>(
-    service: &mut Service<'_, O>,
+fn check_value(
+    service: &mut Service<'_>,
     clerk: usize,
     key: impl ToString,
     value: &str,
@@ -217,14 +298,14 @@ fn check_value<O: Observer>(
 }
 
 /// `GenericTestSpeed`: one client's operations are faster than heartbeats.
-fn speed<O: Observer>(service: &mut Service<'_, O>) -> Result<(), String> {
-    let clerk = service.clerk(service.lab.world.node_ids());
+fn speed(service: &mut Service<'_>) -> Result<(), String> {
+    let clerk = service.clerk(service.cluster.node_ids());
     service.call(clerk, Command::get("x"))?;
-    let start = service.lab.world.now();
+    let start = service.cluster.now();
     for number in 0..u64::from(OPERATIONS) {
         service.call(clerk, Command::append("x", piece(0, number)))?;
     }
-    let each = service.lab.world.now().since(start) / OPERATIONS;
+    let each = service.cluster.now().since(start) / OPERATIONS;
     let value = service.call(clerk, Command::get("x"))?;
     check_appends(&value, 0, OPERATIONS.into())?;
     if each > HEARTBEAT / PER_HEARTBEAT {
@@ -234,9 +315,9 @@ fn speed<O: Observer>(service: &mut Service<'_, O>) -> Result<(), String> {
 }
 
 /// Five clients append to one key.
-fn one_key<O: Observer>(service: &mut Service<'_, O>) -> Result<(), String> {
-    service.lab.set_network(Network::Unreliable);
-    let clerk = service.clerk(service.lab.world.node_ids());
+fn one_key(service: &mut Service<'_>) -> Result<(), String> {
+    service.set_network(Network::Unreliable);
+    let clerk = service.clerk(service.cluster.node_ids());
     service.call(clerk, Command::put("k", ""))?;
     let mut clerks = Vec::new();
     for client in 0..5 {
@@ -253,14 +334,14 @@ fn one_key<O: Observer>(service: &mut Service<'_, O>) -> Result<(), String> {
 }
 
 /// The leader is in the minority, where no operation completes until the network is whole again.
-fn one_partition<O: Observer>(service: &mut Service<'_, O>) -> Result<(), String> {
-    let servers: Vec<NodeId> = service.lab.world.node_ids().collect();
+fn one_partition(service: &mut Service<'_>) -> Result<(), String> {
+    let servers: Vec<NodeId> = service.cluster.node_ids().collect();
     let clerk = service.clerk(servers.clone());
     service.call(clerk, Command::put(1, 13))?;
-    let (leader, _) = service.lab.world.leader().ok_or("no leader")?;
-    let next = |places| service.lab.next(leader, places);
+    let leader = service.cluster.leader().ok_or("no leader")?;
+    let next = |places| NodeId((leader.0 + places) % servers.len() as u64);
     let (majority, minority) = ([1, 2, 3].map(next), [leader, next(4)]);
-    service.lab.world.partition(&[&majority, &minority]);
+    service.cluster.partition(&minority);
     let in_majority = service.clerk(majority);
     let in_minority = [(); 2].map(|()| service.clerk(minority));
     service.call(in_majority, Command::put(1, 14))?;
@@ -276,7 +357,7 @@ fn one_partition<O: Observer>(service: &mut Service<'_, O>) -> Result<(), String
     service.call(in_majority, Command::put(1, 16))?;
     check_value(service, in_majority, 1, "16")?;
 
-    service.lab.world.heal_all();
+    service.cluster.partition(&[]);
     for clerk in in_minority {
         service.connect_clerk(clerk, servers.clone());
     }
@@ -286,13 +367,13 @@ fn one_partition<O: Observer>(service: &mut Service<'_, O>) -> Result<(), String
 }
 
 /// A server that falls behind loads a snapshot.
-fn snapshot_rpc<O: Observer>(service: &mut Service<'_, O>) -> Result<(), String> {
+fn snapshot_rpc(service: &mut Service<'_>) -> Result<(), String> {
     let [a, b, c] = [0, 1, 2].map(NodeId);
     let clerk = service.clerk([a, b, c]);
     service.call(clerk, Command::put("a", "A"))?;
     check_value(service, clerk, "a", "A")?;
 
-    service.lab.world.partition(&[&[a, b], &[c]]);
+    service.cluster.partition(&[c]);
     let first = service.clerk([a, b]);
     for number in 0..50 {
         service.call(first, Command::put(number, number))?;
@@ -301,7 +382,7 @@ fn snapshot_rpc<O: Observer>(service: &mut Service<'_, O>) -> Result<(), String>
     service.call(first, Command::put("b", "B"))?;
     check_log_size(service)?;
 
-    service.lab.world.partition(&[&[a, c], &[b]]);
+    service.cluster.partition(&[b]);
     let second = service.clerk([a, c]);
     service.call(second, Command::put("c", "C"))?;
     service.call(second, Command::put("d", "D"))?;
@@ -309,7 +390,7 @@ fn snapshot_rpc<O: Observer>(service: &mut Service<'_, O>) -> Result<(), String>
         check_value(service, second, key, value)?;
     }
 
-    service.lab.world.heal_all();
+    service.cluster.partition(&[]);
     service.call(clerk, Command::put("e", "E"))?;
     for (key, value) in [("c", "C"), ("e", "E"), ("1", "1")] {
         check_value(service, clerk, key, value)?;
@@ -317,8 +398,8 @@ fn snapshot_rpc<O: Observer>(service: &mut Service<'_, O>) -> Result<(), String>
     Ok(())
 }
 
-fn snapshot_size<O: Observer>(service: &mut Service<'_, O>) -> Result<(), String> {
-    let clerk = service.clerk(service.lab.world.node_ids());
+fn snapshot_size(service: &mut Service<'_>) -> Result<(), String> {
+    let clerk = service.clerk(service.cluster.node_ids());
     for _ in 0..200 {
         for value in ["0", "1"] {
             service.call(clerk, Command::put("x", value))?;
@@ -326,8 +407,9 @@ fn snapshot_size<O: Observer>(service: &mut Service<'_, O>) -> Result<(), String
         }
     }
     check_log_size(service)?;
-    for server in service.lab.world.node_ids() {
-        let size = service.servers().image(server)?.len();
+    for server in service.cluster.node_ids() {
+        let member = service.cluster.member(server).ok_or("a server is down")?;
+        let size = image_of(member.machine().replica())?.len();
         if size > SNAPSHOT {
             return Err(format!("snapshot too large ({size} > {SNAPSHOT})"));
         }

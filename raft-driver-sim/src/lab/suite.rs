@@ -2,10 +2,8 @@
 
 use core::time::Duration;
 
-use super::clerks::Servers;
 use super::harness::Harness;
 use super::recorder::Recorder;
-use super::store::Store;
 use super::{
     Lab, Network, Outcome, Part, Test, agreement, elections, persistence, service, snapshots,
 };
@@ -15,32 +13,38 @@ use crate::world::{Observer, World};
 /// The lab's time limit of a test.
 pub(super) const LIMIT: Duration = Duration::from_secs(120);
 
-/// After how many entries the servers of Lab 4 compare their states.
-const IMAGE_EVERY: u64 = 100;
-
-pub(super) fn run<O: Observer>(lab: &Lab, test: Test, seed: u64, observer: O) -> (Outcome, O) {
-    if test.part() != Part::Service {
-        return run_steps(lab, test, seed, observer, steps);
-    }
-    let servers = Servers::new(&|()| Store::default(), test.peers(), IMAGE_EVERY);
-    let (outcome, (_, observer)) = run_steps(lab, test, seed, (servers, observer), service::run);
-    (outcome, observer)
+pub(super) fn run<O: Observer>(lab: &Lab, test: Test, seed: u64, mut observer: O) -> (Outcome, O) {
+    let (outcome, observer) = match test.part() {
+        Part::Service => (service::run(lab, test, seed, Some(&mut observer)), observer),
+        _ => run_cores(lab, test, seed, observer),
+    };
+    (in_time(outcome), observer)
 }
 
-fn run_steps<O: Observer>(
-    lab: &Lab,
-    test: Test,
-    seed: u64,
-    observer: O,
-    steps: fn(Test, &mut Harness<O>) -> Result<(), String>,
-) -> (Outcome, O) {
+/// Members run faster if they make no trace.
+pub(super) fn run_unobserved(lab: &Lab, test: Test, seed: u64) -> Outcome {
+    match test.part() {
+        Part::Service => in_time(service::run(lab, test, seed, None)),
+        _ => run(lab, test, seed, ()).0,
+    }
+}
+
+fn in_time(mut outcome: Outcome) -> Outcome {
+    if outcome.time > LIMIT {
+        outcome
+            .failure
+            .get_or_insert(format!("the test took longer than {LIMIT:?}"));
+    }
+    outcome
+}
+
+fn run_cores<O: Observer>(lab: &Lab, test: Test, seed: u64, observer: O) -> (Outcome, O) {
     let settings = lab.settings(test, seed);
     let world = World::observed(&settings, seed, (Recorder::default(), observer))
         .expect("the lab's setting is valid");
     let mut harness = Harness::new(world, lab.network_of(test));
     let ended = steps(test, &mut harness);
     let time = harness.world.now().since(Time::default());
-    let late = (time > LIMIT).then(|| format!("the test took longer than {LIMIT:?}"));
     let terms = harness.world.highest_term().0;
     let outcome = Outcome {
         test,
@@ -48,7 +52,7 @@ fn run_steps<O: Observer>(
         rpcs: harness.rpcs(),
         bytes: harness.bytes(),
         commits: harness.applied().len() as u64,
-        failure: ended.err().or(harness.failure).or(late),
+        failure: ended.err().or(harness.failure),
         time,
         peers: test.peers(),
         terms,

@@ -1,0 +1,292 @@
+//! Tests the state machine of a user under faults: see [`check`].
+
+use core::fmt;
+use core::ops::Range;
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use raft_core::NodeId;
+use raft_replica::member::Lane;
+use raft_replica::{CommandError, Outcome, Refusal, Replica, SessionId, Storage, Ticket};
+use serde::Serialize;
+
+use crate::cluster::{Cluster, Crash, Hosts, Moment, Setup, hash, image_of};
+use crate::random::{Chance, Random, Stream};
+use crate::time::Time;
+use crate::timeline::{Recorder, Recording};
+use crate::world::Observer;
+
+/// The time between two commands.
+const TURN: Duration = Duration::from_millis(50);
+/// How many turns have commands and faults, and how many more the last answers may take.
+const TURNS: u32 = 400;
+const QUIET_TURNS: u32 = 2_000;
+
+/// Runs a state machine on [simulated clusters](crate::cluster) of real members, one for each seed, while nodes crash, disks lose
+/// writes and the network loses, repeats and reorders messages. It checks that
+///
+/// - the state is the same on all nodes after the same entry, byte for byte;
+/// - each command reads back equal, and so does an image of the state with its answers;
+/// - each command runs once and gets one answer, however often it is repeated;
+/// - the history is linearizable: a command that began after another was answered runs after it.
+///
+/// `command` makes a random command. A state machine that breaks these rules usually reads a clock, a random generator or the order
+/// of a `HashMap`:
+///
+/// ```
+/// use std::collections::HashMap;
+/// use raft_driver_sim::check;
+/// use raft_driver_sim::timeline::Timeline;
+/// use raft_replica::{At, StateMachine};
+/// use serde::{Deserialize, Serialize};
+///
+/// /// The latest visitors. It forgets the "first" one of a map without an order.
+/// #[derive(Clone, Default, Serialize, Deserialize)]
+/// struct Latest(HashMap<u64, ()>);
+///
+/// impl StateMachine for Latest {
+///     type Command = u64;
+///     type Answer = usize;
+///
+///     fn apply(&mut self, visitor: u64, _: &At) -> usize {
+///         self.0.insert(visitor, ());
+///         if self.0.len() > 3 {
+///             let first = self.0.keys().next().copied();
+///             self.0.remove(&first.unwrap_or_default());
+///         }
+///         self.0.len()
+///     }
+/// }
+///
+/// let failure = check(Latest::default(), |random| random.below(100), 0..10).unwrap_err();
+/// assert!(failure.to_string().contains("differ"), "{failure}");
+/// // A page to walk through the run in a browser:
+/// let page = Timeline::new(&failure.recording).page();
+/// # let directory = std::env::temp_dir();
+/// std::fs::write(directory.join("failure.html"), page)?;
+/// # Ok::<(), std::io::Error>(())
+/// ```
+///
+/// # Errors
+///
+/// The first [`CheckFailure`]. The same seed gives the same run.
+pub fn check<S: Storage + Clone>(
+    initial: S,
+    command: impl Fn(&mut Random) -> S::Command,
+    seeds: Range<u64>,
+) -> Result<(), CheckFailure> {
+    check_on_disk(|(): &mut ()| initial.clone(), command, seeds)
+}
+
+/// [`check`] for a state machine that keeps itself on disk.
+///
+/// `D` is the disk of a node, such as a temporary directory. Each run begins with empty ones. `open` starts the state machine from its disk,
+/// also after a crash. Nodes save at any entry and crash at any other, so a crash may come between any two steps. The state must then be the
+/// one that was [saved](Storage::save) last.
+///
+/// # Errors
+///
+/// The first [`CheckFailure`].
+pub fn check_on_disk<D: Default, S: Storage>(
+    open: impl Fn(&mut D) -> S,
+    command: impl Fn(&mut Random) -> S::Command,
+    seeds: Range<u64>,
+) -> Result<(), CheckFailure> {
+    for seed in seeds {
+        let Err((explanation, end)) = run(&open, &command, seed, None) else {
+            continue;
+        };
+        let mut recorder = Recorder::default();
+        let again = run(&open, &command, seed, Some(&mut recorder));
+        // A state machine that draws random numbers may fail in another way, or not at all.
+        let (explanation, end) = again.err().unwrap_or((explanation, end));
+        let mut recording = recorder.finish(setup(seed).header(seed), end);
+        recording.header.failure = Some(explanation.clone());
+        return Err(CheckFailure {
+            seed,
+            explanation,
+            recording: Box::new(recording),
+        });
+    }
+    Ok(())
+}
+
+/// A run in which a state machine broke a rule.
+#[derive(Clone)]
+pub struct CheckFailure {
+    /// The seed of the run.
+    pub seed: u64,
+    /// The broken rule.
+    pub explanation: String,
+    /// Everything that happened, for a [timeline](crate::timeline).
+    pub recording: Box<Recording>,
+}
+
+impl fmt::Display for CheckFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} (seed {})", self.explanation, self.seed)
+    }
+}
+
+/// For `unwrap`: the text, because the recording has megabytes.
+impl fmt::Debug for CheckFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl std::error::Error for CheckFailure {}
+
+fn setup(seed: u64) -> Setup {
+    let mut setup = Setup {
+        founders: [3, 3, 5][seed as usize % 3],
+        spares: 0,
+        ..Setup::default()
+    };
+    setup.network = setup
+        .network
+        .with_loss(Chance::percent(3))
+        .with_duplication(Chance::percent(3));
+    setup.options.heartbeat_interval = setup.options.election_timeout / 4;
+    // A snapshot after a few dozen entries.
+    setup.limits.log = 4_096;
+    setup
+}
+
+fn run<D: Default, S: Storage>(
+    open: &dyn Fn(&mut D) -> S,
+    command: &dyn Fn(&mut Random) -> S::Command,
+    seed: u64,
+    observer: Option<&mut dyn Observer>,
+) -> Result<(), (String, Time)> {
+    let (mut disks, mut seen) = (BTreeMap::<NodeId, D>::new(), BTreeSet::new());
+    let start = |node| open(disks.entry(node).or_default());
+    let mut cluster =
+        Cluster::new(&setup(seed), seed, start, observer.map(|it| it as _)).expect("a valid setup");
+    cluster.compare_by(|replica| {
+        let (index, image) = (replica.applied().index, image_of(replica)?);
+        if seen.insert(index) {
+            read_back(open(&mut D::default()), &image)
+                .map_err(|error| format!("an image of the state after entry {index} {error}"))?;
+        }
+        Ok(hash(&image))
+    });
+    drive(&mut cluster, command, Random::new(seed, Stream::Script))
+        .map_err(|explanation| (explanation, cluster.now()))
+}
+
+fn read_back<S: Storage>(empty: S, image: &[u8]) -> Result<(), String> {
+    let restored = Replica::open(empty).and_then(|mut other| other.restore(image).map(|()| other));
+    if image_of(&restored.map_err(|error| format!("does not read back: {error}"))?)? == image {
+        return Ok(());
+    }
+    Err("reads back differently: does it skip a field, or hold a HashMap? Its order changes, that of a BTreeMap does not".to_owned())
+}
+
+fn drive<S: Storage>(
+    cluster: &mut Cluster<'_, S>,
+    command: &dyn Fn(&mut Random) -> S::Command,
+    mut random: Random,
+) -> Result<(), String> {
+    let (mut history, nodes) = (History::default(), cluster.node_ids().count() as u64);
+    for turn in 0..TURNS + QUIET_TURNS {
+        let until = cluster.now() + TURN;
+        while let Some(node) = cluster.step(until).map_err(|failure| failure.explanation)? {
+            for outcome in cluster.outcomes() {
+                if let Outcome::Answered {
+                    session,
+                    number,
+                    answer,
+                } = outcome
+                {
+                    history.ran((*session, *number), encode(answer)?)?;
+                }
+            }
+            while let Some((ticket, answer)) = cluster.next_answer(node) {
+                history.answered(
+                    (node, ticket),
+                    &encode(&answer.map_err(|error| error.to_string())?)?,
+                )?;
+            }
+        }
+        let node = NodeId(random.below(nodes));
+        if turn < TURNS {
+            match cluster.propose(node, &command(&mut random)) {
+                Ok(ticket) => {
+                    _ = history
+                        .waiting
+                        .insert((node, ticket), history.answers.len())
+                }
+                Err(Refusal::Stopped | Refusal::Busy) => {}
+                Err(refusal) => return Err(CommandError::Refused(refusal).to_string()),
+            }
+            disturb(cluster, node, &mut random);
+        } else if history.waiting.is_empty() {
+            return Ok(());
+        }
+        // Callers die with their process.
+        history
+            .waiting
+            .retain(|(node, _), _| cluster.view(*node).is_some());
+        if random.below(4) == 0 {
+            cluster.start(node);
+        }
+    }
+    Err(format!("{} commands got no answer", history.waiting.len()))
+}
+
+fn encode(answer: &impl Serialize) -> Result<Vec<u8>, String> {
+    rmp_serde::to_vec_named(answer).map_err(|error| error.to_string())
+}
+
+fn disturb(hosts: &mut Hosts<'_>, node: NodeId, random: &mut Random) {
+    let crash = [Crash::Kill, Crash::PowerCut, Crash::TornPowerCut][random.below(3) as usize];
+    let calls = random.below(6);
+    match random.below(100) {
+        0 => hosts.crash_at(node, Moment::AfterSends(calls), crash),
+        1 => hosts.crash_at(node, Moment::InJob(Lane::Log, calls), crash),
+        2 => hosts.crash_at(node, Moment::InJob(Lane::Apply, calls), crash),
+        3 => hosts.crash_at(node, Moment::InJob(Lane::Image, calls), crash),
+        4..10 => hosts
+            .node_ids()
+            .for_each(|peer| hosts.disconnect(node, peer)),
+        _ => {}
+    }
+}
+
+#[derive(Default)]
+struct History {
+    /// The answers of all commands, in the order in which they ran.
+    answers: Vec<Vec<u8>>,
+    /// The place of each command of a session in that order.
+    places: BTreeMap<(SessionId, u64), usize>,
+    /// How many commands had run when each unanswered one began.
+    waiting: BTreeMap<(NodeId, Ticket), usize>,
+}
+
+impl History {
+    fn ran(&mut self, command: (SessionId, u64), answer: Vec<u8>) -> Result<(), String> {
+        let place = *self.places.entry(command).or_insert(self.answers.len());
+        match self.answers.get(place) {
+            None => self.answers.push(answer),
+            Some(first) if *first == answer => {}
+            Some(_) => {
+                return Err(format!(
+                    "two answers to command {place} differ: between nodes, or because it ran again"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn answered(&mut self, call: (NodeId, Ticket), answer: &[u8]) -> Result<(), String> {
+        let began = self
+            .waiting
+            .remove(&call)
+            .ok_or("a command is answered twice")?;
+        match self.answers[began..].iter().any(|it| it == answer) {
+            true => Ok(()),
+            false => Err("a command has an answer from before it began".to_owned()),
+        }
+    }
+}
