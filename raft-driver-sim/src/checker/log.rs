@@ -6,7 +6,8 @@ use raft_core::{LogIndex, LogPosition, State, Term};
 
 use super::{Checker, Invariant};
 use crate::time::Time;
-use crate::world::Entry;
+
+type Entry = raft_core::Entry<u64>;
 
 /// The number of committed entries that the checker remembers, so that long runs take no more memory.
 const MOST: usize = 1 << 16;

@@ -6,6 +6,7 @@ use raft_core::{
 };
 
 use super::bounds::Bounds;
+use super::ensure::ensure;
 use super::log::Log;
 use crate::checker::{Step, check_alone};
 use crate::settings::Settings;
@@ -225,8 +226,4 @@ impl Disk {
             )
         })
     }
-}
-
-pub(super) fn ensure(holds: bool, explain: impl FnOnce() -> String) -> Result<(), String> {
-    if holds { Ok(()) } else { Err(explain()) }
 }

@@ -3,7 +3,7 @@
 
 use raft_core::{LogIndex, LogPosition, Term};
 
-use super::check::ensure;
+use super::ensure::ensure;
 use super::key::{Key, KeyLog, is_majority};
 use super::outcome::{Claims, Written};
 

@@ -6,7 +6,7 @@
 
 use raft_core::{Message, Round, Term};
 
-use super::check::ensure;
+use super::ensure::ensure;
 use super::key::{Key, is_majority};
 use super::messages::Envelope;
 use super::outcome::Claims;

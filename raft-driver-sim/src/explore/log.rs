@@ -10,7 +10,7 @@ use raft_core::{
 use serde::Serialize;
 
 use super::bounds::Bounds;
-use super::check::ensure;
+use super::ensure::ensure;
 use super::ranges::{covers, is_carried};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]

@@ -26,6 +26,7 @@ mod audit;
 mod bounds;
 mod check;
 mod committed;
+mod ensure;
 mod graph;
 mod history;
 mod key;

@@ -148,7 +148,7 @@ impl<'a> Service<'a> {
     /// Runs a command to its end, and returns the answer.
     pub(super) fn call(&mut self, clerk: usize, command: Command) -> Result<String, String> {
         self.begin(clerk, command);
-        self.wait_for(&[clerk], super::suite::LIMIT)?;
+        self.wait_for(&[clerk], super::LIMIT)?;
         Ok(self.clerks[clerk].answer.clone())
     }
 

@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use super::commands::{Next, One};
-use super::harness::Harness;
+use super::harness::{Beside, Harness};
 use crate::world::Observer;
 
 /// The times in milliseconds between the looks of a churning client.
@@ -21,12 +21,8 @@ pub(super) enum Client {
     },
 }
 
-impl Client {
-    /// The time until its next step. `None` at its end.
-    pub(super) fn step<O: Observer>(
-        &mut self,
-        lab: &mut Harness<O>,
-    ) -> Result<Option<Duration>, String> {
+impl<O: Observer> Beside<O> for Client {
+    fn step(&mut self, lab: &mut Harness<O>) -> Result<Option<Duration>, String> {
         match self {
             Client::One(one) => Ok(match one.step(lab)? {
                 Next::Wait(duration) => Some(duration),

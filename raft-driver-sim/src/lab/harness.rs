@@ -5,7 +5,6 @@ use core::time::Duration;
 use raft_core::{NodeId, Term};
 
 use super::applied::Applied;
-use super::clients::Client;
 use super::recorder::Recorder;
 use super::{ELECTION_TIMEOUT, HEARTBEAT, LEADER_WITHIN, Network};
 use crate::random::{Chance, Random, Stream};
@@ -18,6 +17,12 @@ const LOOKS: usize = 10;
 /// What a test does to a server.
 pub(super) type Change<O> = fn(&mut Harness<O>, NodeId);
 
+/// A client that runs beside a test.
+pub(super) trait Beside<O> {
+    /// The time until its next step. `None` at its end.
+    fn step(&mut self, lab: &mut Harness<O>) -> Result<Option<Duration>, String>;
+}
+
 /// A running test.
 pub(super) struct Harness<O> {
     pub(super) world: World<(Recorder, O)>,
@@ -29,7 +34,7 @@ pub(super) struct Harness<O> {
     pub(super) failure: Option<String>,
     connected: Vec<bool>,
     /// The clients beside the test, each with the time of its next step.
-    clients: Vec<(Time, Client)>,
+    clients: Vec<(Time, Box<dyn Beside<O>>)>,
     /// Tells the churning clients to stop.
     pub(super) stops_clients: bool,
     /// The commands that churning clients saw committed.
@@ -83,8 +88,8 @@ impl<O: Observer> Harness<O> {
     }
 
     /// Runs a client from now on, whenever the test sleeps.
-    pub(super) fn run_beside(&mut self, client: Client) {
-        self.clients.push((self.world.now(), client));
+    pub(super) fn run_beside(&mut self, client: impl Beside<O> + 'static) {
+        self.clients.push((self.world.now(), Box::new(client)));
     }
 
     pub(super) fn wait_for_clients(&mut self) -> Result<(), String> {

@@ -183,7 +183,7 @@ fn generic(service: &mut Service<'_>, clients: u64, troubles: &[Trouble]) -> Res
                 .iter()
                 .for_each(|server| service.cluster.start(*server));
         }
-        service.wait_for(&clerks, super::suite::LIMIT)?;
+        service.wait_for(&clerks, super::LIMIT)?;
         for (number, count) in counts.iter().enumerate() {
             let value = service.call(reader, Command::get(number))?;
             if !has(Trouble::RandomKeys) {
@@ -328,7 +328,7 @@ fn one_key(service: &mut Service<'_>) -> Result<(), String> {
         };
         clerks.push(service.spawn(Box::new(script))?);
     }
-    service.wait_for(&clerks, super::suite::LIMIT)?;
+    service.wait_for(&clerks, super::LIMIT)?;
     let value = service.call(clerk, Command::get("k"))?;
     (0..5).try_for_each(|client| check_appends(&value, client, 10))
 }

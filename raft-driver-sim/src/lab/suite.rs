@@ -1,17 +1,12 @@
 //! Runs a test.
 
-use core::time::Duration;
-
 use super::harness::Harness;
 use super::recorder::Recorder;
 use super::{
-    Lab, Network, Outcome, Part, Test, agreement, elections, persistence, service, snapshots,
+    LIMIT, Lab, Network, Outcome, Part, Test, agreement, elections, persistence, service, snapshots,
 };
 use crate::time::Time;
 use crate::world::{Observer, World};
-
-/// The lab's time limit of a test.
-pub(super) const LIMIT: Duration = Duration::from_secs(120);
 
 pub(super) fn run<O: Observer>(lab: &Lab, test: Test, seed: u64, mut observer: O) -> (Outcome, O) {
     let (outcome, observer) = match test.part() {

@@ -34,7 +34,7 @@ enum Lasting {
     Mute,
     HangingDisk,
     FilledDisk,
-    /// The node is down at first. It returns over a link that cannot carry the load.
+    /// The node is down at first. It returns over a link that carries the load barely, or not at all.
     SlowLink,
 }
 
@@ -53,7 +53,9 @@ pub(super) fn run(run: &mut Run<'_>) -> Result<(), Failure> {
         slow: Vec::new(),
         fetched: (usize::MAX, Vec::new()),
     };
-    calm.begin()?;
+    // The next fault may hit while members catch up.
+    let pause = calm.run.dice.pick(&[0, 0, 1, 2]);
+    calm.choose_minority(pause)?;
     calm.elect()?;
     if calm.run.plan.disks == Disks::TooSmall {
         calm.clear()?;
@@ -61,6 +63,12 @@ pub(super) fn run(run: &mut Run<'_>) -> Result<(), Failure> {
     calm.catch_up()?;
     calm.answer()?;
     calm.change_members()?;
+    if !calm.faulty.is_empty() && calm.run.dice.one_in(2) {
+        // Members that have missed all this are needed at once.
+        calm.choose_minority(0)?;
+        calm.elect()?;
+        calm.catch_up()?;
+    }
     calm.tell_removed()?;
     calm.keep_leader()?;
     if calm.run.dice.one_in(6) && calm.slow.is_empty() {
@@ -105,7 +113,11 @@ impl Calm<'_, '_> {
         self.healthy().iter().all(follows).then_some(leader)
     }
 
-    fn begin(&mut self) -> Result<(), Failure> {
+    /// Ends all faults. After a pause of some election timeouts, other nodes get lasting ones.
+    fn choose_minority(&mut self, pause: u32) -> Result<(), Failure> {
+        let former = std::mem::take(&mut self.faulty);
+        self.slow.clear();
+        self.fetched.0 = usize::MAX;
         let run = &mut *self.run;
         run.note(format!(
             "a calm begins, voters {:?}, change {:?}",
@@ -119,11 +131,13 @@ impl Calm<'_, '_> {
         }
         for &node in &run.operator.removed {
             run.cluster.heal(node);
+            run.cluster.set_bandwidth(node, run.plan.setup.bandwidth);
+            if run.dice.one_in(2) {
+                run.cluster.crash(node, Crash::Kill);
+            }
         }
-        // The next fault may hit while members catch up.
-        let time = run.plan.timeout() * run.dice.pick(&[0, 0, 1, 2]);
-        run.pass(time)?;
-        for _ in 0..run.dice.below(3) {
+        run.pass(run.plan.timeout() * pause)?;
+        for _ in 0..run.dice.below(4) {
             let any = run.dice.pick(&run.operator.voters);
             let leader = run
                 .cluster
@@ -131,6 +145,7 @@ impl Calm<'_, '_> {
                 .filter(|id| run.operator.voters.contains(id));
             let node = leader.filter(|_| run.dice.one_in(2)).unwrap_or(any);
             if !self.faulty.contains(&node)
+                && !former.contains(&node)
                 && run
                     .operator
                     .can_spare(&[&self.faulty[..], &[node]].concat())
@@ -312,7 +327,7 @@ impl Calm<'_, '_> {
         for _ in 0..self
             .run
             .dice
-            .below(3)
+            .below(4)
             .max(self.run.operator.change.is_some().into())
         {
             self.run
@@ -369,23 +384,7 @@ impl Calm<'_, '_> {
         if plan.large > 0 {
             self.call(&Write::pad(plan.large as usize), "a large write")?;
         }
-        let load = self.draw_load();
-        self.run
-            .note(format!("the leader must stay, load {load:?}"));
-        let steps = self.run.dice.pick(&[2, 4, 8, 24]) * if self.slow.is_empty() { 1 } else { 2 };
-        for step in 0..steps {
-            if step == steps / 4 && !plan.takes_back {
-                for &node in &self.slow {
-                    let share = self.run.dice.pick(&[2, 8, 16]) * plan.timeout().as_millis() as u64;
-                    self.run
-                        .cluster
-                        .set_bandwidth(node, plan.rate * 1_000 / share);
-                    self.run.start(node);
-                }
-            }
-            self.run.pass(4 * plan.timeout())?;
-            self.supervise()?;
-        }
+        self.bear_load()?;
         if self.run.dice.one_in(3) {
             self.run.set_load(Load::Light(50));
             let time = self.run.dice.up_to(600 * plan.timeout());
@@ -397,6 +396,53 @@ impl Calm<'_, '_> {
                 format!("{more} elections without a fault"),
             )),
             _ => self.answer(),
+        }
+    }
+
+    /// Lets the clients write, while the slow members return.
+    fn bear_load(&mut self) -> Result<(), Failure> {
+        let (load, plan) = (self.draw_load(), self.run.plan.clone());
+        let percent = self.run.dice.pick(&[6, 12, 50, 115, 115]);
+        self.run.note(format!(
+            "the leader must stay, load {load:?}, slow links carry {percent} %"
+        ));
+        self.run.avoided.clone_from(&self.slow);
+        let fetched = |it: &Self| {
+            it.slow
+                .first()
+                .map_or(0, |id| it.run.cluster.counts(*id).snapshots)
+        };
+        let before = fetched(self);
+        let steps = if self.slow.is_empty() {
+            self.run.dice.pick(&[1, 2, 4, 16])
+        } else {
+            self.run.dice.pick(&[8, 40])
+        };
+        for step in 0..steps {
+            if step == steps / 4 && !plan.takes_back {
+                for &node in &self.slow {
+                    self.run.cluster.set_bandwidth(
+                        node,
+                        plan.rate * 10 * percent / plan.timeout().as_millis() as u64,
+                    );
+                    self.run.start(node);
+                }
+            }
+            self.run.pass(4 * plan.timeout())?;
+            self.supervise()?;
+        }
+        self.run.avoided.clear();
+        match fetched(self) - before {
+            count if count > SNAPSHOTS && percent > 100 && plan.has_even_load() => {
+                Err(self.run.cluster.broken(
+                    Promise::FewSnapshots,
+                    format!(
+                        "node {} has fetched {count} snapshots over a link that carries the load",
+                        self.slow[0]
+                    ),
+                ))
+            }
+            _ => Ok(()),
         }
     }
 
@@ -470,6 +516,7 @@ fn afflict(run: &mut Run<'_>, node: NodeId) -> Lasting {
         Mute,
         HangingDisk,
         FilledDisk,
+        SlowLink,
         SlowLink,
     ]);
     run.note_fault(&fault, node);

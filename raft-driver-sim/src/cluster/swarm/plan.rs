@@ -124,6 +124,11 @@ impl Plan {
         self.keys * (self.value + 8)
     }
 
+    /// Whether the log between two snapshots evens out the bursts of the load, and heartbeats take little of a link.
+    pub(super) fn has_even_load(&self) -> bool {
+        self.disks == Disks::Ample && self.keys >= 32 && self.rate >= 4_096
+    }
+
     pub(super) fn capacity(&self) -> u64 {
         let segment = self.setup.limits.segment();
         match self.disks {

@@ -30,6 +30,8 @@ pub(super) struct Run<'a> {
     pub(super) clients: Clients,
     pub(super) operator: Operator,
     pub(super) notes: Vec<(u64, String)>,
+    /// The members that get no load.
+    pub(super) avoided: Vec<NodeId>,
     load: Load,
     /// The load takes none of a fuzzer's choices.
     load_dice: Dice,
@@ -64,6 +66,7 @@ impl<'a> Run<'a> {
             plan,
             dice,
             clients: Clients::default(),
+            avoided: Vec::new(),
             load: Load::None,
             load_dice: Dice::new(!seed, None),
             next_command: Time::default(),
@@ -140,7 +143,8 @@ impl<'a> Run<'a> {
     }
 
     fn send_command(&mut self) {
-        let (dice, plan, members) = (&mut self.load_dice, &self.plan, self.operator.members());
+        let (dice, plan, mut members) = (&mut self.load_dice, &self.plan, self.operator.members());
+        members.retain(|id| !self.avoided.contains(id));
         let (write, pause) = if let Load::Light(timeouts) = self.load {
             (Write::pad(0), plan.timeout() * timeouts)
         } else {
