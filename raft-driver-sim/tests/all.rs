@@ -8,6 +8,7 @@ mod input;
 mod kv;
 mod lab;
 mod log;
+mod members;
 mod pictures;
 mod readme;
 mod released;

@@ -13,6 +13,7 @@
 mod calm;
 mod clients;
 mod dice;
+mod majority;
 mod operator;
 mod plan;
 mod run;

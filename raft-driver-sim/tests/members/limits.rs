@@ -1,0 +1,121 @@
+//! Full disks and slow links are no dead end.
+
+use std::error::Error;
+use std::time::Duration;
+
+use raft_core::NodeId;
+use raft_driver_sim::Conditions;
+use raft_driver_sim::cluster::{Cluster, Crash, Ledger, Setup, Write};
+use raft_replica::{CommandError, Refusal};
+
+type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
+
+const SECOND: Duration = Duration::from_secs(1);
+const WITHIN: Duration = Duration::from_secs(10);
+const SEGMENT: u64 = 32_000;
+const DISK: u64 = 200_000;
+const VALUE: usize = 2_500;
+
+fn setup() -> Setup {
+    let mut setup = Setup::default();
+    setup.spares = 0;
+    setup.options.heartbeat_interval = setup.options.election_timeout / 4;
+    setup
+}
+
+/// Three members and their leader. Followers get a small disk first.
+fn with_small_disks(count: u64) -> Result<(Cluster<'static, Ledger>, NodeId)> {
+    let mut setup = setup();
+    setup.limits.log = SEGMENT;
+    let mut cluster = Ledger::cluster(&setup, count)?;
+    let leader = cluster.elect(WITHIN)?;
+    for place in 1..=count {
+        cluster
+            .disk(NodeId((leader.0 + place) % 3))
+            .set_capacity(DISK);
+    }
+    cluster.run_for(2 * SECOND)?;
+    Ok((cluster, leader))
+}
+
+/// Stores more than a small disk holds, and returns whether a value was refused for that reason.
+fn overfill(cluster: &mut Cluster<'_, Ledger>, node: NodeId) -> Result<bool> {
+    for key in 0..DISK / VALUE as u64 {
+        if cluster.call(node, &Write::put(key, VALUE), SECOND / 2)?
+            == Err(CommandError::Refused(Refusal::Full))
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn a_deletion_frees_all_disks(cluster: &mut Cluster<'_, Ledger>, node: NodeId) -> Result {
+    cluster.call(node, &Write::clear(), WITHIN)??;
+    cluster.run_for(10 * SECOND)?;
+    for node in cluster.node_ids() {
+        let disk = cluster.disk(node);
+        assert!(
+            disk.used() <= 2 * SEGMENT,
+            "node {node}: {:?}",
+            disk.files("")
+        );
+        cluster.call(node, &Write::put(0, VALUE), WITHIN)??;
+        assert_eq!(cluster.read(node, WITHIN)?.bytes(), VALUE);
+    }
+    Ok(())
+}
+
+#[test]
+fn the_log_does_not_fill_disks_that_hold_the_state() -> Result {
+    let (mut cluster, leader) = with_small_disks(3)?;
+    for number in 0..2 * DISK / VALUE as u64 {
+        cluster.call(leader, &Write::put(number % 20, VALUE), WITHIN)??;
+    }
+    assert_eq!(cluster.leaders().len(), 1);
+    Ok(())
+}
+
+#[test]
+fn members_with_full_disks_restart_serve_reads_and_take_a_deletion() -> Result {
+    let (mut cluster, leader) = with_small_disks(3)?;
+    assert!(overfill(&mut cluster, leader)?);
+    let stored = cluster.read(leader, WITHIN)?.bytes();
+    assert!(stored as u64 > DISK / 3, "{stored}");
+    for node in cluster.node_ids() {
+        cluster.crash(node, Crash::PowerCut);
+        cluster.start(node);
+    }
+    for node in cluster.node_ids() {
+        assert_eq!(cluster.read(node, WITHIN)?.bytes(), stored);
+    }
+    a_deletion_frees_all_disks(&mut cluster, leader)
+}
+
+#[test]
+fn one_full_follower_stops_no_write_and_returns_after_a_deletion() -> Result {
+    let (mut cluster, leader) = with_small_disks(1)?;
+    assert!(!overfill(&mut cluster, leader)?);
+    assert_eq!(cluster.read(leader, WITHIN)?.bytes() as u64, DISK);
+    a_deletion_frees_all_disks(&mut cluster, leader)
+}
+
+#[test]
+fn a_majority_of_full_followers_takes_a_deletion() -> Result {
+    let (mut cluster, leader) = with_small_disks(2)?;
+    assert!(overfill(&mut cluster, leader)?);
+    a_deletion_frees_all_disks(&mut cluster, leader)
+}
+
+#[test]
+fn a_write_of_3_mib_at_10_mbit_causes_no_election() -> Result {
+    let mut setup = setup();
+    setup.bandwidth = 10_000_000 / 8;
+    setup.network = Conditions::delay(SECOND / 200..=SECOND / 200);
+    let mut cluster = Ledger::cluster(&setup, 1)?;
+    let leader = cluster.elect(WITHIN)?;
+    cluster.call(leader, &Write::pad(3 << 20), 4 * SECOND)??;
+    cluster.call(leader, &Write::pad(1), 4 * SECOND)??;
+    assert_eq!(cluster.leaders().len(), 1);
+    Ok(())
+}
