@@ -39,7 +39,10 @@ fn run(bytes: &[u8], version: u32) {
         let words: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
         let shown = line.escape_ascii();
         let answers = member.send(&mut client, &words);
-        assert_eq!(twin.send(&mut twins_client, &words), answers, "{shown}");
+        let twins = twin.send(&mut twins_client, &words);
+        if !answers.iter().any(has_counters) {
+            assert_eq!(twins, answers, "{shown}");
+        }
         let after = member.keys();
         match &answers[..] {
             // The client waits for a change, or was disconnected.
@@ -64,6 +67,15 @@ fn run(bytes: &[u8], version: u32) {
         before = after;
     }
     assert_eq!(twin.keys(), before);
+}
+
+/// The counters of `INFO` begin again when a member restarts.
+fn has_counters(answer: &Answer) -> bool {
+    match answer {
+        Answer::Text(text) => String::from_utf8_lossy(text).contains("expired_keys:"),
+        Answer::List(answers) => answers.iter().any(has_counters),
+        _ => false,
+    }
 }
 
 /// The effect and the answer of a simple command that was not refused. `None` for other commands.

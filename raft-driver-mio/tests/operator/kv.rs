@@ -246,7 +246,10 @@ fn a_member_keeps_files_for_itself() {
     let mut answer = String::new();
     let mut refused = BufReader::new(connect());
     refused.read_line(&mut answer).expect("an answer");
-    assert_eq!(answer, "-ERR 10 clients are connected to this member\r\n");
+    assert_eq!(
+        answer,
+        "-ERR 10 clients are connected to this member, the limit `connections`\r\n"
+    );
     drop(clients);
     crate::common::wait_until("there is room", || {
         run(&["kv", "set", "a", "1", &at(&hosts, 1)]).0 == 0
