@@ -1,25 +1,22 @@
 //! The key/value store on each member, for clients of Redis: [`serve`] it beside [`replicate`](crate::replicate).
 //!
-//! One thread serves all clients and waits for none of them. `docs/kv.md` of this crate tells what clients may rely on.
+//! One thread runs the [`Service`](raft_replica::kv::Service) for all clients. `docs/kv.md` of this crate tells what clients may rely on.
 
-mod batches;
-mod client;
-mod service;
+mod host;
+mod sockets;
 
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, TcpListener as StdTcpListener};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
-use mio::Waker;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::replicate::Replicated;
 
 pub use raft_replica::kv::{Limits, Settings, Store};
 
-use service::Service;
+use sockets::{Signal, Sockets};
 
 /// How many connections [`serve`] takes. Each idle one needs a file and about a kilobyte.
 pub const CONNECTIONS: usize = 10_000;
@@ -32,8 +29,7 @@ const OWN_FILES: u64 = 200;
 #[must_use = "the server ends when it is dropped"]
 pub struct Server {
     address: SocketAddr,
-    ends: Arc<AtomicBool>,
-    waker: Arc<Waker>,
+    signal: Arc<Signal>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -46,8 +42,7 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        self.ends.store(true, Ordering::Relaxed);
-        let _ = self.waker.wake();
+        self.signal.end();
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }
@@ -84,14 +79,13 @@ pub fn serve_at_most(
         let text = format!("{address} is not loopback: give a password, or listen on loopback");
         return Err(io::Error::new(ErrorKind::InvalidInput, text));
     }
-    let (service, waker) = Service::new(listener, store, settings, allow_files(connections))?;
-    let ends = Arc::clone(&service.ends);
+    let sockets = Sockets::new(listener, store, settings, allow_files(connections))?;
+    let signal = Arc::clone(&sockets.signal);
     let thread = std::thread::Builder::new().name("raft-kv".to_owned());
-    let thread = thread.spawn(move || service.run())?;
+    let thread = thread.spawn(move || sockets.run())?;
     Ok(Server {
         address,
-        ends,
-        waker,
+        signal,
         thread: Some(thread),
     })
 }

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use super::bytes::{Bytes, Key};
-use super::command::Expiry;
-use super::connection::Members;
+use super::command::{Expiry, Write};
+use super::now::Members;
 use super::reply::Reply;
 use super::request::{Arguments, integer};
-use super::shared::Shared;
 
 /// A command with the time at which it arrived.
 pub(crate) struct Call<'a> {
@@ -15,7 +14,15 @@ pub(crate) struct Call<'a> {
     /// Since 1970.
     pub(crate) unix: Duration,
     pub(crate) members: Option<&'a Members>,
-    pub(crate) shared: &'a Shared,
+    pub(crate) scripts: &'a dyn Evaluate,
+}
+
+/// Turns the call of a script into commands with the same effect.
+pub(crate) trait Evaluate {
+    /// `EVAL script number-of-keys key... argument...`
+    fn by_text(&self, call: &Call) -> Parsed<Write>;
+    /// `EVALSHA sha1 number-of-keys key... argument...`
+    fn by_name(&self, call: &Call) -> Parsed<Write>;
 }
 
 pub(crate) type Parsed<T> = Result<T, Reply>;
@@ -74,6 +81,12 @@ impl Call<'_> {
         let unix = time.max(0) as u64;
         let millis = unix.saturating_sub(now);
         Ok(Expiry::In { millis, unix })
+    }
+
+    pub(crate) fn unknown_subcommand(&self) -> Reply {
+        let name = String::from_utf8_lossy(self.arguments.at(0)).to_ascii_uppercase();
+        let subcommand = String::from_utf8_lossy(self.arguments.at(1));
+        Reply::Error(format!("ERR unknown subcommand '{subcommand}'. Try {name} HELP.").into())
     }
 
     pub(crate) fn invalid_time(&self) -> Reply {

@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::bytes::{Bytes, Key};
-use super::scripts::Returns;
+use super::reply::Reply;
 
 /// Commands of one client that share a log entry. An empty one removes keys whose time has come.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -39,6 +39,10 @@ impl Command {
     /// The memory that it takes, in bytes.
     pub fn size(&self) -> usize {
         self.size
+    }
+
+    pub(crate) fn shrinks(&self) -> bool {
+        self.writes.iter().all(Write::shrinks)
     }
 }
 
@@ -154,6 +158,10 @@ pub(crate) struct Set {
     #[serde(rename = "g", default, skip_serializing_if = "is_default")]
     pub(crate) get: bool,
 }
+
+/// The answers of a lock script if the lock is missing, foreign, held, and held without an expiry.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Returns(pub(crate) [Reply; 4]);
 
 /// When a key expires.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -290,6 +298,18 @@ pub(crate) enum Read {
 }
 
 impl Write {
+    /// Whether it at most deletes keys. `RAFT ONCE` keeps an answer, and `PUBLISH` a message.
+    pub(crate) fn shrinks(&self) -> bool {
+        match self {
+            Write::Delete { .. } | Write::Take { .. } | Write::Flush | Write::Read(_) => true,
+            Write::Expire { expiry, .. } => {
+                matches!(expiry, Expiry::Keep | Expiry::In { millis: 0, .. })
+            }
+            Write::Transaction { steps, .. } => steps.iter().all(Write::shrinks),
+            _ => false,
+        }
+    }
+
     /// The bytes of the values that it sets. A lock script names its token once, and sets it for each key.
     pub(crate) fn values(&self) -> usize {
         match self {

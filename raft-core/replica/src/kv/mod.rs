@@ -1,4 +1,6 @@
 //! A key/value store that speaks the Redis protocol.
+//!
+//! [`Store`] is the state machine. A [`Service`] serves it to all clients of a member, with a [`Connection`] for each.
 
 mod budget;
 mod bytes;
@@ -8,20 +10,24 @@ mod connection;
 mod contact;
 mod limits;
 mod map;
+mod now;
 mod parse;
 mod reply;
 mod request;
 mod scripts;
+mod service;
 mod shared;
 mod store;
 mod table;
 
 pub use bytes::Bytes;
 pub use command::Command;
-pub use connection::{Connection, Members, Next, Now, Settings, Stall};
+pub use connection::{Connection, Next, Settings, Stall};
 pub use contact::Contact;
 pub use limits::Limits;
+pub use now::{Members, Now};
 pub use reply::Reply;
 pub use scripts::RefusedScript;
-pub use shared::{Load, Shared};
+pub use service::{Host, Service};
+pub use shared::Shared;
 pub use store::Store;

@@ -3,9 +3,7 @@
 use super::call::{Call, Parsed};
 use super::command::{Expiry, Only, Read, Set, When, Write};
 use super::reply::Reply;
-use super::request::Arguments;
 use super::store::SECTIONS;
-use super::table::{Kind, find};
 
 const SYNTAX: Reply = Reply::error("ERR syntax error");
 
@@ -310,36 +308,4 @@ pub(crate) fn scan(call: &Call) -> Parsed<Read> {
         // There are no other types, and no key matches an empty class.
         pattern: if has_strings { pattern } else { "[]".into() },
     })
-}
-
-/// `RAFT INDEX key`, `RAFT LAST` and `RAFT ONCE id command`. The connection runs `RAFT SCAN`, except in a transaction.
-pub(crate) fn raft(call: &Call) -> Parsed<Write> {
-    match (call.len(), call.word(1).as_str()) {
-        (3, "INDEX") => Ok(Write::Read(Read::Index(call.key(2)))),
-        (2, "LAST") => Ok(Write::Read(Read::Last)),
-        (4.., "ONCE") => {
-            let (parse, arguments) = once(call.arguments)?;
-            let arguments = &arguments;
-            Ok(Write::Once {
-                id: call.key(2),
-                write: Box::new(parse(&Call { arguments, ..*call })?),
-            })
-        }
-        _ => Err(Reply::error(
-            "ERR unknown subcommand: use RAFT INDEX key, RAFT LAST, RAFT ONCE id command, or RAFT SCAN outside a transaction",
-        )),
-    }
-}
-
-type ParseWrite = fn(&Call) -> Parsed<Write>;
-
-/// The command in `RAFT ONCE id command`.
-pub(crate) fn once(arguments: &Arguments) -> Parsed<(ParseWrite, Arguments)> {
-    let spec = find(arguments.at(3)).filter(|spec| spec.name != "raft");
-    match spec.map(|spec| spec.kind) {
-        Some(Kind::Write(parse)) => Ok((parse, arguments.from(3))),
-        _ => Err(Reply::error(
-            "ERR RAFT ONCE needs a command that changes keys",
-        )),
-    }
 }

@@ -9,8 +9,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use super::connection::Now;
+use super::call::{Call, Evaluate, Parsed};
+use super::command::Write;
 use super::limits::{Limits, once_memory};
+use super::now::Now;
 use super::scripts::{RefusedScript, Scripts};
 use super::store::{Garbage, Store, micros};
 
@@ -31,20 +33,19 @@ pub struct Shared {
     garbage: Mutex<Vec<Garbage>>,
 }
 
-/// The figures of `INFO` that only a driver knows.
+/// The figures of `INFO` that only the service knows.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
-pub struct Load {
+pub(crate) struct Load {
     /// The limit of connections.
-    pub most_connections: usize,
+    pub(crate) most_connections: usize,
     /// The connections that were refused at that limit.
-    pub rejected: u64,
+    pub(crate) rejected: u64,
     /// The memory of all clients.
-    pub memory: usize,
+    pub(crate) memory: usize,
     /// The clients that were disconnected at the limit `clients`.
-    pub evicted: u64,
+    pub(crate) evicted: u64,
     /// The [version](crate::Replica::version) that all members know.
-    pub version: u32,
+    pub(crate) version: u32,
 }
 
 #[derive(Debug, Default)]
@@ -91,7 +92,7 @@ impl Shared {
     }
 
     /// Tells the figures for `INFO`.
-    pub fn set_load(&self, load: Load) {
+    pub(crate) fn set_load(&self, load: Load) {
         *lock(&self.load) = load;
     }
 
@@ -103,6 +104,10 @@ impl Shared {
     /// Frees a part of the old values that finished scans have left. Call it every few milliseconds.
     pub fn tidy(&self) {
         Garbage::free(&mut lock(&self.garbage), FREED_AT_ONCE);
+    }
+
+    pub(crate) fn has_garbage(&self) -> bool {
+        !lock(&self.garbage).is_empty()
     }
 
     pub(crate) fn discard(&self, keys: Garbage) {
@@ -164,6 +169,19 @@ impl Shared {
             ("Stats", "keyspace_misses", counters.misses.get()),
             ("Stats", "refused_scripts", scripts.refused),
         ]
+    }
+}
+
+impl Evaluate for Shared {
+    fn by_text(&self, call: &Call) -> Parsed<Write> {
+        let mut scripts = self.scripts();
+        let name = scripts.load(call.arguments.at(1))?;
+        scripts.write(&name, call)
+    }
+
+    fn by_name(&self, call: &Call) -> Parsed<Write> {
+        self.scripts()
+            .write(&call.word(1).to_ascii_lowercase(), call)
     }
 }
 

@@ -1,10 +1,10 @@
 //! All commands.
 
-use super::call::Call;
+use super::call::{Call, Parsed};
 use super::command::{Read, Write};
 use super::parse;
 use super::reply::Reply;
-use super::scripts;
+use super::request::Arguments;
 
 /// A command as clients know it.
 #[derive(Debug)]
@@ -132,8 +132,8 @@ pub(crate) static COMMANDS: &[Spec] = &[
     write("delifeq", 3, ONE, parse::delete_if_equal),
     own("discard", 1, NONE, Own::Discard),
     own("echo", 2, NONE, Own::Echo),
-    write("eval", -3, (3, -1, 1), scripts::by_text),
-    write("evalsha", -3, (3, -1, 1), scripts::by_name),
+    write("eval", -3, (3, -1, 1), |call| call.scripts.by_text(call)),
+    write("evalsha", -3, (3, -1, 1), |call| call.scripts.by_name(call)),
     own("exec", 1, NONE, Own::Exec),
     read("exists", -2, ALL, |call| Ok(Read::Exists(call.keys()))),
     write("expire", -3, ONE, parse::expire),
@@ -165,7 +165,7 @@ pub(crate) static COMMANDS: &[Spec] = &[
     write("publish", 3, NONE, parse::publish),
     own("punsubscribe", -1, NONE, Own::Unsubscribe),
     own("quit", -1, NONE, Own::Quit),
-    write("raft", -2, (2, 2, 1), parse::raft),
+    write("raft", -2, (2, 2, 1), raft),
     own("reset", 1, NONE, Own::Reset),
     own("role", 1, NONE, Own::Role),
     read("scan", -2, NONE, parse::scan),
@@ -265,4 +265,36 @@ fn distance(from: &str, to: &str) -> usize {
         }
     }
     row[to.len()]
+}
+
+type ParseWrite = fn(&Call) -> Parsed<Write>;
+
+/// The command in `RAFT ONCE id command`.
+pub(crate) fn once(arguments: &Arguments) -> Parsed<(ParseWrite, Arguments)> {
+    let spec = find(arguments.at(3)).filter(|spec| spec.name != "raft");
+    match spec.map(|spec| spec.kind) {
+        Some(Kind::Write(parse)) => Ok((parse, arguments.from(3))),
+        _ => Err(Reply::error(
+            "ERR RAFT ONCE needs a command that changes keys",
+        )),
+    }
+}
+
+/// `RAFT INDEX key`, `RAFT LAST` and `RAFT ONCE id command`. The connection runs `RAFT SCAN`, except in a transaction.
+fn raft(call: &Call) -> Parsed<Write> {
+    match (call.len(), call.word(1).as_str()) {
+        (3, "INDEX") => Ok(Write::Read(Read::Index(call.key(2)))),
+        (2, "LAST") => Ok(Write::Read(Read::Last)),
+        (4.., "ONCE") => {
+            let (parse, arguments) = once(call.arguments)?;
+            let arguments = &arguments;
+            Ok(Write::Once {
+                id: call.key(2),
+                write: Box::new(parse(&Call { arguments, ..*call })?),
+            })
+        }
+        _ => Err(Reply::error(
+            "ERR unknown subcommand: use RAFT INDEX key, RAFT LAST, RAFT ONCE id command, or RAFT SCAN outside a transaction",
+        )),
+    }
 }

@@ -185,6 +185,11 @@ impl<S: Storage> Inline<S> {
         self.answers.pop_first()
     }
 
+    /// Takes the answer to this command, if it has arrived.
+    pub fn take_answer(&mut self, ticket: Ticket) -> Option<Result<S::Answer, CommandError>> {
+        self.answers.remove(&ticket)
+    }
+
     /// Ends the wait for a command, which is not repeated any more.
     ///
     /// # Errors

@@ -12,6 +12,7 @@ mod redis;
 mod replay;
 mod scan;
 mod scripts;
+mod service;
 mod time;
 mod transactions;
 mod versions;

@@ -12,13 +12,13 @@ mod transaction;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::{CommandError, Refusal};
 
 use super::bytes::{Bytes, Key};
 use super::command::{Command, Read, Write};
 use super::limits::Limits;
+use super::now::Now;
 use super::reply::Reply;
 use super::request::{Arguments, Parser};
 use super::scripts::translate;
@@ -27,7 +27,6 @@ pub use buffers::Stall;
 use buffers::{Input, Output};
 use follow::Follow;
 use scan::{Copy, Scan, Search};
-pub use sentinel::Members;
 use subscriptions::Subscriptions;
 use transaction::{Queue, Watched};
 
@@ -38,17 +37,6 @@ pub struct Settings {
     pub limits: Limits,
     /// The password of the user `default`. Without one everybody may do everything.
     pub password: Option<String>,
-}
-
-/// What the driver knows at this time.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Now<'a> {
-    /// The time since 1970. Clients ask for it.
-    pub unix: Duration,
-    /// The cluster's time: that of the last entry ([`Replica::time`](crate::Replica::time)) and what has passed since it was applied.
-    pub cluster: Duration,
-    /// The members, for clients that look for the leader.
-    pub members: Option<&'a Members>,
 }
 
 /// What the driver does next for a connection.
@@ -307,6 +295,10 @@ impl Connection {
             return;
         };
         self.task = Task::Nothing;
+        if matches!(answer, Err(CommandError::Refused(Refusal::Full))) && self.refuse_growth(count)
+        {
+            return;
+        }
         let mut answers = answer.map(Vec::into_iter);
         for _ in 0..count {
             match (self.first(), &mut answers) {
@@ -319,6 +311,21 @@ impl Connection {
                 },
             }
         }
+    }
+
+    /// Refuses the first steps as far as they need room, so that the deletions and reads among them still run. Returns whether any did.
+    fn refuse_growth(&mut self, count: usize) -> bool {
+        let mut has_refused = false;
+        for step in self.steps.iter_mut().take(count) {
+            if matches!(&step.work, Work::Write(write) if !write.shrinks()) {
+                step.work = Work::Done(refusal(&CommandError::Refused(Refusal::Full)));
+                has_refused = true;
+            }
+        }
+        while has_refused && let Some(Work::Done(reply)) = self.first() {
+            self.finish_first(reply.clone());
+        }
+        has_refused
     }
 
     fn finish_first(&mut self, answer: Reply) {

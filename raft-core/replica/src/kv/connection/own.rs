@@ -5,6 +5,7 @@ use crate::kv::call::Call;
 use crate::kv::limits::ANSWER;
 use crate::kv::reply::Reply;
 use crate::kv::request::integer;
+use crate::kv::scripts::Scripts;
 use crate::kv::store::{REDIS_VERSION, matches};
 use crate::kv::table::{COMMANDS, Kind, Own, Spec, find};
 
@@ -61,7 +62,7 @@ impl Connection {
                 Reply::Array(Vec::new()),
             ]),
             Own::Sentinel => sentinel::answer(call),
-            Own::Script => script(call),
+            Own::Script => script(call, &mut self.shared.scripts()),
             // Any other database was refused before.
             Own::Select => {
                 self.client.has_database = true;
@@ -191,7 +192,7 @@ impl Connection {
                     "id={id} name={name} db=0 resp={version} user=default\n"
                 ))
             }
-            _ => unknown_subcommand(call),
+            _ => call.unknown_subcommand(),
         }
     }
 
@@ -206,7 +207,7 @@ impl Connection {
                     "ERR the limits are fixed while a member runs: change its options, and restart it",
                 );
             }
-            _ => return unknown_subcommand(call),
+            _ => return call.unknown_subcommand(),
         }
         let options = [
             ("appendonly", "yes".into()),
@@ -241,15 +242,8 @@ fn is_same(expected: &[u8], given: &[u8]) -> bool {
     expected.len() == given.len() && difference == 0
 }
 
-pub(super) fn unknown_subcommand(call: &Call) -> Reply {
-    let name = String::from_utf8_lossy(call.arguments.at(0)).to_ascii_uppercase();
-    let subcommand = String::from_utf8_lossy(call.arguments.at(1));
-    Reply::Error(format!("ERR unknown subcommand '{subcommand}'. Try {name} HELP.").into())
-}
-
 /// `SCRIPT`
-fn script(call: &Call) -> Reply {
-    let mut scripts = call.shared.scripts();
+fn script(call: &Call, scripts: &mut Scripts) -> Reply {
     match (call.word(1).as_str(), call.len()) {
         ("LOAD", 3) => scripts
             .load(call.arguments.at(2))
@@ -266,7 +260,7 @@ fn script(call: &Call) -> Reply {
             scripts.clear();
             Reply::OK
         }
-        _ => unknown_subcommand(call),
+        _ => call.unknown_subcommand(),
     }
 }
 
@@ -288,7 +282,7 @@ fn commands(call: &Call) -> Reply {
         }
         // Redis' own client shows them as hints while one types.
         b"docs" => Reply::Map(Vec::new()),
-        _ => unknown_subcommand(call),
+        _ => call.unknown_subcommand(),
     }
 }
 

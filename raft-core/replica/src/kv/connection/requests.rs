@@ -6,11 +6,10 @@ use crate::kv::bytes::Bytes;
 use crate::kv::call::Call;
 use crate::kv::command::Write;
 use crate::kv::limits::above;
-use crate::kv::parse::once;
 use crate::kv::reply::Reply;
 use crate::kv::request::{Arguments, Request, integer};
 use crate::kv::shared::Shared;
-use crate::kv::table::{Kind, Own, Spec, find, instead_of};
+use crate::kv::table::{Kind, Own, Spec, find, instead_of, once};
 
 use super::follow::Follow;
 use super::scan::Scan;
@@ -141,7 +140,7 @@ impl Connection {
             arguments: &arguments,
             unix: now.unix,
             members: now.members,
-            shared,
+            scripts: shared,
         };
         match spec.kind {
             Kind::Own(Own::Hello | Own::Reset) if !self.steps.is_empty() => {

@@ -3,7 +3,7 @@
 
 use crate::kv::bytes::Key;
 use crate::kv::call::{Call, Parsed};
-use crate::kv::command::{Expiry, Only, Read, Set, When, Write};
+use crate::kv::command::{Expiry, Only, Read, Returns, Set, When, Write};
 use crate::kv::reply::Reply;
 
 use super::recognise::follow;
@@ -11,10 +11,6 @@ use super::tokens::{Token, tokens};
 use super::value::{Effect, Input, Recognised, Roles, Situation, State, Time};
 
 const NO_LOCK: &str = "it does not compare a key with a token, and then delete or extend it";
-
-/// The answers of a script, in the order of [`State`].
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Returns([Reply; 4]);
 
 #[derive(Debug)]
 pub(super) struct Lock {

@@ -12,7 +12,7 @@ use super::call::{Call, Parsed};
 use super::command::Write;
 use super::reply::Reply;
 use lock::Lock;
-pub(crate) use lock::{Returns, translate};
+pub(crate) use lock::translate;
 
 /// The longest script, in bytes.
 const LONGEST: usize = 8 * 1024;
@@ -90,25 +90,11 @@ impl Scripts {
         Reply::Error(text.into())
     }
 
-    fn write(&self, name: &str, call: &Call) -> Parsed<Write> {
+    pub(crate) fn write(&self, name: &str, call: &Call) -> Parsed<Write> {
         match (self.locks.get(name), known::find(name)) {
             (Some(lock), _) => lock.write(call),
             (_, Some(script)) => known::write(script, call),
             _ => Err(Reply::error("NOSCRIPT No matching script.")),
         }
     }
-}
-
-/// `EVAL script number-of-keys key... argument...`
-pub(crate) fn by_text(call: &Call) -> Parsed<Write> {
-    let mut scripts = call.shared.scripts();
-    let name = scripts.load(call.arguments.at(1))?;
-    scripts.write(&name, call)
-}
-
-/// `EVALSHA sha1 number-of-keys key... argument...`
-pub(crate) fn by_name(call: &Call) -> Parsed<Write> {
-    call.shared
-        .scripts()
-        .write(&call.word(1).to_ascii_lowercase(), call)
 }

@@ -95,6 +95,14 @@ impl StateMachine for Store {
         );
         answers
     }
+
+    fn shrinks(command: &Command) -> bool {
+        command.shrinks()
+    }
+
+    fn size_hint(&self) -> Option<u64> {
+        Some(self.keys.memory + self.answers.memory())
+    }
 }
 
 impl Store {

@@ -2,26 +2,25 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::IpAddr;
-use std::pin::Pin;
-use std::task::{Context, Poll, Waker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use mio::event::Event;
-use mio::net::TcpStream;
-use raft_core::LogIndex;
-use raft_replica::kv::{Command, Connection, Next, Now, Reply, Stall, Store};
-use raft_replica::{CommandError, Refusal};
-
-use crate::replicate::Replicated;
+use super::host::{Answer, Host};
+use crate::kv::command::Command;
+use crate::kv::connection::{Connection, Next, Stall};
+use crate::kv::now::Now;
+use crate::{CommandError, Refusal};
 
 /// How long a client is served before it is the turn of the others.
 const TURN: Duration = Duration::from_millis(1);
 
-/// How long a command waits for a leader. An election takes about a second.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+/// The times during one turn of the service.
+pub(super) struct Turn<'a> {
+    pub(super) clock: &'a dyn Fn() -> Duration,
+    pub(super) now: Now<'a>,
+}
 
-pub(super) struct Client {
-    socket: TcpStream,
+pub(super) struct Client<S> {
+    socket: S,
     /// Whether there may be bytes in the socket.
     has_input: bool,
     /// The client sends nothing more.
@@ -33,22 +32,15 @@ pub(super) struct Client {
     /// It is in the queue of clients that have work.
     pub(super) is_queued: bool,
     pub(super) connection: Connection,
-    waits_for: Option<Work>,
-    waits_since: Instant,
-    waker: Waker,
+    /// It waits for a proposal or a read.
+    is_waiting: bool,
+    /// The outcome of its read, until it is served.
+    caught_up: Option<Result<(), Refusal>>,
     /// Its memory when it was served last.
     pub(super) memory: usize,
     /// The address of this member that the client has reached, if it listens on all of them.
-    pub(super) host: Option<IpAddr>,
+    reached: Option<IpAddr>,
 }
-
-enum Work {
-    /// The answer to a proposal.
-    Answer,
-    Read(CatchUp),
-}
-
-pub(super) type CatchUp = Pin<Box<dyn Future<Output = Result<LogIndex, Refusal>> + Send>>;
 
 pub(super) enum Served {
     /// It waits for its client, or for an answer.
@@ -57,17 +49,15 @@ pub(super) enum Served {
     HasMore,
     /// It waits for the [answer](Client::answer) to this command.
     Proposes(Command),
+    /// It waits until the member has [caught up](Client::caught_up).
+    Reads,
     Closed,
     /// Its pipeline is above the limit `clients`.
     Stuck,
 }
 
-impl Client {
-    pub(super) fn new(
-        connection: Connection,
-        (socket, host): (TcpStream, Option<IpAddr>),
-        waker: Waker,
-    ) -> Client {
+impl<S: Read + Write> Client<S> {
+    pub(super) fn new(connection: Connection, socket: S, reached: Option<IpAddr>) -> Self {
         Client {
             socket,
             has_input: true,
@@ -76,69 +66,80 @@ impl Client {
             is_stalled: false,
             is_queued: false,
             connection,
-            waits_for: None,
-            waits_since: Instant::now(),
-            waker,
+            is_waiting: false,
+            caught_up: None,
             memory: 0,
-            host,
+            reached,
         }
     }
 
-    pub(super) fn notice(&mut self, event: &Event) {
-        self.has_ended |= event.is_read_closed() || event.is_error();
-        self.has_input |= event.is_readable() || self.has_ended;
-    }
-
-    pub(super) fn wake(&self) {
-        self.waker.wake_by_ref();
+    pub(super) fn notice(&mut self, has_input: bool, has_ended: bool) {
+        self.has_ended |= has_ended;
+        self.has_input |= has_input || self.has_ended;
     }
 
     /// Does everything that is possible now. `buffer` is for bytes from the socket. `others` is the memory of the other clients.
     pub(super) fn serve(
         &mut self,
-        store: &Replicated<Store>,
-        now: &Now,
+        host: &impl Host,
+        turn: &Turn,
         buffer: &mut [u8],
         others: usize,
     ) -> io::Result<Served> {
-        let served = self.serve_some(store, now, buffer, others);
+        let members = self.reached.and_then(|reached| {
+            let mut members = turn.now.members?.clone();
+            members.addresses.first_mut()?.0 = reached.to_string();
+            Some(members)
+        });
+        let members = members.as_ref().or(turn.now.members);
+        let now = Now {
+            members,
+            ..turn.now
+        };
+        self.is_stalled = false;
+        let served = match self.is_waiting {
+            true => Ok(self.wait(Served::Waits)),
+            false => self.serve_some(
+                host,
+                &Turn {
+                    now,
+                    clock: turn.clock,
+                },
+                buffer,
+                others,
+            ),
+        };
         self.memory = self.connection.memory();
         served
     }
 
     fn serve_some(
         &mut self,
-        store: &Replicated<Store>,
-        now: &Now,
+        host: &impl Host,
+        Turn { clock, now }: &Turn,
         buffer: &mut [u8],
         others: usize,
     ) -> io::Result<Served> {
-        let end = Instant::now() + TURN;
-        self.is_stalled = false;
-        while Instant::now() < end {
-            if !self.poll(store, now) {
-                // An answer to an earlier command may wait. If the client is gone, its command is abandoned in time.
-                let _ = self.send();
-                return Ok(Served::Waits);
-            }
+        let end = clock() + TURN;
+        if let Some(outcome) = self.caught_up.take() {
+            self.read(host, outcome, now);
+        }
+        // The lease is judged by a time after the request has arrived.
+        while let time = clock()
+            && time < end
+        {
             match self.connection.next(now) {
-                Next::Read if store.is_latest() => {
-                    self.read(store, now);
-                }
-                Next::Peek => store
-                    .try_peek(|store| self.connection.peek(store, now))
+                Next::Read if host.is_latest(time) => self.read(host, Ok(()), now),
+                Next::Read => return Ok(self.wait(Served::Reads)),
+                Next::Peek => host
+                    .peek(|store| self.connection.peek(store, now))
                     .map_err(io::Error::other)?,
-                Next::Read => self.wait(Work::Read(Box::pin(store.catch_up()))),
-                Next::Propose(command) => {
-                    self.wait(Work::Answer);
-                    let _ = self.send();
-                    return Ok(Served::Proposes(command));
-                }
+                Next::Propose(command) => return Ok(self.wait(Served::Proposes(command))),
                 Next::Close => {
                     self.send()?;
                     return Ok(Served::Closed);
                 }
-                _ => {
+                Next::Wait => {
                     let had_output = !self.connection.output().is_empty();
                     if !self.send()? {
                         match self.read_ahead(now, buffer, others)? {
@@ -180,11 +181,11 @@ impl Client {
             .stall(others + self.connection.memory(), now)
         {
             Stall::Receive => self.receive(buffer),
-            Stall::Close => match self.socket.peek(buffer) {
+            Stall::Close => match self.socket.read(buffer) {
                 Ok(1..) => return Ok(Served::Stuck),
                 nothing => nothing,
             },
-            _ => return Ok(Served::Waits),
+            Stall::Wait => return Ok(Served::Waits),
         };
         match read {
             Ok(length) => self.is_drained = length == 0,
@@ -195,71 +196,48 @@ impl Client {
         Ok(Served::HasMore)
     }
 
-    /// Whether the client waits for changes that have come, or for time that has passed.
-    pub(super) fn is_due(&mut self, has_changed: bool, uptime: Duration) -> bool {
-        if has_changed {
-            self.connection.changed();
+    /// If the client waits for a change or a time: when it needs a turn at the latest. The connection counts from `started`.
+    pub(super) fn watches_until(&self, started: Duration) -> Option<Duration> {
+        match self.connection.waits_until() {
+            _ if self.is_stalled => Some(Duration::ZERO),
+            Some(until) => Some(started.saturating_add(until)),
+            None => self.connection.follows().then_some(Duration::MAX),
         }
-        let is_late = self
-            .connection
-            .waits_until()
-            .is_some_and(|until| until <= uptime);
-        (has_changed && self.connection.follows()) || is_late || self.is_stalled
     }
 
-    /// Returns whether the client has waited for changes.
-    pub(super) fn cut_off(&mut self, reason: Refusal) -> bool {
-        let is_affected = self.connection.cut_off(reason);
-        if is_affected {
-            self.waits_for = None;
-            self.wake();
-        }
-        is_affected
+    fn wait(&mut self, served: Served) -> Served {
+        self.is_waiting = true;
+        // An answer to an earlier command may wait. If the client is gone, its command is abandoned in time.
+        let _ = self.send();
+        served
     }
 
-    fn wait(&mut self, work: Work) {
-        self.waits_for = Some(work);
-        self.waits_since = Instant::now();
+    /// Returns whether it has waited for a proposal or a read.
+    pub(super) fn end_wait(&mut self) -> bool {
+        std::mem::take(&mut self.is_waiting)
     }
 
-    /// Drops what the client has left behind, and tells it if no node has led for too long.
-    pub(super) fn sweep(&mut self, now: &Now) {
+    /// Drops the remains of its commands, and returns its memory.
+    pub(super) fn clean(&mut self, now: &Now) -> usize {
         self.connection.clean(now);
         self.memory = self.connection.memory();
-        if matches!(self.waits_for, Some(Work::Read(_))) && self.waits_since.elapsed() >= PATIENCE {
-            self.waits_for = None;
-            let error = CommandError::Refused(Refusal::NoLeader);
-            self.connection.refuse(&error);
-            self.wake();
-        }
+        self.memory
     }
 
-    /// Takes the answer to a proposal.
-    pub(super) fn answer(&mut self, answer: Result<Vec<Reply>, CommandError>) {
-        self.waits_for = None;
+    /// Takes the answer to its proposal.
+    pub(super) fn answer(&mut self, answer: Answer) {
+        self.is_waiting = false;
         self.connection.answer(answer);
     }
 
-    /// Whether the client waits for nothing any more.
-    fn poll(&mut self, store: &Replicated<Store>, now: &Now) -> bool {
-        let mut context = Context::from_waker(&self.waker);
-        match &mut self.waits_for {
-            None => return true,
-            Some(Work::Answer) => return false,
-            Some(Work::Read(read)) => match read.as_mut().poll(&mut context) {
-                Poll::Pending => return false,
-                Poll::Ready(Ok(_)) => self.read(store, now),
-                Poll::Ready(Err(refusal)) => {
-                    self.connection.refuse(&CommandError::Refused(refusal))
-                }
-            },
-        }
-        self.waits_for = None;
-        true
+    /// Takes the outcome of its read.
+    pub(super) fn caught_up(&mut self, outcome: Result<(), Refusal>) {
+        (self.is_waiting, self.caught_up) = (false, Some(outcome));
     }
 
-    fn read(&mut self, store: &Replicated<Store>, now: &Now) {
-        if let Err(refusal) = store.try_peek(|store| self.connection.read(store, now)) {
+    fn read(&mut self, host: &impl Host, caught_up: Result<(), Refusal>, now: &Now) {
+        let read = |()| host.peek(|store| self.connection.read(store, now));
+        if let Err(refusal) = caught_up.and_then(read) {
             self.connection.refuse(&CommandError::Refused(refusal));
         }
     }

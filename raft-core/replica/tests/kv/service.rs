@@ -1,0 +1,252 @@
+//! The decisions of the service, on a host that answers only when the test says so.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::io::{self, ErrorKind, Read, Write};
+use std::rc::Rc;
+use std::time::Duration;
+
+use raft_core::LogIndex;
+use raft_replica::kv::{Command, Host, Reply, Service, Settings, Store};
+use raft_replica::{CommandError, Refusal, StateMachine};
+
+use super::member::Member;
+
+type Answer = Result<Vec<Reply>, CommandError>;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// The bytes to the service, and from it.
+#[derive(Clone, Default)]
+struct Socket(Rc<RefCell<(VecDeque<u8>, Vec<u8>)>>);
+
+impl Read for Socket {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.0.borrow_mut().0.read(buffer)?;
+        (length > 0)
+            .then_some(length)
+            .ok_or(ErrorKind::WouldBlock.into())
+    }
+}
+
+impl Write for Socket {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.borrow_mut().1.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+struct Follower {
+    member: Member<'static>,
+    has_leader: bool,
+    is_full: bool,
+    /// The number of commands in each proposal.
+    proposed: Vec<usize>,
+    reads: usize,
+    /// The reads up to this one end even without a leader.
+    confirmed: usize,
+}
+
+impl Host for Follower {
+    type Proposal = Command;
+    type Read = usize;
+
+    fn propose(&mut self, command: Command, _: Duration) -> Command {
+        self.proposed.push(command.answers());
+        command
+    }
+
+    fn answer(&mut self, command: &mut Command) -> Option<Answer> {
+        match self.is_full && !Store::shrinks(command) {
+            true => Some(Err(CommandError::Refused(Refusal::Full))),
+            false => self
+                .has_leader
+                .then(|| Ok(self.member.propose(command.clone()))),
+        }
+    }
+
+    fn abandon(&mut self, _: Command) -> Answer {
+        Err(CommandError::Unknown(None))
+    }
+
+    fn is_latest(&self, _: Duration) -> bool {
+        false
+    }
+
+    fn begin_read(&mut self, _: Duration) -> usize {
+        self.reads += 1;
+        self.reads
+    }
+
+    fn caught_up(&mut self, read: &mut usize) -> Option<Result<(), Refusal>> {
+        (self.has_leader || *read <= self.confirmed).then_some(Ok(()))
+    }
+
+    fn changed(&mut self, seen: LogIndex) -> Option<LogIndex> {
+        Some(self.member.replica.applied().index).filter(|applied| *applied > seen)
+    }
+
+    fn peek<T>(&self, look: impl FnOnce(&Store) -> T) -> Result<T, Refusal> {
+        Ok(look(self.member.replica.state()))
+    }
+
+    fn time(&self) -> Duration {
+        self.member.replica.time()
+    }
+
+    fn version(&self) -> u32 {
+        self.member.replica.version()
+    }
+}
+
+struct Server {
+    service: Service<Follower, Socket>,
+    host: Follower,
+    sockets: BTreeMap<usize, Socket>,
+    now: Duration,
+}
+
+impl Server {
+    fn new(has_leader: bool) -> Server {
+        let now = 1_000 * SECOND;
+        Server {
+            service: Service::new(Settings::default(), 10, now),
+            host: Follower {
+                member: Member::new(),
+                has_leader,
+                is_full: false,
+                proposed: Vec::new(),
+                reads: 0,
+                confirmed: 0,
+            },
+            sockets: BTreeMap::new(),
+            now,
+        }
+    }
+
+    /// Each text comes from a new client, and all arrive in one turn.
+    fn send(&mut self, texts: &[&str]) {
+        for text in texts {
+            let (id, socket) = (self.sockets.len(), Socket::default());
+            socket.0.borrow_mut().0.extend(format!("{text}\n").bytes());
+            self.service.accept(id, socket.clone(), None);
+            self.sockets.insert(id, socket);
+        }
+        self.pass(Duration::ZERO);
+    }
+
+    /// Returns how many turns the service has asked for.
+    fn pass(&mut self, time: Duration) -> usize {
+        let (end, mut turns) = (self.now + time, 0);
+        while let now = self.now
+            && now <= end
+        {
+            self.now += self.service.turn(&mut self.host, &|| now, now);
+            turns += 1;
+        }
+        self.now = end;
+        turns - 1
+    }
+
+    fn output(&self, id: usize) -> String {
+        String::from_utf8(std::mem::take(&mut self.sockets[&id].0.borrow_mut().1)).unwrap()
+    }
+}
+
+#[test]
+fn commands_gather_while_a_request_is_under_way() {
+    let mut server = Server::new(false);
+    for text in ["INCR a", "INCRBY b 2\nINCRBY c 3", "INCRBY d 4"] {
+        server.send(&[text]);
+    }
+    assert_eq!(server.host.proposed, [1]);
+    server.pass(Duration::from_millis(10));
+    assert_eq!(server.host.proposed, [1, 3]);
+    server.host.has_leader = true;
+    server.pass(Duration::ZERO);
+    assert_eq!(
+        [0, 1, 2].map(|id| server.output(id)),
+        [":1\r\n", ":2\r\n:3\r\n", ":4\r\n"]
+    );
+}
+
+#[test]
+fn clients_share_a_read_unless_it_has_begun() {
+    let mut server = Server::new(false);
+    server.send(&["EXISTS a", "EXISTS b"]);
+    server.send(&["EXISTS c"]);
+    server.host.confirmed = 1;
+    server.pass(SECOND);
+    assert_eq!(
+        [0, 1, 2].map(|id| server.output(id)),
+        [":0\r\n", ":0\r\n", ""]
+    );
+}
+
+#[test]
+fn without_a_leader_every_wait_ends_within_30_seconds() {
+    let mut server = Server::new(true);
+    server.send(&["SUBSCRIBE news", "XREAD BLOCK 0 STREAMS changes: $"]);
+    server.output(0);
+    server.host.has_leader = false;
+    server.send(&["GET a", "SET a 1"]);
+    server.pass(24 * SECOND);
+    assert_eq!([0, 1, 2, 3].map(|id| server.output(id)), [""; 4]);
+    server.pass(6 * SECOND);
+    assert!((0..3).all(|id| server.output(id).starts_with("-TRYAGAIN")));
+    assert!(server.output(3).contains("may have run"));
+    assert_eq!(
+        Rc::strong_count(&server.sockets[&0].0),
+        1,
+        "the subscriber stays"
+    );
+}
+
+#[test]
+fn a_full_cluster_serves_deletions_and_reads_beside_refused_commands() {
+    let mut server = Server::new(true);
+    server.send(&["MSET a 1 b 2 c 3 d 4"]);
+    let size = server.host.member.replica.state().size_hint().unwrap();
+    server.host.is_full = true;
+    let release = r#"EVAL "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0" 1 c 3"#;
+    server.send(&[
+        "SET x 1",
+        "DEL a",
+        "SET y 1\nDEL b\nINCR z\nEXISTS d",
+        release,
+    ]);
+    let full = format!("-TRYAGAIN {}\r\n", CommandError::Refused(Refusal::Full));
+    assert_eq!(
+        [1, 2, 3, 4].map(|id| server.output(id)),
+        [
+            &full,
+            ":1\r\n",
+            &format!("{full}:1\r\n").repeat(2),
+            ":1\r\n"
+        ]
+    );
+    assert_eq!(
+        server.host.member.replica.state().size_hint(),
+        Some(size / 4)
+    );
+    server.send(&["FLUSHALL"]);
+    assert_eq!(server.output(5), "+OK\r\n");
+    assert!(Store::shrinks(&Command::default()));
+}
+
+#[test]
+fn watchers_hear_of_changes_and_timeouts_without_a_tick() {
+    let mut server = Server::new(true);
+    server.send(&["SUBSCRIBE news", "XREAD BLOCK 10500 STREAMS changes: $"]);
+    server.pass(SECOND);
+    server.pass(9 * SECOND);
+    assert_eq!(server.output(1), "");
+    server.pass(SECOND / 2);
+    assert_eq!(server.output(1), "*-1\r\n");
+    server.send(&["PUBLISH news hello"]);
+    server.pass(Duration::from_millis(10));
+    assert!(server.output(0).ends_with("hello\r\n"));
+}

@@ -1,0 +1,174 @@
+//! The thread that moves the bytes of all clients.
+
+use std::io::{self, ErrorKind};
+use std::net::{SocketAddr, TcpListener as StdTcpListener};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Wake;
+use std::time::{Duration, Instant, SystemTime};
+
+use mio::net::{TcpListener, TcpStream};
+use mio::{Events, Interest, Poll, Token, Waker};
+use raft_replica::kv::{Members, Service, Settings, Store};
+use rustix::net::sockopt;
+use tracing::{info, warn};
+
+use super::host::Member;
+use crate::replicate::Replicated;
+
+const LISTENER: Token = Token(0);
+const WAKER: Token = Token(1);
+
+/// How often the members are looked up, and clients that were not accepted for lack of files.
+const REFRESH: Duration = Duration::from_secs(1);
+
+/// How long a client may be silent before the system asks whether its host is still there.
+const KEEPALIVE: Duration = Duration::from_secs(300);
+
+pub(super) struct Sockets {
+    poll: Poll,
+    listener: TcpListener,
+    address: SocketAddr,
+    last_token: Token,
+    member: Member,
+    service: Service<Member, TcpStream>,
+    pub(super) signal: Arc<Signal>,
+}
+
+/// Wakes the thread, or ends it.
+#[derive(Debug)]
+pub(super) struct Signal {
+    waker: Waker,
+    is_woken: AtomicBool,
+    ends: AtomicBool,
+}
+
+impl Signal {
+    pub(super) fn end(&self) {
+        self.ends.store(true, Ordering::SeqCst);
+        let _ = self.waker.wake();
+    }
+}
+
+impl Wake for Signal {
+    fn wake(self: Arc<Self>) {
+        // One system call is enough for all news before the next turn.
+        if !self.is_woken.swap(true, Ordering::SeqCst) {
+            let _ = self.waker.wake();
+        }
+    }
+}
+
+impl Sockets {
+    pub(super) fn new(
+        listener: StdTcpListener,
+        store: Replicated<Store>,
+        settings: Settings,
+        connections: usize,
+    ) -> io::Result<Sockets> {
+        listener.set_nonblocking(true)?;
+        let (poll, mut listener) = (Poll::new()?, TcpListener::from_std(listener));
+        poll.registry()
+            .register(&mut listener, LISTENER, Interest::READABLE)?;
+        let signal = Arc::new(Signal {
+            waker: Waker::new(poll.registry(), WAKER)?,
+            is_woken: false.into(),
+            ends: false.into(),
+        });
+        Ok(Sockets {
+            poll,
+            address: listener.local_addr()?,
+            listener,
+            last_token: WAKER,
+            member: Member::new(store, Arc::clone(&signal).into()),
+            service: Service::new(settings, connections, Duration::ZERO),
+            signal,
+        })
+    }
+
+    pub(super) fn run(mut self) {
+        let (mut events, started) = (Events::with_capacity(1024), Instant::now());
+        let (mut wait, mut next_refresh, mut has_stopped) = (Duration::ZERO, started, false);
+        info!(event = "kv_ready", node = self.member.store.id().0, listen = %self.address);
+        while !has_stopped && !self.signal.ends.load(Ordering::SeqCst) {
+            match self.poll.poll(&mut events, Some(wait)) {
+                Err(error) if error.kind() != ErrorKind::Interrupted => {
+                    return warn!(event = "kv_failed", %error);
+                }
+                Ok(()) | Err(_) => self.signal.is_woken.store(false, Ordering::SeqCst),
+            }
+            let mut may_accept = next_refresh <= Instant::now();
+            if may_accept {
+                next_refresh = Instant::now() + REFRESH;
+                self.service.set_members(self.members());
+            }
+            for event in &events {
+                match event.token() {
+                    LISTENER => may_accept = true,
+                    WAKER => {}
+                    Token(id) => {
+                        let has_ended = event.is_read_closed() || event.is_error();
+                        self.service.ready(id, event.is_readable(), has_ended);
+                    }
+                }
+            }
+            // Before the turn, so that the last one tells the clients.
+            has_stopped = self.member.has_stopped();
+            let unix = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+            wait = self
+                .service
+                .turn(&mut self.member, &|| started.elapsed(), unix);
+            // After the turn, in which closed connections have made room. A new socket is writable, which ends the wait.
+            while may_accept {
+                if let Err(error) = self.accept() {
+                    may_accept = false;
+                    if error.kind() != ErrorKind::WouldBlock {
+                        warn!(event = "kv_refused", %error);
+                    }
+                }
+            }
+        }
+    }
+
+    /// The members that this member's clients can reach: only itself on loopback, and otherwise all, on the same port.
+    fn members(&self) -> Members {
+        let status = self.member.store.latest();
+        let mut hosts = vec![self.address.ip()];
+        let mut leader = 0;
+        if !self.address.ip().is_loopback() {
+            for peer in &status.peers {
+                let Some(address) = peer.address else {
+                    continue;
+                };
+                if status.leader == Some(peer.id) {
+                    leader = hosts.len();
+                }
+                hosts.push(address.ip());
+            }
+        }
+        let port = self.address.port();
+        let addresses = hosts.iter().map(|host| (host.to_string(), port));
+        Members {
+            cluster: status.cluster,
+            addresses: addresses.collect(),
+            leader,
+        }
+    }
+
+    fn accept(&mut self) -> io::Result<()> {
+        let (mut socket, _) = self.listener.accept()?;
+        socket.set_nodelay(true)?;
+        // A host that has vanished says nothing.
+        sockopt::set_socket_keepalive(&socket, true)?;
+        sockopt::set_tcp_keepidle(&socket, KEEPALIVE)?;
+        let reached = socket.local_addr()?.ip().to_canonical();
+        let reached = self.address.ip().is_unspecified().then_some(reached);
+        self.last_token.0 += 1;
+        let both = Interest::READABLE | Interest::WRITABLE;
+        self.poll
+            .registry()
+            .register(&mut socket, self.last_token, both)?;
+        self.service.accept(self.last_token.0, socket, reached);
+        Ok(())
+    }
+}
