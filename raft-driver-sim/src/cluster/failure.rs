@@ -40,6 +40,8 @@ pub enum Promise {
     BoundedDisk,
     /// The files shrink with the state.
     FreesSpace,
+    /// A key of the store never expires early. It is late by at most the time without a leader, and half a second for each new one.
+    Expires,
 }
 
 /// A broken promise.

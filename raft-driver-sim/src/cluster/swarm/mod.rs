@@ -17,6 +17,8 @@ mod majority;
 mod operator;
 mod plan;
 mod run;
+#[cfg(feature = "kv")]
+mod store;
 mod storm;
 mod totals;
 
@@ -28,6 +30,8 @@ use crate::world::Observer;
 use dice::Dice;
 use plan::Plan;
 use run::Run;
+#[cfg(feature = "kv")]
+pub use store::StoreSwarm;
 pub use totals::Totals;
 
 /// How many storms a seed has.

@@ -1,0 +1,94 @@
+//! A client of Redis that stays with one member.
+
+use std::collections::VecDeque;
+
+use raft_core::NodeId;
+use raft_replica::kv::Store;
+
+use super::history::{Age, History, Reply, Request};
+use super::servers::{Servers, Socket};
+use crate::cluster::{Cluster, Promise};
+
+pub(super) struct Client {
+    node: NodeId,
+    socket: Option<Socket>,
+    waiting: VecDeque<(Request, Age)>,
+}
+
+impl Client {
+    pub(super) fn new(node: NodeId) -> Client {
+        Client {
+            node,
+            socket: None,
+            waiting: VecDeque::new(),
+        }
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Adds a request to the pipeline, unless the member is down.
+    pub(super) fn send(
+        &mut self,
+        request: Request,
+        servers: &mut Servers,
+        cluster: &Cluster<'_, Store>,
+        age: Age,
+    ) {
+        self.socket = self
+            .socket
+            .take()
+            .or_else(|| servers.connect(cluster, self.node));
+        if let Some(socket) = &self.socket {
+            servers.send(self.node, socket, &request.line(), age.now);
+            self.waiting.push_back((request, age));
+        }
+    }
+
+    pub(super) fn hear(
+        &mut self,
+        history: &mut History,
+        age: Age,
+    ) -> Result<(), (Promise, String)> {
+        let bytes = self
+            .socket
+            .as_ref()
+            .map(Socket::take_replies)
+            .unwrap_or_default();
+        if !bytes.is_empty() {
+            let text = String::from_utf8_lossy(&bytes);
+            let mut lines = text.lines();
+            while let Some(reply) = parse(&mut lines) {
+                let unasked = || {
+                    (
+                        Promise::ExactlyOnce,
+                        format!("a reply without a request in {text:?}"),
+                    )
+                };
+                let (request, called) = self.waiting.pop_front().ok_or_else(unasked)?;
+                history.add(&request, called, reply, age)?;
+            }
+        }
+        if self.socket.take_if(|socket| socket.is_closed()).is_some() {
+            for (request, called) in self.waiting.drain(..) {
+                history.add(&request, called, Reply::Unknown, age)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The sockets take whole replies, and no value has a line break.
+fn parse(lines: &mut core::str::Lines<'_>) -> Option<Reply> {
+    Some(match lines.next()?.split_at_checked(1)? {
+        ("-", error) if error.contains("may have run") => Reply::Unknown,
+        ("-", _) => Reply::Refused,
+        ("$", length) if length != "-1" => Reply::Value(lines.next()?.parse().ok()),
+        ("*", count) => {
+            (0..count.parse().unwrap_or(0)).for_each(|_| _ = parse(lines));
+            Reply::Value(None)
+        }
+        (_, text) => Reply::Value(text.parse().ok()),
+    })
+}

@@ -1,0 +1,333 @@
+//! Random clusters that serve the key/value store.
+
+mod client;
+mod history;
+mod servers;
+
+use core::time::Duration;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use raft_core::NodeId;
+use raft_replica::kv::Store;
+use raft_replica::member::{Admin, Work};
+
+use super::dice::Dice;
+use super::storm::CRASHES;
+use super::totals::Totals;
+use crate::cluster::{Cluster, Failure, Promise, Setup};
+use crate::settings::Conditions;
+use crate::time::Time;
+use crate::timeline::{Recorder, Recording};
+use crate::world::Observer;
+use client::Client;
+use history::{Access, Age, History, Request};
+use servers::Servers;
+
+/// How long faults happen, and within which time after the last one all clients have their replies.
+const STORM: Duration = Duration::from_secs(30);
+const CALM: Duration = Duration::from_secs(10);
+
+/// `#` stands for a digit.
+const OTHERS: [&str; 15] = [
+    "APPEND k# #",
+    "DEL k# k#",
+    "DELEX k# IFEQ #",
+    "EXPIRE k# #",
+    "GETEX k# PX 5000",
+    "KEYS k*",
+    "MSETNX k# # k# #",
+    "PERSIST k#",
+    "PEXPIRE k# 300 LT",
+    "RAFT ONCE ## INCR k#",
+    "SET k# #",
+    "SET k# # NX PX 200",
+    "SET k# # XX KEEPTTL GET",
+    "XREAD BLOCK 500 STREAMS changes:k $",
+    "WATCH k#\nMULTI\nSET k# #\nGET k#\nINCR k#\nEXEC",
+];
+
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    HandOver,
+    Restart,
+    RestartOfAll,
+    Crash,
+    ShutDown,
+    Pause,
+    Isolation,
+}
+
+/// A run of a random cluster with the [store](raft_replica::kv), and clients of Redis on some of its members.
+///
+/// Their replies must be [linearizable](Promise::Linearizable), and keys must [expire](Promise::Expires) in time.
+#[derive(Clone, Copy, Debug)]
+pub struct StoreSwarm {
+    seed: u64,
+}
+
+impl StoreSwarm {
+    /// The run of a seed.
+    pub fn new(seed: u64) -> Self {
+        StoreSwarm { seed }
+    }
+
+    /// Runs to the end, or to the first broken promise.
+    pub fn run(&self, observer: Option<&mut dyn Observer>) -> (Totals, Result<(), Failure>) {
+        let mut run = Run::new(self.seed, observer.map(|it| it as _));
+        let result = run.play();
+        let cluster = &run.cluster;
+        let totals = Totals {
+            simulated: cluster.now().since(Time::default()),
+            commands: run.history.commands,
+            reads: run.history.reads,
+            leaderships: cluster.leaders().len() as u64,
+            snapshots: cluster
+                .node_ids()
+                .map(|id| cluster.counts(id).snapshots)
+                .sum(),
+            ..run.totals
+        };
+        (totals, result)
+    }
+
+    /// Runs and records everything, for a [timeline](crate::timeline). The notes of the header name the faults.
+    pub fn record(&self) -> Recording {
+        let mut recorder = Recorder::default();
+        let mut run = Run::new(self.seed, Some(&mut recorder));
+        let mut header = run.cluster.setup.header(self.seed);
+        header.failure = run.play().err().map(|failure| failure.to_string());
+        header.notes.clone_from(&run.notes);
+        let end = run.cluster.now();
+        drop(run);
+        recorder.finish(header, end)
+    }
+}
+
+struct Run<'a> {
+    cluster: Cluster<'a, Store>,
+    servers: Servers,
+    clients: Vec<Client>,
+    history: History,
+    dice: Dice,
+    /// If not, clients only take a lock and look at it, so none of their entries tells the time.
+    is_busy: bool,
+    isolated: Option<NodeId>,
+    age: Age,
+    notes: Vec<(u64, String)>,
+    totals: Totals,
+}
+
+impl<'a> Run<'a> {
+    fn new(seed: u64, observer: Option<&'a mut dyn Observer>) -> Self {
+        let mut dice = Dice::new(seed, None);
+        let delay = Duration::from_millis(dice.pick(&[1, 3, 10]));
+        let mut setup = Setup {
+            founders: dice.pick(&[1, 3, 3, 3, 5]),
+            spares: 0,
+            network: Conditions::delay(delay / 10..=delay),
+            ..Setup::default()
+        };
+        setup.limits.log = 1 << (10 + dice.below(6));
+        let cluster = Cluster::new(&setup, seed, |_| Store::default(), observer)
+            .expect("every drawn setup is valid");
+        let serving: Vec<_> = cluster
+            .node_ids()
+            .filter(|node| node.0 == 0 || !dice.one_in(3))
+            .collect();
+        let is_busy = dice.one_in(2);
+        Run {
+            cluster,
+            servers: Servers::default(),
+            clients: serving.repeat(3).into_iter().map(Client::new).collect(),
+            history: History::default(),
+            dice,
+            is_busy,
+            isolated: None,
+            age: Age::default(),
+            notes: vec![(
+                0,
+                format!(
+                    "{} members, services on {serving:?}, busy: {is_busy}",
+                    setup.founders
+                ),
+            )],
+            totals: Totals::default(),
+        }
+    }
+
+    fn play(&mut self) -> Result<(), Failure> {
+        catch_unwind(AssertUnwindSafe(|| self.storm().and_then(|()| self.calm()))).unwrap_or_else(
+            |_| {
+                Err(self
+                    .cluster
+                    .broken(Promise::Runs, "the run has panicked".to_owned()))
+            },
+        )
+    }
+
+    fn storm(&mut self) -> Result<(), Failure> {
+        use Fault::{Crash, HandOver, Isolation, Pause, Restart, RestartOfAll, ShutDown};
+        let all = [
+            HandOver,
+            Restart,
+            RestartOfAll,
+            Crash,
+            ShutDown,
+            Pause,
+            Isolation,
+        ];
+        let faults = [(); 3].map(|()| self.dice.pick(&all));
+        let pause = Duration::from_secs(self.dice.pick(&[2, 4, 8]));
+        while self.age.now < Time::default() + STORM {
+            self.work(pause)?;
+            let fault = self.dice.pick(&faults);
+            self.inject(fault);
+            self.work(pause / 2)?;
+            self.heal();
+        }
+        Ok(())
+    }
+
+    fn calm(&mut self) -> Result<(), Failure> {
+        self.await_replies()?;
+        let checked = self.history.check_counters();
+        checked.map_err(|text| self.cluster.broken(Promise::Linearizable, text))?;
+        // Only now, because the checks do not expect it.
+        self.send(0, Request::Other("FLUSHALL".to_owned()));
+        self.await_replies()
+    }
+
+    fn await_replies(&mut self) -> Result<(), Failure> {
+        let end = self.age.now + CALM;
+        while self.clients.iter().any(Client::is_waiting) {
+            if self.age.now >= end {
+                return Err(self.cluster.broken(
+                    Promise::Answers,
+                    format!("a client has no reply within {CALM:?}"),
+                ));
+            }
+            self.pass(CALM / 20)?;
+            // A shutdown may have ended meanwhile.
+            self.heal();
+        }
+        Ok(())
+    }
+
+    fn inject(&mut self, fault: Fault) {
+        let (cluster, dice) = (&mut self.cluster, &mut self.dice);
+        let any = NodeId(dice.below(cluster.setup.founders as u64));
+        let node = cluster.leader().filter(|_| !dice.one_in(4)).unwrap_or(any);
+        self.notes
+            .push((cluster.now().as_nanos(), format!("node {node}: {fault:?}")));
+        *self.totals.faults.entry(format!("{fault:?}")).or_default() += 1;
+        match fault {
+            Fault::HandOver => _ = cluster.admin(node, Admin::Transfer(None)),
+            Fault::ShutDown => _ = cluster.admin(node, Admin::ShutDown(Work::Ended)),
+            Fault::Crash | Fault::Restart => cluster.crash(node, dice.pick(&CRASHES)),
+            Fault::RestartOfAll => cluster
+                .node_ids()
+                .for_each(|node| cluster.crash(node, dice.pick(&CRASHES))),
+            Fault::Pause => cluster.set_paused(node, true),
+            Fault::Isolation => cluster.partition(&[*self.isolated.insert(node)]),
+        }
+        if matches!(fault, Fault::Restart | Fault::RestartOfAll) {
+            self.heal();
+        }
+    }
+
+    fn heal(&mut self) {
+        self.notes
+            .push((self.age.now.as_nanos(), "all nodes are healed".to_owned()));
+        self.isolated = None;
+        for node in self.cluster.node_ids() {
+            self.cluster.heal(node);
+            self.cluster.start(node);
+        }
+    }
+
+    /// Lets the clients send requests for a drawn time.
+    fn work(&mut self, at_most: Duration) -> Result<(), Failure> {
+        let end = self.age.now + self.dice.up_to(at_most);
+        while self.age.now < end {
+            // In bursts, so that clients share requests and reads, and race with each other.
+            let pause = Duration::from_millis(self.dice.pick(&[0, 0, 1, 5, 15, 300]));
+            self.pass(pause)?;
+            let client = self.dice.below(self.clients.len() as u64) as usize;
+            if !self.clients[client].is_waiting() {
+                for request in self.draw() {
+                    self.send(client, request);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn draw(&mut self) -> Vec<Request> {
+        let (dice, locks) = (&mut self.dice, self.history.locks());
+        if !self.is_busy || dice.one_in(4) {
+            let time = Duration::from_millis(dice.pick(&[50, 700, 3_000, 9_000]));
+            return vec![match locks.is_empty() {
+                true => Request::Lock(dice.below(u64::MAX), time),
+                false => Request::IsLocked(dice.pick(&locks)),
+            }];
+        }
+        if dice.one_in(4) {
+            let mut text = dice.pick(&OTHERS).to_owned();
+            while text.contains('#') {
+                text = text.replacen('#', &dice.below(5).to_string(), 1);
+            }
+            return text
+                .lines()
+                .map(|line| Request::Other(line.to_owned()))
+                .collect();
+        }
+        // The keys change, because each command without a reply makes the check of its key slower.
+        let first = self.age.now.since(Time::default()).as_secs() / 2;
+        let pipeline = (0..dice.pick(&[1, 1, 2])).map(|_| {
+            let swap = Access::Swap(dice.below(1 << 30));
+            let access = dice.pick(&[
+                Access::Get,
+                Access::Get,
+                Access::Get,
+                swap,
+                Access::Add,
+                Access::Take,
+            ]);
+            Request::Counter(first + dice.below(2), access)
+        });
+        pipeline.collect()
+    }
+
+    fn send(&mut self, client: usize, request: Request) {
+        self.clients[client].send(request, &mut self.servers, &self.cluster, self.age);
+    }
+
+    fn pass(&mut self, time: Duration) -> Result<(), Failure> {
+        let end = self.age.now + time;
+        while self.age.now < end {
+            let has_leader = self.has_leader();
+            self.servers.step(&mut self.cluster, end)?;
+            if has_leader {
+                self.age.led += self.cluster.now().since(self.age.now);
+            }
+            (self.age.now, self.age.leaders) =
+                (self.cluster.now(), self.cluster.leaders().len() as u32);
+            for client in &mut self.clients {
+                let heard = client.hear(&mut self.history, self.age);
+                heard.map_err(|(promise, text)| self.cluster.broken(promise, text))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a leader runs, has committed an entry, and reaches a majority.
+    fn has_leader(&self) -> bool {
+        let cluster = &self.cluster;
+        let leader = cluster
+            .leader()
+            .filter(|&node| cluster.host(node).runs() && self.isolated != Some(node));
+        leader
+            .and_then(|node| cluster.view(node)?.read_index(cluster.local_time(node)))
+            .is_some()
+    }
+}
