@@ -51,6 +51,9 @@ pub struct Caller<S: StateMachine> {
     doublings: u32,
     /// Whether all members know a version that no entry has begun yet.
     can_upgrade: bool,
+    /// The state's alarm, and its command while that is under way.
+    pub(crate) alarm: Option<(Duration, S::Command)>,
+    ringing: Option<Ticket>,
     /// When the latest command came.
     used: Duration,
     full_until: Duration,
@@ -84,6 +87,8 @@ impl<S: StateMachine> Caller<S> {
             awaited: None,
             doublings: 0,
             can_upgrade: false,
+            alarm: None,
+            ringing: None,
             used: now,
             full_until: now,
             displaced: Vec::new(),
@@ -115,6 +120,18 @@ impl<S: StateMachine> Caller<S> {
         }
         self.used = now;
         Ok(self.session.submit_prepared(Ok(command)))
+    }
+
+    /// Submits the command of the state's alarm, if that is still due at this `time` of the cluster.
+    pub(crate) fn ring(&mut self, time: Duration, now: Duration) {
+        if let (Some((due, command)), None) = (&self.alarm, self.ringing)
+            && *due <= time
+        {
+            // After a refusal, the member rings again.
+            self.ringing = Prepared::new(command)
+                .and_then(|command| self.submit(command.in_any_order(), now))
+                .ok();
+        }
     }
 
     /// The next request for the leader. Call it until it returns None.
@@ -203,6 +220,10 @@ impl<S: StateMachine> Caller<S> {
         }
         if !tickets.is_empty() {
             self.doublings = 0;
+        }
+        if let Some(own) = self.ringing.take_if(|own| tickets.contains(own)) {
+            self.session.answer(own);
+            tickets.retain(|ticket| *ticket != own);
         }
         tickets
     }

@@ -35,6 +35,13 @@ pub trait StateMachine {
     fn size_hint(&self) -> Option<u64> {
         None
     }
+
+    /// A command that the leading [member](crate::member) proposes by itself from this [time of the cluster](At::time) on: for a state
+    /// that changes with time alone. It is proposed again, up to 100 times a second, until the alarm has moved. It may also run after
+    /// that, so `apply` must look at the time.
+    fn alarm(&self) -> Option<(Duration, Self::Command)> {
+        None
+    }
 }
 
 /// The place of a command in the log. It is the same on every member.

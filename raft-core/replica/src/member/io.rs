@@ -101,6 +101,8 @@ pub enum News {
     Full,
     /// This node is no member any more.
     Removed,
+    /// This member leads, and the state's [alarm](StateMachine::alarm) is due at this time of the cluster.
+    Alarm(Duration),
 }
 
 impl News {
@@ -108,6 +110,7 @@ impl News {
     pub fn pass_to<S: StateMachine>(self, caller: &mut Caller<S>, now: Duration) {
         match self {
             News::Tick => {}
+            News::Alarm(time) => caller.ring(time, now),
             News::Repeat => caller.repeat(),
             News::Full => caller.disk_is_full(now),
             News::Removed => caller.stop(Refusal::Removed),

@@ -138,6 +138,8 @@ pub(super) struct Applied {
     pub(super) through: LogIndex,
     /// The size of the entries in the job.
     pub(super) bytes: usize,
+    /// When the state's alarm is due.
+    pub(super) alarm: Option<Duration>,
     /// The cluster's time.
     pub(super) time: Duration,
     /// The version that all members know.

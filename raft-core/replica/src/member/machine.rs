@@ -2,6 +2,7 @@
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
 
 use raft_core::{LogIndex, NodeId};
 use tracing::{error, info};
@@ -100,6 +101,9 @@ impl<S: Storage> Machine<S> {
     pub fn tell(&self, caller: &mut Caller<S>, outcomes: &Outcomes<S::Answer>) -> Vec<Ticket> {
         let tickets = caller.receive(&outcomes.list);
         caller.follow(&self.replica, self.members.iter().copied());
+        if !self.has_failed {
+            caller.alarm = self.replica.state().alarm();
+        }
         if outcomes.is_reloaded {
             // The answers may be in the snapshot.
             caller.repeat();
@@ -142,7 +146,7 @@ impl<S: Storage> Machine<S> {
         if let Some(members) = committed.members {
             self.members = members.iter().collect();
         }
-        let mut bytes = 0;
+        let (mut bytes, alarm) = (0, self.alarm().unwrap_or(Duration::MAX));
         for (position, entry) in committed.entries {
             bytes += entry.len();
             let applied = self
@@ -153,10 +157,12 @@ impl<S: Storage> Machine<S> {
             outcomes.extend(applied);
         }
         self.through = self.through.max(committed.through);
+        let progress = self.progress();
         Ok(Applied {
             bytes,
-            is_awaited: committed.is_awaited,
-            ..self.progress()
+            // A leader may sleep until the previous alarm.
+            is_awaited: committed.is_awaited || progress.alarm.is_some_and(|new| new < alarm),
+            ..progress
         })
     }
 
@@ -176,12 +182,17 @@ impl<S: Storage> Machine<S> {
     pub(super) fn progress(&self) -> Applied {
         let version = self.replica.known_to(self.members.iter().copied());
         Applied {
+            alarm: self.alarm(),
             through: self.through,
             time: self.replica.time(),
             size: self.replica.state().size_hint(),
             version,
             ..Applied::default()
         }
+    }
+
+    fn alarm(&self) -> Option<Duration> {
+        Some(self.replica.state().alarm()?.0)
     }
 
     fn report(&self, outcome: &Outcome<S::Answer>) {

@@ -193,6 +193,7 @@ impl Member {
         let due = [
             self.cx.node.deadlines().earliest(),
             self.handover.deadline(),
+            self.replication.as_ref().and_then(|it| it.deadline()),
         ];
         Some(
             due.into_iter()

@@ -242,7 +242,7 @@ fn watchers_hear_of_changes_and_timeouts_without_a_tick() {
     let mut server = Server::new(true);
     server.send(&["SUBSCRIBE news", "XREAD BLOCK 10500 STREAMS changes: $"]);
     server.pass(SECOND);
-    server.pass(9 * SECOND);
+    assert_eq!(server.pass(9 * SECOND), 9);
     assert_eq!(server.output(1), "");
     server.pass(SECOND / 2);
     assert_eq!(server.output(1), "*-1\r\n");

@@ -56,10 +56,10 @@ fn the_log_knows_the_time_while_keys_expire() {
     let mut member = Member::new();
     let mut connection = member.connect();
     member.run(&mut connection, "SET lock me PX 30000");
-    (0..29).for_each(|_| member.pass(Duration::from_secs(1)));
+    (0..299).for_each(|_| member.pass(Duration::from_millis(10)));
     let forgotten = member.now.cluster - member.replica.time();
-    assert!(forgotten < Duration::from_secs(5), "{forgotten:?}");
-    assert!(member.proposals < 10, "{} entries", member.proposals);
+    assert!(forgotten < Duration::from_millis(250), "{forgotten:?}");
+    assert!(member.proposals < 15, "{} entries", member.proposals);
     assert_eq!(member.run(&mut connection, "EXISTS lock"), ":1\r\n");
 }
 

@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use tracing::warn;
 
-use super::command::Command;
 use super::connection::{Connection, Settings};
 use super::now::{Members, Now};
 use super::shared::{Load, Shared};
@@ -53,7 +52,6 @@ pub struct Service<H: Host, S> {
     watchers: Watchers<H>,
     started: Duration,
     next_sweep: Duration,
-    next_expiry: Duration,
     /// The host's latest time of the cluster, and since when it is known.
     cluster_time: (Duration, Duration),
     /// For bytes from any client.
@@ -79,7 +77,6 @@ impl<H: Host, S: Read + Write> Service<H, S> {
             watchers: Watchers::new(),
             started: now,
             next_sweep: now,
-            next_expiry: now,
             cluster_time: (Duration::ZERO, now),
             buffer: vec![0; CHUNK],
         }
@@ -150,25 +147,10 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         if began >= self.next_sweep {
             self.sweep(host, turn);
         }
-        self.expire_keys(host, cluster, began);
         if has_asked && H::SHARES_THREAD {
             return Duration::ZERO;
         }
-        self.deadline(host)
-            .min(self.next_expiry)
-            .saturating_sub(now())
-    }
-
-    /// Only an entry makes a key expire. Without other traffic, the leader adds an empty one.
-    fn expire_keys(&mut self, host: &mut H, cluster: Duration, now: Duration) {
-        if now < self.next_expiry {
-            return;
-        }
-        self.next_expiry = now + Duration::from_millis(10);
-        let next = host.peek(Store::next_expiry).ok().flatten();
-        if host.is_latest(now) && next.is_some_and(|next| next <= cluster) {
-            self.writes.add(usize::MAX, Command::default());
-        }
+        self.deadline(host).saturating_sub(now())
     }
 
     fn cluster_time(&mut self, known: Duration, now: Duration) -> Duration {

@@ -45,8 +45,8 @@ const FREED_AT_MOST: usize = 400_000;
 const ENTRY: u64 = 170;
 
 /// While keys expire, the log has an entry at least this often, in microseconds. A new leader knows the time of the last entry only, so
-/// keys expire later by this at most.
-const STAMPED: u64 = 5_000_000;
+/// keys expire later by this, and by the way of an entry that got lost.
+const STAMPED: u64 = 250_000;
 
 /// The expiry of keys without one.
 const NEVER: u64 = u64::MAX;
@@ -100,6 +100,10 @@ impl StateMachine for Store {
         command.shrinks()
     }
 
+    fn alarm(&self) -> Option<(Duration, Command)> {
+        Some((self.next_expiry()?, Command::default()))
+    }
+
     fn size_hint(&self) -> Option<u64> {
         Some(self.keys.memory + self.answers.memory())
     }
@@ -107,7 +111,7 @@ impl StateMachine for Store {
 
 impl Store {
     /// The cluster's time at which the leader proposes [`Command::default`], if nobody proposes anything else: a key expires, or the log
-    /// must tell the next leader how much time has passed.
+    /// must tell the next leader how much time has passed. A [member](crate::member) does that by itself.
     pub fn next_expiry(&self) -> Option<Duration> {
         let ((due, _), _) = self.keys.expiring.iter().next()?;
         Some(Duration::from_micros(*due.min(&(self.time + STAMPED))))

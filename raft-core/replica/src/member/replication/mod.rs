@@ -1,5 +1,6 @@
 //! The part of a member that has a log. It passes each action of the core and each input to the part that owns the matter.
 
+mod alarm;
 mod applier;
 mod changes;
 mod compaction;
@@ -14,6 +15,8 @@ mod reads;
 mod requests;
 mod retention;
 mod space;
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{
@@ -31,6 +34,7 @@ use super::io::{Input, News, Notice};
 use super::job::{ApplyTask, Done, Finished, Task};
 use super::packet::{LinkEvent, Packet};
 use super::stats::LogStatus;
+use alarm::Alarm;
 use applier::Applier;
 use changes::Changes;
 use compaction::Compaction;
@@ -50,6 +54,7 @@ pub(super) struct Replication {
     log: Log,
     links: Links,
     feeds: Feeds,
+    alarm: Alarm,
     applier: Applier,
     requests: Requests,
     reads: Reads,
@@ -83,6 +88,7 @@ impl Replication {
             log: Log::new(found.entries, found.free),
             links: Links::default(),
             feeds: Feeds::default(),
+            alarm: Alarm::default(),
             applier: Applier::new(given, found.applied),
             requests: Requests::new(found.checks, seed),
             reads: Reads::new(seed >> 1),
@@ -334,10 +340,17 @@ impl Replication {
         Ok(())
     }
 
+    /// When [`serve`](Self::serve) is due without any input.
+    pub(super) fn deadline(&self) -> Option<Duration> {
+        self.alarm.deadline()
+    }
+
     /// Continues everything that waits, after all inputs were taken. So the requests of a turn share a proposal.
     pub(super) fn serve(&mut self, cx: &mut Context) {
         self.directory.follow_members(cx);
         self.follow_leader(cx);
+        let time = self.requests.follow_time(cx, &self.applier);
+        self.alarm.serve(cx, self.applier.applied().alarm, time);
         self.reads.serve(cx, &mut self.links);
         self.feeds.serve(cx, &mut self.links, &mut self.log);
         self.loans.serve(cx, &mut self.links);

@@ -1,0 +1,35 @@
+//! A leader tells its caller when the [alarm](crate::StateMachine::alarm) of the state is due.
+
+use std::time::Duration;
+
+use crate::member::context::Context;
+use crate::member::io::{News, Notice};
+
+/// Alarms within this time share an entry.
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// Its times are those of the host's clock.
+#[derive(Default)]
+pub(super) struct Alarm {
+    deadline: Option<Duration>,
+    quiet_until: Duration,
+}
+
+impl Alarm {
+    pub(super) fn deadline(&self) -> Option<Duration> {
+        self.deadline
+    }
+
+    /// `due` and `time` are times of the cluster.
+    pub(super) fn serve(&mut self, cx: &mut Context, due: Option<Duration>, time: Duration) {
+        self.deadline = due.filter(|_| cx.leads()).map(|due| {
+            if due <= time && self.quiet_until <= cx.now {
+                self.quiet_until = cx.now + PAUSE;
+                cx.notify(Notice::Caller(News::Alarm(time)));
+            }
+            cx.now
+                .saturating_add(due.saturating_sub(time))
+                .max(self.quiet_until)
+        });
+    }
+}
