@@ -5,10 +5,34 @@ use std::path::Path;
 use std::time::Duration;
 use std::{fs, io};
 
-use raft_driver_sim::cluster::swarm::{Swarm, Totals};
-use raft_driver_sim::timeline::Timeline;
-use raft_driver_sim::{Time, Trace};
+use raft_driver_sim::cluster::Failure;
+use raft_driver_sim::cluster::swarm::{StoreSwarm, Swarm, Totals};
+use raft_driver_sim::timeline::{Recording, Timeline};
+use raft_driver_sim::{Observer, Time, Trace};
 use serde_json::json;
+
+type Outcome = (Totals, Result<(), Failure>);
+
+/// A kind of swarm.
+#[derive(Clone, Copy)]
+pub(crate) struct Mode {
+    run: fn(u64, Option<&mut dyn Observer>) -> Outcome,
+    record: fn(u64) -> Recording,
+    flags: &'static str,
+}
+
+impl Mode {
+    pub(crate) const LEDGER: Mode = Mode {
+        run: |seed, observer| Swarm::new(seed).run(observer),
+        record: |seed| Swarm::new(seed).record(),
+        flags: "--members",
+    };
+    pub(crate) const STORE: Mode = Mode {
+        run: |seed, observer| StoreSwarm::new(seed).run(observer),
+        record: |seed| StoreSwarm::new(seed).record(),
+        flags: "--members --kv",
+    };
+}
 
 /// The results of many runs.
 #[derive(Default)]
@@ -28,16 +52,19 @@ impl Campaign {
         self.failed.is_empty()
     }
 
-    pub(crate) fn run(&mut self, seed: u64, trace: bool) {
+    pub(crate) fn run(&mut self, mode: Mode, seed: u64, trace: bool) {
         let mut trace = trace.then(|| Trace::new(io::BufWriter::new(io::stderr().lock())));
-        let (totals, result) = Swarm::new(seed).run(trace.as_mut().map(|it| it as _));
+        let (totals, result) = (mode.run)(seed, trace.as_mut().map(|it| it as _));
         drop(trace);
         self.runs += 1;
         self.totals.add(totals);
         if let Err(failure) = result {
             eprintln!("FAILED: {failure}");
             if self.has_passed() {
-                eprintln!("to see it: raft-sim swarm --members --seed {seed} --html failure.html");
+                eprintln!(
+                    "to see it: raft-sim swarm {} --seed {seed} --html failure.html",
+                    mode.flags
+                );
             }
             self.failed
                 .entry(format!("{:?}", failure.promise))
@@ -94,9 +121,9 @@ impl Campaign {
 }
 
 /// Prints the phases and faults of a run, and writes its timeline.
-pub(crate) fn explain(seed: u64, page: &Path) -> Result<(), String> {
-    let mut recording = Swarm::new(seed).record();
-    recording.header.command = Some(format!("raft-sim swarm --members --seed {seed}"));
+pub(crate) fn explain(mode: Mode, seed: u64, page: &Path) -> Result<(), String> {
+    let mut recording = (mode.record)(seed);
+    recording.header.command = Some(format!("raft-sim swarm {} --seed {seed}", mode.flags));
     for (time, note) in &recording.header.notes {
         eprintln!("{} {note}", Time::from_nanos(*time));
     }

@@ -12,7 +12,7 @@ use raft_driver_sim::swarm::{Failure, Passed, Swarm};
 use serde_json::json;
 
 use crate::files::{self, in_file, quoted, read_json};
-use crate::members::{Campaign, explain};
+use crate::members::{Campaign, Mode, explain};
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
@@ -46,6 +46,9 @@ pub(crate) struct Arguments {
     /// With --members: print the faults of one seed, and write its timeline to a page.
     #[arg(long, value_name = "FILE", value_parser = files::path(), requires = "members", conflicts_with_all = ["runs", "hours"])]
     html: Option<PathBuf>,
+    /// With --members: run the key/value store, with clients of Redis.
+    #[arg(long, requires = "members")]
+    kv: bool,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> ExitCode {
@@ -65,12 +68,17 @@ pub(crate) fn run(arguments: &Arguments) -> ExitCode {
 }
 
 fn campaign_of_members(arguments: &Arguments) -> Result<bool, String> {
+    let mode = if arguments.kv {
+        Mode::STORE
+    } else {
+        Mode::LEDGER
+    };
     if let Some(page) = &arguments.html {
-        explain(arguments.seed, page)?;
+        explain(mode, arguments.seed, page)?;
     }
     let (mut campaign, mut runs) = (Campaign::default(), 0);
     while runs < arguments.runs || campaign.hours() < arguments.hours.unwrap_or(0).into() {
-        campaign.run(arguments.seed.wrapping_add(runs), arguments.trace);
+        campaign.run(mode, arguments.seed.wrapping_add(runs), arguments.trace);
         runs += 1;
     }
     campaign.report(arguments.seed, cpu_time(), arguments.json);
