@@ -17,4 +17,6 @@ mod scenarios;
 mod scorecard;
 mod swarm;
 mod walk;
+#[cfg(feature = "wire")]
+mod wire;
 mod world;

@@ -72,7 +72,11 @@ impl<'a> Hosts<'a> {
                 bandwidths: vec![vec![setup.bandwidth; nodes]; nodes],
                 woken: 0,
             },
-            transport: Box::new(Packets::new(setup)),
+            transport: match setup {
+                #[cfg(feature = "wire")]
+                Setup { wire: true, .. } => Box::new(super::wire::Endpoints::new(setup, seed)),
+                _ => Box::new(Packets::new(setup)),
+            },
             replies: BTreeMap::new(),
             failure: None,
             safety: Safety::default(),
@@ -111,6 +115,11 @@ impl<'a> Hosts<'a> {
     /// The winners of all elections so far.
     pub fn leaders(&self) -> &BTreeMap<Term, NodeId> {
         self.safety.leaders()
+    }
+
+    /// With the real transport: a digest of the times, ends and sizes of all datagrams so far.
+    pub fn wire_digest(&self) -> Option<u64> {
+        self.transport.digest()
     }
 
     /// The disk of a node.

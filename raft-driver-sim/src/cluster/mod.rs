@@ -35,6 +35,8 @@ mod safety;
 mod setup;
 pub mod swarm;
 mod transport;
+#[cfg(feature = "wire")]
+mod wire;
 
 pub use dir::SimDir;
 pub use failure::{Failure, Promise};

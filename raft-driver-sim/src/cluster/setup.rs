@@ -28,6 +28,9 @@ pub struct Setup {
     pub bandwidth: u64,
     /// How many unread bytes fill an ordered channel. Default: 1 MiB.
     pub window: usize,
+    /// Whether members use the real transport, whose windows are fixed, in place of a model. Default: no.
+    #[cfg(feature = "wire")]
+    pub wire: bool,
     /// The duration of a job. Default: 0.1 to 2 ms.
     pub jobs: RangeInclusive<Duration>,
 }
@@ -42,6 +45,8 @@ impl Default for Setup {
             network: Conditions::default(),
             bandwidth: 125_000_000,
             window: 1 << 20,
+            #[cfg(feature = "wire")]
+            wire: false,
             jobs: Duration::from_micros(100)..=Duration::from_millis(2),
         }
     }

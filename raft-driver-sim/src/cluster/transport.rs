@@ -27,6 +27,10 @@ pub(super) trait Transport {
     fn receive(&mut self, wires: &mut Wires, node: usize, member: &Member) -> Option<Input>;
     /// Breaks the connection between two nodes, as a fault.
     fn disconnect(&mut self, wires: &mut Wires, a: usize, b: usize);
+    /// A digest of the real datagrams so far.
+    fn digest(&self) -> Option<u64> {
+        None
+    }
     /// The time of the next event.
     fn due(&self) -> Option<Time>;
     /// Handles that event.

@@ -85,6 +85,19 @@ impl Network {
         } else {
             self.responses
         });
+        self.draw(link, conditions)
+    }
+
+    /// The same for a datagram of the real transport. A copy with more than the returned delay is a straggler.
+    #[cfg(feature = "wire")]
+    pub(crate) fn datagram_copies(&mut self, from: usize, to: usize) -> (Copies, Duration) {
+        let link = *self.link(from, to);
+        let conditions = link.conditions.unwrap_or(self.requests);
+        (self.draw(link, conditions), conditions.delay_max)
+    }
+
+    #[inline]
+    fn draw(&mut self, link: Link, conditions: Conditions) -> Copies {
         if link.is_cut || self.random.chance(conditions.loss) {
             return [None, None];
         }

@@ -27,6 +27,14 @@ impl Mode {
         record: |seed| Swarm::new(seed).record(),
         flags: "--members",
     };
+    #[cfg(feature = "wire")]
+    pub(crate) const WIRE: Option<Mode> = Some(Mode {
+        run: |seed, observer| Swarm::new(seed).on_wire().run(observer),
+        record: |seed| Swarm::new(seed).on_wire().record(),
+        flags: "--members --wire",
+    });
+    #[cfg(not(feature = "wire"))]
+    pub(crate) const WIRE: Option<Mode> = None;
     pub(crate) const STORE: Mode = Mode {
         run: |seed, observer| StoreSwarm::new(seed).run(observer),
         record: |seed| StoreSwarm::new(seed).record(),

@@ -40,6 +40,9 @@ pub(crate) struct Arguments {
     /// Run whole members, with files, snapshots and clients, in place of bare cores.
     #[arg(long, conflicts_with_all = ["nodes", "failure", "replay"])]
     members: bool,
+    /// With --members: use the real transport. It needs a build with --features wire.
+    #[arg(long, requires = "members", conflicts_with = "kv")]
+    wire: bool,
     /// With --members: run seeds until N cluster-hours are simulated.
     #[arg(long, value_name = "N", requires = "members", conflicts_with = "runs")]
     hours: Option<u32>,
@@ -70,6 +73,8 @@ pub(crate) fn run(arguments: &Arguments) -> ExitCode {
 fn campaign_of_members(arguments: &Arguments) -> Result<bool, String> {
     let mode = if arguments.kv {
         Mode::STORE
+    } else if arguments.wire {
+        Mode::WIRE.ok_or("--wire: this raft-sim lacks it: build it with --features wire")?
     } else {
         Mode::LEDGER
     };

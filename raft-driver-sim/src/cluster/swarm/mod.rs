@@ -56,6 +56,17 @@ impl Swarm {
         Swarm::with_dice(0, Dice::new(0, Some(choices)))
     }
 
+    /// The same run over the real transport. Its links carry at least 64 KiB in an election timeout, because QUIC's datagrams
+    /// do not shrink with the limits of the members.
+    #[cfg(feature = "wire")]
+    #[must_use]
+    pub fn on_wire(mut self) -> Self {
+        let least = (64 << 10) * 1_000 / self.plan.timeout().as_millis() as u64;
+        let setup = &mut self.plan.setup;
+        (setup.wire, setup.bandwidth) = (true, setup.bandwidth.max(least));
+        self
+    }
+
     fn with_dice(seed: u64, mut dice: Dice) -> Self {
         Swarm {
             seed,

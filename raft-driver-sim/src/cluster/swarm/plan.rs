@@ -88,6 +88,8 @@ impl Plan {
                 bandwidth: link * 1_000 / millis,
                 window: limits.packet << dice.below(3),
                 jobs: job / 20..=job,
+                #[cfg(feature = "wire")]
+                wire: false,
             },
             keys: if disks == Disks::Ample {
                 dice.pick(&[1, 8, 32])

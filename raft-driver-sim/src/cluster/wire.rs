@@ -1,0 +1,211 @@
+//! The real transport: an [`Endpoint`] for each process, on simulated links.
+//!
+//! The bytes of QUIC differ from run to run, but their sizes and times do not. So no fault looks into a datagram. The members
+//! have no key file, because the seal would take much of the time of a run.
+
+use core::net::SocketAddr;
+use core::time::Duration;
+use std::collections::VecDeque;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::time::Instant;
+
+use raft_core::NodeId;
+use raft_net::{Endpoint, Event, Settings};
+use raft_replica::member::{Channel, Input, LinkOrder, Member, Packet};
+
+use super::setup::Setup;
+use super::transport::{Agenda, Transport, Wires, address};
+use crate::random::{Random, Stream};
+use crate::time::Time;
+
+/// How many datagrams wait for a suspended process.
+const SOCKET: usize = 512;
+/// The headers of IP and UDP, in bytes.
+const HEADERS: usize = 28;
+/// The shortest wait of a process for a timer.
+const TICK: Duration = Duration::from_micros(100);
+
+pub(super) struct Endpoints {
+    ends: Vec<Option<End>>,
+    addresses: Vec<SocketAddr>,
+    /// By sender and receiver.
+    lines: Vec<Vec<Line>>,
+    /// Datagrams under way, with sender and receiver.
+    agenda: Agenda<(usize, usize, Vec<u8>)>,
+    /// A link drops a datagram that would wait for longer than this, as a router does.
+    max_wait: Duration,
+    seeds: Random,
+    digest: DefaultHasher,
+}
+
+struct End {
+    endpoint: Endpoint,
+    socket: VecDeque<(SocketAddr, Vec<u8>)>,
+    /// `None`: a flush is due in the next turn.
+    timer: Option<Time>,
+}
+
+#[derive(Clone, Default)]
+struct Line {
+    free_at: Time,
+    last_arrival: Time,
+}
+
+fn clock(wires: &Wires) -> Duration {
+    wires.now.since(Time::default())
+}
+
+impl Endpoints {
+    pub(super) fn new(setup: &Setup, seed: u64) -> Self {
+        let nodes = setup.nodes();
+        let parse = |id| address(NodeId(id)).parse().expect("an IP address");
+        Endpoints {
+            ends: (0..nodes).map(|_| None).collect(),
+            addresses: (0..nodes as u64).map(parse).collect(),
+            lines: vec![vec![Line::default(); nodes]; nodes],
+            agenda: Agenda::new(),
+            max_wait: setup.options.election_timeout / 8,
+            seeds: Random::new(!seed, Stream::Network),
+            digest: DefaultHasher::new(),
+        }
+    }
+
+    fn transmit(&mut self, wires: &mut Wires, from: usize, sent: Vec<(SocketAddr, Vec<u8>)>) {
+        for (address, bytes) in sent {
+            (wires.now.as_nanos(), from, address, bytes.len()).hash(&mut self.digest);
+            let Some(to) = self.addresses.iter().position(|it| *it == address) else {
+                continue;
+            };
+            let line = &mut self.lines[from][to];
+            if line.free_at > wires.now + self.max_wait {
+                continue;
+            }
+            line.free_at =
+                line.free_at.max(wires.now) + wires.duration(from, to, HEADERS + bytes.len());
+            let (copies, usual) = wires.network.datagram_copies(from, to);
+            for delay in copies.into_iter().flatten() {
+                let mut arrives = line.free_at + delay;
+                // Only stragglers are overtaken. No network shuffles each burst, and QUIC would take that for loss.
+                if delay <= usual {
+                    arrives = arrives.max(line.last_arrival);
+                    line.last_arrival = arrives;
+                }
+                self.agenda.push(arrives, (from, to, bytes.clone()));
+            }
+        }
+    }
+
+    fn next_event(&mut self, wires: &mut Wires, node: usize, member: &Member) -> Option<Event> {
+        let (now, end) = (clock(wires), self.ends[node].as_mut()?);
+        while let Some((source, bytes)) = end.socket.pop_front() {
+            end.timer = None;
+            if let Some(event) = end.endpoint.receive(now, &bytes, source) {
+                return Some(event);
+            }
+        }
+        if end.endpoint.is_readable() && member.takes(Channel::Ordered) {
+            end.timer = None;
+            if let Some(event) = end.endpoint.read(now) {
+                return Some(event);
+            }
+        }
+        let mut sent = Vec::new();
+        if end.timer.is_none() {
+            end.endpoint.flush(now, &mut sent);
+            end.timer = Some(Time::default() + end.endpoint.deadline().max(now + TICK));
+        }
+        let event = end.endpoint.next_event();
+        // A flush may end a connection in the middle of a transfer.
+        let event = event.or_else(|| {
+            member
+                .takes(Channel::Ordered)
+                .then(|| end.endpoint.read(now))?
+        });
+        self.transmit(wires, node, sent);
+        event
+    }
+}
+
+impl Transport for Endpoints {
+    fn start(&mut self, wires: &mut Wires, node: usize, member: &Member) {
+        // Only differences to the epoch count, so no result depends on this reading of the clock.
+        let settings = Settings::of(member, self.addresses[node], Instant::now());
+        let mut settings = settings.expect("the founders of the setup");
+        settings.may_fragment = false;
+        let random = Random::new(self.seeds.below(u64::MAX), Stream::Network);
+        let mut endpoint = Endpoint::new(clock(wires), &settings, Box::new(random));
+        endpoint.set_address(member.address());
+        self.ends[node] = Some(End {
+            endpoint,
+            socket: VecDeque::new(),
+            timer: None,
+        });
+    }
+
+    fn stop(&mut self, _: &mut Wires, node: usize) {
+        self.ends[node] = None;
+    }
+
+    fn send(&mut self, wires: &mut Wires, from: usize, to: usize, packet: Packet) {
+        let Some(end) = &mut self.ends[from] else {
+            return;
+        };
+        let mut sent = Vec::new();
+        end.timer = None;
+        end.endpoint.send(clock(wires), NodeId(to as u64), packet);
+        end.endpoint.flush_datagrams(&mut sent);
+        self.transmit(wires, from, sent);
+    }
+
+    fn order(&mut self, wires: &mut Wires, node: usize, order: LinkOrder) {
+        if let Some(end) = &mut self.ends[node] {
+            end.timer = None;
+            end.endpoint.obey(clock(wires), order);
+        }
+    }
+
+    fn receive(&mut self, wires: &mut Wires, node: usize, member: &Member) -> Option<Input> {
+        loop {
+            // Simulated nodes have no host names, and ask for no reports.
+            if let Event::Input(input) = self.next_event(wires, node, member)? {
+                return Some(input);
+            }
+        }
+    }
+
+    fn disconnect(&mut self, wires: &mut Wires, a: usize, b: usize) {
+        for (node, peer) in [(a, b), (b, a)] {
+            self.order(wires, node, LinkOrder::Reset(NodeId(peer as u64)));
+            wires.wake(node);
+        }
+    }
+
+    fn due(&self) -> Option<Time> {
+        let timers = self.ends.iter().flatten().filter_map(|end| end.timer);
+        timers.chain(self.agenda.due()).min()
+    }
+
+    fn advance(&mut self, wires: &mut Wires) {
+        for (node, end) in self.ends.iter_mut().enumerate() {
+            if let Some(end) = end
+                && end.timer.take_if(|at| *at <= wires.now).is_some()
+            {
+                wires.wake(node);
+            }
+        }
+        while self.agenda.due().is_some_and(|at| at <= wires.now)
+            && let Some((from, to, bytes)) = self.agenda.pop()
+        {
+            if let Some(end) = &mut self.ends[to]
+                && end.socket.len() < SOCKET
+            {
+                end.socket.push_back((self.addresses[from], bytes));
+                wires.wake(to);
+            }
+        }
+    }
+
+    fn digest(&self) -> Option<u64> {
+        Some(self.digest.finish())
+    }
+}
