@@ -4,10 +4,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use raft_core::Config;
+use raft_driver_mio::duration;
 use raft_driver_mio::{Settings, StartError, kill_budget, takeover_wait};
 
 use crate::ask::{self, Failure};
-use crate::duration;
 use crate::input::path::needs_service;
 use crate::member::options::Options;
 use crate::member::{self, EX_CONFIG, config};
@@ -56,7 +56,7 @@ pub(crate) struct Args {
 pub(crate) fn run(args: Args) -> ExitCode {
     let checked = check(&args.options).map_err(|error| Failure(error, EX_CONFIG));
     let printed = checked.map(|text| {
-        crate::print(&text);
+        crate::output::print(&text);
         0
     });
     ask::exit("check-config", printed)

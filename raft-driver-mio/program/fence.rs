@@ -10,9 +10,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
+use raft_driver_mio::duration;
+
 use rustix::io::{FdFlags, fcntl_setfd};
 
-use crate::duration;
 use crate::program::ProgramError;
 
 /// Exit status: the term is lower than the highest in the file.
@@ -71,7 +72,7 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: Args) -> ExitCode {
     let Error(error, status) = fence(&args);
-    crate::complain("fence", error);
+    crate::output::complain("fence", error);
     ExitCode::from(status)
 }
 

@@ -41,7 +41,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
     match Keyring::write_new_with_id(&args.file, args.id) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            crate::complain("keygen", error);
+            crate::output::complain("keygen", error);
             ExitCode::FAILURE
         }
     }

@@ -3,6 +3,7 @@
 mod ask;
 mod backoff;
 mod check_config;
+mod definition;
 mod demo;
 #[cfg(target_os = "linux")]
 mod exec;
@@ -15,16 +16,15 @@ mod man;
 mod member;
 mod node;
 mod notification;
+mod output;
 mod program;
 mod recover;
 
-use std::fmt::Display;
-use std::io::Write;
 use std::process::ExitCode;
 
 use ask::{leader, members, status, transfer, watch};
-use clap::{Arg, ArgAction, CommandFactory, FromArgMatches, Parser, Subcommand};
-use raft_driver_mio::duration;
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use definition::{command, parser};
 
 /// Elect a leader among a few hosts, and run a program there
 #[derive(Debug, Parser)]
@@ -70,30 +70,8 @@ enum Command {
     Completions(man::CompletionsArgs),
 }
 
-/// The definition of the command line.
-fn command() -> clap::Command {
-    let adjust = |option: Arg| match option.get_action() {
-        ArgAction::SetTrue => option.hide_env_values(true).value_parser(input::switch),
-        _ => option.hide_env_values(true),
-    };
-    Cli::command().mut_subcommands(|command| command.mut_args(adjust))
-}
-
-/// The command line without the variables that are empty, as in a template that was not filled in.
-fn parser() -> clap::Command {
-    let adjust = |option: Arg| match option.get_env().and_then(std::env::var_os) {
-        // An empty fencing token is a mistake, and raft fence names it.
-        Some(value)
-            if value.as_encoded_bytes().trim_ascii().is_empty() && option.get_id() != "term" =>
-        {
-            option.env(None)
-        }
-        _ => option,
-    };
-    command().mut_subcommands(|command| command.mut_args(adjust))
-}
-
 fn main() -> ExitCode {
+    definition::set(Cli::command);
     let parsed = parser().try_get_matches();
     let subcommand = match parsed.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli.command,
@@ -145,35 +123,39 @@ fn print_help_or_error(error: &clap::Error) -> ExitCode {
     }
 }
 
-/// Prints `text` on standard output. False if nobody reads it any more, as after `| head`.
-fn print(text: impl AsRef<[u8]>) -> bool {
-    let mut out = std::io::stdout();
-    let written = out.write_all(text.as_ref());
-    written.and_then(|()| out.flush()).is_ok()
-}
-
-/// Prints an error on standard error, if anybody still reads it.
-fn complain(subcommand: &str, error: impl Display) {
-    let _ = writeln!(std::io::stderr(), "raft {subcommand}: {error}");
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn the_command_line_is_defined_without_conflicts() {
+        definition::set(Cli::command);
         command().debug_assert();
     }
 
     /// The rest of the help is wrapped by clap.
     #[test]
     fn the_notes_in_the_help_fit_into_80_columns() {
+        definition::set(Cli::command);
         for command in command().get_subcommands() {
             let notes = command.get_after_help().map(ToString::to_string);
             for line in notes.unwrap_or_default().lines() {
                 assert!(line.chars().count() <= 80, "{}: {line}", command.get_name());
             }
+        }
+    }
+
+    #[test]
+    fn variables_of_options_and_of_hooks_are_known() {
+        definition::set(Cli::command);
+        for (variable, known) in [
+            ("RAFT_PEER", true),
+            ("RAFT_ONCE", true),
+            ("RAFT_HOOK", true),
+            ("RAFT_PEERS", false),
+            ("RAFT_INIT", false),
+        ] {
+            assert_eq!(definition::knows_variable(variable), known, "{variable}");
         }
     }
 }

@@ -38,7 +38,7 @@ pub(crate) struct CompletionsArgs {
 pub(crate) fn man(args: ManArgs, cli: Command) -> ExitCode {
     let done = match args.out {
         None => page(&cli).map(|text| {
-            crate::print(&text);
+            crate::output::print(&text);
         }),
         Some(dir) => pages(cli).and_then(|pages| {
             let mut pages = pages.into_iter();
@@ -58,7 +58,7 @@ pub(crate) fn man(args: ManArgs, cli: Command) -> ExitCode {
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            crate::complain("man", error);
+            crate::output::complain("man", error);
             ExitCode::FAILURE
         }
     }
@@ -67,7 +67,7 @@ pub(crate) fn man(args: ManArgs, cli: Command) -> ExitCode {
 pub(crate) fn completions(args: CompletionsArgs, mut cli: Command) -> ExitCode {
     let mut text = Vec::new();
     clap_complete::generate(args.shell, &mut cli, "raft", &mut text);
-    crate::print(text);
+    crate::output::print(text);
     ExitCode::SUCCESS
 }
 
@@ -112,11 +112,11 @@ mod tests {
 
     #[test]
     fn every_command_and_option_is_in_the_manual() {
-        let pages = pages(crate::command()).expect("pages");
+        let pages = pages(crate::definition::command()).expect("pages");
         let (name, overview) = &pages[0];
         assert_eq!(name, "raft.1");
         let mut checked = 0;
-        let cli = crate::command();
+        let cli = crate::definition::command();
         for command in cli
             .get_subcommands()
             .filter(|command| !command.is_hide_set())
@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn every_shell_completes_every_command_and_option() {
-        let cli = crate::command();
+        let cli = crate::definition::command();
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
             let mut text = Vec::new();
             clap_complete::generate(shell, &mut cli.clone(), "raft", &mut text);

@@ -82,7 +82,7 @@ pub(crate) fn run() -> ExitCode {
     match start_and_wait() {
         Ok(()) => ExitCode::SUCCESS,
         Err(Refusal { error, status }) => {
-            crate::complain("node", error);
+            crate::output::complain("node", error);
             ExitCode::from(status)
         }
     }

@@ -39,12 +39,12 @@ pub(crate) fn run(args: Args) -> ExitCode {
 
 fn go_on(args: &Args) -> Result<u8, Failure> {
     let recovered = recover(&args.target.state_dir()?, |survivor| {
-        crate::print(describe(survivor));
+        crate::output::print(describe(survivor));
         args.yes || agrees()
     });
     match recovered {
         Ok(true) => {
-            crate::print("done: start the node, and then add others with raft add\n");
+            crate::output::print("done: start the node, and then add others with raft add\n");
             Ok(0)
         }
         Ok(false) => Err(Failure("nothing has changed".to_owned(), NO)),
@@ -77,7 +77,7 @@ They must never run again with their state: they could still elect a leader.
 }
 
 fn agrees() -> bool {
-    crate::print("Go on with this node alone? Type yes: ");
+    crate::output::print("Go on with this node alone? Type yes: ");
     let mut line = String::new();
     // Without an answer, nothing changes.
     io::stdin().read_line(&mut line).is_ok() && line.trim().eq_ignore_ascii_case("yes")

@@ -4,10 +4,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use raft_driver_mio::control::client;
+use raft_driver_mio::duration;
 use serde_json::json;
 
 use super::{Failure, NO, NO_LEADER, Target, describe_leader};
-use crate::duration;
 
 /// Print the number and the address of the leader
 #[derive(Debug, clap::Args)]
@@ -79,7 +79,7 @@ fn show(args: &LeaderArgs) -> Result<u8, Failure> {
         Some(address) => format!("{leader} {address}"),
         None => leader.to_string(),
     };
-    crate::print(&(text + "\n"));
+    crate::output::print(&(text + "\n"));
     Ok(0)
 }
 
@@ -108,7 +108,7 @@ fn test(args: &IsLeaderArgs) -> Result<u8, Failure> {
         (format!("no: {leader}"), code)
     };
     if !args.quiet {
-        crate::print(&(text + "\n"));
+        crate::output::print(&(text + "\n"));
     }
     Ok(code)
 }

@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 use raft_core::NodeId;
 use raft_driver_mio::control::Request;
 use raft_driver_mio::control::client::{self, AskError};
+use raft_driver_mio::duration;
 use raft_driver_mio::{Member, MemberChange, PeerStatus, Step};
 
 use super::status::status_of_all;
 use super::{Failure, NO, TIMED_OUT, Target};
-use crate::duration;
 use crate::member::options::{Peer, parse_id, parse_peer};
 
 /// Interval between the steps of a change.
@@ -147,7 +147,7 @@ fn show(args: &MembersArgs) -> Result<u8, Failure> {
         let error = "this node has not joined its cluster yet: run raft add on a member";
         return Err(Failure(error.to_owned(), NO));
     }
-    crate::print(&match args.json {
+    crate::output::print(&match args.json {
         true => serde_json::to_string(&members).map_err(|_| AskError::Incomprehensible)? + "\n",
         false => table(&members),
     });
@@ -221,7 +221,7 @@ impl Change {
         let deadline = Instant::now().checked_add(self.timeout);
         for change in changes {
             repeat(command, &state_dir, &change, deadline)?;
-            crate::print(&match change {
+            crate::output::print(&match change {
                 MemberChange::Add(id, _) => format!("node {id} votes\n"),
                 MemberChange::Remove(id) => format!("node {id} is no member\n"),
                 MemberChange::Known(_) => continue,
@@ -250,7 +250,7 @@ fn repeat(
             Step::Waiting(reason) if reason != latest => (latest, since) = (reason, Instant::now()),
             Step::Waiting(reason) => {
                 if since.elapsed() >= PATIENCE && told.insert(reason) {
-                    crate::complain(command, format_args!("waiting: {latest}"));
+                    crate::output::complain(command, format_args!("waiting: {latest}"));
                 }
             }
         }

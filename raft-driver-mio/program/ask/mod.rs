@@ -66,7 +66,7 @@ impl From<AskError> for Failure {
 /// Prints the error of `command`, if it failed, and returns its exit status.
 pub(crate) fn exit(command: &str, result: Result<u8, Failure>) -> ExitCode {
     ExitCode::from(result.unwrap_or_else(|Failure(error, status)| {
-        crate::complain(command, error);
+        crate::output::complain(command, error);
         status
     }))
 }

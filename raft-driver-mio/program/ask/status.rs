@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use raft_core::NodeId;
 use raft_driver_mio::control::Request;
 use raft_driver_mio::control::client::{self, AskError};
+use raft_driver_mio::duration;
 use raft_driver_mio::{LogStatus, ProgramEnd, ProgramStatus, Status};
 
 use super::{Failure, NO, NO_LEADER, Target, describe_flags, describe_leader};
-use crate::duration;
 
 /// Interval between requests to the peers, whose datagrams may be lost.
 const REPEAT_REQUEST: Duration = Duration::from_millis(100);
@@ -72,7 +72,7 @@ fn show(args: &Args) -> Result<u8, Failure> {
     } else {
         describe(&status, args.all)
     };
-    crate::print(&text);
+    crate::output::print(&text);
     let members = status.log.iter().flat_map(|log| &log.members);
     let members: Vec<NodeId> = members.map(|member| member.id).collect();
     // --peer may still name a node that was replaced.

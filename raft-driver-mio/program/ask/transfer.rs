@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use raft_core::{NodeId, RoleKind, Term};
 use raft_driver_mio::control::Request;
 use raft_driver_mio::control::client::{self, AskError};
+use raft_driver_mio::duration;
 use serde_json::Value;
 
 use super::{Failure, NO, TIMED_OUT, Target};
-use crate::duration;
 use crate::member::options::parse_id;
 
 /// Hand the leadership of this node to another node
@@ -98,7 +98,7 @@ pub(crate) fn transfer(args: TransferArgs) -> ExitCode {
     let to = args.id.or(args.to).map(NodeId);
     let handed_over = args.target.state_dir().and_then(|dir| {
         if let Some((leader, term)) = hand_over(&dir, to, args.timeout, true)? {
-            crate::print(format!("node {leader} leads in term {term}\n"));
+            crate::output::print(format!("node {leader} leads in term {term}\n"));
         }
         Ok(0)
     });

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use raft_driver_mio::Status;
 use raft_driver_mio::control::client::{self, AskError};
+use raft_driver_mio::duration;
 
 use super::{Failure, NO_ANSWER, TIMED_OUT, Target, describe};
-use crate::duration;
 
 /// Interval between attempts to reach a node that does not answer.
 const RETRY: Duration = Duration::from_millis(50);
@@ -75,7 +75,7 @@ fn follow(args: &WatchArgs) -> Result<u8, Failure> {
         } else {
             describe(&change)
         };
-        if !crate::print(&(line + "\n")) {
+        if !crate::output::print(&(line + "\n")) {
             break;
         }
         let stopped = |_| Failure("the node has stopped".to_owned(), NO_ANSWER);

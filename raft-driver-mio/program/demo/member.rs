@@ -10,7 +10,7 @@ use raft_driver_mio::raft_replica::{At, StateMachine};
 use raft_driver_mio::{Handle, Instant, Settings, replicate};
 use serde::{Deserialize, Serialize};
 
-use super::Result;
+pub(super) type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 /// The state that the members keep.
 #[derive(Clone, Serialize, Deserialize)]
@@ -87,5 +87,5 @@ fn report_leaderships(node: &Handle) {
 }
 
 fn print(line: &Line) {
-    crate::print(format!("{}\n", serde_json::json!(line)));
+    crate::output::print(format!("{}\n", serde_json::json!(line)));
 }

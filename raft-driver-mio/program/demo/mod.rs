@@ -1,9 +1,9 @@
 //! `raft demo`: a count that no killed leader can lose.
 
+mod args;
 mod member;
 mod report;
 
-use std::error::Error;
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::UdpSocket;
 use std::os::unix::process::CommandExt;
@@ -19,49 +19,14 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGPIPE, SIGTERM};
 use signal_hook::iterator::Signals;
 use tempfile::TempDir;
 
-use crate::duration;
-use member::{Line, now};
+pub(crate) use args::Args;
+use member::{Line, Result, now};
 use report::{Kill, Process, Report};
 
 /// How long the members may take for a count, beside the time for elections.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// How far the client counts between two kills.
 const COUNTS: u64 = 100;
-
-/// Kill the leader of a cluster again and again while a client counts up
-///
-/// Three members keep the count, each a process on this machine. Shows that no count is lost, and how long no count was
-/// possible. All processes and files are removed at the end.
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-Exit status:
-  0      done
-  1      a count was lost, or a member failed
-  2      a wrong option
-  128+N  ended by signal N")]
-pub(crate) struct Args {
-    /// Kill the leader this many times
-    #[arg(long, value_name = "N", default_value_t = 3)]
-    kills: u16,
-    /// Number of members
-    #[arg(long, hide = true, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
-    nodes: u8,
-    /// As for raft node
-    #[arg(long, hide = true, default_value = "50ms", value_parser = duration::parse)]
-    heartbeat: Duration,
-    /// As for raft node
-    #[arg(long, hide = true, default_value = "500ms", value_parser = duration::parse)]
-    election_timeout: Duration,
-    /// Print lines, which is the default
-    #[arg(long, hide = true)]
-    plain: bool,
-    /// Print one JSON object at the end, and the lines on standard error
-    #[arg(long, hide = true)]
-    json: bool,
-    /// Run as a member: its directory, its number and all ports
-    #[arg(hide = true)]
-    member: Vec<String>,
-}
 
 pub(crate) fn run(args: Args) -> ExitCode {
     let options = Options {
@@ -70,7 +35,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
         ..Options::default()
     };
     if let Err(error) = Config::new(NodeId(1), options) {
-        crate::complain("demo", error);
+        crate::output::complain("demo", error);
         return ExitCode::from(2);
     }
     let done = match args.member.split_first() {
@@ -82,14 +47,12 @@ pub(crate) fn run(args: Args) -> ExitCode {
         Err(error) => match error.downcast_ref() {
             Some(Interrupted(signal)) => ExitCode::from(128 + *signal as u8),
             None => {
-                crate::complain("demo", error);
+                crate::output::complain("demo", error);
                 ExitCode::FAILURE
             }
         },
     }
 }
-
-type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 #[derive(Debug, thiserror::Error)]
 #[error("ended by signal {0}")]
@@ -202,7 +165,7 @@ impl Demo {
         // The last leader may not have reported yet.
         let done = done.and_then(|()| self.leader().map(drop));
         let problem = done.as_ref().err().map(ToString::to_string);
-        crate::print(format!("{}\n", self.report.json(&self.args, problem)));
+        crate::output::print(format!("{}\n", self.report.json(&self.args, problem)));
         done
     }
 
@@ -328,7 +291,7 @@ impl Demo {
     fn say(&self, line: &str) -> Result<()> {
         let is_read = match self.args.json {
             true => writeln!(io::stderr(), "{line}").is_ok(),
-            false => crate::print(format!("{line}\n")),
+            false => crate::output::print(format!("{line}\n")),
         };
         if is_read {
             Ok(())

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use raft_driver_mio::{Status, Timings};
 use serde_json::{Value, json};
 
-use super::{Args, Result};
+use super::args::Args;
+use super::member::Result;
 
 /// A process: its member, and how often that member was started before.
 #[derive(Clone, Copy, PartialEq)]

@@ -22,8 +22,8 @@ use rustix::time::{
 };
 use signal_hook::consts::{SIGCHLD, SIGCONT, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
 
-use super::FAILED;
 use super::descendants::Descendants;
+use super::exit::FAILED;
 use super::link::THIS_PROGRAM;
 use super::protocol::{End, Notice, Order, line, next_line};
 
@@ -41,7 +41,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
     match Keeper::new(args).and_then(|mut keeper| keeper.serve()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            crate::complain("exec", format!("the keeper of the program: {error}"));
+            crate::output::complain("exec", format!("the keeper of the program: {error}"));
             ExitCode::from(FAILED)
         }
     }

@@ -7,6 +7,7 @@
 
 mod descendants;
 mod events;
+mod exit;
 mod keeper;
 mod keepers;
 mod link;
@@ -30,15 +31,11 @@ use crate::notification::Notifier;
 use crate::program;
 
 use descendants::Descendants;
+use exit::FAILED;
 use options::ProgramOptions;
 
 pub(crate) use keeper::{Args as KeeperArgs, run as keep};
 pub(crate) use shim::{Args as ProgramArgs, run as become_program};
-
-/// Exit status for failures of the program raft itself, as in timeout(1) and env(1).
-pub(crate) const FAILED: u8 = 125;
-/// Exit status of `--once` after the leadership was lost, EX_TEMPFAIL of sysexits.h.
-const LEADERSHIP_LOST: u8 = 75;
 
 /// Run a program on one host of the cluster at a time
 ///
@@ -120,7 +117,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
             Err(Refusal { error, status }) => (error, status),
         },
     };
-    crate::complain("exec", error);
+    crate::output::complain("exec", error);
     ExitCode::from(status)
 }
 

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use raft_driver_mio::duration;
+
 use super::signals::{self, List};
-use crate::duration;
 
 // No doc comment: clap would take it for the description of the subcommand.
 #[derive(Clone, Debug, clap::Args)]

@@ -6,7 +6,7 @@ use std::process::{Command, ExitCode};
 
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
 
-use super::FAILED;
+use super::exit::FAILED;
 use crate::program::ProgramError;
 
 /// Becomes a program that is killed when its parent ends.
@@ -21,7 +21,7 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: Args) -> ExitCode {
     if let Err(error) = set_parent_process_death_signal(Some(Signal::KILL)) {
-        crate::complain(
+        crate::output::complain(
             "exec",
             format!("the program cannot be tied to its keeper: {error}"),
         );
@@ -35,6 +35,6 @@ pub(crate) fn run(args: Args) -> ExitCode {
         return ExitCode::from(FAILED);
     };
     let error = ProgramError::new(program, Command::new(program).args(arguments).exec());
-    crate::complain("exec", &error);
+    crate::output::complain("exec", &error);
     ExitCode::from(error.status())
 }

@@ -15,10 +15,10 @@ use super::descendants::Descendants;
 use super::events::{
     Event, LONG, extend_lease, nanoseconds, report_changes, report_signals, start_hand_over,
 };
+use super::exit::{FAILED, LEADERSHIP_LOST};
 use super::keepers::Keepers;
 use super::options::ProgramOptions;
 use super::protocol::{End, Notice, Order};
-use super::{FAILED, LEADERSHIP_LOST};
 use crate::backoff::Backoff;
 use crate::member::background::Task;
 use crate::member::{Member, Refusal, systemd};

@@ -1,6 +1,6 @@
 //! Runs the hooks one after the other, according to the latest state of the node.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant as StdInstant};
@@ -9,10 +9,13 @@ use raft_core::{NodeId, Term};
 use raft_driver_mio::{Handle, Instant, Status, Work};
 use tracing::{error, info, warn};
 
+use super::programs::{Hook, Programs};
 use super::run::{Outcome, run};
-use super::{FAILURES, Hook, Programs};
 use crate::backoff::Backoff;
 use crate::notification::{Event, Notifier};
+
+/// How often a hook failed or took too long, for the metrics.
+pub(crate) static FAILURES: AtomicU64 = AtomicU64::new(0);
 
 /// Timeout when nothing is due.
 const LONG: Duration = Duration::from_secs(3600);

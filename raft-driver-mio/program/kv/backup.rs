@@ -8,8 +8,8 @@ use std::process::ExitCode;
 
 use tempfile::{NamedTempFile, TempPath};
 
+use super::client::{Client, Target};
 use super::format::{Entry, Reader, Summary};
-use super::{Client, Target};
 use crate::ask::{self, Failure, NO};
 use crate::fence::is_at;
 use crate::input::path;
@@ -80,7 +80,7 @@ pub(crate) fn restore(args: RestoreArgs) -> ExitCode {
 }
 
 fn print_count(keys: u64) -> u8 {
-    crate::print(format!("{keys} keys\n"));
+    crate::output::print(format!("{keys} keys\n"));
     0
 }
 

@@ -1,24 +1,17 @@
 //! Clients of the key/value store: `raft kv`, `raft backup` and `raft restore`.
 
 pub(crate) mod backup;
+mod client;
 mod format;
 mod watch;
 
-use std::io::{self, BufRead, BufReader, ErrorKind, Write};
-use std::net::TcpStream;
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use raft_driver_mio::raft_replica::kv::Reply;
+use raft_driver_mio::duration;
 
-use crate::ask::{self, Failure, NO, NO_ANSWER};
-use crate::duration;
-use crate::input::{address, path};
-use crate::member::{EX_CONFIG, config, options};
-
-/// Longer than a member waits for a leader before it refuses a command.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::ask::{self, Failure, NO};
+use client::Target;
 
 const STATUSES: &str = "\
 Exit status:
@@ -82,149 +75,6 @@ enum Command {
     },
 }
 
-/// The store that a command uses.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Target {
-    /// Address at which any member serves the store, or its URL: redis://HOST:PORT
-    #[arg(long, value_name = "HOST:PORT", env = "RAFT_KV", global = true)]
-    kv: Option<String>,
-    /// File with the password of the store
-    #[arg(
-        long,
-        value_name = "FILE",
-        env = "RAFT_KV_PASSWORD_FILE",
-        global = true
-    )]
-    kv_password_file: Option<PathBuf>,
-    /// Configuration file of the member, which names both
-    #[arg(long, value_name = "FILE", value_parser = path::parser(), env = "RAFT_CONFIG", global = true)]
-    config: Option<PathBuf>,
-}
-
-impl Target {
-    fn connect(&self) -> Result<Client, Failure> {
-        let wrong = |error| Failure(error, EX_CONFIG);
-        let target = match &self.config {
-            Some(_) => config::read::<Target>(None).map_err(wrong)?.0,
-            None => self.clone(),
-        };
-        let address = options::required(target.kv, "kv").map_err(wrong)?;
-        let address::Store {
-            address,
-            password: in_url,
-        } = address::Store::parse(&address).map_err(|error| wrong(format!("kv: {error}")))?;
-        let password = target.kv_password_file.as_deref();
-        let password = password.map(options::read_password).transpose();
-        let socket = TcpStream::connect(&address).and_then(|socket| {
-            socket.set_nodelay(true)?;
-            socket.set_read_timeout(Some(PATIENCE))?;
-            Ok(socket)
-        });
-        let socket = socket.map_err(|error| {
-            let text = format!("{address}: {error}: does a member run there with this --kv?");
-            Failure(text, NO_ANSWER)
-        });
-        let mut client = Client {
-            socket: BufReader::new(socket?),
-            address,
-            unsent: Vec::new(),
-        };
-        if let Some(password) = in_url.or(password.map_err(wrong)?) {
-            client.ask(&["AUTH", &password])?;
-        }
-        Ok(client)
-    }
-}
-
-/// A connection to the store of one member.
-struct Client {
-    socket: BufReader<TcpStream>,
-    address: String,
-    unsent: Vec<u8>,
-}
-
-/// The values in an answer, without the arrays around them.
-type Values = Vec<Vec<u8>>;
-
-impl Client {
-    /// Prepares a command. [`answer`](Client::answer) sends it.
-    fn send(&mut self, words: &[impl AsRef<[u8]>]) {
-        let words = words.iter().map(|word| Reply::Bytes(word.as_ref().into()));
-        Reply::Array(words.collect()).write(2, &mut self.unsent);
-    }
-
-    /// The answer to the first command that has none yet.
-    fn answer(&mut self) -> Result<Values, Failure> {
-        let sent = self.socket.get_mut().write_all(&self.unsent);
-        self.unsent.clear();
-        let answer = sent.and_then(|()| read(&mut self.socket));
-        answer.map_err(|error| Failure(format!("{}: {error}", self.address), NO_ANSWER))
-    }
-
-    fn ask(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Values, Failure> {
-        self.send(words);
-        self.answer()
-    }
-
-    /// Gives each key that begins with `prefix` to `take`, with its value and its expiry, all as of one log entry.
-    fn scan(
-        &mut self,
-        prefix: &str,
-        mut take: impl FnMut(&[u8], &[u8], Option<u64>) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
-        let mut cursor = b"0".to_vec();
-        loop {
-            let values = self.ask(&[b"RAFT", b"SCAN", &cursor[..], prefix.as_bytes()])?;
-            let Some((next, entries)) = values.split_first() else {
-                let text = format!("{}: this is not the store of raft", self.address);
-                return Err(Failure(text, NO_ANSWER));
-            };
-            for entry in entries.chunks_exact(3) {
-                let end = String::from_utf8_lossy(&entry[2]).parse().ok();
-                take(&entry[0], &entry[1], end)?;
-            }
-            if next == b"0" {
-                return Ok(());
-            }
-            cursor.clone_from(next);
-        }
-    }
-}
-
-/// Reads an answer in version 2 of the protocol.
-fn read(input: &mut impl BufRead) -> io::Result<Values> {
-    let (mut values, mut missing) = (Vec::new(), 1);
-    while missing > 0 {
-        missing -= 1;
-        let mut line = String::new();
-        input
-            .read_line(&mut line)
-            .map_err(|error| match error.kind() {
-                ErrorKind::WouldBlock => {
-                    io::Error::other("timed out: the member hangs or has no leader")
-                }
-                _ => error,
-            })?;
-        let text = line.get(1..).unwrap_or_default().trim_end();
-        match (line.as_bytes().first(), text.parse::<u32>()) {
-            (None, _) => return Err(io::Error::other("the member closed the connection")),
-            (Some(b'-'), _) => return Err(io::Error::other(text)),
-            (Some(b'+'), _) => {}
-            (Some(b'$' | b'*'), _) if text == "-1" => {}
-            (Some(b':'), _) => values.push(text.into()),
-            (Some(b'*'), Ok(count)) => missing += u64::from(count),
-            (Some(b'$'), Ok(length)) => {
-                let mut value = vec![0; length as usize + 2];
-                input.read_exact(&mut value)?;
-                value.truncate(length as usize);
-                values.push(value);
-            }
-            _ => return Err(ErrorKind::InvalidData.into()),
-        }
-    }
-    Ok(values)
-}
-
 pub(crate) fn run(args: Args) -> ExitCode {
     ask::exit("kv", carry_out(&args))
 }
@@ -237,7 +87,7 @@ fn carry_out(args: &Args) -> Result<u8, Failure> {
             let Some(value) = values.first() else {
                 return Ok(NO);
             };
-            crate::print([value, &b"\n"[..]].concat());
+            crate::output::print([value, &b"\n"[..]].concat());
         }
         Command::Set { key, value, ttl } => {
             let ttl = ttl.map(|ttl| ttl.as_nanos().div_ceil(1_000_000).to_string());

@@ -6,8 +6,8 @@ use std::time::Duration;
 use raft_driver_mio::raft_replica::Refusal;
 use serde_json::json;
 
+use super::client::{Client, Target};
 use super::format::Text;
-use super::{Client, Target};
 use crate::ask::{Failure, NO_ANSWER};
 
 /// Interval between attempts to go on after an error.
@@ -42,7 +42,7 @@ pub(super) fn run(mut client: Client, target: &Target, prefix: &str) -> Result<(
         if !watch.has_begun || error.contains(&Refusal::Removed.to_string()) {
             return Err(Failure(error, status));
         }
-        crate::complain(
+        crate::output::complain(
             "kv",
             format!(
                 "{}: the printed values may be out of date. Trying again",
@@ -69,7 +69,7 @@ impl Watch<'_> {
             Ok(())
         })?;
         if std::mem::replace(&mut self.has_begun, true) {
-            crate::complain("kv", "the member answers again");
+            crate::output::complain("kv", "the member answers again");
         }
         let limited = client.socket.get_ref().set_read_timeout(Some(SILENCE));
         limited.map_err(|error| Failure(error.to_string(), NO_ANSWER))?;
@@ -112,7 +112,7 @@ impl Watch<'_> {
         }
         let line =
             json!({ "key": Text::from(&key[..]), "value": value.as_deref().map(Text::from) });
-        self.is_read &= crate::print(format!("{line}\n"));
+        self.is_read &= crate::output::print(format!("{line}\n"));
         match value {
             Some(value) => self.shown.insert(key, value),
             None => self.shown.remove(&key),

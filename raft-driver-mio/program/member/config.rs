@@ -39,7 +39,7 @@ pub(crate) fn read<A: FromArgMatches>(node: Option<u64>) -> Result<(A, Texts), S
 
 /// The subcommand, and its arguments.
 fn parse(arguments: &[OsString]) -> Result<(Command, ArgMatches), String> {
-    let mut cli = crate::parser();
+    let mut cli = crate::definition::parser();
     let matches = cli.try_get_matches_from_mut(arguments);
     let subcommand = matches
         .map_err(|error| first_line(&error))?
@@ -157,7 +157,7 @@ impl File {
 
     /// The options of the file that `command` has and that are not `given`, as arguments.
     fn arguments(&self, command: &Command, given: &ArgMatches) -> Result<Vec<OsString>, String> {
-        let cli = crate::command();
+        let cli = crate::definition::command();
         let known = |name: &String| {
             let mut options = cli.get_subcommands().flat_map(Command::get_arguments);
             name != "config"

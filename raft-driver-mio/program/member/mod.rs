@@ -11,22 +11,20 @@ mod reload;
 pub(crate) mod systemd;
 mod variables;
 
-use std::collections::BTreeSet;
 use std::net::TcpListener;
 use std::time::Duration;
 
-use raft_core::{Config, ConfigError, NodeId, Term};
+use raft_core::{Config, ConfigError};
 use raft_driver_mio::kv::{self, Store};
 use raft_driver_mio::{
     Handle, Listen, Settings, SettingsError, StartError, StoreError, kill_budget, replicate,
 };
-use tracing::warn;
 
 use background::Task;
 use config::Texts;
 use http::Http;
 use log::Log;
-use options::{Options, Peer};
+use options::Options;
 
 /// Exit status EX_CONFIG of sysexits.h: only the operator can mend the error.
 pub(crate) const EX_CONFIG: u8 = 78;
@@ -110,7 +108,7 @@ pub(crate) fn start(
         })
         .transpose();
     let kv = kv.map_err(|error| refuse(format!("kv: {error}"), EX_CONFIG))?;
-    warn_of_other_members(&handle, &peers);
+    reload::warn_of_other_members(&handle, &peers);
     if let Some(http) = http {
         http.serve(handle.clone(), cluster).map_err(http_failed)?;
     }
@@ -124,39 +122,6 @@ pub(crate) fn start(
         kv,
         log,
     })
-}
-
-/// The log decides who is a member. An operator may think that --peer does.
-fn warn_of_other_members(node: &Handle, peers: &[Peer]) {
-    let log = node.latest().log.unwrap_or_default();
-    let members: BTreeSet<NodeId> = log.members.iter().map(|member| member.id).collect();
-    let mut named: BTreeSet<NodeId> = peers.iter().map(|(id, _)| *id).collect();
-    named.insert(node.id());
-    // A node that joins knows no members, and one without --peer names none.
-    if !members.is_empty() && !peers.is_empty() && members != named {
-        let list = |ids: &BTreeSet<NodeId>| {
-            let ids: Vec<_> = ids.iter().map(NodeId::to_string).collect();
-            ids.join(",")
-        };
-        let (members, named) = (list(&members), list(&named));
-        let remedy = match node.latest().term {
-            Term(0) => {
-                "correct --peer; if the cluster was founded with a wrong list, remove the state directory and start with \
-                 --init again"
-            }
-            _ => {
-                "correct --peer, which only names addresses: raft members shows who is a member, and raft add, remove and \
-                 replace change it"
-            }
-        };
-        warn!(
-            event = "other_members",
-            node = node.id().0,
-            members,
-            named,
-            remedy
-        );
-    }
 }
 
 /// How a host comes back whose state is lost.

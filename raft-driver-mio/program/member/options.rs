@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use raft_core::{NodeId, Options as CoreOptions};
+use raft_driver_mio::duration;
 use raft_driver_mio::{PeerAddress, Settings};
 
 use super::keys;
 use super::limits::LimitOptions;
 use super::log::Format;
-use crate::duration;
 use crate::input::{self, address, path};
 
 /// Without --kv, the log holds little more than the members, so the smallest disk is enough.

@@ -1,10 +1,13 @@
 //! SIGHUP: the node reads its keys and the addresses of its peers again while it runs.
 
+use std::collections::BTreeSet;
+
+use raft_core::{NodeId, Term};
 use raft_driver_mio::Handle;
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 use super::config::{self, Texts};
-use super::options::Options;
+use super::options::{Options, Peer};
 use super::systemd;
 
 /// Reloads `node`, which was started with `texts`. An error is logged, and changes nothing.
@@ -36,9 +39,42 @@ fn try_reload(node: &Handle, before: &Texts) -> Result<(), String> {
     // The addresses first: the node may refuse them.
     let replaced = node.replace_addresses(settings.peers.clone());
     replaced.map_err(|error| error.to_string())?;
-    super::warn_of_other_members(node, &settings.peers);
+    warn_of_other_members(node, &settings.peers);
     match settings.keys {
         Some(keys) => node.replace_keys(keys).map_err(|error| error.to_string()),
         None => Ok(()),
+    }
+}
+
+/// The log decides who is a member. An operator may think that --peer does.
+pub(super) fn warn_of_other_members(node: &Handle, peers: &[Peer]) {
+    let log = node.latest().log.unwrap_or_default();
+    let members: BTreeSet<NodeId> = log.members.iter().map(|member| member.id).collect();
+    let mut named: BTreeSet<NodeId> = peers.iter().map(|(id, _)| *id).collect();
+    named.insert(node.id());
+    // A node that joins knows no members, and one without --peer names none.
+    if !members.is_empty() && !peers.is_empty() && members != named {
+        let list = |ids: &BTreeSet<NodeId>| {
+            let ids: Vec<_> = ids.iter().map(NodeId::to_string).collect();
+            ids.join(",")
+        };
+        let (members, named) = (list(&members), list(&named));
+        let remedy = match node.latest().term {
+            Term(0) => {
+                "correct --peer; if the cluster was founded with a wrong list, remove the state directory and start with \
+                 --init again"
+            }
+            _ => {
+                "correct --peer, which only names addresses: raft members shows who is a member, and raft add, remove and \
+                 replace change it"
+            }
+        };
+        warn!(
+            event = "other_members",
+            node = node.id().0,
+            members,
+            named,
+            remedy
+        );
     }
 }

@@ -1,0 +1,77 @@
+//! The options that name the hooks.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use raft_driver_mio::duration;
+
+use crate::input::path;
+use crate::program;
+
+/// A hand-over waits for a hook, and for this time.
+const SLACK: Duration = Duration::from_secs(1);
+
+// No doc comment: clap would take it for the description of the subcommand.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Programs {
+    /// Program to run when this node leads with a lease
+    #[arg(long, value_name = "FILE", value_parser = path::parser(), env = "RAFT_ON_LEADER")]
+    on_leader: Option<PathBuf>,
+    /// Program to run when this node does not lead with a lease any more, and once at the start
+    #[arg(long, value_name = "FILE", value_parser = path::parser(), env = "RAFT_ON_FOLLOWER")]
+    pub(super) on_follower: Option<PathBuf>,
+    /// Program to run when the leader changes or is lost
+    #[arg(long, value_name = "FILE", value_parser = path::parser(), env = "RAFT_ON_CHANGE")]
+    pub(super) on_change: Option<PathBuf>,
+    /// Timeout after which a hook is killed
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse, env = "RAFT_HOOK_TIMEOUT", default_value = "30s")]
+    pub(super) hook_timeout: Duration,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Hook {
+    Leader,
+    Follower,
+    Change,
+}
+
+impl Hook {
+    const ALL: [Hook; 3] = [Hook::Leader, Hook::Follower, Hook::Change];
+
+    /// The option without dashes.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Hook::Leader => "on-leader",
+            Hook::Follower => "on-follower",
+            Hook::Change => "on-change",
+        }
+    }
+}
+
+impl Programs {
+    /// The hooks, if there are any. An error if one cannot be executed.
+    pub(crate) fn check(self) -> Result<Option<Programs>, String> {
+        let mut any = false;
+        for hook in Hook::ALL {
+            if let Some(program) = self.get(hook) {
+                any = true;
+                program::find(&[program.into()])
+                    .map_err(|error| format!("{}: {error}", hook.name()))?;
+            }
+        }
+        Ok(any.then_some(self))
+    }
+
+    pub(crate) fn get(&self, hook: Hook) -> Option<&PathBuf> {
+        match hook {
+            Hook::Leader => self.on_leader.as_ref(),
+            Hook::Follower => self.on_follower.as_ref(),
+            Hook::Change => self.on_change.as_ref(),
+        }
+    }
+
+    /// How long a hand-over waits for the hooks.
+    pub(crate) fn stop_timeout(&self) -> Duration {
+        self.hook_timeout.saturating_add(SLACK)
+    }
+}
