@@ -1,5 +1,6 @@
 //! The status of a node.
 
+use raft_net::Peer;
 use raft_replica::member::{Member, Timings, snake_case};
 
 use super::network::Network;
@@ -22,26 +23,7 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
     {
         own.address = Some(network.listen.to_string());
     }
-    let seconds_since = |at| now.saturating_duration_since(at).as_secs_f64();
-    let peers = network.endpoint.peers().map(|peer| PeerStatus {
-        id: peer.id,
-        name: peer.name.to_string(),
-        address: peer.address,
-        last_received_seconds: peer.last_received.map(Instant::at).map(seconds_since),
-        last_ack_seconds: member
-            .contact(peer.id)
-            .and_then(|it| it.acknowledged)
-            .map(Instant::at)
-            .map(seconds_since),
-        rtt_seconds: member
-            .contact(peer.id)
-            .map(|it| it.round_trips)
-            .unwrap_or_default(),
-        reported: peer.report.as_ref().map(|(at, report)| Status {
-            age_seconds: seconds_since(Instant::at(*at)),
-            ..report.clone().into()
-        }),
-    });
+    let peers = network.endpoint.peers().map(|it| of_peer(member, it, now));
     // An idle peer is heard every third election timeout at the latest.
     let heard = network.endpoint.peers().filter(|peer| {
         state.membership().voters().any(|id| id == peer.id)
@@ -75,7 +57,7 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         handing_over: view.handing_over,
         witness: config.witness(),
         isolated: socket.is_isolated,
-        uptime_seconds: seconds_since(started),
+        uptime_seconds: now.saturating_duration_since(started).as_secs_f64(),
         datagrams_sent: socket.sent.datagrams,
         datagrams_received: socket.received.datagrams,
         bytes_sent: socket.sent.bytes,
@@ -90,5 +72,22 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         elections: stats.elections,
         log: stats.log,
         ..Status::default()
+    }
+}
+
+fn of_peer(member: &Member, peer: &Peer, now: Instant) -> PeerStatus {
+    let seconds_since = |at| now.since_start().saturating_sub(at).as_secs_f64();
+    let contact = member.contact(peer.id);
+    PeerStatus {
+        id: peer.id,
+        name: peer.name.to_string(),
+        address: peer.address,
+        last_received_seconds: peer.last_received.map(seconds_since),
+        last_ack_seconds: contact.and_then(|it| it.acknowledged).map(seconds_since),
+        rtt_seconds: contact.map(|it| it.round_trips).unwrap_or_default(),
+        reported: peer.report.as_ref().map(|(at, report)| Status {
+            age_seconds: seconds_since(*at),
+            ..report.clone().into()
+        }),
     }
 }

@@ -45,6 +45,7 @@ struct World {
 }
 
 impl World {
+    #[allow(clippy::disallowed_methods, reason = "any instant serves as the start")]
     fn new(client: Streams, server: Streams) -> World {
         World {
             now: Instant::now(),
