@@ -6,6 +6,7 @@ use std::time::Duration;
 use raft_core::NodeId;
 use raft_driver_sim::Conditions;
 use raft_driver_sim::cluster::{Cluster, Crash, Ledger, Setup, Write};
+use raft_replica::member::Lane;
 use raft_replica::{CommandError, Refusal};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
@@ -105,6 +106,17 @@ fn a_majority_of_full_followers_takes_a_deletion() -> Result {
     let (mut cluster, leader) = with_small_disks(2)?;
     assert!(overfill(&mut cluster, leader)?);
     a_deletion_frees_all_disks(&mut cluster, leader)
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_while_it_makes_room_is_replaced() -> Result {
+    let (mut cluster, leader) = with_small_disks(3)?;
+    cluster.set_stalled(leader, Lane::Image, true);
+    while cluster.call(leader, &Write::put(0, VALUE), SECOND)?.is_ok() {}
+    assert_eq!(cluster.leader(), Some(leader));
+    cluster.stall_disk(leader);
+    cluster.call(NodeId((leader.0 + 1) % 3), &Write::put(0, VALUE), WITHIN)??;
+    Ok(())
 }
 
 #[test]

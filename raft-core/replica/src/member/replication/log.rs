@@ -86,6 +86,12 @@ impl Log {
             .saturating_sub(self.measured.1 + self.unsynced() as u64)
     }
 
+    /// Whether a task has run for so long that the core would fall silent if it were a sync.
+    pub(super) fn hangs(&self, cx: &Context) -> bool {
+        self.running
+            .is_some_and(|(_, began)| cx.since(began) > 2 * cx.election_timeout())
+    }
+
     /// Whether the disk takes nothing at all.
     pub(super) fn is_blocked(&self) -> bool {
         self.free == 0

@@ -185,6 +185,10 @@ impl Space {
         if self.slack(log, bytes) >= limits.segment() / 4 {
             return Admission::Take;
         }
+        // A disk that hangs makes no room. The core notices it only by an entry, and then lets another member lead.
+        if log.hangs(cx) && is_first && log.unsynced() == 0 {
+            return Admission::Take;
+        }
         if self.expects_room || !is_first {
             self.awaited = Some(bytes);
             return Admission::Wait;
