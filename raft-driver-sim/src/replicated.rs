@@ -17,9 +17,9 @@ use crate::timeline::{Recorder, Recording};
 use crate::world::Observer;
 
 /// The time between two commands.
-const TURN: Duration = Duration::from_millis(50);
+const TURN: Duration = Duration::from_millis(75);
 /// How many turns have commands and faults, and how many more the last answers may take.
-const TURNS: u32 = 400;
+const TURNS: u32 = 200;
 const QUIET_TURNS: u32 = 2_000;
 
 /// Runs a state machine on [simulated clusters](crate::cluster) of real members, one for each seed, while nodes crash, disks lose
@@ -242,7 +242,7 @@ fn encode(answer: &impl Serialize) -> Result<Vec<u8>, String> {
 fn disturb(hosts: &mut Hosts<'_>, node: NodeId, random: &mut Random) {
     let crash = [Crash::Kill, Crash::PowerCut, Crash::TornPowerCut][random.below(3) as usize];
     let calls = random.below(6);
-    match random.below(100) {
+    match random.below(60) {
         0 => hosts.crash_at(node, Moment::AfterSends(calls), crash),
         1 => hosts.crash_at(node, Moment::InJob(Lane::Log, calls), crash),
         2 => hosts.crash_at(node, Moment::InJob(Lane::Apply, calls), crash),

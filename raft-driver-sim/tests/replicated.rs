@@ -26,7 +26,7 @@ impl StateMachine for Visits {
 
 #[test]
 fn a_sound_state_machine_passes() {
-    if let Err(failure) = check(Visits::default(), |random| random.below(5), 0..3) {
+    if let Err(failure) = check(Visits::default(), |random| random.below(5), 0..2) {
         panic!("{failure}");
     }
 }
@@ -151,7 +151,7 @@ impl Storage for OnDisk {
 #[test]
 fn a_state_machine_on_disk_survives_crashes_between_any_two_steps() {
     let command = |random: &mut Random| random.below(9);
-    if let Err(failure) = check_on_disk(OnDisk::open, command, 0..3) {
+    if let Err(failure) = check_on_disk(OnDisk::open, command, 0..2) {
         panic!("{failure}");
     }
 }

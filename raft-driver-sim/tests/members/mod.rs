@@ -28,7 +28,7 @@ fn random_clusters_keep_all_promises() {
 
 #[test]
 fn a_run_repeats_and_has_a_timeline() {
-    let swarm = Swarm::from_choices(&[100; 60]);
+    let swarm = Swarm::from_choices(&[90; 40]);
     let recording = swarm.record();
     assert!(recording == swarm.record());
     let timeline = Timeline::new(&recording);

@@ -132,6 +132,17 @@ fn call(majority: &mut Majority<'_, '_>, write: &Write, name: &str) -> Result<()
     forget_commands(majority)?;
     let node = majority.run.dice.pick(&majority.healthy());
     majority.wait(Promise::Answers, ANSWER, &mut |it| {
+        // A follower whose disk cannot hold the state applies nothing, so it cannot open a session.
+        let is_full = it
+            .run
+            .cluster
+            .member(node)
+            .and_then(|it| it.member().stats().log)
+            .is_some_and(|log| !log.has_room);
+        let node = it
+            .leader()
+            .filter(|_| is_full && it.run.plan.limited != u64::MAX)
+            .unwrap_or(node);
         (!has_answered(it, node, write)).then(|| format!("node {node} has not answered {name}"))
     })
 }
