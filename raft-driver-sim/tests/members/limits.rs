@@ -1,4 +1,4 @@
-//! Full disks and slow links are no dead end.
+//! Members on full or slow disks, and on slow links.
 
 use std::error::Error;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use raft_core::NodeId;
 use raft_driver_sim::Conditions;
 use raft_driver_sim::cluster::{Cluster, Crash, Ledger, Setup, Write};
-use raft_replica::member::Lane;
+use raft_replica::member::{Lane, MemberChange};
 use raft_replica::{CommandError, Refusal};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
@@ -129,5 +129,20 @@ fn a_write_of_3_mib_at_10_mbit_causes_no_election() -> Result {
     cluster.call(leader, &Write::pad(3 << 20), 4 * SECOND)??;
     cluster.call(leader, &Write::pad(1), 4 * SECOND)??;
     assert_eq!(cluster.leaders().len(), 1);
+    Ok(())
+}
+
+#[test]
+fn a_removal_is_not_done_before_the_leader_has_synced_it() -> Result {
+    let (mut cluster, leader) = with_small_disks(0)?;
+    let removal = MemberChange::Remove(NodeId((leader.0 + 1) % 3));
+    cluster.stall_disk(leader);
+    assert!(
+        cluster
+            .change_members(leader, &removal, SECOND / 2)
+            .is_err()
+    );
+    cluster.heal(leader);
+    cluster.change_members(leader, &removal, WITHIN)?;
     Ok(())
 }

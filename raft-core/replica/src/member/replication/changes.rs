@@ -111,7 +111,7 @@ fn add(
         ));
     }
     let change = match votes(cx, id) {
-        Some(true) => return done_when_committed(cx),
+        Some(true) => return done_when_committed(cx, directory),
         Some(false) => Change::Promote(id),
         None => match (cx.settings.check_address)(address) {
             Ok(()) => Change::AddLearner(id),
@@ -138,7 +138,7 @@ fn add(
 
 fn remove(cx: &mut Context, handover: &mut Handover, directory: &Directory, id: NodeId) -> Step {
     let Some(is_voter) = votes(cx, id) else {
-        return done_when_committed(cx);
+        return done_when_committed(cx, directory);
     };
     let change = Change::Remove(id);
     if id == cx.id {
@@ -174,8 +174,8 @@ fn begin(cx: &mut Context, change: Change) -> Step {
     })
 }
 
-fn done_when_committed(cx: &Context) -> Step {
-    match cx.state().membership().since() <= cx.state().commit() {
+fn done_when_committed(cx: &Context, directory: &Directory) -> Step {
+    match directory.is_committed(cx.state().membership().since()) {
         true => Step::Done,
         false => refusal(ChangeRefusal::Pending),
     }

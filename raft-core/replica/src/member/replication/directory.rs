@@ -38,6 +38,8 @@ struct Record {
 #[derive(Default)]
 pub(crate) struct Directory {
     committed: Record,
+    /// The last committed entry. The core's own index is no proof: it counts a leader's entries before they are synced.
+    through: LogIndex,
     /// The records as of later entries.
     pending: VecDeque<(LogIndex, Record)>,
     /// Addresses that other members have told. They count last.
@@ -126,7 +128,12 @@ impl Directory {
         }
     }
 
+    pub(super) fn is_committed(&self, index: LogIndex) -> bool {
+        index <= self.through
+    }
+
     pub(super) fn commit(&mut self, through: LogIndex) {
+        self.through = through;
         let count = self.pending.partition_point(|(index, _)| *index <= through);
         if let Some((_, record)) = self.pending.drain(..count).next_back() {
             self.committed = record;
@@ -252,7 +259,7 @@ impl Directory {
     }
 
     pub(super) fn tell_if_removed(&self, cx: &mut Context, links: &mut Links, to: NodeId) {
-        let committed = cx.state().members_at(cx.state().commit());
+        let committed = cx.state().members_at(self.through);
         if committed.is_some_and(|members| self.committed.was_removed(to, members)) {
             links.send_note(cx, to, Note::Removed);
         }

@@ -83,6 +83,7 @@ impl Replication {
             compaction.installed(snapshot.clone());
         }
         let later = (given.index.0 + 1..).map_while(|index| found.entries.entry(LogIndex(index)));
+        directory.commit(given.index);
         directory.write(given.index, later.map(|entry| &entry.command));
         Replication {
             log: Log::new(found.entries, found.free),
@@ -141,6 +142,7 @@ impl Replication {
                 );
                 self.log.install(cx, durable, &snapshot);
                 self.directory.load(&snapshot.directory, None);
+                self.directory.commit(position.index);
                 self.applier.load(cx, &snapshot);
                 self.compaction.installed(snapshot);
                 self.retention = Retention::installed(position.index);
