@@ -146,3 +146,21 @@ fn a_removal_is_not_done_before_the_leader_has_synced_it() -> Result {
     cluster.change_members(leader, &removal, WITHIN)?;
     Ok(())
 }
+
+#[test]
+fn no_failed_call_leaves_a_snapshot_that_fills_the_disk() -> Result {
+    let mut setup = setup();
+    (setup.founders, setup.limits.log) = (1, 1_000);
+    let node = NodeId(0);
+    for calls in 0..5 {
+        let mut cluster = Ledger::cluster(&setup, 0)?;
+        cluster.set_stalled(node, Lane::Image, true);
+        cluster.call(node, &Write::put(0, VALUE), WITHIN)??;
+        cluster.stall_disk(node);
+        cluster.disk(node).fail_after(calls);
+        cluster.set_stalled(node, Lane::Image, false);
+        cluster.run_for(SECOND / 10)?;
+        assert_eq!(cluster.disk(node).files("snapshots/"), [], "call {calls}");
+    }
+    Ok(())
+}

@@ -171,8 +171,14 @@ impl Snapshots {
 
     fn complete(&self, writer: &Writer, from: &str, position: LogPosition) -> io::Result<()> {
         writer.file.sync()?;
+        let is_new = !self.positions("")?.contains(&position);
         self.0.rename(from, &name(position, ""))?;
-        self.0.sync(FOLDER)
+        self.0.sync(FOLDER).inspect_err(|_| {
+            // The member does not know this file, which would take the room of its next snapshot.
+            if is_new {
+                let _ = self.0.remove(&name(position, ""));
+            }
+        })
     }
 
     /// The positions of the files with this suffix.

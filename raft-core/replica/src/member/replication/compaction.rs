@@ -180,6 +180,8 @@ impl Compaction {
     ) -> Option<Attempt> {
         let attempt = self.writing.take()?;
         self.ended = cx.now;
+        // After a failure too: a file that could not be removed may be its cause.
+        self.pruned = Default::default();
         let snapshot = written
             .inspect_err(|error| self.failed(cx, &attempt, error))
             .ok()?;
@@ -191,7 +193,6 @@ impl Compaction {
             term = term.0,
             bytes = snapshot.length
         );
-        self.pruned = Default::default();
         // A snapshot of the leader may have overtaken this one.
         if self
             .newest
