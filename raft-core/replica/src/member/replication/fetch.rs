@@ -72,6 +72,14 @@ impl Fetch {
         from: NodeId,
         at_least: LogPosition,
     ) {
+        // The leader has deleted the entries after this snapshot, and sends no more of it.
+        if self
+            .download
+            .as_ref()
+            .is_some_and(|it| it.position < at_least)
+        {
+            self.give_up();
+        }
         let is_silent = |download: &mut Download| {
             let waits = matches!(download.stage, Stage::Asked(_) | Stage::Receiving)
                 && download.unwritten == 0;
