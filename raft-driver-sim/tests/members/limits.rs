@@ -164,3 +164,18 @@ fn no_failed_call_leaves_a_snapshot_that_fills_the_disk() -> Result {
     }
     Ok(())
 }
+
+#[test]
+fn a_follower_with_little_room_replaces_a_leader_without_any() -> Result {
+    let (mut cluster, leader) = with_small_disks(0)?;
+    for node in cluster.node_ids() {
+        cluster.disk(node).set_capacity(if node == leader {
+            SEGMENT / 8
+        } else {
+            SEGMENT / 4 * 5
+        });
+    }
+    cluster.run_for(5 * SECOND)?;
+    cluster.call(NodeId((leader.0 + 1) % 3), &Write::pad(1), WITHIN)??;
+    Ok(())
+}

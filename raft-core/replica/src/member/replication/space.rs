@@ -51,6 +51,8 @@ pub(super) struct Space {
     /// When this follower last told how far it is.
     reported: Duration,
     full_followers: BTreeMap<NodeId, Duration>,
+    /// The first and the latest of the leader's announcements in a row.
+    full_leader: Option<(Duration, Duration)>,
     next_announcement: Duration,
     refused: u64,
     gave_way: Option<Duration>,
@@ -258,10 +260,16 @@ impl Space {
     }
 
     /// A follower that has room offers to take over.
-    pub(super) fn leader_is_full(&self, cx: &mut Context, links: &mut Links, leader: NodeId) {
+    pub(super) fn leader_is_full(&mut self, cx: &mut Context, links: &mut Links, leader: NodeId) {
         cx.notify(Notice::Caller(News::Full));
-        // With less, it would soon hand the leadership back.
-        if self.has_room() && self.spare >= cx.settings.limits.segment() / 2 * 3 {
+        let recent = self
+            .full_leader
+            .filter(|(_, latest)| cx.since(*latest) < VALID);
+        let first = recent.map_or(cx.now, |(first, _)| first);
+        self.full_leader = Some((first, cx.now));
+        // With less, it would soon hand the leadership back. That is better only than a leader that stays full.
+        let has_plenty = self.spare >= cx.settings.limits.segment() / 2 * 3;
+        if self.has_room() && (has_plenty || cx.since(first) >= REST * cx.election_timeout()) {
             links.send_note(cx, leader, Note::HasRoom);
         }
     }
