@@ -218,7 +218,7 @@ fn keep_leader(majority: &mut Majority<'_, '_>) -> Result<(), Failure> {
         call(majority, &Write::pad(plan.large as usize), "a large write")?;
     }
     bear_load(majority)?;
-    if majority.run.dice.one_in(3) {
+    if !plan.is_brief && majority.run.dice.one_in(3) {
         majority.run.set_load(Load::Light(50));
         let time = majority.run.dice.up_to(600 * plan.timeout());
         majority.run.pass(time)?;
@@ -246,7 +246,9 @@ fn bear_load(majority: &mut Majority<'_, '_>) -> Result<(), Failure> {
             .map_or(0, |id| it.run.cluster.counts(*id).snapshots)
     };
     let before = fetched(majority);
-    let steps = if majority.slow.is_empty() {
+    let steps = if plan.is_brief {
+        1
+    } else if majority.slow.is_empty() {
         majority.run.dice.pick(&[1, 2, 4, 16])
     } else {
         majority.run.dice.pick(&[8, 40])

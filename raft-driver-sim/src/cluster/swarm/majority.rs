@@ -7,7 +7,7 @@ use raft_replica::member::MemberChange;
 
 use super::plan::ENTRY;
 use super::run::{Load, Run};
-use super::storm::{CRASHES, heal};
+use super::storm::{CRASHES, heal, revive};
 use crate::cluster::{Crash, Failure, Promise};
 
 /// How many election timeouts of a wait may pass without a leader.
@@ -156,9 +156,7 @@ impl<'r, 'a> Majority<'r, 'a> {
             .into_iter()
             .filter(|id| !self.faulty.contains(id))
         {
-            if run.cluster.view(node).is_none() {
-                heal(run, node);
-            }
+            revive(run, node);
             let count = run.cluster.counts(node).snapshots - fetched.1[node.0 as usize];
             if count > SNAPSHOTS && self.counts_snapshots {
                 return Err(run.cluster.broken(

@@ -6,7 +6,7 @@
 //! ```
 //! use raft_driver_sim::cluster::swarm::Swarm;
 //!
-//! let (totals, result) = Swarm::new(4).run(None);
+//! let (totals, result) = Swarm::new(4).brief().run(None);
 //! assert!(result.is_ok() && totals.commands > 0);
 //! ```
 
@@ -34,8 +34,9 @@ use run::Run;
 pub use store::StoreSwarm;
 pub use totals::Totals;
 
-/// How many storms a seed has.
+/// How many storms a run has, and a brief one.
 const ROUNDS: usize = 6;
+const BRIEF_ROUNDS: usize = 2;
 
 /// A run of a random cluster.
 #[derive(Clone, Debug)]
@@ -51,9 +52,16 @@ impl Swarm {
         Swarm::with_dice(seed, Dice::new(seed, None))
     }
 
-    /// For a fuzzer: each byte decides a choice of the cluster or of a fault. The run ends with the round that uses the last one.
+    /// For a fuzzer: each byte decides a choice of the cluster or of a fault. The run is [brief](Self::brief).
     pub fn from_choices(choices: &[u8]) -> Self {
-        Swarm::with_dice(0, Dice::new(0, Some(choices)))
+        Swarm::with_dice(0, Dice::new(0, Some(choices))).brief()
+    }
+
+    /// A run with two storms and without long calms, for tests that are not optimized.
+    #[must_use]
+    pub fn brief(mut self) -> Self {
+        self.plan.is_brief = true;
+        self
     }
 
     /// The same run over the real transport. Its links carry at least 64 KiB in an election timeout, because QUIC's datagrams
@@ -95,7 +103,11 @@ impl Swarm {
     fn play<'a>(&self, observer: Option<&'a mut dyn Observer>) -> (Run<'a>, Result<(), Failure>) {
         let mut run = Run::new(self.plan.clone(), self.dice.clone(), self.seed, observer);
         let rounds = catch_unwind(AssertUnwindSafe(|| {
-            for _ in 0..ROUNDS {
+            for _ in 0..if self.plan.is_brief {
+                BRIEF_ROUNDS
+            } else {
+                ROUNDS
+            } {
                 storm::run(&mut run)?;
                 calm::run(&mut run)?;
                 if run.dice.is_used_up() {

@@ -32,6 +32,8 @@ pub(super) struct Plan {
     pub(super) changes_members: bool,
     /// Whether leaders give way to node 0.
     pub(super) takes_back: bool,
+    /// Whether the long phases of steady load and of silence are left out.
+    pub(super) is_brief: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,6 +116,7 @@ impl Plan {
             faults: (0..32).map(|bit| dice.below(2) << bit).sum(),
             changes_members,
             takes_back: dice.one_in(10),
+            is_brief: false,
         }
     }
 

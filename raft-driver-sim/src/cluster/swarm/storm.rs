@@ -100,15 +100,20 @@ pub(super) fn run(run: &mut Run<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Ends the faults of a node, and starts it. Damage stays unless it prevents the start.
-pub(super) fn heal(run: &mut Run<'_>, node: NodeId) {
-    run.cluster.heal(node);
-    run.cluster.set_bandwidth(node, run.plan.setup.bandwidth);
+/// Starts a node. Damage stays unless it prevents the start.
+pub(super) fn revive(run: &mut Run<'_>, node: NodeId) {
     run.start(node);
     if run.cluster.view(node).is_none() {
         run.cluster.disk(node).undo_damage();
         run.start(node);
     }
+}
+
+/// Ends the faults of a node, and starts it.
+pub(super) fn heal(run: &mut Run<'_>, node: NodeId) {
+    run.cluster.heal(node);
+    run.cluster.set_bandwidth(node, run.plan.setup.bandwidth);
+    revive(run, node);
     // A leader that was suspended has not looked at its clock yet.
     run.clients.read(&mut run.cluster, node);
     run.cluster.admin(node, Admin::SetPaused(false));
