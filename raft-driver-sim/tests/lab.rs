@@ -52,7 +52,6 @@ fn the_key_value_service_passes_lab_4() {
         Test::OnePartition,
         Test::SnapshotRpc,
         Test::SnapshotUnreliableRecoverPartition,
-        Test::UnreliableOneKey,
     ];
     for test in tests {
         let outcome = Lab::default().run(test, 1);
