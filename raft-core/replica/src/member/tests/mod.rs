@@ -186,7 +186,7 @@ impl Hosts {
             let (now, host) = (self.now, self.host(id));
             host.jobs
                 .extract_if(.., |job| Some(job.lane()) != host.held)
-                .for_each(|job| host.member.run(job));
+                .for_each(|job| _ = host.member.run(job));
             match host.member.next(|| now) {
                 Output::Wait(_) => return,
                 Output::Run(job) => host.jobs.push(job),
