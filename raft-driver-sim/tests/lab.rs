@@ -52,6 +52,7 @@ fn the_key_value_service_passes_lab_4() {
         Test::OnePartition,
         Test::SnapshotRpc,
         Test::SnapshotUnreliableRecoverPartition,
+        Test::UnreliableOneKey,
     ];
     for test in tests {
         let outcome = Lab::default().run(test, 1);

@@ -1,10 +1,11 @@
 //! The clients of Lab 4, which the lab calls clerks. Each has a session, and gives its requests to any member.
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 
 use raft_core::NodeId;
 use raft_replica::member::Input;
-use raft_replica::{Outcome, Session, Ticket};
+use raft_replica::{Outcome, Session, SessionId, Ticket};
 
 use super::Network;
 use super::store::{Command, Store};
@@ -57,8 +58,9 @@ pub(super) struct Service<'a> {
     pub(super) random: Random,
     /// How long a clerk with a script waits between two commands.
     pub(super) pause: Duration,
-    /// All operations, in the order of their answers.
-    pub(super) history: Vec<Operation<Command, String>>,
+    /// All operations, by their places in the log. In another order, their check may take hours.
+    pub(super) history: BTreeMap<usize, Operation<Command, String>>,
+    places: BTreeMap<(SessionId, u64), usize>,
     pub(super) leaders_lost: u64,
     network: Network,
     clerks: Vec<Clerk>,
@@ -85,7 +87,8 @@ impl<'a> Service<'a> {
             cluster,
             random,
             pause: Duration::ZERO,
-            history: Vec::new(),
+            history: BTreeMap::new(),
+            places: BTreeMap::new(),
             leaders_lost: 0,
             network: Network::Reliable,
             clerks: Vec::new(),
@@ -255,6 +258,13 @@ impl<'a> Service<'a> {
     /// A server answers the clerks that have asked it.
     fn respond(&mut self, server: NodeId) {
         for outcome in self.cluster.outcomes().to_vec() {
+            if let Outcome::Answered {
+                session, number, ..
+            } = &outcome
+            {
+                let next = self.places.len();
+                self.places.entry((*session, *number)).or_insert(next);
+            }
             if let Some(clerk) = self
                 .clerks
                 .iter()
@@ -268,20 +278,26 @@ impl<'a> Service<'a> {
     fn receive(&mut self, clerk: usize, outcome: Outcome<String>) -> Result<(), String> {
         let it = &mut self.clerks[clerk];
         let opens = it.session.id().is_none();
-        it.session.receive(&[outcome]);
-        if let Some(answer) = it
-            .running
-            .as_ref()
-            .and_then(|(ticket, ..)| it.session.answer(*ticket))
+        it.session.receive(core::slice::from_ref(&outcome));
+        if let Outcome::Answered {
+            session, number, ..
+        } = outcome
+            && let Some(answer) = it
+                .running
+                .as_ref()
+                .and_then(|(ticket, ..)| it.session.answer(*ticket))
             && let Some((_, input, called)) = it.running.take()
         {
             it.answer = answer.map_err(|error| error.to_string())?;
             let answer = Some((it.answer.clone(), self.cluster.now()));
-            self.history.push(Operation {
-                input,
-                called,
-                answer,
-            });
+            self.history.insert(
+                self.places[&(session, number)],
+                Operation {
+                    input,
+                    called,
+                    answer,
+                },
+            );
             return self.go_on(clerk);
         }
         if opens {

@@ -86,7 +86,7 @@ pub(super) fn run(
         test,
         seed,
         commits: history.len() as u64,
-        failure: failure.or_else(|| check(history).err()),
+        failure: failure.or_else(|| check(history.into_values().collect()).err()),
         time: cluster.now().since(Time::default()),
         peers: test.peers(),
         rpcs: counts.clone().map(|it| it.requests).sum(),
