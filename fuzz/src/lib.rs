@@ -9,6 +9,7 @@ pub mod figure2;
 pub mod frame;
 pub mod kv;
 pub mod log;
+pub mod member;
 mod message;
 pub mod node;
 mod number;
@@ -34,7 +35,7 @@ pub struct Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 10] = [
+pub const TARGETS: [Target; 11] = [
     scene::<node::Run>("node"),
     scene::<cluster::Run>("cluster"),
     scene::<figure2::Run>("figure2"),
@@ -45,6 +46,11 @@ pub const TARGETS: [Target; 10] = [
     other("commands", kv::commands::check),
     other("scripts", kv::scripts::check),
     other("backup", backup::check),
+    Target {
+        name: "member",
+        check: member::check,
+        record: Some(member::record),
+    },
 ];
 
 const fn scene<S: Scene + for<'a> Arbitrary<'a>>(name: &'static str) -> Target {

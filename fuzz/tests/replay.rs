@@ -86,9 +86,14 @@ fn changes_of_logs(name: &str) -> BTreeSet<&'static str> {
 fn run_made_inputs(name: &str) {
     let (target, seeds) = (target(name), seeds(name));
     let mut random = Random::new(0, Stream::Script);
-    // Each input of these runs many commands, in code that is not optimized.
-    let is_slow = ["protocol", "commands", "scripts"].contains(&name);
-    for number in 0..if is_slow { MADE / 10 } else { MADE } {
+    let count = match name {
+        // Each input of these runs many commands, in code that is not optimized.
+        "protocol" | "commands" | "scripts" => MADE / 10,
+        // An input is a whole run of a cluster.
+        "member" => 6,
+        _ => MADE,
+    };
+    for number in 0..count {
         let bytes = if number % 2 == 0 {
             let mut bytes = vec![0; random.below(LONGEST + 1) as usize];
             random.fill_bytes(&mut bytes);
@@ -133,7 +138,7 @@ macro_rules! tests {
     };
 }
 
-tests! { node cluster figure2 frame state_file log protocol commands scripts backup }
+tests! { node cluster figure2 frame state_file log protocol commands scripts backup member }
 
 /// When the format of an input changes, the committed ones may do nothing any more.
 #[test]
