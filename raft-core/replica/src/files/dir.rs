@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 /// How much is written between two syncs. A large unsynced file would delay the syncs of the log.
 const SYNC_EVERY: u64 = 1 << 20;
@@ -83,7 +84,7 @@ pub(super) struct Writer {
     pub(super) file: Box<dyn File>,
     pub(super) length: u64,
     synced: u64,
-    limit: u64,
+    floor: Option<(Arc<dyn Dir>, u64)>,
 }
 
 impl Writer {
@@ -92,24 +93,25 @@ impl Writer {
             file,
             length,
             synced: length,
-            limit: u64::MAX,
+            floor: None,
         }
     }
 
     /// The same writer, which fails before less than `floor` of the disk is free.
-    pub(super) fn leaving(self, dir: &dyn Dir, floor: u64) -> io::Result<Writer> {
-        Ok(Writer {
-            limit: self
-                .length
-                .saturating_add(dir.free()?.saturating_sub(floor)),
+    pub(super) fn leaving(self, dir: &Arc<dyn Dir>, floor: u64) -> Writer {
+        Writer {
+            floor: Some((Arc::clone(dir), floor)),
             ..self
-        })
+        }
     }
 }
 
 impl Write for Writer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.length + bytes.len() as u64 > self.limit {
+        // The log grows meanwhile.
+        if let Some((dir, floor)) = &self.floor
+            && dir.free()? < floor + bytes.len() as u64
+        {
             return Err(ErrorKind::StorageFull.into());
         }
         self.file.write_at(self.length, bytes)?;

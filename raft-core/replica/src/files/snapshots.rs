@@ -76,7 +76,7 @@ impl Snapshots {
         let write = || {
             let mut file = BufWriter::with_capacity(
                 1 << 16,
-                Writer::new(self.0.create(&temporary)?, 0).leaving(&*self.0, floor)?,
+                Writer::new(self.0.create(&temporary)?, 0).leaving(&self.0, floor),
             );
             let header = postcard::to_extend(&snapshot, Vec::new()).map_err(io::Error::other)?;
             file.write_all(MAGIC)?;
@@ -104,7 +104,7 @@ impl Snapshots {
         };
         Ok(Incoming {
             snapshots: self.clone(),
-            writer: writer.leaving(&*self.0, floor)?,
+            writer: writer.leaving(&self.0, floor),
             position,
         })
     }

@@ -20,7 +20,7 @@ pub struct Disk {
     pub(super) log: Option<DiskLog<SegmentFiles>>,
     pub(super) snapshots: Snapshots,
     pub(super) incoming: Option<Incoming>,
-    /// How much of the disk a snapshot leaves free.
+    /// How much of the disk snapshots and entries leave free.
     pub(super) floor: u64,
 }
 
@@ -66,6 +66,12 @@ impl Disk {
             .ok_or_else(|| io::Error::other("the log is closed"))?;
         let mut read = None;
         let changed = match &mut task {
+            // The next vote must still fit.
+            LogTask::Write(batch)
+                if measures && self.snapshots.0.free()? < self.floor + batch.bytes() as u64 =>
+            {
+                Err(io::ErrorKind::StorageFull.into())
+            }
             LogTask::Write(batch) => log.write(batch),
             LogTask::Install(position, members) => log.install(*position, members),
             LogTask::Delete(through, members) => log.delete(*through, members),
@@ -142,6 +148,12 @@ impl Disk {
             (TransferTask::Check(position), incoming) => {
                 self.incoming = incoming;
                 return Finished::SnapshotChecked(position, self.snapshots.check(position).err());
+            }
+            (TransferTask::Close(removes), _) => {
+                if removes {
+                    let _ = self.snapshots.remove_received(None);
+                }
+                return Finished::Nothing;
             }
             (TransferTask::Begin(position), _) => {
                 let begun = self.snapshots.receive(position, self.floor).map_err(failed);

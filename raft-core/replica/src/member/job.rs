@@ -33,7 +33,7 @@ pub struct Job(pub(super) Task);
 
 pub(super) enum Task {
     Persist(HardState, LogPosition),
-    /// With `true`, the free space is measured afterwards.
+    /// With `true`, the free space is measured.
     Log(LogTask, bool),
     Apply(ApplyTask),
     Image(ImageTask),
@@ -88,6 +88,8 @@ pub(super) enum TransferTask {
     Check(LogPosition),
     Begin(LogPosition),
     Append(Bytes),
+    /// Closes the file of an attempt that was given up. With `true`, it is removed.
+    Close(bool),
     /// With the id of this node if it has no log yet.
     Finish(Option<NodeId>),
 }

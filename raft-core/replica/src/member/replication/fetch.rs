@@ -26,6 +26,9 @@ pub(super) struct Fetch {
     download: Option<Download>,
     attempt: u64,
     failures: u32,
+    /// Whether the disk may hold a half-received file open, and whether there surely is none.
+    is_open: bool,
+    is_tidy: bool,
     not_before: Duration,
     /// The snapshots that the core may install.
     received: Vec<Snapshot>,
@@ -99,6 +102,14 @@ impl Fetch {
             .take_if(|download| download.stage != Stage::Checking);
     }
 
+    /// An open file keeps its room, even after it was removed.
+    pub(super) fn tidy(&mut self, cx: &mut Context, is_full: bool) {
+        if self.download.is_none() && (self.is_open || is_full && !self.is_tidy) {
+            (self.is_open, self.is_tidy) = (false, is_full);
+            cx.run(Task::Transfer(self.attempt, TransferTask::Close(is_full)));
+        }
+    }
+
     /// Bytes of a piece have arrived.
     pub(super) fn moves(&mut self, cx: &Context) {
         self.download
@@ -114,6 +125,7 @@ impl Fetch {
             && cx.state().leader() == Some(from)
         {
             self.attempt += 1;
+            (self.is_open, self.is_tidy) = (true, false);
             self.download = Some(Download {
                 from,
                 position,

@@ -193,7 +193,7 @@ impl Log {
     }
 
     /// Starts the next task. Call this only while the state file is not being written.
-    pub(super) fn start_job(&mut self, cx: &mut Context) {
+    pub(super) fn start_job(&mut self, cx: &mut Context, needs_room: bool) {
         if self.running.is_some() || cx.now < self.not_before {
             return;
         }
@@ -215,6 +215,7 @@ impl Log {
         (self.running, self.unmarked) = (Some((awaited, cx.now)), unmarked);
         let has_grown = self.measured.1 >= cx.settings.limits.segment() / 16;
         let measures = is_stale
+            || needs_room
             || has_grown
             || self.free == 0
             || !matches!(task, LogTask::Write(_) | LogTask::Read(..));
@@ -237,6 +238,7 @@ impl Log {
             match task {
                 // These can wait, and must not hold up a deletion.
                 LogTask::Mark | LogTask::EndSegment(_) => self.unmarked = Some(cx.now),
+                LogTask::Write(_) => self.tasks.push_back(task),
                 task => self.tasks.push_front(task),
             }
             return;

@@ -393,6 +393,7 @@ impl Replication {
             retention.keeps_any(),
         );
         space.announce(cx, &mut self.links);
+        self.fetch.tidy(cx, !space.has_room());
         retention.trim(cx, log, space.needs_room(), |cx| loans.reached(cx));
         compaction.begin_if_due(cx, &self.directory, applier.given());
     }
@@ -452,7 +453,7 @@ impl Replication {
     }
 
     pub(super) fn start_log_job(&mut self, cx: &mut Context) {
-        self.log.start_job(cx);
+        self.log.start_job(cx, self.space.needs_room());
     }
 
     pub(super) fn announce_peers(&mut self, cx: &mut Context) {
