@@ -59,6 +59,8 @@ pub struct Caller<S: StateMachine> {
     full_until: Duration,
     /// The commands that have made way for a deletion. Their owners hear of it with its answer.
     displaced: Vec<Ticket>,
+    /// Whether the members still keep answers that have arrived here.
+    holds_answers: bool,
     /// Why no command is taken any more.
     end: Option<Refusal>,
 }
@@ -92,6 +94,7 @@ impl<S: StateMachine> Caller<S> {
             used: now,
             full_until: now,
             displaced: Vec::new(),
+            holds_answers: false,
             end: None,
         }
     }
@@ -219,6 +222,7 @@ impl<S: StateMachine> Caller<S> {
             self.awaited = None;
         }
         if !tickets.is_empty() {
+            self.holds_answers = true;
             self.doublings = 0;
         }
         if let Some(own) = self.ringing.take_if(|own| tickets.contains(own)) {
@@ -269,6 +273,8 @@ impl<S: StateMachine> Caller<S> {
     /// changes, unless they [shrink](StateMachine::shrinks) the state.
     pub fn disk_is_full(&mut self, now: Duration) {
         self.full_until = now + FULL;
+        // An empty request lets the members forget them: they take room in each snapshot.
+        self.session.wants_stamp |= std::mem::take(&mut self.holds_answers);
     }
 
     /// Refuses all further commands for this reason. Every ticket now has an [`answer`](Caller::answer).

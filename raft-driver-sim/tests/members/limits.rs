@@ -179,3 +179,44 @@ fn a_follower_with_little_room_replaces_a_leader_without_any() -> Result {
     cluster.call(NodeId((leader.0 + 1) % 3), &Write::pad(1), WITHIN)??;
     Ok(())
 }
+
+#[test]
+fn a_follower_without_room_for_the_old_snapshot_gets_a_new_one_after_a_deletion() -> Result {
+    let (mut cluster, leader) = with_small_disks(0)?;
+    let follower = NodeId((leader.0 + 1) % 3);
+    cluster.disk(follower).set_capacity(SEGMENT / 2);
+    for key in 0..14 {
+        cluster.call(leader, &Write::put(key, VALUE), WITHIN)??;
+    }
+    cluster.run_for(10 * SECOND)?;
+    cluster.call(leader, &Write::clear(), WITHIN)??;
+    assert_eq!(cluster.read(follower, 2 * WITHIN)?.bytes(), 0);
+    Ok(())
+}
+
+#[test]
+fn a_leader_without_room_for_a_large_command_gives_way() -> Result {
+    let (mut cluster, leader) = with_small_disks(0)?;
+    cluster.disk(leader).set_capacity(DISK);
+    cluster.run_for(2 * SECOND)?;
+    cluster.call(
+        NodeId((leader.0 + 1) % 3),
+        &Write::put(0, DISK as usize / 2),
+        WITHIN,
+    )??;
+    assert_ne!(cluster.leader(), Some(leader));
+    Ok(())
+}
+
+#[test]
+fn a_deletion_uses_the_room_that_another_program_has_left() -> Result {
+    let (mut cluster, leader) = with_small_disks(0)?;
+    cluster.call(leader, &Write::put(0, 4 * VALUE), WITHIN)??;
+    cluster
+        .node_ids()
+        .for_each(|node| cluster.disk(node).fill(SEGMENT / 10));
+    cluster.run_for(3 * SECOND)?;
+    cluster.call(leader, &Write::clear(), WITHIN)??;
+    assert_eq!(cluster.read(leader, WITHIN)?.bytes(), 0);
+    Ok(())
+}

@@ -93,7 +93,7 @@ impl Limits {
         self.log.min(64 << 20)
     }
 
-    /// The part of the reserve that a leader gives to no command.
+    /// The part of the reserve for deletions and votes.
     pub(super) fn floor(&self) -> u64 {
         self.segment() / 8
     }

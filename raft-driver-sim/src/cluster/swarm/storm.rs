@@ -158,17 +158,7 @@ fn inject(run: &mut Run<'_>, fault: Fault, node: NodeId, other: NodeId) -> Resul
         Fault::Partition => cluster.partition(&[node, other]),
         Fault::OneWayCut => cluster.set_cut(node, other, true),
         Fault::Disconnect => cluster.disconnect(node, other),
-        Fault::BadNetwork => {
-            let [loss, copies, late] = [(); 3].map(|()| Chance::percent(dice.below(25) as u32));
-            let network = run
-                .plan
-                .setup
-                .network
-                .with_loss(loss)
-                .with_duplication(copies)
-                .with_stragglers(late, 3 * timeout);
-            cluster.set_conditions(network, network);
-        }
+        Fault::BadNetwork => worsen_network(run),
         Fault::DiskStall => cluster.stall_disk(node),
         Fault::SlowLane => cluster.set_job_time(node, lane, Duration::ZERO..=timeout),
         Fault::DiskFull => cluster
@@ -181,27 +171,12 @@ fn inject(run: &mut Run<'_>, fault: Fault, node: NodeId, other: NodeId) -> Resul
                 .disk(node)
                 .flip_bit(dice.pick(&["log/", "log/", "state", "founding"]))
         }
-        Fault::HandOver => {
-            let to = dice.pick(&[None, Some(other)]);
-            cluster.admin(
-                node,
-                if dice.one_in(2) {
-                    Admin::Transfer(to)
-                } else {
-                    Admin::HandOver(to, work)
-                },
-            );
-        }
-        Fault::ShutDown => {
-            _ = cluster.admin(
-                node,
-                if dice.one_in(4) {
-                    Admin::Abort
-                } else {
-                    Admin::ShutDown(work)
-                },
-            )
-        }
+        Fault::HandOver => match dice.pick(&[None, Some(other)]) {
+            to if dice.one_in(2) => _ = cluster.admin(node, Admin::Transfer(to)),
+            to => _ = cluster.admin(node, Admin::HandOver(to, work)),
+        },
+        Fault::ShutDown if dice.one_in(4) => _ = cluster.admin(node, Admin::Abort),
+        Fault::ShutDown => _ = cluster.admin(node, Admin::ShutDown(work)),
         Fault::NoCampaigns => _ = cluster.admin(node, Admin::SetPaused(true)),
         Fault::LargeWrite => run
             .clients
@@ -209,6 +184,18 @@ fn inject(run: &mut Run<'_>, fault: Fault, node: NodeId, other: NodeId) -> Resul
         Fault::ClientsLeave => run.clients.abandon(cluster, node)?,
     }
     Ok(())
+}
+
+fn worsen_network(run: &mut Run<'_>) {
+    let [loss, copies, late] = [(); 3].map(|()| Chance::percent(run.dice.below(25) as u32));
+    let network = run
+        .plan
+        .setup
+        .network
+        .with_loss(loss)
+        .with_duplication(copies)
+        .with_stragglers(late, 3 * run.plan.timeout());
+    run.cluster.set_conditions(network, network);
 }
 
 fn cut_power_after_restart(run: &mut Run<'_>, node: NodeId) -> Result<(), Failure> {

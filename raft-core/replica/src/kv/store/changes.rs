@@ -118,6 +118,8 @@ pub(crate) struct Changes {
     time: u64,
     /// How many keys have expired since the state was loaded.
     pub(crate) expired: u64,
+    /// Whether an image leaves out the changes before a flush, so that a flush frees a full disk.
+    pub(super) ends_at_flush: bool,
     last: Place,
     /// The last one that is no longer kept.
     forgotten: Place,
@@ -213,7 +215,17 @@ impl From<&Changes> for Saved {
         let (mut kept, mut size, mut forgotten) = (Vec::new(), 0, changes.forgotten);
         for (place, change) in changes.blocks.iter().flat_map(|it| &it.changes).rev() {
             size += change.size();
-            if kept.len() == KEPT || size > KEPT_BYTES {
+            let is_flushed = matches!(
+                kept.last(),
+                Some((
+                    _,
+                    Change {
+                        event: Event::Flushed,
+                        ..
+                    }
+                ))
+            );
+            if kept.len() == KEPT || is_flushed && changes.ends_at_flush || size > KEPT_BYTES {
                 forgotten = *place;
                 break;
             }
@@ -240,5 +252,24 @@ impl From<Saved> for Changes {
             forgotten: saved.forgotten,
             ..changes
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_image_has_no_change_from_before_a_flush() {
+        let mut changes = Changes {
+            ends_at_flush: true,
+            ..Changes::default()
+        };
+        for (index, event) in (1..).zip([Event::Set, Event::Flushed, Event::Set]) {
+            changes.add(index, event, &Bytes::default());
+        }
+        let loaded = Changes::from(Saved::from(&changes));
+        assert!(loaded.after(Place(0, 0)).is_none());
+        assert_eq!(loaded.after(Place(1, 0)).map(Iterator::count), Some(2));
     }
 }

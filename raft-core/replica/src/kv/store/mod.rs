@@ -84,6 +84,7 @@ impl StateMachine for Store {
             self.keys.advance(self.time.saturating_add(1));
         }
         self.changes.advance(self.time);
+        self.changes.ends_at_flush = !is_old;
         self.expire_some(at.index.0);
         self.answers.expire(self.time);
         let answers = self.run(command, at.index.0, is_old);

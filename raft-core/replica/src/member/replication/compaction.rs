@@ -24,7 +24,8 @@ pub(super) struct Compaction {
     grown: u64,
     is_wanted: bool,
     writing: Option<Attempt>,
-    ended: Duration,
+    /// When the latest attempt ended, and how long it took.
+    latest: (Duration, Duration),
     /// After a failure: the earliest time for the next attempt, and the growth at which it is due anyway.
     retry: Option<(Duration, u64)>,
     /// The present size of the state, the largest since the latest snapshot began, and since when it is much smaller.
@@ -66,9 +67,15 @@ impl Compaction {
         self.writing.is_some() || self.is_pruning
     }
 
-    /// Whether a new snapshot may end a lack of room: commands have run, and have not left the state as large as it was.
+    /// Whether a new snapshot may end a lack of room. The state's size is only a hint, so it is also tried now and then.
     pub(super) fn may_be_smaller(&self, cx: &Context) -> bool {
-        self.grown > 0 && (self.size < self.peak || self.peak == 0) && cx.since(self.ended) >= PAUSE
+        let (ended, took) = self.latest;
+        let pause = if self.size < self.peak {
+            PAUSE
+        } else {
+            (3 * PAUSE).max(10 * took)
+        };
+        self.grown > 0 && cx.since(ended) >= pause
     }
 
     /// Whether an older snapshot stays, because it is in use.
@@ -84,11 +91,15 @@ impl Compaction {
         self.grown += bytes as u64;
     }
 
-    /// The state has this size now, and the log's files this length.
-    pub(super) fn measured(&mut self, cx: &Context, size: u64, log: u64) {
+    /// The state has this size now.
+    pub(super) fn measured(&mut self, size: u64) {
         (self.size, self.peak) = (size, self.peak.max(size));
-        let pays = self.peak - size > self.peak / 4
-            && self.length() + log > 2 * cx.settings.limits.segment();
+    }
+
+    /// A smaller snapshot pays if it frees files, or if a follower `is_waiting` that may have no room for the present one.
+    pub(super) fn look_for_shrinking(&mut self, cx: &Context, log: u64, is_waiting: bool) {
+        let frees_files = self.length() + log > 2 * cx.settings.limits.segment();
+        let pays = self.peak - self.size > self.peak / 4 && (frees_files || is_waiting);
         self.shrunk = pays.then(|| self.shrunk.unwrap_or(cx.now));
     }
 
@@ -179,7 +190,7 @@ impl Compaction {
         written: io::Result<Snapshot>,
     ) -> Option<Attempt> {
         let attempt = self.writing.take()?;
-        self.ended = cx.now;
+        self.latest = (cx.now, cx.since(attempt.began));
         // After a failure too: a file that could not be removed may be its cause.
         self.pruned = Default::default();
         let snapshot = written

@@ -33,6 +33,8 @@ struct Loan {
     upload: Option<Upload>,
     /// Whether a part was sent, but not all.
     is_begun: bool,
+    /// How often the follower has asked for the file from its beginning.
+    starts: u32,
 }
 
 struct Upload {
@@ -105,6 +107,7 @@ impl Loans {
         let Some(position) = newest.map(|newest| newest.position) else {
             return compaction.want();
         };
+        let starts = self.starts(to, position);
         // The question may be older than the transfer that is under way.
         if self
             .by_follower
@@ -117,6 +120,7 @@ impl Loans {
                     position,
                     until: cx.now + PATIENCE,
                     is_begun: false,
+                    starts,
                     upload: None,
                 },
             );
@@ -146,6 +150,7 @@ impl Loans {
         let newest = compaction.newest().map(|newest| newest.position);
         if self.positions().chain(newest).any(|kept| kept == position) {
             self.attempts += 1;
+            let starts = self.starts(to, position) + u32::from(offset == 0);
             let upload = Some(Upload {
                 attempt: self.attempts,
                 offset,
@@ -158,6 +163,7 @@ impl Loans {
                     position,
                     until: cx.now + PATIENCE,
                     is_begun: false,
+                    starts,
                     upload,
                 },
             );
@@ -234,6 +240,18 @@ impl Loans {
             }
             return links.send(cx, *to, Packet::Bulk(piece));
         }
+    }
+
+    fn starts(&self, follower: NodeId, position: LogPosition) -> u32 {
+        self.by_follower
+            .get(&follower)
+            .filter(|loan| loan.position == position)
+            .map_or(0, |loan| loan.starts)
+    }
+
+    /// Whether a follower could not store its snapshot.
+    pub(super) fn is_stuck(&self) -> bool {
+        self.by_follower.values().any(|loan| loan.starts > 1)
     }
 
     pub(super) fn checked(&mut self) {

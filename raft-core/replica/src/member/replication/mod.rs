@@ -77,6 +77,7 @@ impl Replication {
             .as_ref()
             .map_or(&[][..], |snapshot| &snapshot.directory);
         directory.load(stored, cx.state().members_at(LogIndex(0)));
+        compaction.measured(found.applied.size.unwrap_or(0));
         let mut given = found.entries.base();
         if let Some(snapshot) = &found.snapshot {
             given = snapshot.position;
@@ -303,8 +304,7 @@ impl Replication {
             }
             Finished::Applied(applied) => {
                 self.applier.finished(applied);
-                self.compaction
-                    .measured(cx, applied.size.unwrap_or(0), self.log.bytes());
+                self.compaction.measured(applied.size.unwrap_or(0));
                 self.requests.follow_time(cx, &self.applier);
             }
             Finished::ImageTaken(image, check) => self.compaction.image_taken(cx, image, check),
@@ -380,7 +380,11 @@ impl Replication {
             applier,
             ..
         } = self;
-        compaction.measured(cx, applier.applied().size.unwrap_or(0), log.bytes());
+        compaction.look_for_shrinking(
+            cx,
+            log.bytes(),
+            space.has_full_follower() || loans.is_stuck(),
+        );
         compaction.prune(
             cx,
             loans.positions().chain(applier.loading().iter().copied()),

@@ -55,6 +55,7 @@ pub(super) struct Space {
     full_leader: Option<(Duration, Duration)>,
     next_announcement: Duration,
     refused: u64,
+    refused_at: Option<Duration>,
     gave_way: Option<Duration>,
 }
 
@@ -109,8 +110,11 @@ impl Space {
         }
         // Files that stay for followers go before the disk counts as full.
         let is_final = is_settled && !keeps_any && !compaction.keeps_older();
-        let is_stuck =
-            log.is_blocked() || compaction.has_failed() && self.slack(log, 0) < reserve / 2;
+        // A request may be larger than the reserve. Another member may have room for it.
+        let has_refused = self.refused_at.is_some_and(|at| cx.since(at) < VALID);
+        let is_stuck = log.is_blocked()
+            || has_refused
+            || compaction.has_failed() && self.slack(log, 0) < reserve / 2;
         self.spare = self
             .capacity
             .unwrap_or(u64::MAX)
@@ -195,10 +199,11 @@ impl Space {
             self.awaited = Some(bytes);
             return Admission::Wait;
         }
-        if log.free() >= limits.floor() + bytes && shrinks() {
+        if log.free() >= limits.floor() / 4 + bytes && shrinks() {
             return Admission::Take;
         }
         self.refused += 1;
+        self.refused_at = Some(cx.now);
         self.tell_full(cx, links);
         Admission::Refuse
     }
@@ -237,10 +242,16 @@ impl Space {
         {
             self.uncommitted.get_or_insert((commit, cx.now));
         }
+        // Large entries leave room for a deletion.
+        let left = if size > floor / 8 {
+            floor / 2
+        } else {
+            floor / 6
+        };
         let is_needed = self
             .uncommitted
             .is_some_and(|(_, since)| cx.since(since) >= cx.election_timeout());
-        if (is_needed || !self.is_full) && !self.expects_room && log.free() >= floor / 2 + size {
+        if (is_needed || !self.is_full) && !self.expects_room && log.free() >= left + size {
             return true;
         }
         // The leader may have a smaller snapshot by now.
@@ -249,6 +260,10 @@ impl Space {
             self.reported = cx.now;
         }
         reports
+    }
+
+    pub(super) fn has_full_follower(&self) -> bool {
+        !self.full_followers.is_empty()
     }
 
     pub(super) fn follower_has_room(&self, follower: NodeId) -> bool {
