@@ -20,6 +20,8 @@ pub(crate) fn command() -> Command {
         ArgAction::SetTrue => option.hide_env_values(true).value_parser(input::switch),
         _ => option.hide_env_values(true),
     };
+    #[cfg(test)]
+    set(<crate::Cli as clap::CommandFactory>::command);
     let subcommands = SUBCOMMANDS.get().expect("main defines them first");
     subcommands().mut_subcommands(|command| command.mut_args(adjust))
 }

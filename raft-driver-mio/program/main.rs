@@ -129,14 +129,12 @@ mod tests {
 
     #[test]
     fn the_command_line_is_defined_without_conflicts() {
-        definition::set(Cli::command);
         command().debug_assert();
     }
 
     /// The rest of the help is wrapped by clap.
     #[test]
     fn the_notes_in_the_help_fit_into_80_columns() {
-        definition::set(Cli::command);
         for command in command().get_subcommands() {
             let notes = command.get_after_help().map(ToString::to_string);
             for line in notes.unwrap_or_default().lines() {
@@ -147,7 +145,6 @@ mod tests {
 
     #[test]
     fn variables_of_options_and_of_hooks_are_known() {
-        definition::set(Cli::command);
         for (variable, known) in [
             ("RAFT_PEER", true),
             ("RAFT_ONCE", true),

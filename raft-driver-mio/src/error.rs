@@ -113,6 +113,9 @@ pub enum NodeError {
     /// The node's thread panicked, which is a bug.
     #[error("the node's thread panicked: please report it")]
     Panicked,
+    /// The node has joined under the id of a voter whose files are lost.
+    #[error("{0}. With the program, that is --join under a new --id, and raft replace")]
+    Lost(StoreError),
 }
 
 /// The node has stopped: [`Handle::join`](crate::Handle::join) says why.
@@ -157,6 +160,7 @@ impl From<Failure> for NodeError {
             Failure::Persist(error) => NodeError::Persist(error),
             Failure::Log(error) => NodeError::Log(error),
             Failure::State(error) => NodeError::State(error),
+            Failure::Lost(error) => NodeError::Lost(error),
             Failure::Apply(error) => NodeError::Apply(error),
             other => NodeError::State(io::Error::other(other)),
         }

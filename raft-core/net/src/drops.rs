@@ -90,7 +90,7 @@ fn remedy(reason: &str) -> &'static str {
             "this address belongs to another id: correct the id of this node, or its address at the sender, or finish `raft replace`"
         }
         "unknown_peer" | "message_unknown_sender" => {
-            "add the sender to the peers of this node, or stop it"
+            "nothing if the sender is a new member (raft add); otherwise add it to the peers of this node, or stop it"
         }
         "unknown_key" | "unauthentic" => "copy the same key file to all nodes and reload them",
         "other_timing" => "give all nodes the same heartbeat, election timeout and kill delay",

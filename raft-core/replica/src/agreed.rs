@@ -18,7 +18,7 @@ const REMEMBERED: Duration = Duration::from_secs(3_600);
 const SESSIONS: usize = 10_000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Progress<A> {
+pub(crate) struct Agreed<A> {
     pub(crate) applied: LogPosition,
     pub(crate) time: Duration,
     pub(crate) version: u32,
@@ -40,7 +40,7 @@ pub(crate) struct Answers<A> {
     pub(crate) answers: BTreeMap<u64, A>,
 }
 
-impl<A: Serialize + for<'a> Deserialize<'a>> Progress<A> {
+impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
     pub(crate) fn read<S: StateMachine>(from: impl Read) -> io::Result<Self> {
         let progress: Self = value::read(from)?;
         if progress.version > S::VERSION {
@@ -50,7 +50,7 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Progress<A> {
         Ok(progress)
     }
 
-    /// Bytes that [`Progress::read`] takes.
+    /// Bytes that [`Agreed::read`] takes.
     pub(crate) fn write(&self) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         value::write(&mut bytes, self)?;

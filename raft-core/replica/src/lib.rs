@@ -114,6 +114,7 @@
 //! [`ApplyError::Panicked`] has the command: keep it in a file, mend `apply`, and start the members again. A program that is built
 //! with `panic = "abort"` ends without that file.
 
+mod agreed;
 mod caller;
 mod encoding;
 mod error;
@@ -124,7 +125,6 @@ pub mod kv;
 pub mod log;
 pub mod member;
 mod outcome;
-mod progress;
 mod replica;
 mod request;
 mod session;

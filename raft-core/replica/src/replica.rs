@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use raft_core::{LogPosition, NodeId};
 
+use crate::agreed::Agreed;
 use crate::encoding::{decode, encode};
 use crate::error::ApplyError;
 use crate::image::{ChunkReader, ChunkWriter};
 use crate::outcome::{Outcome, SessionId};
-use crate::progress::Progress;
 use crate::request::{Request, Sender};
 use crate::stamp::Stamp;
 use crate::storage::{Storage, WriteImage};
@@ -22,7 +22,7 @@ use crate::{At, StateMachine};
 /// A state machine with everything that all members must agree on beside it.
 #[derive(Debug)]
 pub struct Replica<S: StateMachine> {
-    progress: Progress<S::Answer>,
+    progress: Agreed<S::Answer>,
     state: S,
     stopped: Option<ApplyError>,
 }
@@ -38,8 +38,8 @@ impl<S: Storage> Replica<S> {
     /// An error of the state machine's files.
     pub fn open(state: S) -> io::Result<Self> {
         let progress = match state.saved()? {
-            Some(saved) => Progress::read::<S>(&*saved)?,
-            None => Progress {
+            Some(saved) => Agreed::read::<S>(&*saved)?,
+            None => Agreed {
                 applied: LogPosition::default(),
                 time: Duration::ZERO,
                 version: 1,
@@ -79,7 +79,7 @@ impl<S: Storage> Replica<S> {
         // First, so that a state machine on disk keeps the data of another log.
         self.found()?;
         let mut chunks = ChunkReader::new(image)?;
-        let old = Progress::<S::Answer>::read::<S>(&mut chunks)?;
+        let old = Agreed::<S::Answer>::read::<S>(&mut chunks)?;
         self.state.restore(&mut chunks)?;
         io::copy(&mut chunks, &mut io::sink())?;
         (self.progress.time, self.progress.version) = (old.time, old.version);
@@ -135,7 +135,7 @@ impl<S: Storage> Replica<S> {
     /// The reason why it cannot.
     pub fn check_image(image: impl Read) -> io::Result<()> {
         let mut chunks = ChunkReader::new(image)?;
-        Progress::<S::Answer>::read::<S>(&mut chunks)?;
+        Agreed::<S::Answer>::read::<S>(&mut chunks)?;
         S::check(&mut chunks)
     }
 
@@ -298,7 +298,7 @@ impl<S: Storage> Replica<S> {
     /// whether the image is damaged, and where.
     pub fn restore(&mut self, image: impl Read) -> io::Result<()> {
         let mut chunks = ChunkReader::new(image)?;
-        let progress = Progress::read::<S>(&mut chunks)?;
+        let progress = Agreed::read::<S>(&mut chunks)?;
         self.state.restore(&mut chunks)?;
         self.progress = progress;
         self.stopped = None;

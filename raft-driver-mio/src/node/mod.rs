@@ -48,14 +48,14 @@ pub(crate) struct Driver {
     pub(crate) poll: Poll,
     pub(crate) trace: Option<Trace>,
     pub(crate) started: Instant,
-    pub(crate) turn: Turn,
+    pub(crate) turn: LoopState,
     /// It holds the lock, so it is dropped last: the next process finds the port free, and its control socket is not removed.
     pub(crate) lanes: Lanes,
 }
 
 /// The state of the loop.
 #[derive(Default)]
-pub(crate) struct Turn {
+pub(crate) struct LoopState {
     /// When the member wants its next turn.
     due: Duration,
     /// When the sockets are tried again without an event.

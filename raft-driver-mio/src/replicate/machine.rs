@@ -12,7 +12,7 @@ use raft_replica::{Refusal, StateMachine, Storage};
 use rand_core::UnwrapErr;
 
 use super::calls::Calls;
-use super::progress::Progress;
+use super::readers::Readers;
 use crate::command::Requests;
 use crate::error::StartError;
 use crate::node::StateThread;
@@ -23,7 +23,7 @@ use crate::worker::Worker;
 pub(super) struct SharedState<S: StateMachine> {
     machine: RwLock<Machine<S>>,
     pub(super) calls: Arc<Calls<S>>,
-    pub(super) progress: Arc<Progress>,
+    pub(super) readers: Arc<Readers>,
 }
 
 enum Order {
@@ -34,7 +34,7 @@ enum Order {
 /// The thread, as its node sees it.
 struct MachineThread {
     worker: Worker<Order>,
-    progress: Arc<Progress>,
+    readers: Arc<Readers>,
     led: Option<Term>,
 }
 
@@ -67,13 +67,13 @@ where
         Box::new(UnwrapErr(SysRng)),
         Duration::ZERO,
     )?;
-    let progress = Arc::new(Progress::default());
-    progress.set(machine.applied(), machine.replica().time());
+    let readers = Arc::new(Readers::default());
+    readers.set(machine.applied(), machine.replica().time());
     let calls = Arc::new(Calls::new(caller, requests.clone()));
     let shared = Arc::new(SharedState {
         machine: RwLock::new(machine),
         calls,
-        progress: Arc::clone(&progress),
+        readers: Arc::clone(&readers),
     });
     let running = Running(Arc::clone(&shared), requests.clone());
     let worker = Worker::start("raft-state", move |order| running.obey(order))?;
@@ -83,7 +83,7 @@ where
             files,
             Some(Box::new(MachineThread {
                 worker,
-                progress,
+                readers,
                 led: None,
             })),
         ),
@@ -98,7 +98,7 @@ impl<S: StateMachine> SharedState<S> {
 
     fn stop(&self, reason: Refusal) {
         self.calls.stop(reason);
-        self.progress.stop(reason);
+        self.readers.stop(reason);
     }
 }
 
@@ -141,7 +141,7 @@ impl StateThread for MachineThread {
 
     fn notify(&self, notice: Notice) {
         match notice {
-            Notice::Read(token, index) => self.progress.release(token, index),
+            Notice::Read(token, index) => self.readers.release(token, index),
             Notice::Caller(news) => _ = self.worker.send(Order::Tell(news)),
             _ => {}
         }
@@ -151,7 +151,7 @@ impl StateThread for MachineThread {
         if let Some(tenure) = view.tenure
             && self.led.replace(tenure.term) != Some(tenure.term)
         {
-            self.progress.begin_to_lead();
+            self.readers.begin_to_lead();
         }
     }
 }

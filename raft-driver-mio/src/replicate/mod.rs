@@ -4,9 +4,9 @@
 mod backup;
 mod calls;
 mod machine;
-mod progress;
 mod promise;
 mod proposal;
+mod readers;
 mod recover;
 
 use std::fmt;
@@ -248,14 +248,14 @@ impl<S: Storage> Replicated<S> {
     ///
     /// [`Refusal::Stopped`], [`Refusal::Removed`].
     pub fn catch_up(&self) -> impl Future<Output = Result<LogIndex, Refusal>> + Send + use<S> {
-        let (token, applied) = self.shared.progress.begin_read();
+        let (token, applied) = self.shared.readers.begin_read();
         // A node that has stopped ends all waiting.
         let _ = self
             .node
             .requests()
             .send(Command::Input(Input::Read(token)));
-        let progress = Arc::clone(&self.shared.progress);
-        async move { applied.await.ok_or_else(|| progress.refusal()) }
+        let readers = Arc::clone(&self.shared.readers);
+        async move { applied.await.ok_or_else(|| readers.refusal()) }
     }
 
     /// Looks at the state of this member, which may lag behind the others.
@@ -285,12 +285,12 @@ impl<S: Storage> Replicated<S> {
 
     /// The time of the cluster, as this member knows it ([`At::time`](raft_replica::At::time)).
     pub fn time(&self) -> Duration {
-        self.shared.progress.time()
+        self.shared.readers.time()
     }
 
     /// The last entry that this member has applied.
     pub fn applied(&self) -> LogIndex {
-        self.shared.progress.applied()
+        self.shared.readers.applied()
     }
 
     /// Waits until this member has applied an entry after `seen`, and returns its last applied entry. `None` after the timeout, and at
@@ -318,9 +318,9 @@ impl<S: Storage> Replicated<S> {
         &self,
         seen: LogIndex,
     ) -> impl Future<Output = Result<LogIndex, Refusal>> + Send + use<S> {
-        let progress = Arc::clone(&self.shared.progress);
-        let applied = progress.reaches(LogIndex(seen.0.saturating_add(1)));
-        async move { applied.await.ok_or_else(|| progress.refusal()) }
+        let readers = Arc::clone(&self.shared.readers);
+        let applied = readers.reaches(LogIndex(seen.0.saturating_add(1)));
+        async move { applied.await.ok_or_else(|| readers.refusal()) }
     }
 
     /// The node: who leads, who is a member, and leadership transfer.
@@ -350,7 +350,7 @@ impl<S: StateMachine> fmt::Debug for Replicated<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Replicated")
             .field("node", &self.node)
-            .field("applied", &self.shared.progress.applied())
+            .field("applied", &self.shared.readers.applied())
             .finish_non_exhaustive()
     }
 }

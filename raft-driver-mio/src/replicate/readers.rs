@@ -12,7 +12,7 @@ use super::promise::{Promise, Supplier, promise};
 
 /// How far the state machine is, and the threads and tasks that wait for it.
 #[derive(Default)]
-pub(super) struct Progress(Mutex<Reached>);
+pub(super) struct Readers(Mutex<Reached>);
 
 type Waiting<K> = Vec<(K, Supplier<LogIndex>)>;
 
@@ -38,7 +38,7 @@ fn push<K>(waiting: &mut Waiting<K>, key: K, supplier: Supplier<LogIndex>) {
     waiting.push((key, supplier));
 }
 
-impl Progress {
+impl Readers {
     fn lock(&self) -> MutexGuard<'_, Reached> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -134,13 +134,13 @@ mod tests {
 
     #[test]
     fn waits_that_have_ended_take_no_memory() {
-        let progress = Progress::default();
-        let mut patient = progress.reaches(LogIndex(1));
+        let readers = Readers::default();
+        let mut patient = readers.reaches(LogIndex(1));
         for _ in 0..1_000 {
-            drop(progress.reaches(LogIndex(1)));
+            drop(readers.reaches(LogIndex(1)));
         }
-        assert!(progress.lock().waiting.len() < 10);
-        progress.set(LogIndex(1), Duration::ZERO);
+        assert!(readers.lock().waiting.len() < 10);
+        readers.set(LogIndex(1), Duration::ZERO);
         assert_eq!(patient.take(), Some(LogIndex(1)));
     }
 }

@@ -83,7 +83,7 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
     /// Frees about `count` entries of a map that nobody reads any more, and returns the rest of `count`.
     pub(crate) fn free(&mut self, mut count: usize) -> usize {
         while count > 0 && self.len > 0 {
-            count = count.saturating_sub(self.len.min(FULL / 2));
+            count = count.saturating_sub(self.len.min(FULL));
             if self.root.free_leaf() {
                 *self = Map::default();
             }

@@ -44,6 +44,9 @@ pub enum Failure {
     /// The state machine could not be loaded or saved.
     #[error("the state cannot be saved: {0}")]
     State(io::Error),
+    /// The node has joined under the id of a voter whose files are lost.
+    #[error(transparent)]
+    Lost(StoreError),
     /// A committed entry cannot be applied.
     #[error(transparent)]
     Apply(ApplyError),

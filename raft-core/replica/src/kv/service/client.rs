@@ -14,7 +14,7 @@ use crate::{CommandError, Refusal};
 const TURN: Duration = Duration::from_millis(1);
 
 /// The times during one turn of the service.
-pub(super) struct Turn<'a> {
+pub(super) struct Serving<'a> {
     pub(super) clock: &'a dyn Fn() -> Duration,
     pub(super) now: Now<'a>,
 }
@@ -82,7 +82,7 @@ impl<S: Read + Write> Client<S> {
     pub(super) fn serve(
         &mut self,
         host: &impl Host,
-        turn: &Turn,
+        turn: &Serving,
         buffer: &mut [u8],
         others: usize,
     ) -> io::Result<Served> {
@@ -101,7 +101,7 @@ impl<S: Read + Write> Client<S> {
             true => Ok(self.wait(Served::Waits)),
             false => self.serve_some(
                 host,
-                &Turn {
+                &Serving {
                     now,
                     clock: turn.clock,
                 },
@@ -116,7 +116,7 @@ impl<S: Read + Write> Client<S> {
     fn serve_some(
         &mut self,
         host: &impl Host,
-        Turn { clock, now }: &Turn,
+        Serving { clock, now }: &Serving,
         buffer: &mut [u8],
         others: usize,
     ) -> io::Result<Served> {

@@ -19,7 +19,7 @@ use super::now::{Members, Now};
 use super::shared::{Load, Shared};
 use super::store::Store;
 use batches::{Reads, Writes};
-use client::{Client, Served, Turn};
+use client::{Client, Served, Serving};
 pub use host::Host;
 use watchers::Watchers;
 
@@ -123,7 +123,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
     pub fn turn(&mut self, host: &mut H, now: &dyn Fn() -> Duration, unix: Duration) -> Duration {
         let (began, members) = (now(), self.members.clone());
         let cluster = self.cluster_time(host.time(), began);
-        let turn = &Turn {
+        let turn = &Serving {
             clock: now,
             now: Now {
                 unix,
@@ -177,7 +177,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
     }
 
     /// Gives the host the commands and reads that have gathered, and the clients the results. Returns whether the host has new work.
-    fn exchange(&mut self, host: &mut H, turn: &Turn) -> bool {
+    fn exchange(&mut self, host: &mut H, turn: &Serving) -> bool {
         let now = (turn.clock)();
         let deadlines = [self.reads.deadline(), self.writes.deadline()];
         let has_asked = deadlines.into_iter().flatten().any(|due| due <= now);
@@ -200,7 +200,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         has_asked
     }
 
-    fn serve(&mut self, host: &mut H, id: usize, turn: &Turn) {
+    fn serve(&mut self, host: &mut H, id: usize, turn: &Serving) {
         let Some(client) = self.clients.get_mut(&id) else {
             return;
         };
@@ -258,7 +258,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         }
     }
 
-    fn serve_queue(&mut self, host: &mut H, turn: &Turn) {
+    fn serve_queue(&mut self, host: &mut H, turn: &Serving) {
         let end = (turn.clock)() + ROUND;
         while (turn.clock)() < end
             && let Some(id) = self.queue.pop_front()
@@ -293,7 +293,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         }
     }
 
-    fn sweep(&mut self, host: &mut H, turn: &Turn) {
+    fn sweep(&mut self, host: &mut H, turn: &Serving) {
         let now = (turn.clock)();
         self.next_sweep = now + SWEEP;
         self.shared.set_uptime(now.saturating_sub(self.started));

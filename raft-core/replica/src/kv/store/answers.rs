@@ -40,6 +40,12 @@ impl Answers {
         self.kept.insert(id, (due, answer));
     }
 
+    /// Answers must go in an idle cluster too, because they may fill its disks. Those of a second share an entry.
+    pub(super) fn next_expiry(&self) -> Option<u64> {
+        let ((due, _), ()) = self.by_time.iter().next()?;
+        Some(due.next_multiple_of(1_000_000))
+    }
+
     pub(super) fn expire(&mut self, now: u64) {
         for _ in 0..REMOVED_AT_ONCE {
             match self.by_time.iter().next() {

@@ -88,11 +88,11 @@ impl StateMachine for Store {
         self.expire_some(at.index.0);
         self.answers.expire(self.time);
         let answers = self.run(command, at.index.0, is_old);
-        // Garbage must go at least as fast as new keys come.
+        // Garbage must go at least as fast as new keys come, and its leaves may be half empty.
         let written = std::mem::take(&mut self.written) / ENTRY as usize;
         Garbage::free(
             &mut self.flushed,
-            REMOVED_AT_ONCE + written.min(FREED_AT_MOST),
+            REMOVED_AT_ONCE + 2 * written.min(FREED_AT_MOST),
         );
         answers
     }
@@ -102,7 +102,11 @@ impl StateMachine for Store {
     }
 
     fn alarm(&self) -> Option<(Duration, Command)> {
-        Some((self.next_expiry()?, Command::default()))
+        let answers = self.answers.next_expiry().map(Duration::from_micros);
+        Some((
+            self.next_expiry().into_iter().chain(answers).min()?,
+            Command::default(),
+        ))
     }
 
     fn size_hint(&self) -> Option<u64> {

@@ -16,7 +16,7 @@ const ANSWERS: usize = 1024 * 1024;
 const STEPS: u64 = 10 * SLICE;
 
 /// Where and when a write runs, and the limits of the member that proposed it.
-pub(super) struct Turn {
+pub(super) struct Applying {
     pub(super) index: u64,
     pub(super) now: u64,
     pub(super) memory: u64,
@@ -28,7 +28,7 @@ pub(super) struct Turn {
 impl Store {
     /// Returns the answers of the commands that have run.
     pub(super) fn run(&mut self, command: Command, index: u64, is_old: bool) -> Vec<Reply> {
-        let turn = Turn {
+        let turn = Applying {
             index,
             now: self.time,
             memory: command.memory,
@@ -53,7 +53,7 @@ impl Store {
     pub(super) fn transact(
         &mut self,
         steps: Vec<Write>,
-        turn: &Turn,
+        turn: &Applying,
         budget: &mut Budget,
     ) -> Reply {
         if turn.is_old {
@@ -79,7 +79,7 @@ impl Store {
         &mut self,
         id: Key,
         write: Write,
-        turn: &Turn,
+        turn: &Applying,
         budget: &mut Budget,
     ) -> Reply {
         if let Some(answer) = self.answers.get(&id) {
@@ -100,7 +100,7 @@ impl Store {
         answer
     }
 
-    fn check_answers(&self, id: &Key, write: &Write, turn: &Turn) -> Result<(), Refused> {
+    fn check_answers(&self, id: &Key, write: &Write, turn: &Applying) -> Result<(), Refused> {
         let limit = once_memory(turn.memory);
         let needed = ENTRY + (id.name().len() + self.largest_answer(write)) as u64;
         if self.answers.memory() + needed <= limit {
@@ -130,7 +130,7 @@ impl Store {
     pub(super) fn check_memory<'a>(
         &self,
         new: impl IntoIterator<Item = (&'a Key, &'a Bytes), IntoIter: Clone>,
-        turn: &Turn,
+        turn: &Applying,
         budget: &mut Budget,
     ) -> Result<(), Refused> {
         let size = |(key, value): (&Key, &Bytes)| ENTRY + (key.name().len() + value.len()) as u64;

@@ -7,14 +7,14 @@ use crate::kv::limits::above;
 use crate::kv::reply::Reply;
 use crate::kv::request::integer;
 
-use super::run::Turn;
+use super::run::Applying;
 use super::{ENTRY, Entry, Event, NEVER, Refused, Store};
 
 /// How many bytes are copied in one step of work.
 const COPIED: usize = 16;
 
 impl Store {
-    pub(super) fn write(&mut self, write: Write, turn: &Turn, budget: &mut Budget) -> Reply {
+    pub(super) fn write(&mut self, write: Write, turn: &Applying, budget: &mut Budget) -> Reply {
         let reply = match write {
             Write::Set(set) => self.set(set, turn, budget),
             Write::SetMany {
@@ -63,7 +63,7 @@ impl Store {
         reply
     }
 
-    fn delete(&mut self, key: &Key, turn: &Turn) -> Option<Bytes> {
+    fn delete(&mut self, key: &Key, turn: &Applying) -> Option<Bytes> {
         if self.keys.is_overdue(key) {
             return None;
         }
@@ -72,7 +72,7 @@ impl Store {
         Some(entry.value)
     }
 
-    fn set(&mut self, set: Set, turn: &Turn, budget: &mut Budget) -> Result<Reply, Refused> {
+    fn set(&mut self, set: Set, turn: &Applying, budget: &mut Budget) -> Result<Reply, Refused> {
         let old = set.get.then(|| self.keys.get(&set.key)).flatten();
         let old_value = old.map(|old| old.value.clone());
         let is_allowed = self.allows(&set.key, &set.when);
@@ -93,7 +93,7 @@ impl Store {
         expiry: Expiry,
         when: &When,
         counts: bool,
-        turn: &Turn,
+        turn: &Applying,
         budget: &mut Budget,
     ) -> Result<Reply, Refused> {
         if !pairs.iter().all(|(key, _)| self.allows(key, when)) {
@@ -114,7 +114,7 @@ impl Store {
         &mut self,
         key: Key,
         by: i64,
-        turn: &Turn,
+        turn: &Applying,
         budget: &mut Budget,
     ) -> Result<Reply, Refused> {
         let old = self.keys.get(&key).map(|entry| integer(&entry.value));
@@ -130,7 +130,7 @@ impl Store {
         &mut self,
         key: Key,
         more: &[u8],
-        turn: &Turn,
+        turn: &Applying,
         budget: &mut Budget,
     ) -> Result<Reply, Refused> {
         let old = self.keys.get(&key).map(|entry| &entry.value[..]);
@@ -151,7 +151,7 @@ impl Store {
         key: Key,
         value: Bytes,
         event: Event,
-        turn: &Turn,
+        turn: &Applying,
         budget: &mut Budget,
     ) -> Result<(), Refused> {
         self.check_memory([(&key, &value)], turn, budget)?;
@@ -159,7 +159,7 @@ impl Store {
         Ok(())
     }
 
-    fn replace(&mut self, key: Key, value: Bytes, expiry: Expiry, event: Event, turn: &Turn) {
+    fn replace(&mut self, key: Key, value: Bytes, expiry: Expiry, event: Event, turn: &Applying) {
         if self.keys.is_overdue(&key) {
             self.expire(&key, turn.index);
         }
@@ -203,7 +203,7 @@ impl Store {
         expiry: Expiry,
         only: Only,
         get: bool,
-        turn: &Turn,
+        turn: &Applying,
     ) -> Reply {
         let Some(old) = self.keys.get(&key) else {
             return if get { Reply::Nil } else { Reply::Integer(0) };

@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{Event, LogPosition, NodeId};
+use raft_core::{AppendEntries, Event, LogPosition, NodeId};
 use tracing::warn;
 
 use super::frames::{Note, bulk_header};
@@ -26,6 +26,8 @@ pub(super) struct Fetch {
     download: Option<Download>,
     attempt: u64,
     failures: u32,
+    /// The position that the first snapshot of a node without a log must reach.
+    present: LogPosition,
     /// Whether the disk may hold a half-received file open, and whether there surely is none.
     is_open: bool,
     is_tidy: bool,
@@ -92,7 +94,17 @@ impl Fetch {
             self.failures = MAX_DOUBLINGS.min(self.failures + 1);
         }
         if self.download.is_none() && self.not_before <= cx.now {
-            links.send_note(cx, from, Note::NeedSnapshot { at_least });
+            links.send_note(
+                cx,
+                from,
+                Note::NeedSnapshot {
+                    at_least: if cx.is_joining() {
+                        at_least.max(self.present)
+                    } else {
+                        at_least
+                    },
+                },
+            );
         }
     }
 
@@ -107,6 +119,17 @@ impl Fetch {
         if self.download.is_none() && (self.is_open || is_full && !self.is_tidy) {
             (self.is_open, self.is_tidy) = (false, is_full);
             cx.run(Task::Transfer(self.attempt, TransferTask::Close(is_full)));
+        }
+    }
+
+    /// A node without a log asks for a snapshot with the present members, which shows whether it is a voter that has lost its disk.
+    /// A leader of an older release does not see to that.
+    pub(super) fn hears(&mut self, cx: &Context, message: &AppendEntries) {
+        if cx.is_joining() && message.term > self.present.term {
+            self.present = LogPosition {
+                term: message.term,
+                index: message.leader_commit,
+            };
         }
     }
 
@@ -194,7 +217,7 @@ impl Fetch {
                 }
             }
             Err(error @ StoreError::LostVoter(..)) => {
-                return Err(Failure::State(io::Error::other(error)));
+                return Err(Failure::Lost(error));
             }
             Err(error) => {
                 // The core asks again.

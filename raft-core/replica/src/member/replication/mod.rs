@@ -202,6 +202,7 @@ impl Replication {
                     .flatten()
                     .map(|content| content.len() as u64)
                     .sum();
+                self.fetch.hears(cx, &message);
                 match self.space.accepts(cx, &self.log, &message, bytes) {
                     true => cx.receive(from, Message::AppendEntries(message), contents),
                     false => feeds::show_life(cx, from),
