@@ -116,7 +116,7 @@ impl<S: Storage> Running<S> {
                 let machine = shared.machine();
                 // Before the answers: a caller that has one may read its own write.
                 shared
-                    .progress
+                    .readers
                     .set(machine.applied(), machine.replica().time());
                 shared
                     .calls
