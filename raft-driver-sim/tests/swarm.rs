@@ -1,5 +1,7 @@
 //! Random clusters under random faults keep all invariants, and elect a stable leader after the faults.
 
+use raft_driver_sim::Chance;
+use raft_driver_sim::scenario::{NodeFault, Step};
 use raft_driver_sim::swarm::Swarm;
 
 /// About 13 simulated hours.
@@ -16,4 +18,22 @@ fn clusters_keep_the_invariants_and_recover_from_all_faults() {
     }
     // The faults have effects: leaders are replaced.
     assert!(leaderships > 5 * SEEDS.count() as u64, "{leaderships}");
+}
+
+#[test]
+fn a_follower_that_is_about_to_campaign_does_not_count_as_recovered() {
+    // The link heals when the follower has heard nothing for up to 2T. It may campaign before a heartbeat arrives.
+    for tenths in 1..=20 {
+        for seed in 0..10 {
+            let mut swarm = Swarm::with_nodes(seed, 2);
+            let before = swarm.settings.options.election_timeout / 10 * tenths;
+            swarm.steps = vec![Step {
+                at: swarm.duration - before,
+                fault: NodeFault::Isolate.of(raft_core::NodeId(0)),
+            }];
+            swarm.settings.requests.straggling = Chance::NEVER;
+            swarm.settings.responses = swarm.settings.requests;
+            assert!(swarm.run().is_ok(), "seed {seed}, {before:?}");
+        }
+    }
 }

@@ -233,6 +233,8 @@ fn a_preferred_node_that_cannot_win_is_asked_again_later() {
     let start = |member: &crate::common::cluster::Member| {
         let mut settings = member.settings(true);
         settings.prefer = vec![NodeId(2)];
+        // This test waits for 25 election timeouts, and no further election disturbs it.
+        settings.options.election_timeout /= 2;
         settings.take_back = true;
         start(settings).expect("a node")
     };

@@ -167,6 +167,13 @@ fn the_command_for_one_active_host_is_valid_and_runs() {
 fn the_install_command_names_this_package() {
     assert_eq!(
         arguments("cargo install"),
-        ["--locked", "--git", "URL", env!("CARGO_PKG_NAME")]
+        [
+            "--locked",
+            "--profile",
+            "dist",
+            "--git",
+            "URL",
+            env!("CARGO_PKG_NAME")
+        ]
     );
 }

@@ -80,24 +80,6 @@ fn steps_after_the_end_are_ignored() {
 }
 
 #[test]
-fn a_follower_that_is_about_to_campaign_does_not_count_as_recovered() {
-    // The link heals when the follower has heard nothing for up to 2T. It may campaign before a heartbeat arrives.
-    for tenths in 1..=20 {
-        for seed in 0..10 {
-            let mut swarm = Swarm::with_nodes(seed, 2);
-            let before = swarm.settings.options.election_timeout / 10 * tenths;
-            swarm.steps = vec![Step {
-                at: swarm.duration - before,
-                fault: NodeFault::Isolate.of(raft_core::NodeId(0)),
-            }];
-            swarm.settings.requests.straggling = crate::random::Chance::NEVER;
-            swarm.settings.responses = swarm.settings.requests;
-            assert!(swarm.run().is_ok(), "seed {seed}, {before:?}");
-        }
-    }
-}
-
-#[test]
 fn witnesses_without_other_voters_agree_on_a_leader_that_takes_no_lease() {
     let mut swarm = Swarm::with_nodes(1, 3);
     swarm.steps.clear();
