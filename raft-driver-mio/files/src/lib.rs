@@ -23,7 +23,7 @@ impl StateDir {
     ///
     /// [`StoreError::Locked`] if another process holds the directory, or an error of the system.
     pub fn create(path: &Path) -> Result<Arc<StateDir>, StoreError> {
-        create_with_parents(path).map_err(failed("create directory", path))?;
+        create_with_parents(path, &mut sync_folder).map_err(failed("create directory", path))?;
         is_file(&path.join("state"))?;
         StateDir::lock(path)
     }
@@ -136,7 +136,7 @@ impl Dir for StateDir {
     }
 
     fn sync(&self, folder: &str) -> io::Result<()> {
-        fs::File::open(self.path(folder))?.sync_all()
+        sync_folder(&self.path(folder))
     }
 
     fn free(&self) -> io::Result<u64> {
@@ -189,6 +189,10 @@ fn failed(action: &'static str, path: &Path) -> impl Fn(io::Error) -> StoreError
     move |error| StoreError::Io(path.to_owned(), action, error)
 }
 
+fn sync_folder(path: &Path) -> io::Result<()> {
+    fs::File::open(path)?.sync_all()
+}
+
 fn create_folder(path: &Path) -> io::Result<()> {
     match DirBuilder::new().mode(0o700).create(path) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
@@ -197,7 +201,10 @@ fn create_folder(path: &Path) -> io::Result<()> {
 }
 
 /// Creates a directory and its parents durably, if they are missing.
-fn create_with_parents(path: &Path) -> io::Result<()> {
+fn create_with_parents(
+    path: &Path,
+    sync: &mut dyn FnMut(&Path) -> io::Result<()>,
+) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
     }
@@ -205,9 +212,9 @@ fn create_with_parents(path: &Path) -> io::Result<()> {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         Some(_) | None => Path::new("."),
     };
-    create_with_parents(parent)?;
+    create_with_parents(parent, sync)?;
     create_folder(path)?;
-    fs::File::open(parent)?.sync_all()
+    sync(parent)
 }
 
 /// Whether there is a regular file, or a link to one. Anything else is an error: to open a FIFO blocks for ever.
@@ -222,5 +229,36 @@ fn is_file(path: &Path) -> Result<bool, StoreError> {
         }
         (Err(error), _) if error.kind() == ErrorKind::NotFound => Ok(false),
         (Err(error), _) => Err(failed("look for", path)(error)),
+    }
+}
+
+/// `tests/exec/hung.rs` of raft-driver-mio watches the system calls that sync a file and a folder.
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_each_new_directory_is_synced() {
+        let (root, mut synced) = (tempfile::tempdir().unwrap(), Vec::new());
+        let mut sync = |folder: &Path| {
+            synced.extend(folder.read_dir()?.flatten().map(|entry| entry.file_name()));
+            Ok(())
+        };
+        create_with_parents(&root.path().join("a/b"), &mut sync).unwrap();
+        assert_eq!(synced, ["a", "b"]);
+    }
+
+    #[test]
+    fn a_closed_directory_takes_no_file_and_is_free_although_a_child_shares_its_lock() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = StateDir::create(root.path()).unwrap();
+        let _inherited = dir.lock.read().unwrap().as_ref().unwrap().try_clone();
+        assert!(matches!(
+            StateDir::create(root.path()),
+            Err(StoreError::Locked(_))
+        ));
+        dir.close();
+        assert!(Dir::create(&*dir, "late").is_err());
+        StateDir::create(root.path()).unwrap();
     }
 }

@@ -52,7 +52,7 @@ pub struct Replicated<S: StateMachine> {
 ///
 /// The first start stores `state` as the founding state. Later starts continue with the stored state, and a node that joins gets that of
 /// the cluster, whatever they pass. All founders must pass equal states: a founder whose state differs from that of the first one in the log
-/// stops with [`ApplyError::FoundersDiffer`], which [`join`](Handle::join) returns.
+/// stops with [`FoundersDiffer`](raft_replica::ApplyError::FoundersDiffer), which [`join`](Handle::join) returns.
 ///
 /// ```no_run
 /// use std::collections::BTreeMap;
