@@ -192,3 +192,12 @@ fn golden_header() {
         .unwrap();
     assert_eq!(memory.durable()["snapshots/53-1"], released);
 }
+
+/// The system may store a name at any time. An empty file under this name would block the next start.
+#[test]
+fn the_founding_state_is_durable_before_it_has_its_name() {
+    let memory = Memory::default();
+    crate::files::founding::write(&*memory.dir(), image("text"), |_| Ok(())).unwrap();
+    memory.dir().sync("").unwrap();
+    assert_eq!(memory.durable()["founding"], memory.files()["founding"]);
+}

@@ -128,12 +128,23 @@ fn a_follower_does_not_answer_a_later_read_with_an_earlier_index() {
     hosts.host(3).held = Some(Lane::Apply);
     let early = hosts.host(3).member.begin_read(now);
     hosts.pass(STEP);
-    // The answer waits in the inbox while a write completes.
+    // The answer is delayed until a write has completed and another read has begun.
+    hosts.cut.insert(3);
+    hosts.host(1).outputs.clear();
     hosts.serve(1);
-    let mut follower = hosts.all.remove(&3).unwrap();
+    let delayed = std::mem::take(&mut hosts.host(1).outputs);
     hosts.write(1, "second");
-    let late = follower.member.begin_read(hosts.now);
-    hosts.all.insert(3, follower);
+    let late = hosts.host(3).member.begin_read(now);
+    hosts.cut.clear();
+    for output in delayed {
+        if let Output::Send {
+            to: to @ NodeId(3),
+            packet,
+        } = output
+        {
+            hosts.deliver(NodeId(1), to, packet);
+        }
+    }
     hosts.pass(T);
     assert!(
         hosts.host(3).member.read(early).is_some() && hosts.host(3).member.read(late).is_none()
