@@ -9,7 +9,7 @@ use core::time::Duration;
 use arbitrary::Arbitrary;
 use raft_core::{Config, Membership, Message, NodeId, Options, Term, wire};
 use raft_driver_mio::raft_net::{
-    Keyring, MAX_DATAGRAM, Opened, PeerAddress, PeerReport, TimingDigest, Transport,
+    Keyring, MAX_DATAGRAM, Opened, PeerAddress, PeerReport, Piece, TimingDigest, Transport,
 };
 use raft_driver_mio::{Identity, MAX_TERM, Status};
 use raft_driver_sim::{Random, Stream};
@@ -76,6 +76,8 @@ enum Content {
     StatusRequest,
     Status(PeerReport),
     Call(PeerAddress),
+    Datagram(Vec<u8>),
+    Hello(Piece),
 }
 
 impl Content {
@@ -88,6 +90,11 @@ impl Content {
                 host: format!("host{}", fields.number),
                 port: 7400,
             }),
+            4 => Content::Datagram(vec![fields.kind; fields.number as usize % 129]),
+            5 => {
+                let hello = vec![fields.kind; fields.number as usize % 4097].into();
+                Content::Hello(Piece::split(&hello).last().expect("a piece"))
+            }
             _ => Content::Message(fields.message()),
         }
     }
@@ -182,6 +189,7 @@ impl Link {
                 if !self.sealed {
                     let forged = forge(usize::from(end), inner);
                     self.open_anything(usize::from(end), &forged);
+                    self.open_anything(usize::from(end), &[b"\xc0more", &forged[..]].concat());
                     self.forge_call(usize::from(end), inner);
                 }
             }
@@ -207,6 +215,8 @@ impl Link {
             Content::StatusRequest => from.seal_question(NODES[to]),
             Content::Status(status) => from.seal_report(NODES[to], status.clone()),
             Content::Call(address) => from.seal_call(NODES[to], address),
+            Content::Datagram(bytes) => from.seal_datagram(NODES[to], bytes.clone().into()),
+            Content::Hello(piece) => from.seal_hello(NODES[to], piece.clone()),
         }
         .to_vec();
         assert!(!bytes.is_empty() && bytes.len() <= MAX_DATAGRAM);
@@ -260,6 +270,8 @@ impl Link {
         assert_eq!(call, None);
         let (sender, opened) = match self.ends[to].open(bytes) {
             Opened::Message { from, message } => (from, Content::Message(message)),
+            Opened::Datagram { from, bytes } => (from, Content::Datagram(bytes.into())),
+            Opened::Hello { from, piece } => (from, Content::Hello(piece)),
             Opened::Empty { from } => (from, Content::Empty),
             Opened::Question { from } => (from, Content::StatusRequest),
             Opened::Report { from, report } => (from, Content::Status(report)),
@@ -314,7 +326,7 @@ impl Link {
                     bytes,
                 );
             }
-            Opened::Empty { .. } | Opened::Report { .. } => {}
+            _ => {}
         }
         assert!(!self.sealed, "a forged frame is opened");
     }

@@ -137,7 +137,7 @@ impl Channels {
             Packet::Bulk(bytes) => outbox.write_bulk(bytes),
             // Also an incomplete one: a reset could overtake the header, and the receiver would wait. It checks the bytes.
             Packet::BulkEnded { .. } => outbox.end_bulk(),
-            Packet::Message(_) => {}
+            Packet::Message(_) | Packet::Datagram(_) | Packet::Hello(_) => {}
         }
     }
 

@@ -6,7 +6,7 @@ use std::mem::take;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use raft_core::{Message, NodeId};
+use raft_core::NodeId;
 use raft_replica::member::{LinkEvent, Packet};
 use tracing::{debug, info, warn};
 
@@ -18,7 +18,7 @@ use crate::keys::Keyring;
 use crate::peers::Peers;
 use crate::rate::RateLimit;
 use crate::settings::Settings;
-use crate::transport::{DropReason, Opened, PeerReport, Transport};
+use crate::transport::{DropReason, Opened, PeerReport, Piece, Transport};
 
 /// An idle peer is heard every third interval of maintenance. After this many, the network was interrupted.
 const QUIET_INTERVALS: u32 = 4;
@@ -89,10 +89,31 @@ impl Datagrams {
         peer.is_some_and(|peer| peer.is_there(self.listen, self.quiet(), now))
     }
 
-    /// Sends a message, or with `None` an empty frame with our challenge.
-    pub(crate) fn send(&mut self, now: Duration, to: NodeId, message: Option<&Message>) {
+    /// Sends a packet of [`Channel::Datagram`](raft_replica::member::Channel::Datagram).
+    pub(crate) fn send(&mut self, now: Duration, to: NodeId, packet: Packet) {
+        if !self.sends_to(now, to) {
+            return;
+        }
+        match packet {
+            Packet::Message(message) => _ = self.transport.seal(to, Some(&message)),
+            Packet::Datagram(bytes) if bytes.len() <= Packet::MAX_DATAGRAM => {
+                _ = self.transport.seal_datagram(to, bytes)
+            }
+            Packet::Hello(hello) if hello.len() <= Packet::MAX_HELLO => {
+                return Piece::split(&hello).for_each(|piece| {
+                    _ = self.transport.seal_hello(to, piece);
+                    self.send_sealed(to);
+                });
+            }
+            _ => return self.drops.count("send_too_long"),
+        }
+        self.send_sealed(to);
+    }
+
+    /// Sends an empty frame with our challenge.
+    fn greet(&mut self, now: Duration, to: NodeId) {
         if self.sends_to(now, to) {
-            _ = self.transport.seal(to, message);
+            _ = self.transport.seal(to, None);
             self.send_sealed(to);
         }
     }
@@ -105,8 +126,9 @@ impl Datagrams {
         let Some(address) = peer.address else {
             return self.drops.count("unresolved");
         };
-        peer.was_contacted = true;
         let datagram = self.transport.take_sealed(take(&mut self.spare));
+        // An earlier release learns no challenge from a disguised frame.
+        peer.was_contacted |= !Transport::is_disguised(&datagram);
         self.queue(address, datagram);
     }
 
@@ -160,11 +182,20 @@ impl Datagrams {
                 self.peers.heard(from, source, quiet, now);
                 return Some(Event::packet(from, Packet::Message(message)));
             }
+            Opened::Datagram { from, bytes } => {
+                self.peers.heard(from, source, quiet, now);
+                return Some(Event::packet(from, Packet::Datagram(bytes)));
+            }
+            Opened::Hello { from, piece } => {
+                self.peers.heard(from, source, quiet, now);
+                let hello = self.peers.get_mut(from)?.hello.add(piece)?;
+                return Some(Event::packet(from, Packet::Hello(hello)));
+            }
             Opened::Empty { from } => {
                 // The first frame of a peer answers ours, and was sent before the peer knew our challenge. A second one
                 // tells it. Only once, so that answers end.
                 if self.peers.heard(from, source, quiet, now) {
-                    self.send(now, from, None);
+                    self.greet(now, from);
                 }
             }
             Opened::Question { from } => {
@@ -249,7 +280,7 @@ impl Datagrams {
                 .for_each(|peer| peer.was_contacted = false);
         } else {
             for peer in self.peers.ids(|peer| !peer.was_contacted) {
-                self.send(now, peer, None);
+                self.greet(now, peer);
             }
             self.call_silent_peers(now);
         }
@@ -309,7 +340,7 @@ impl Datagrams {
                         remedy = "correct the name of the peer, or the name service of this host"
                     );
                 }
-                self.send(now, id, None);
+                self.greet(now, id);
             }
             Ok(_) if peer.address.is_none() => {
                 warn!(event = "unresolved", node, peer = id.0, name, %listen, error = "no usable address",

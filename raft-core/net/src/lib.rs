@@ -36,4 +36,4 @@ pub use io::{Event, Lookup, Sink, Transmit};
 pub use keys::{KEY_LEN, Keyring};
 pub use peers::Peer;
 pub use settings::Settings;
-pub use transport::{DropReason, MAX_DATAGRAM, Opened, PeerReport, TimingDigest, Transport};
+pub use transport::{DropReason, MAX_DATAGRAM, Opened, PeerReport, Piece, TimingDigest, Transport};

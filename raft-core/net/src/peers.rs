@@ -7,7 +7,7 @@ use raft_core::NodeId;
 
 use crate::address::{PeerAddress, reachable_as};
 use crate::rate::RateLimit;
-use crate::transport::PeerReport;
+use crate::transport::{PeerReport, Pieces};
 
 /// How many answers to stale frames a peer gets a second, so that replayed datagrams cost it next to nothing.
 const MAX_ANSWERS: u32 = 10;
@@ -42,6 +42,7 @@ pub struct Peer {
     source: Option<SocketAddr>,
     /// Its latest report, and when it came.
     pub report: Option<(Duration, PeerReport)>,
+    pub(crate) hello: Pieces,
     answers: RateLimit,
     reports: RateLimit,
     resolve_started: Option<Duration>,
@@ -67,6 +68,7 @@ impl Peer {
             added: now,
             source: None,
             report: None,
+            hello: Pieces::default(),
             answers: RateLimit::default(),
             reports: RateLimit::default(),
             resolve_started: None,

@@ -21,7 +21,8 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         .flat_map(|log| &mut log.members)
         .filter(|it| it.id == config.id())
     {
-        own.address = Some(network.listen.to_string());
+        own.address
+            .get_or_insert_with(|| network.listen.to_string());
     }
     let peers = network.endpoint.peers().map(|it| of_peer(member, it, now));
     // An idle peer is heard every third election timeout at the latest.

@@ -68,7 +68,8 @@ fn assert_log(log: &Value) {
             ("number", "last commit applied snapshot bytes refused"),
             ("bool", "has_room removed"),
             ("object", "sync_seconds"),
-            ("array", "members"),
+            ("array", "members lost"),
+            ("null", "waits_for"),
         ],
     );
     assert_timings(&log["sync_seconds"]);

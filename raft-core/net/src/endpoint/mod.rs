@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use raft_core::NodeId;
-use raft_replica::member::{self, LinkOrder, Packet};
+use raft_replica::member::{self, Channel, LinkOrder, Packet};
 use rand_core::Rng;
 
 use crate::address::PeerAddress;
@@ -55,7 +55,7 @@ impl Endpoint {
             Some(Ok((from, address))) => datagrams.called(now, from, &address),
             Some(Err(reason)) => datagrams.refuse(now, reason, source),
             #[cfg(feature = "quic")]
-            None if Streams::is_theirs(datagram) => {
+            None if Streams::is_theirs(datagram) && !Transport::is_disguised(datagram) => {
                 self.channels.receive(now, datagram, source, datagrams);
                 None
             }
@@ -83,9 +83,9 @@ impl Endpoint {
 
     /// Takes a packet of the member. It leaves with a flush. At most 256 sealed datagrams wait for one.
     pub fn send(&mut self, now: Duration, to: NodeId, packet: Packet) {
-        if let Packet::Message(message) = &packet {
+        if packet.channel() == Channel::Datagram {
             self.datagrams.maintain(now);
-            self.datagrams.send(now, to, Some(message));
+            self.datagrams.send(now, to, packet);
         } else {
             #[cfg(feature = "quic")]
             self.channels.send(to, packet);

@@ -1,6 +1,7 @@
 //! The channels of an endpoint.
 
 mod calls;
+mod hellos;
 mod pair;
 
 use std::time::Duration;

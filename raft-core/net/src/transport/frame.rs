@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use bytes::Bytes;
 use chacha20poly1305::aead::AeadInOut;
 use chacha20poly1305::aead::inout::InOutBuf;
 use chacha20poly1305::{Tag, XNonce};
@@ -11,9 +12,11 @@ use serde::{Deserialize, Serialize};
 use super::digest::TimingDigest;
 use super::drop_reason::DropReason;
 use super::peer_report::{self as report, Talk};
+use super::pieces::Piece;
 use crate::address::PeerAddress;
 use crate::keys::Keyring;
 use raft_replica::files::MAX_TERM;
+use raft_replica::member::Packet;
 
 /// The longest datagram, in bytes. Every IPv6 path carries it in one piece.
 pub const MAX_DATAGRAM: usize = 1200;
@@ -29,6 +32,10 @@ const SEALED: u8 = VERSION | 1;
 pub(super) const CALL_PREFIX: &[u8] = b"\xc0call";
 /// The content of a call begins with its kind and its version.
 const CALL: [u8; 2] = [0x82, 1];
+/// These bytes hide a fresh frame from an earlier release in the same way.
+pub(super) const MORE_PREFIX: &[u8] = b"\xc0more";
+const DATAGRAM: u8 = 0x83;
+const HELLO: u8 = 0x84;
 
 const MAX_HEADER: usize = 6 + 10 + 10;
 const NONCE: usize = 24;
@@ -81,6 +88,41 @@ pub(super) enum Content {
     Talk(Talk),
     /// The address of the sender.
     Call(PeerAddress),
+    Datagram(Bytes),
+    Hello(Piece),
+}
+
+impl Content {
+    /// The bytes before the frame.
+    pub(super) fn prefix(&self) -> &'static [u8] {
+        match self {
+            Content::Call(_) => CALL_PREFIX,
+            Content::Hello(_) => MORE_PREFIX,
+            Content::Nothing | Content::Message(_) | Content::Talk(_) | Content::Datagram(_) => &[],
+        }
+    }
+
+    fn write(&self, to: &mut Vec<u8>) {
+        match self {
+            Content::Nothing => {}
+            Content::Message(message) => {
+                to.extend_from_slice(wire::encode(message, &mut [0; wire::MAX_LEN]))
+            }
+            Content::Talk(talk) => report::write(talk, to),
+            Content::Call(address) => {
+                to.extend(CALL);
+                to.extend(address.to_string().bytes());
+            }
+            Content::Datagram(bytes) => {
+                to.push(DATAGRAM);
+                to.extend_from_slice(bytes);
+            }
+            Content::Hello(piece) => {
+                to.push(HELLO);
+                piece.write(to);
+            }
+        }
+    }
 }
 
 /// Writes and reads frames. It reuses its buffers.
@@ -141,12 +183,11 @@ impl Codec {
             destination: to,
         };
         self.written.clear();
-        append::<MAX_HEADER>(&mut self.written, &header);
         self.associated.truncate(self.named);
-        self.associated.extend_from_slice(&self.written);
-        if matches!(content, Content::Call(_)) {
-            self.written.splice(..0, CALL_PREFIX.iter().copied());
-        }
+        append::<MAX_HEADER>(&mut self.associated, &header);
+        self.written.extend_from_slice(content.prefix());
+        self.written
+            .extend_from_slice(self.associated.split_at(self.named).1);
 
         let mut nonce = [0; NONCE];
         if key.is_some() {
@@ -155,19 +196,7 @@ impl Codec {
         }
         let start = self.written.len();
         append::<BODY>(&mut self.written, body);
-        match content {
-            Content::Nothing => {}
-            Content::Message(message) => {
-                let mut buffer = [0; wire::MAX_LEN];
-                self.written
-                    .extend_from_slice(wire::encode(&message, &mut buffer));
-            }
-            Content::Talk(talk) => report::write(&talk, &mut self.written),
-            Content::Call(address) => {
-                self.written.extend(CALL);
-                self.written.extend(address.to_string().bytes());
-            }
-        }
+        content.write(&mut self.written);
         let (_, inner) = self.written.split_at_mut(start);
         match key {
             Some(key) => {
@@ -280,8 +309,17 @@ impl fmt::Debug for Codec {
 }
 
 fn read_content(bytes: &[u8]) -> Result<Content, DropReason> {
-    if bytes.is_empty() {
-        return Ok(Content::Nothing);
+    match bytes {
+        [] => return Ok(Content::Nothing),
+        [DATAGRAM, rest @ ..] if rest.len() <= Packet::MAX_DATAGRAM => {
+            return Ok(Content::Datagram(Bytes::copy_from_slice(rest)));
+        }
+        [HELLO, rest @ ..] => {
+            return Piece::read(rest)
+                .map(Content::Hello)
+                .ok_or(DropReason::Malformed);
+        }
+        _ => {}
     }
     if let Some(address) = bytes.strip_prefix(&CALL) {
         let address = str::from_utf8(address).ok().and_then(|it| it.parse().ok());

@@ -5,14 +5,16 @@ mod drop_reason;
 mod frame;
 mod freshness;
 mod peer_report;
+mod pieces;
 
 use std::fmt;
 
+use bytes::Bytes;
 use raft_core::{Message, NodeId};
 
 use crate::address::PeerAddress;
 use crate::keys::Keyring;
-use frame::{Body, CALL_PREFIX, Codec, Content, Frame};
+use frame::{Body, CALL_PREFIX, Codec, Content, Frame, MORE_PREFIX};
 use freshness::{Freshness, Verdict};
 use peer_report::Talk;
 use raft_replica::files::Identity;
@@ -22,6 +24,8 @@ pub use drop_reason::DropReason;
 pub use frame::MAX_DATAGRAM;
 pub(crate) use frame::{BootId, Challenge};
 pub use peer_report::PeerReport;
+pub use pieces::Piece;
+pub(crate) use pieces::Pieces;
 
 /// The digest of a node that does not know the founding voters.
 const UNKNOWN: [u8; 4] = [0; 4];
@@ -37,6 +41,20 @@ pub enum Opened<'a> {
         from: NodeId,
         /// The message.
         message: Message,
+    },
+    /// A fresh [`Packet::Datagram`](raft_replica::member::Packet::Datagram).
+    Datagram {
+        /// Its sender, a peer.
+        from: NodeId,
+        /// Its content.
+        bytes: Bytes,
+    },
+    /// A fresh piece of a hello.
+    Hello {
+        /// Its sender, a peer.
+        from: NodeId,
+        /// The piece.
+        piece: Piece,
     },
     /// A fresh frame without a message. It needs no answer.
     Empty {
@@ -121,6 +139,23 @@ impl Transport {
         self.seal_fresh(to, content)
     }
 
+    /// A datagram with the content of a [`Packet::Datagram`](raft_replica::member::Packet::Datagram).
+    #[must_use = "send it"]
+    pub fn seal_datagram(&mut self, to: NodeId, bytes: Bytes) -> &[u8] {
+        self.seal_fresh(to, Content::Datagram(bytes))
+    }
+
+    /// A datagram with a piece of a hello. A release without hellos counts it, and does not warn.
+    #[must_use = "send it"]
+    pub fn seal_hello(&mut self, to: NodeId, piece: Piece) -> &[u8] {
+        self.seal_fresh(to, Content::Hello(piece))
+    }
+
+    /// Whether a datagram is for [`open`](Transport::open), although it begins like a packet of QUIC.
+    pub(crate) fn is_disguised(datagram: &[u8]) -> bool {
+        datagram.starts_with(MORE_PREFIX)
+    }
+
     /// A datagram that asks `to` for its report. It is as long as the longest answer.
     #[must_use = "send it"]
     pub fn seal_question(&mut self, to: NodeId) -> &[u8] {
@@ -140,8 +175,11 @@ impl Transport {
 
     /// Opens a datagram. No datagram causes a panic or an unbounded allocation.
     pub fn open(&mut self, datagram: &[u8]) -> Opened<'_> {
-        let frame = match self.authenticate(datagram, false) {
-            Ok(frame) => frame,
+        let bare = datagram.strip_prefix(MORE_PREFIX).unwrap_or(datagram);
+        let frame = match self.authenticate(bare, false) {
+            // The seal does not cover the prefix.
+            Ok(frame) if datagram.strip_suffix(bare) == Some(frame.content.prefix()) => frame,
+            Ok(_) => return Opened::Dropped(DropReason::Malformed),
             Err(reason) => return Opened::Dropped(reason),
         };
         let from = frame.from;
@@ -153,6 +191,8 @@ impl Transport {
             },
             Verdict::Fresh => match frame.content {
                 Content::Message(message) => Opened::Message { from, message },
+                Content::Datagram(bytes) => Opened::Datagram { from, bytes },
+                Content::Hello(piece) => Opened::Hello { from, piece },
                 Content::Nothing => Opened::Empty { from },
                 Content::Talk(Talk::Question) => Opened::Question { from },
                 Content::Talk(Talk::Answer(report)) => Opened::Report { from, report },

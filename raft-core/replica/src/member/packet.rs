@@ -6,8 +6,7 @@ use raft_core::{Message, NodeId, wire};
 /// How a packet travels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Channel {
-    /// Votes, heartbeats and answers, under 100 bytes. They may be lost, repeated or reordered, but must not wait behind the other
-    /// channels.
+    /// Votes, heartbeats, answers and hellos. They may be lost, repeated or reordered, but must not wait behind the other channels.
     Datagram,
     /// Entries and requests, in order, until the link [breaks](LinkEvent::Broken).
     Ordered,
@@ -21,6 +20,10 @@ pub enum Channel {
 pub enum Packet {
     /// A message of the core without entries.
     Message(Message),
+    /// Such a message with a stamp, in at most [`MAX_DATAGRAM`](Packet::MAX_DATAGRAM) bytes.
+    Datagram(Bytes),
+    /// A member introduces itself, in at most [`MAX_HELLO`](Packet::MAX_HELLO) bytes and usually in under 100.
+    Hello(Bytes),
     /// A frame, as parts in a row, so that large entries are not copied. It may arrive as one part.
     Frame(Vec<Bytes>),
     /// A transfer with this header begins, and replaces an unfinished one.
@@ -35,10 +38,15 @@ pub enum Packet {
 }
 
 impl Packet {
+    /// The longest content of a [`Packet::Datagram`], in bytes.
+    pub const MAX_DATAGRAM: usize = 128;
+    /// The longest content of a [`Packet::Hello`], in bytes.
+    pub const MAX_HELLO: usize = 4 << 10;
+
     /// How the packet travels.
     pub fn channel(&self) -> Channel {
         match self {
-            Packet::Message(_) => Channel::Datagram,
+            Packet::Message(_) | Packet::Datagram(_) | Packet::Hello(_) => Channel::Datagram,
             Packet::Frame(_) => Channel::Ordered,
             Packet::BulkBegan(_) | Packet::Bulk(_) | Packet::BulkEnded { .. } => Channel::Bulk,
         }
@@ -49,7 +57,10 @@ impl Packet {
         match self {
             Packet::Message(_) => wire::MAX_LEN,
             Packet::Frame(parts) => parts.iter().map(Bytes::len).sum(),
-            Packet::BulkBegan(bytes) | Packet::Bulk(bytes) => bytes.len(),
+            Packet::Datagram(bytes)
+            | Packet::Hello(bytes)
+            | Packet::BulkBegan(bytes)
+            | Packet::Bulk(bytes) => bytes.len(),
             Packet::BulkEnded { .. } => 1,
         }
     }
@@ -68,6 +79,8 @@ impl Packet {
             Packet::BulkBegan(header) => [&[2], &**header].concat(),
             Packet::Bulk(bytes) => [&[3], &**bytes].concat(),
             Packet::BulkEnded { complete } => vec![4, u8::from(*complete)],
+            Packet::Datagram(bytes) => [&[5], &**bytes].concat(),
+            Packet::Hello(bytes) => [&[6], &**bytes].concat(),
         }
     }
 
@@ -82,6 +95,12 @@ impl Packet {
             [4, complete @ 0..=1] => Packet::BulkEnded {
                 complete: complete == 1,
             },
+            [5, ref rest @ ..] if rest.len() <= Packet::MAX_DATAGRAM => {
+                Packet::Datagram(bytes.slice(1..))
+            }
+            [6, ref rest @ ..] if rest.len() <= Packet::MAX_HELLO => {
+                Packet::Hello(bytes.slice(1..))
+            }
             _ => return None,
         })
     }

@@ -63,6 +63,10 @@ pub struct LogStatus {
     pub removed: bool,
     /// The members of the cluster, this node included.
     pub members: Vec<MemberStatus>,
+    /// Why this node is no full member yet, as a sentence: it founds the cluster, claims its seat or is being replaced.
+    pub waits_for: Option<String>,
+    /// The members that have lost entries which they had confirmed.
+    pub lost: Vec<NodeId>,
 }
 
 /// A member of a cluster.

@@ -252,6 +252,7 @@ impl Member {
                 },
                 _,
             ) => self.receive(from, message),
+            (Input::Packet { packet, .. }, _) if packet.channel() == Channel::Datagram => {}
             (input, Some(replication)) => {
                 return replication.take(cx, input, &mut self.durable, &mut self.handover);
             }

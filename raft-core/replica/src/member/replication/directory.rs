@@ -71,6 +71,16 @@ fn entry_of(addresses: &Addresses, removed: Option<NodeId>) -> Bytes {
         .into()
 }
 
+/// A name stays a name: the IP on which a member listens today may be another one after its next start.
+fn own_address<'a>(set: Option<&'a String>, stored: Option<&'a String>) -> Option<&'a String> {
+    let is_name = |address: &&String| address.parse::<core::net::SocketAddr>().is_err();
+    set.into_iter()
+        .chain(stored)
+        .find(is_name)
+        .or(set)
+        .or(stored)
+}
+
 impl Record {
     /// Whether a former voter is no member any more. `removed` lacks those that a recovery removed.
     fn was_removed(&self, id: NodeId, members: &Membership) -> bool {
@@ -184,7 +194,7 @@ impl Directory {
     /// The addresses of the members, as this member uses them.
     pub(super) fn addresses(&self, cx: &Context) -> Addresses {
         let address = |id| match id == cx.id {
-            true => cx.settings.address.as_ref().or(self.stored(id)),
+            true => own_address(cx.settings.address.as_ref(), self.stored(id)),
             false => cx
                 .settings
                 .peers

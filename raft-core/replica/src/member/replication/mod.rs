@@ -506,6 +506,8 @@ impl Replication {
             refused: self.space.refused(),
             removed: self.is_removed(),
             members: changes::members(cx, &self.directory),
+            waits_for: None,
+            lost: Vec::new(),
         }
     }
 }

@@ -113,3 +113,16 @@ fn a_slow_follower_gets_old_entries_from_the_disk_up_to_a_limit() {
         assert_eq!(hosts.sent(1, is_transfer), transfers);
     }
 }
+
+#[test]
+fn a_leader_replaces_its_name_by_another_name_but_not_by_an_ip() {
+    let mut hosts = Hosts::found(&[1]);
+    for (set, stored) in [("10.0.0.1:7400", "1"), ("b:1", "b:1"), ("[::1]:1", "b:1")] {
+        let memory = hosts.all.remove(&1).unwrap().memory;
+        let mut settings = settings(1, &[1], Start::Restart);
+        settings.address = Some(set.to_owned());
+        hosts.start(memory, settings);
+        hosts.write(1, "text");
+        assert_eq!(hosts.log(1).members[0].address.as_deref(), Some(stored));
+    }
+}

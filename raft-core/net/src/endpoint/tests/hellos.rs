@@ -1,0 +1,86 @@
+//! Hellos and stamped messages.
+
+use raft_core::Membership;
+use raft_replica::files::Identity;
+use raft_replica::member::Packet;
+
+use super::pair::{A, B, Node, Pair, T, address, settings};
+use crate::Transport;
+
+fn bytes(length: usize) -> bytes::Bytes {
+    (0..length).map(|place| (place % 251) as u8).collect()
+}
+
+/// The datagrams of a packet of `a`.
+fn sealed(pair: &mut Pair, packet: &Packet) -> Vec<Vec<u8>> {
+    let mut sent = Vec::new();
+    pair.send(packet.clone());
+    pair.a.endpoint.flush_datagrams(&mut sent);
+    sent.into_iter().map(|(_, datagram)| datagram).collect()
+}
+
+#[test]
+fn both_arrive_up_to_their_limits_and_only_while_they_are_fresh() {
+    let mut pair = Pair::connected();
+    let stamped = [0, 128, 129].map(|length| (Packet::Datagram(bytes(length)), length <= 128));
+    let hellos =
+        [0, 420, 421, 4096, 4097].map(|length| (Packet::Hello(bytes(length)), length <= 4096));
+    for (packet, fits) in stamped.into_iter().chain(hellos) {
+        let (datagrams, expected) = (sealed(&mut pair, &packet), fits.then(|| packet.clone()));
+        assert_eq!(Packet::from_bytes(packet.to_bytes()), expected);
+        for expected in [expected, None] {
+            for datagram in datagrams.iter().rev() {
+                assert!(datagram.len() + 28 <= 576);
+                pair.b.receive(pair.now, datagram, address(A));
+            }
+            assert_eq!(pair.b.packets.pop(), expected);
+            pair.pass(T * 5);
+        }
+    }
+}
+
+#[test]
+fn a_repeated_hello_fills_its_gaps_and_another_hello_does_not() {
+    let mut pair = Pair::connected();
+    let [one, other] = [500, 501].map(|length| Packet::Hello(bytes(length)));
+    for (hello, piece) in [(&other, 1), (&one, 0), (&one, 0), (&one, 1)] {
+        assert_eq!(pair.b.packets, []);
+        let datagram = sealed(&mut pair, hello).remove(piece);
+        pair.b.receive(pair.now, &datagram, address(A));
+    }
+    assert_eq!(pair.b.packets, [one]);
+}
+
+#[test]
+fn a_release_without_hellos_takes_them_for_quic_and_still_gets_challenges() {
+    let mut pair = Pair::connected();
+    pair.a.sent.clear();
+    for _ in 0..12 {
+        pair.send(Packet::Hello(bytes(50)));
+        pair.pass(T / 2);
+    }
+    let sent = || pair.a.sent.iter().map(|(_, datagram)| datagram);
+    let is_quic = |it: &&Vec<u8>| crate::streams::Streams::is_theirs(it);
+    assert_eq!(
+        sent()
+            .filter(is_quic)
+            .filter(|it| Transport::is_disguised(it))
+            .count(),
+        12
+    );
+    assert_eq!(sent().filter(|it| !is_quic(it)).count(), 3);
+}
+
+#[test]
+fn nodes_that_know_no_founders_reach_each_other_and_a_founder() {
+    let blank = |id, peer| {
+        let mut settings = settings(id, &[peer]);
+        settings.identity = Identity::new("test", id, Membership::new(&[]).unwrap());
+        settings
+    };
+    let mut pair = Pair::new(&blank(A, B), &blank(B, A));
+    pair.assert_carries(b"both blank");
+    pair.b = Node::start(pair.now, &settings(B, &[A]));
+    pair.pass(T / 10);
+    pair.assert_carries(b"one restarted");
+}
