@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use raft_replica::files::{Dir, File, StoreError};
+use rustix::io::Errno;
 
 /// A state directory. A lock keeps other processes out until this is dropped or [closed](StateDir::close), or the process
 /// ends. Files have mode 0600, folders 0700.
@@ -140,8 +141,11 @@ impl Dir for StateDir {
     }
 
     fn free(&self) -> io::Result<u64> {
-        let disk = rustix::fs::statvfs(&self.path)?;
-        Ok(match disk.f_blocks {
+        let disk = match rustix::fs::statvfs(&self.path) {
+            Err(Errno::NOSYS | Errno::OPNOTSUPP) => return Ok(u64::MAX),
+            disk => disk?,
+        };
+        Ok(match disk.f_blocks.min(disk.f_frsize) {
             0 => u64::MAX,
             _ => disk.f_bavail.saturating_mul(disk.f_frsize),
         })

@@ -1,5 +1,7 @@
 //! The bytes of a simulated file, in the cache and on stable storage.
 
+use std::ops::Range;
+
 use crate::random::Random;
 
 #[derive(Debug, Default)]
@@ -8,9 +10,10 @@ pub(super) struct Content {
     pub(super) users: usize,
     cached: Vec<u8>,
     stable: Vec<u8>,
-    /// A sync writes the cache from here on.
-    clean: usize,
-    /// Where the latest write began, and the latest one that was synced.
+    /// A sync cuts the file to this length, and then writes this part of the cache.
+    cut: Option<usize>,
+    dirty: Range<usize>,
+    /// Where the latest write began, and the latest one that was synced. Writes of zeros do not count.
     last_write: usize,
     last_synced_write: usize,
     /// The offset and the mask of a flipped bit.
@@ -26,58 +29,91 @@ impl Content {
         let end = offset + bytes.len();
         self.cached.resize(self.cached.len().max(end), 0);
         self.cached[offset..end].copy_from_slice(bytes);
-        (self.clean, self.last_write) = (self.clean.min(offset), offset);
+        self.dirty = match self.dirty.is_empty() {
+            true => offset..end,
+            false => self.dirty.start.min(offset)..self.dirty.end.max(end),
+        };
+        self.flipped.take_if(|(at, _)| (offset..end).contains(at));
+        if bytes.iter().any(|byte| *byte != 0) {
+            self.last_write = offset;
+        }
     }
 
     pub(super) fn truncate(&mut self, length: usize) {
         self.cached.resize(length, 0);
-        self.clean = self.clean.min(length);
-        (self.last_write, self.last_synced_write) = (0, 0);
+        self.cut = Some(self.cut.map_or(length, |cut| cut.min(length)));
+        self.dirty = self.dirty.start.min(length)..self.dirty.end.min(length);
+        if length <= self.last_write {
+            (self.last_write, self.last_synced_write) = (0, 0);
+        }
         self.flipped.take_if(|(offset, _)| *offset >= length);
     }
 
     pub(super) fn sync(&mut self) {
-        self.stable.resize(self.clean, 0);
-        self.stable.extend_from_slice(&self.cached[self.clean..]);
-        (self.clean, self.last_synced_write) = (self.cached.len(), self.last_write);
+        self.stable.truncate(self.cut.take().unwrap_or(usize::MAX));
+        self.stable.resize(self.cached.len(), 0);
+        let dirty = std::mem::take(&mut self.dirty);
+        self.stable[dirty.clone()].copy_from_slice(&self.cached[dirty]);
+        self.last_synced_write = self.last_write;
     }
 
     /// As on Linux, the cache keeps the bytes, and no later sync writes them.
     pub(super) fn fail_sync(&mut self) {
-        (self.clean, self.last_write) = (self.cached.len(), 0);
+        (self.dirty, self.last_write) = (0..0, 0);
+    }
+
+    /// How much of the stable bytes still belongs to the file.
+    fn stored(&self) -> usize {
+        self.stable.len().min(self.cut.unwrap_or(usize::MAX))
     }
 
     pub(super) fn drop_cache(&mut self) {
-        let stored = self.clean.min(self.stable.len());
-        self.cached[..stored].copy_from_slice(&self.stable[..stored]);
-        self.cached[stored..self.clean].fill(0);
+        let mut read = self.stable[..self.stored()].to_vec();
+        read.resize(self.cached.len(), 0);
+        read[self.dirty.clone()].copy_from_slice(&self.cached[self.dirty.clone()]);
+        self.cached = read;
     }
 
-    /// With a generator, the beginning of the unsynced bytes may survive, perhaps with a hole.
+    /// With a generator, a part of the unsynced changes survives.
     pub(super) fn cut_power(&mut self, random: Option<&mut Random>) {
-        if let Some(random) = random.filter(|_| self.clean < self.cached.len()) {
-            let (kind, clean, length) = (random.below(4), self.clean, self.cached.len());
-            let mut between =
-                |from: usize, to: usize| random.between(from as u64, to as u64) as usize;
-            let end = if kind < 2 {
-                length
-            } else {
-                between(clean, length)
-            };
-            if kind % 2 == 0 {
-                let hole = between(clean, end);
-                self.cached[hole..between(hole, end)].fill(0);
+        if let Some(random) = random {
+            if self.cut.is_some() && random.below(2) == 0 {
+                self.stable.truncate(self.stored());
             }
-            self.truncate(end);
-            self.sync();
+            if !self.dirty.is_empty() {
+                self.tear(random);
+            }
         }
         self.cached.clone_from(&self.stable);
-        (self.clean, self.last_write) = (self.cached.len(), self.last_synced_write);
+        (self.cut, self.dirty, self.last_write) = (None, 0..0, self.last_synced_write);
+    }
+
+    /// The file grows by any part, and sectors arrive in any order. The others keep their old bytes, or have zeros.
+    fn tear(&mut self, random: &mut Random) {
+        let (old, mut length) = (self.stable.len(), self.cached.len().max(self.stable.len()));
+        if random.below(2) == 0 {
+            length = random.between(old as u64, length as u64) as usize;
+        }
+        self.stable.resize(length, 0);
+        // Simulated writes are short, so most sectors are short too.
+        let sector = [1, 16, 64, 512][random.below(4) as usize];
+        let lost_of_eight = [0, 1, 4][random.below(3) as usize];
+        let (mut begin, end) = (self.dirty.start, self.dirty.end.min(length));
+        while begin < end {
+            let next = (begin + 1).next_multiple_of(sector).min(end);
+            if random.below(8) >= lost_of_eight {
+                self.stable[begin..next].copy_from_slice(&self.cached[begin..next]);
+            }
+            begin = next;
+        }
     }
 
     /// Returns whether it has flipped a bit.
     pub(super) fn flip(&mut self, spares_last_write: bool, random: &mut Random) -> bool {
-        let mut end = self.clean.min(self.stable.len());
+        let mut end = self.stored();
+        if !self.dirty.is_empty() {
+            end = end.min(self.dirty.start);
+        }
         if spares_last_write {
             end = end.min(self.last_synced_write);
         }

@@ -36,15 +36,18 @@ struct Volume {
     random: Random,
 }
 
-/// An atomic change of names in one folder.
+/// An atomic change of names.
 #[derive(Debug)]
 struct Renaming {
-    folder: String,
     removed: Option<String>,
     added: Option<(String, u64)>,
 }
 
 impl Renaming {
+    fn names(&self) -> impl Iterator<Item = &String> {
+        self.removed.iter().chain(self.added.iter().map(|it| &it.0))
+    }
+
     fn apply(&self, names: &mut Names) {
         if let Some(name) = &self.removed {
             names.remove(name);
@@ -75,7 +78,12 @@ impl Volume {
 
     fn used(&self) -> u64 {
         let kept = self.contents.values().filter(|it| it.users > 0);
-        kept.map(|it| it.bytes().len() as u64).sum()
+        let aside = self.names.iter().filter(|it| it.0.starts_with("aside/"));
+        let length = |it: &Content| it.bytes().len() as u64;
+        let aside = aside
+            .map(|(_, number)| length(&self.contents[number]))
+            .sum();
+        kept.map(length).sum::<u64>().saturating_sub(aside)
     }
 
     fn free(&self) -> u64 {
@@ -92,19 +100,17 @@ impl Volume {
     }
 
     fn create(&mut self, name: &str) -> io::Result<u64> {
-        if let Some((folder, _)) = name.rsplit_once('/') {
-            self.find(folder)?;
-        }
         self.created += 1;
         self.rename(None, Some((name, self.created)))?;
         Ok(self.created)
     }
 
     fn rename(&mut self, removed: Option<&str>, added: Option<(&str, u64)>) -> io::Result<()> {
+        if let Some((folder, _)) = added.and_then(|(name, _)| name.rsplit_once('/')) {
+            self.find(folder)?;
+        }
         self.begin_call()?;
-        let mut folder = "";
         for name in removed.into_iter().chain(added.map(|(name, _)| name)) {
-            folder = split(name).0;
             if let Some(number) = self.names.remove(name) {
                 self.content(number).users -= 1;
             }
@@ -114,7 +120,6 @@ impl Volume {
             self.content(number).users += 1;
         }
         self.unsynced.push(Renaming {
-            folder: folder.to_owned(),
             removed: removed.map(str::to_owned),
             added: added.map(|(name, number)| (name.to_owned(), number)),
         });
@@ -161,7 +166,8 @@ impl SimDir {
         Box::new(Handle(self.clone(), number))
     }
 
-    /// The bytes of all files, also of removed ones that are still open.
+    /// The bytes of all files, also of removed ones that are still open. Files in `aside/` take no room, as if an operator had
+    /// taken them away.
     pub fn used(&self) -> u64 {
         self.volume().used()
     }
@@ -235,7 +241,8 @@ impl SimDir {
         }
         let mut names = volume.stable_names.clone();
         names.retain(|name, _| {
-            !name.contains('/') || volume.stable_names.contains_key(split(name).0)
+            name.match_indices('/')
+                .all(|(end, _)| volume.stable_names.contains_key(&name[..end]))
         });
         for (number, content) in &mut volume.contents {
             let count = |names: &Names| names.values().filter(|it| *it == number).count();
@@ -306,7 +313,17 @@ impl Dir for SimDir {
     fn sync(&self, folder: &str) -> io::Result<()> {
         let volume = &mut *self.volume();
         volume.begin_call()?;
-        for renaming in volume.unsynced.extract_if(.., |it| it.folder == folder) {
+        // A move between folders takes the earlier changes of its names along.
+        let mut due: Vec<Renaming> = Vec::new();
+        for place in (0..volume.unsynced.len()).rev() {
+            let is_due = |name: &String| {
+                split(name).0 == folder || due.iter().flat_map(Renaming::names).any(|it| it == name)
+            };
+            if volume.unsynced[place].names().any(is_due) {
+                due.push(volume.unsynced.remove(place));
+            }
+        }
+        for renaming in due.iter().rev() {
             renaming.apply(&mut volume.stable_names);
         }
         volume.sweep();

@@ -38,7 +38,7 @@ fn a_power_cut_loses_contents_and_names_that_were_not_synced() -> io::Result<()>
 #[test]
 fn a_torn_write_may_be_short_whole_or_have_a_hole() -> io::Result<()> {
     let mut found = BTreeSet::new();
-    for seed in 0..200 {
+    for seed in 0..2_000 {
         let dir = disk(seed)?;
         dir.open("file")?.write_at(3, b"ab")?;
         dir.cut_power(false);
@@ -78,5 +78,37 @@ fn a_removed_file_takes_room_while_it_is_open() -> io::Result<()> {
     assert_eq!(dir.free()?, 0);
     drop(file);
     assert_eq!(dir.free()?, 5);
+    Ok(())
+}
+
+#[test]
+fn a_torn_overwrite_mixes_old_and_new_sectors() -> io::Result<()> {
+    let mut found = BTreeSet::new();
+    for seed in 0..500 {
+        let dir = disk(seed)?;
+        dir.open("file")?.write_at(0, b"OL")?;
+        dir.cut_power(false);
+        found.insert(read(&dir)?);
+    }
+    assert_eq!(found, ["old", "Old", "oLd", "OLd"].map(Vec::from).into());
+    Ok(())
+}
+
+#[test]
+fn a_file_that_moves_to_another_folder_has_one_name_after_a_power_cut() -> io::Result<()> {
+    let mut found = BTreeSet::new();
+    for seed in 0..30 {
+        let dir = disk(seed)?;
+        assert!(dir.rename("file", "a/b/file").is_err());
+        for (around, folder) in [("", "a"), ("a", "a/b")] {
+            dir.create_folder(folder)?;
+            dir.sync(around)?;
+        }
+        dir.rename("file", "a/b/file")?;
+        dir.sync(["", "a", "a/b"][seed as usize % 3])?;
+        dir.cut_power(false);
+        found.insert(["file", "a/b/file"].map(|name| dir.open(name).is_ok()));
+    }
+    assert_eq!(found, [[true, false], [false, true]].into());
     Ok(())
 }

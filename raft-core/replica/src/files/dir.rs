@@ -18,13 +18,14 @@ pub trait Dir: Debug + Send + Sync {
     fn open(&self, name: &str) -> io::Result<Box<dyn File>>;
     /// Makes a new, empty file, in place of any file with this name.
     fn create(&self, name: &str) -> io::Result<Box<dyn File>>;
-    /// Renames a file within its folder, and replaces `to` atomically.
+    /// Renames a file, and replaces `to` atomically. It may move to another folder, whose own name must be durable. After a power
+    /// cut the file has either name, until both folders are synced.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
     /// Removes a file.
     fn remove(&self, name: &str) -> io::Result<()>;
     /// The names in a folder, without the folder's name. A missing folder has none.
     fn list(&self, folder: &str) -> io::Result<Vec<String>>;
-    /// Makes a folder, unless it exists.
+    /// Makes a folder, unless it exists. The folder around it must exist.
     fn create_folder(&self, folder: &str) -> io::Result<()>;
     /// Brings the names in a folder to stable storage.
     fn sync(&self, folder: &str) -> io::Result<()>;

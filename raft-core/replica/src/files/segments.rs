@@ -8,15 +8,55 @@ use crate::log::Files;
 
 pub(crate) const FOLDER: &str = "log";
 const TEMPORARY: &str = "log/new.tmp";
+/// How many zeros are written at once. A frame waits for them.
+const MAX_ZEROS: u64 = 512 << 10;
+/// For a longer frame, to write its place twice costs more than to let the file grow.
+const MAX_SHORT: u64 = 32 << 10;
 
 /// A folder with a file for each segment.
+///
+/// The sync of a file that grows must write the file system's journal too. So short frames replace zeros that were written ahead.
 #[derive(Debug)]
 pub(crate) struct SegmentFiles {
     dir: Arc<dyn Dir>,
     /// The file that was written last.
-    file: Option<(u64, Box<dyn File>)>,
+    file: Option<Written>,
+    /// The number of the file that was created last. Earlier files get no zeros.
+    newest: u64,
+    /// The usual length of a file. No zeros are written beyond it.
+    limit: u64,
     /// The source of salts, which clients must not be able to guess.
     seed: u64,
+}
+
+#[derive(Debug)]
+struct Written {
+    number: u64,
+    file: Box<dyn File>,
+    /// Where the frames end, and how many zeros follow.
+    end: u64,
+    zeros: u64,
+}
+
+impl Written {
+    /// Writes at the end of the frames or of the zeros, and syncs.
+    fn write(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        if let Err(error) = self.file.write_at(offset, bytes) {
+            // Half a frame must not stay: the frames after it would be unreadable.
+            if is_full(&error) {
+                self.truncate(self.end).map_err(io::Error::other)?;
+            }
+            return Err(error);
+        }
+        // The cache has the bytes, and the disk may not. To try again would hide this, so it must not look like a full disk.
+        self.file.sync().map_err(io::Error::other)
+    }
+
+    fn truncate(&mut self, length: u64) -> io::Result<()> {
+        (self.end, self.zeros) = (length, 0);
+        self.file.truncate(length)?;
+        self.file.sync()
+    }
 }
 
 pub(crate) fn name(number: u64) -> String {
@@ -28,16 +68,74 @@ impl SegmentFiles {
         SegmentFiles {
             dir,
             file: None,
+            newest: 0,
+            limit: 0,
             seed,
         }
     }
 
-    fn open(&mut self, number: u64) -> io::Result<&dyn File> {
-        let file = match self.file.take() {
-            Some((open, file)) if open == number => file,
-            _ => self.dir.open(&name(number))?,
+    /// Writes zeros ahead from now on, for segments of this length.
+    pub(crate) fn zero_up_to(&mut self, limit: u64) {
+        self.limit = limit;
+    }
+
+    /// How many zeros follow the last frame.
+    pub(crate) fn zeros(&self) -> u64 {
+        self.file.as_ref().map_or(0, |written| written.zeros)
+    }
+
+    /// Gives the room of the zeros back.
+    pub(crate) fn trim(&mut self) -> io::Result<()> {
+        match self.file.as_mut().filter(|written| written.zeros > 0) {
+            Some(written) => written.truncate(written.end).map_err(io::Error::other),
+            None => Ok(()),
+        }
+    }
+
+    /// The free space. A disk that fills up needs the room of the zeros for votes and snapshots.
+    pub(crate) fn measure(&mut self) -> io::Result<u64> {
+        let free = self.dir.free()?;
+        if free >= self.limit || self.zeros() == 0 {
+            return Ok(free);
+        }
+        self.trim()?;
+        self.dir.free()
+    }
+
+    /// Opens a file whose frames end at `end`.
+    fn open(&mut self, number: u64, end: u64) -> io::Result<&mut Written> {
+        let written = match self.file.take() {
+            Some(written) if written.number == number => written,
+            _ => Written {
+                number,
+                file: self.dir.open(&name(number))?,
+                end,
+                zeros: 0,
+            },
         };
-        Ok(&*self.file.insert((number, file)).1)
+        Ok(self.file.insert(written))
+    }
+
+    /// Writes zeros for a frame of this length and the next ones, if that pays. They have a sync of their own, so that only zeros
+    /// can follow a torn frame.
+    fn zero_ahead(&mut self, number: u64, offset: u64, length: u64) -> io::Result<()> {
+        let zeros = self.open(number, offset)?.zeros;
+        let count = MAX_ZEROS
+            .min(self.limit / 8)
+            .min(self.limit.saturating_sub(offset + zeros));
+        let pays = zeros < length && length <= MAX_SHORT.min(count / 2) && number >= self.newest;
+        // The reserve of a disk that fills up is for entries.
+        if !pays || self.dir.free()? / 2 < self.limit {
+            return Ok(());
+        }
+        let written = self.open(number, offset)?;
+        match written.write(offset + zeros, &vec![0; count as usize]) {
+            Ok(()) => written.zeros += count,
+            // A quota may still have room for the frame.
+            Err(error) if is_full(&error) => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
     }
 }
 
@@ -62,31 +160,26 @@ impl Files for SegmentFiles {
     }
 
     fn create(&mut self, number: u64, content: &[u8]) -> io::Result<()> {
+        self.trim()?;
         let file = self.dir.create(TEMPORARY)?;
         file.write_at(0, content)?;
         file.sync()?;
         self.dir.rename(TEMPORARY, &name(number))?;
-        self.file = Some((number, file));
+        (self.file, self.newest) = (None, number);
         self.dir.sync(FOLDER)
     }
 
     fn append(&mut self, number: u64, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let file = self.open(number)?;
-        if let Err(error) = file.write_at(offset, bytes) {
-            // Half a frame must not stay: the frames after it would be unreadable.
-            if is_full(&error) {
-                file.truncate(offset).map_err(io::Error::other)?;
-            }
-            return Err(error);
-        }
-        // The cache has the bytes, and the disk may not. To try again would hide this, so it must not look like a full disk.
-        file.sync().map_err(io::Error::other)
+        let length = bytes.len() as u64;
+        self.zero_ahead(number, offset, length)?;
+        let written = self.open(number, offset)?;
+        written.write(offset, bytes)?;
+        (written.end, written.zeros) = (offset + length, written.zeros.saturating_sub(length));
+        Ok(())
     }
 
     fn truncate(&mut self, number: u64, length: u64) -> io::Result<()> {
-        let file = self.open(number)?;
-        file.truncate(length)?;
-        file.sync()
+        self.open(number, length)?.truncate(length)
     }
 
     fn remove(&mut self, number: u64) -> io::Result<()> {

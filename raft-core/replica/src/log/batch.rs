@@ -4,6 +4,9 @@ use raft_core::{Append, Change, LogIndex};
 
 use super::frame::{Frame, kind};
 
+/// The length of an entry without its command.
+const ENTRY: usize = 17;
+
 /// Everything that a node appends between two syncs. It becomes one frame, and so one write.
 #[derive(Clone, Debug, Default)]
 pub struct Batch {
@@ -32,6 +35,10 @@ impl Batch {
     }
 
     fn push(&mut self, append: &Append, contents: &[Option<impl AsRef<[u8]>>]) {
+        let commands = contents.iter().flatten().map(|it| it.as_ref().len());
+        self.frame
+            .reserve(contents.len() * ENTRY + commands.sum::<usize>());
+        self.entries.reserve(contents.len());
         for content in contents {
             self.entries.push(self.frame.length());
             self.frame.number(append.entries.term.0);

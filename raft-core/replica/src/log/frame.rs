@@ -81,6 +81,10 @@ impl Frame {
         self.0.extend(bytes);
     }
 
+    pub(super) fn reserve(&mut self, bytes: usize) {
+        self.0.reserve(bytes);
+    }
+
     pub(super) fn truncate(&mut self, length: usize) {
         self.0.truncate(length);
     }
@@ -168,7 +172,8 @@ impl End {
             // A frame behind this one was written after this one was synced.
             let at =
                 |skipped| Header::read(self.salt, self.length + skipped, &rest[skipped as usize..]);
-            let is_last = (1..rest.len() as u64).all(|skipped| at(skipped).is_none());
+            let is_last =
+                is_zeros(rest) || (1..rest.len() as u64).all(|skipped| at(skipped).is_none());
             return Err(Broken {
                 is_last,
                 reason: "a frame is damaged",
@@ -194,11 +199,17 @@ impl End {
                 Ok((record, end))
             }
             _ => Err(Broken {
-                is_last: record.is_none_or(|record| record.len() == rest.len()),
+                is_last: record.is_none_or(|record| is_zeros(&rest[record.len()..])),
                 reason: "entries are damaged",
             }),
         }
     }
+}
+
+pub(crate) fn is_zeros(bytes: &[u8]) -> bool {
+    bytes
+        .chunks(512)
+        .all(|chunk| chunk == &[0; 512][..chunk.len()])
 }
 
 /// A frame that is not whole.

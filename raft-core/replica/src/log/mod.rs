@@ -11,6 +11,7 @@
 //! | segment | 8 | `raftlog1` |
 //! | | 4 | salt: a random number, not zero |
 //! | | … | frames |
+//! | | … | zeros, if a driver has written them ahead of the frames |
 //! | frame | 4 | the segment's salt |
 //! | | 4 | header's checksum of the frame before this one, in whichever segment |
 //! | | 8 | length of the record |
@@ -54,4 +55,5 @@ pub use batch::Batch;
 pub use disk_log::{Cut, DiskLog, Files};
 pub use error::OpenError;
 pub use frame::Damage;
+pub(crate) use frame::is_zeros;
 pub use memory::MemoryFiles;

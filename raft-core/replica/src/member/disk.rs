@@ -68,7 +68,7 @@ impl Disk {
         let changed = match &mut task {
             // The next vote must still fit.
             LogTask::Write(batch)
-                if measures && self.snapshots.0.free()? < self.floor + batch.bytes() as u64 =>
+                if measures && log.files_mut().measure()? < self.floor + batch.bytes() as u64 =>
             {
                 Err(io::ErrorKind::StorageFull.into())
             }
@@ -90,14 +90,18 @@ impl Disk {
             LogTask::Mark => log.mark(),
             LogTask::Measure => Ok(()),
         };
-        let (undone, free) = match changed {
-            Ok(()) => (None, measures.then(|| self.snapshots.0.free()).transpose()?),
-            Err(error) if is_full(&error) => (Some(task), Some(0)),
+        let (is_done, free) = match changed {
+            Ok(()) => (
+                true,
+                measures.then(|| log.files_mut().measure()).transpose()?,
+            ),
+            Err(error) if is_full(&error) => (false, Some(0)),
             Err(error) => return Err(error),
         };
         Ok(Finished::Log(LogResult {
-            undone,
-            bytes: log.bytes(),
+            task,
+            is_done,
+            bytes: log.bytes() + log.files().zeros(),
             read,
             free,
         }))

@@ -125,8 +125,9 @@ pub(super) enum Finished {
 }
 
 pub(super) struct LogResult {
-    /// The task, if the disk had no room for it. The log is as before.
-    pub(super) undone: Option<LogTask>,
+    pub(super) task: LogTask,
+    /// False if the disk had no room for the task. The log is as before.
+    pub(super) is_done: bool,
     /// The length of the log's files.
     pub(super) bytes: u64,
     pub(super) free: Option<u64>,

@@ -234,7 +234,7 @@ impl Opening {
         }
         self.dir.sync("")?;
         let id = self.settings.config.id();
-        let log = match log {
+        let mut log = match log {
             UnopenedLog::New(files, founders) => {
                 DiskLog::create(files, &self.settings.cluster, id, founders.as_ref())?
             }
@@ -247,19 +247,23 @@ impl Opening {
                     bytes,
                 }),
             ) => {
+                let is_torn = !log::is_zeros(&log.files_mut().read_part(segment, offset, bytes)?);
                 log.files_mut().truncate(segment, offset)?;
                 let reason = "a crash tore the last write";
-                warn!(
-                    event = "log_cut",
-                    node = id.0,
-                    segment,
-                    offset,
-                    bytes,
-                    reason
-                );
+                if is_torn {
+                    warn!(
+                        event = "log_cut",
+                        node = id.0,
+                        segment,
+                        offset,
+                        bytes,
+                        reason
+                    );
+                }
                 log
             }
         };
+        log.files_mut().zero_up_to(self.settings.limits.segment());
         Ok(log.with_segments_of(self.settings.limits.segment()))
     }
 }

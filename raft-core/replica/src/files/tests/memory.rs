@@ -66,9 +66,10 @@ impl Memory {
     pub(crate) fn durable(&self) -> BTreeMap<String, Vec<u8>> {
         let content = self.content();
         let names = &content.names[1];
-        let reachable = names
-            .iter()
-            .filter(|(name, _)| folder_of(name).is_empty() || names.contains_key(folder_of(name)));
+        let reachable = names.iter().filter(|(name, _)| {
+            name.match_indices('/')
+                .all(|(end, _)| names.contains_key(&name[..end]))
+        });
         reachable
             .map(|(name, file)| (name.clone(), content.files[*file].disk.clone()))
             .collect()
@@ -142,6 +143,18 @@ impl Dir for Memory {
         let mut content = self.content();
         content.count_sync()?;
         let [cache, disk] = &mut content.names;
+        // A move between folders is atomic.
+        for (to, file) in &*cache {
+            let has_left = |from: &String| {
+                let folders = [folder_of(from), folder_of(to)];
+                folders[0] != folders[1] && folders.contains(&folder)
+            };
+            let count = disk.len();
+            disk.retain(|from, it| it != file || !has_left(from));
+            if disk.len() < count {
+                disk.insert(to.clone(), *file);
+            }
+        }
         disk.retain(|name, _| folder_of(name) != folder);
         disk.extend(
             cache
@@ -172,12 +185,10 @@ impl File for (Memory, usize) {
         let mut content = self.0.content();
         let taken = content.room.unwrap_or(usize::MAX).min(bytes.len());
         let file = &mut content.files[self.1];
-        assert_eq!(
-            file.cache.len() as u64,
-            offset,
-            "nothing is written in place"
-        );
-        file.cache.extend_from_slice(&bytes[..taken]);
+        let (begin, end) = (offset as usize, offset as usize + taken);
+        assert!(begin <= file.cache.len(), "no file has a hole");
+        file.cache.resize(file.cache.len().max(end), 0);
+        file.cache[begin..end].copy_from_slice(&bytes[..taken]);
         file.is_dirty = true;
         if taken < bytes.len() {
             Err(ErrorKind::StorageFull.into())

@@ -153,3 +153,41 @@ fn old_entries_are_read_again_and_replaced_ones_are_not() {
         );
     }
 }
+
+#[test]
+fn short_frames_replace_zeros_and_long_ones_are_written_once() {
+    let (memory, mut files) = one_empty_segment();
+    files.zero_up_to(8_000);
+    let length = |number| memory.durable()[&name(number)].len();
+    for (offset, bytes, expected) in [
+        (0, 10, 1_000),
+        (10, 990, 1_000),
+        (1_000, 600, 1_600),
+        (1_600, 10, 2_600),
+    ] {
+        files.append(1, offset, &vec![1; bytes]).unwrap();
+        assert_eq!(length(1), expected);
+    }
+    // Neither a segment that has ended nor a disk with little room holds zeros.
+    files.create(2, b"").unwrap();
+    files.append(1, 1_610, b"end").unwrap();
+    memory.content().room = Some(15_000);
+    files.append(2, 0, b"entry").unwrap();
+    assert_eq!((length(1), length(2)), (1_613, 5));
+}
+
+#[test]
+fn a_frame_that_replaces_zeros_may_lack_any_sectors() {
+    let (memory, mut disk, mut log) = create();
+    disk.files_mut().zero_up_to(64_000);
+    disk.write(&mut batch(&mut log, 0, 1, 2, 1)).unwrap();
+    let (kept, old) = (log.clone(), memory.files()[&name(1)].clone());
+    disk.write(&mut batch(&mut log, 2, 1, 18, 100)).unwrap();
+    let new = memory.files()[&name(1)].clone();
+    assert_eq!(old.len(), new.len());
+    for arrived in 0..32 {
+        let byte = |at: usize| [&old, &new][arrived >> (at / 512) & 1][at];
+        memory.put(&name(1), &(0..old.len()).map(byte).collect::<Vec<_>>());
+        assert_eq!(&open(&memory).1, if arrived == 31 { &log } else { &kept });
+    }
+}

@@ -107,23 +107,13 @@ impl Loans {
         let Some(position) = newest.map(|newest| newest.position) else {
             return compaction.want();
         };
-        let starts = self.starts(to, position);
         // The question may be older than the transfer that is under way.
         if self
             .by_follower
             .get(&to)
             .is_none_or(|loan| loan.upload.is_none())
         {
-            self.by_follower.insert(
-                to,
-                Loan {
-                    position,
-                    until: cx.now + PATIENCE,
-                    is_begun: false,
-                    starts,
-                    upload: None,
-                },
-            );
+            self.lend(cx, to, position, None);
         }
         links.send_note(cx, to, Note::HaveSnapshot { position });
     }
@@ -150,23 +140,13 @@ impl Loans {
         let newest = compaction.newest().map(|newest| newest.position);
         if self.positions().chain(newest).any(|kept| kept == position) {
             self.attempts += 1;
-            let starts = self.starts(to, position) + u32::from(offset == 0);
             let upload = Some(Upload {
                 attempt: self.attempts,
                 offset,
                 has_begun: false,
                 is_reading: false,
             });
-            self.by_follower.insert(
-                to,
-                Loan {
-                    position,
-                    until: cx.now + PATIENCE,
-                    is_begun: false,
-                    starts,
-                    upload,
-                },
-            );
+            self.lend(cx, to, position, upload);
         }
     }
 
@@ -183,18 +163,15 @@ impl Loans {
             // Without the entries after it, the follower needs a newer snapshot anyway.
             loan.until > cx.now && !has_arrived && loan.position.index >= base
         });
-        for (
-            to,
-            Loan {
-                position, upload, ..
-            },
-        ) in &mut self.by_follower
-        {
-            if let Some(upload) = upload.as_mut().filter(|upload| !upload.is_reading)
+        for (to, loan) in &mut self.by_follower {
+            if let Some(upload) = loan.upload.as_mut().filter(|upload| !upload.is_reading)
                 && links.request_room(cx, *to, Channel::Bulk)
             {
-                let (position, offset, limit) =
-                    (*position, upload.offset, cx.settings.limits.packet as u64);
+                let (position, offset, limit) = (
+                    loan.position,
+                    upload.offset,
+                    cx.settings.limits.packet as u64,
+                );
                 if !std::mem::replace(&mut upload.has_begun, true) {
                     links.send(cx, *to, Packet::BulkBegan(bulk_header(position, offset)));
                 }
@@ -242,11 +219,20 @@ impl Loans {
         }
     }
 
-    fn starts(&self, follower: NodeId, position: LogPosition) -> u32 {
-        self.by_follower
-            .get(&follower)
-            .filter(|loan| loan.position == position)
-            .map_or(0, |loan| loan.starts)
+    fn lend(&mut self, cx: &Context, to: NodeId, position: LogPosition, upload: Option<Upload>) {
+        let earlier = self
+            .by_follower
+            .get(&to)
+            .filter(|loan| loan.position == position);
+        let is_start = upload.as_ref().is_some_and(|upload| upload.offset == 0);
+        let loan = Loan {
+            position,
+            until: cx.now + PATIENCE,
+            is_begun: false,
+            starts: earlier.map_or(0, |loan| loan.starts) + u32::from(is_start),
+            upload,
+        };
+        self.by_follower.insert(to, loan);
     }
 
     /// Whether a follower could not store its snapshot.

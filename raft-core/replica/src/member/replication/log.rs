@@ -16,12 +16,16 @@ use crate::member::timings::Timings;
 /// How long the log is idle before it is marked, how long a full disk is left alone, and how old a measurement of the free
 /// space may be.
 const PAUSE: Duration = Duration::from_secs(1);
+/// A larger batch gives its memory back.
+const MAX_SPARE: usize = 1 << 20;
 
 pub(super) struct Log {
     entries: MemoryLog<Bytes>,
     /// Written since the last sync began, and the lowest end that the log had since then.
     batch: Batch,
     lowest: Option<LogPosition>,
+    /// An empty batch whose memory is used again.
+    spare: Batch,
     /// The size of the batch that is being synced, and its last entry.
     syncing: (usize, LogPosition),
     /// One task runs at a time, because a task that finds no room must be repeated before the next one.
@@ -58,6 +62,7 @@ impl Log {
             entries,
             batch: Batch::default(),
             lowest: None,
+            spare: Batch::default(),
             syncing: Default::default(),
             tasks: [LogTask::Measure].into(),
             running: None,
@@ -121,8 +126,8 @@ impl Log {
             durable.log_may_end(cx, lowest);
         }
         self.syncing = (self.batch.bytes(), self.entries.last());
-        self.tasks
-            .push_back(LogTask::Write(std::mem::take(&mut self.batch)));
+        let batch = std::mem::replace(&mut self.batch, std::mem::take(&mut self.spare));
+        self.tasks.push_back(LogTask::Write(batch));
     }
 
     /// Begins anew after a snapshot, which is on stable storage.
@@ -231,17 +236,23 @@ impl Log {
         if let Some(free) = result.free {
             (self.free, self.measured) = (free, (cx.now, 0));
         }
-        if let Some(task) = result.undone {
+        if !result.is_done {
             // Nothing was acknowledged, and the log is as before. The member falls silent like one whose disk hangs, and goes on
             // when there is room.
             self.not_before = cx.now + PAUSE;
-            match task {
+            match result.task {
                 // These can wait, and must not hold up a deletion.
                 LogTask::Mark | LogTask::EndSegment(_) => self.unmarked = Some(cx.now),
-                LogTask::Write(_) => self.tasks.push_back(task),
+                task @ LogTask::Write(_) => self.tasks.push_back(task),
                 task => self.tasks.push_front(task),
             }
             return;
+        }
+        if let LogTask::Write(mut batch) = result.task
+            && batch.bytes() <= MAX_SPARE
+        {
+            batch.clear();
+            self.spare = batch;
         }
         match awaited {
             Awaited::Sync => {
