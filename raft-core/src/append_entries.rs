@@ -9,121 +9,126 @@ use crate::message::{AppendEntries, AppendEntriesResponse, AppendResult, Message
 use crate::raft::Raft;
 use crate::report::{DropReason, Report};
 use crate::role::RoleKind;
+use crate::rounds;
 use crate::types::{LogIndex, LogPosition, NodeId, Round, Term};
 
-impl<R: Rng> Raft<R> {
-    /// Figure 2, AppendEntries, receiver.
-    pub(crate) fn on_append_entries(
-        &mut self,
-        from: NodeId,
-        request: &AppendEntries,
-        actions: &mut Actions,
-    ) -> Result<(), DropReason> {
-        if self.state.log.is_none() {
-            return Err(DropReason::NoLog);
-        }
-        if request.term < self.state.hard.current_term {
-            // "1. Reply false if term < currentTerm."
-            let (prev, hint) = (request.prev_log.index, LogPosition::default());
-            let result = AppendResult::Refused { prev, hint };
-            self.refuse_entries(from, request.round, result, actions);
-            return Ok(());
-        }
-        // Most messages are of a round that this node has seen.
-        if request.round > self.state.round || !self.follows(from, request.term) {
-            let campaigned = self.state.role.kind() != RoleKind::Follower;
-            let new_round = self.accept_leader(from, request.term, request.round, actions)?;
-            if campaigned {
-                // The entries come again with the next round.
-                return if new_round {
-                    Ok(())
-                } else {
-                    Err(DropReason::Stale)
-                };
-            }
-        }
-        // The leader counts an answer as a part of its majority, like a promise.
-        if !self.config.honours(request.lease) {
-            actions.report(Report::LeaseTooLong { leader: from });
-            return Ok(());
-        }
-        self.take_entries(from, request, actions)
+/// Figure 2, AppendEntries, receiver.
+pub(crate) fn on_append_entries(
+    raft: &mut Raft<impl Rng>,
+    from: NodeId,
+    request: &AppendEntries,
+    actions: &mut Actions,
+) -> Result<(), DropReason> {
+    if raft.state.log.is_none() {
+        return Err(DropReason::NoLog);
     }
+    if request.term < raft.state.hard.current_term {
+        // "1. Reply false if term < currentTerm."
+        let (prev, hint) = (request.prev_log.index, LogPosition::default());
+        let result = AppendResult::Refused { prev, hint };
+        refuse_entries(raft, from, request.round, result, actions);
+        return Ok(());
+    }
+    // Most messages are of a round that this node has seen.
+    if request.round > raft.state.round || !raft.follows(from, request.term) {
+        let campaigned = raft.state.role.kind() != RoleKind::Follower;
+        let new_round = rounds::accept_leader(raft, from, request.term, request.round, actions)?;
+        if campaigned {
+            // The entries come again with the next round.
+            return if new_round {
+                Ok(())
+            } else {
+                Err(DropReason::Stale)
+            };
+        }
+    }
+    // The leader counts an answer as a part of its majority, like a promise.
+    if !raft.config.honours(request.lease) {
+        actions.report(Report::LeaseTooLong { leader: from });
+        return Ok(());
+    }
+    take_entries(raft, from, request, actions)
+}
 
-    /// Not inlined, so that the usual answer is.
-    #[cold]
-    fn refuse_entries(
-        &self,
-        to: NodeId,
-        round: Round,
-        result: AppendResult,
-        actions: &mut Actions,
-    ) {
-        self.answer_append(to, round, result, actions);
-    }
+/// Not inlined, so that the usual answer is.
+#[cold]
+fn refuse_entries(
+    raft: &Raft<impl Rng>,
+    to: NodeId,
+    round: Round,
+    result: AppendResult,
+    actions: &mut Actions,
+) {
+    answer_append(raft, to, round, result, actions);
+}
 
-    #[inline(always)]
-    fn answer_append(&self, to: NodeId, round: Round, result: AppendResult, actions: &mut Actions) {
-        let response = AppendEntriesResponse {
-            term: self.state.hard.current_term,
-            round,
-            result,
-        };
-        actions.send(to, Message::AppendEntriesResponse(response));
-    }
+#[inline(always)]
+fn answer_append(
+    raft: &Raft<impl Rng>,
+    to: NodeId,
+    round: Round,
+    result: AppendResult,
+    actions: &mut Actions,
+) {
+    let response = AppendEntriesResponse {
+        term: raft.state.hard.current_term,
+        round,
+        result,
+    };
+    actions.send(to, Message::AppendEntriesResponse(response));
+}
 
-    fn take_entries(
-        &mut self,
-        from: NodeId,
-        request: &AppendEntries,
-        actions: &mut Actions,
-    ) -> Result<(), DropReason> {
-        let Some(log) = self.state.log.as_deref_mut() else {
-            return Err(DropReason::NoLog);
-        };
-        let prev = request.prev_log;
-        if !log.has_base() {
-            if request.compacted {
-                fetch_snapshot(from, prev, actions);
-            }
-            self.refuse_entries(from, request.round, AppendResult::NoBase, actions);
+fn take_entries(
+    raft: &mut Raft<impl Rng>,
+    from: NodeId,
+    request: &AppendEntries,
+    actions: &mut Actions,
+) -> Result<(), DropReason> {
+    let Some(log) = raft.state.log.as_deref_mut() else {
+        return Err(DropReason::NoLog);
+    };
+    let prev = request.prev_log;
+    if !log.has_base() {
+        if request.compacted {
+            fetch_snapshot(from, prev, actions);
+        }
+        refuse_entries(raft, from, request.round, AppendResult::NoBase, actions);
+        return Ok(());
+    }
+    let through = check_entries(request)?;
+    check_verified(log, request, through)?;
+    if prev.index > log.verified && !log.holds(prev) {
+        // "2. Reply false if log doesn't contain an entry at prevLogIndex whose term matches prevLogTerm."
+        if request.compacted {
+            fetch_snapshot(from, prev, actions);
+        }
+        let (prev, hint) = (prev.index, log.last_like(prev));
+        let result = AppendResult::Refused { prev, hint };
+        refuse_entries(raft, from, request.round, result, actions);
+        return Ok(());
+    }
+    let known = log.verified.max(prev.index);
+    if through > known {
+        let members = &mut raft.state.membership;
+        write(log, members, known, through, request, actions)?;
+    }
+    let learnt = through > log.verified;
+    log.verified = log.verified.max(through);
+    // "5. If leaderCommit > commitIndex, set commitIndex = min(leaderCommit, index of last new entry)." Entries that were
+    // not checked against this leader's log do not count.
+    log.leader_commit = log.leader_commit.max(request.leader_commit);
+    if let Some(through) = log.commit_to(log.leader_commit.min(log.verified)) {
+        actions.log(LogAction::Commit { through });
+        // The leader learns this from the next answer to a heartbeat. If an answer about the log was lost, the next
+        // round asks again.
+        if !learnt {
             return Ok(());
         }
-        let through = check_entries(request)?;
-        check_verified(log, request, through)?;
-        if prev.index > log.verified && !log.holds(prev) {
-            // "2. Reply false if log doesn't contain an entry at prevLogIndex whose term matches prevLogTerm."
-            if request.compacted {
-                fetch_snapshot(from, prev, actions);
-            }
-            let (prev, hint) = (prev.index, log.last_like(prev));
-            let result = AppendResult::Refused { prev, hint };
-            self.refuse_entries(from, request.round, result, actions);
-            return Ok(());
-        }
-        let known = log.verified.max(prev.index);
-        if through > known {
-            let members = &mut self.state.membership;
-            write(log, members, known, through, request, actions)?;
-        }
-        let learnt = through > log.verified;
-        log.verified = log.verified.max(through);
-        // "5. If leaderCommit > commitIndex, set commitIndex = min(leaderCommit, index of last new entry)." Entries that were
-        // not checked against this leader's log do not count.
-        log.leader_commit = log.leader_commit.max(request.leader_commit);
-        if let Some(through) = log.commit_to(log.leader_commit.min(log.verified)) {
-            actions.log(LogAction::Commit { through });
-            // The leader learns this from the next answer to a heartbeat. If an answer about the log was lost, the next
-            // round asks again.
-            if !learnt {
-                return Ok(());
-            }
-        }
-        let through = log.verified;
-        let result = AppendResult::Matched { through };
-        self.answer_append(from, request.round, result, actions);
-        Ok(())
     }
+    let through = log.verified;
+    let result = AppendResult::Matched { through };
+    answer_append(raft, from, request.round, result, actions);
+    Ok(())
 }
 
 /// Checks the entries of a message, and returns the index of the last one.

@@ -162,8 +162,9 @@
 //!
 //! # Reading order
 //!
-//! `types`, `message`, `event`, `action`, `report`, `config`; `membership`, `log`, `state`, `role`; `raft`, then
-//! `election`, `rounds`; `replication`, `append_entries`, `changes`, `transfer`; `invariants`; `driver/` for drivers.
+//! `types`, `message`, `event`, `action`, `report`, `config`; `membership`, `log`, `state`, `role`; `raft`, `step`, then
+//! the handlers `election`, `votes`, `rounds`; `replication`, `append_entries`, `commit`; `snapshots`, `changes`, `transfer`;
+//! `invariants`; `driver/` for drivers.
 //! `docs/figure2.md` leads from each rule of the paper to its function and its tests. `docs/architecture.md` explains
 //! the whole project.
 //!
@@ -186,6 +187,7 @@ extern crate alloc;
 mod action;
 mod append_entries;
 mod changes;
+mod commit;
 mod config;
 mod driver;
 mod election;
@@ -196,16 +198,21 @@ mod log;
 mod log_error;
 mod membership;
 mod message;
+mod progress;
 mod raft;
+mod removed;
 mod replication;
 mod report;
 mod role;
 mod rounds;
+mod snapshots;
 mod state;
+mod step;
 mod stored_log;
 mod timers;
 mod transfer;
 mod types;
+mod votes;
 mod words;
 
 pub use action::{Action, Actions, Append, Leadership, LogAction, TimerAction};

@@ -14,6 +14,7 @@ use crate::event::Event;
 use crate::membership::Membership;
 use crate::message::Message;
 use crate::raft::Raft;
+use crate::replication;
 use crate::report::ProposalRefusal;
 use crate::stored_log::{RestoreError, StoredLog};
 use crate::types::{HardState, LogPosition, NodeId};
@@ -253,7 +254,8 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
     /// The reason for a refusal, and the entries.
     pub fn propose(&mut self, entries: E) -> Result<LogPosition, (ProposalRefusal, E)> {
         self.begin_step();
-        if let Err(reason) = self.raft.propose(entries.len(), &mut self.actions) {
+        if let Err(reason) = replication::propose(&mut self.raft, entries.len(), &mut self.actions)
+        {
             return Err((reason, entries));
         }
         if !entries.is_empty() {

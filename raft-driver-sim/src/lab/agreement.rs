@@ -225,6 +225,10 @@ pub(super) fn count<O: Observer>(lab: &mut Harness<O>) -> Result<(), String> {
             "too many or few RPCs ({elected}) to elect initial leader"
         ));
     }
+    // In order, each answer commits one entry. Out of order, most entries are refused and then repeated together.
+    if lab.world.seed() % 2 == 1 {
+        lab.deliver_in_order();
+    }
     let entries = 10;
     in_one_term(lab, |lab| {
         let leader = lab.check_one_leader()?;

@@ -271,6 +271,14 @@ impl<O: Observer> Harness<O> {
         self.world.set_conditions(requests, responses);
     }
 
+    /// All messages take the same time from now on, so none passes another.
+    pub(super) fn deliver_in_order(&mut self) {
+        let (mut requests, mut responses) = self.world.conditions();
+        requests.delay_min = requests.delay_max;
+        responses.delay_min = responses.delay_max;
+        self.world.set_conditions(requests, responses);
+    }
+
     /// `setlongreordering`: delays two thirds of the responses.
     pub(super) fn reorder_responses(&mut self) {
         let (requests, mut responses) = self.world.conditions();
