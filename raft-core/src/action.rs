@@ -1,5 +1,6 @@
 //! The actions that a node asks its driver to carry out.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Deref;
@@ -8,7 +9,8 @@ use core::time::Duration;
 use crate::event::Timer;
 use crate::log::Entries;
 use crate::membership::Change;
-use crate::message::{Message, MessageKind};
+use crate::message::{AppendEntries, Message, MessageKind};
+use crate::notices::Notices;
 use crate::report::{DropReason, LostReason, Report};
 use crate::types::{HardState, LogIndex, LogPosition, NodeId, Round, Term};
 
@@ -165,22 +167,17 @@ pub struct Actions {
     step: usize,
     /// The entry behind which the current step writes, if it does. A step writes at most once.
     writes_behind: Option<LogIndex>,
-    /// Whether a leader's write comes before the messages with its entries. By itself, the leader sends first, so that the
-    /// followers write while it writes.
-    writes_first: bool,
+    /// Only the list of a [`Node`](crate::Node) with a log has them. Otherwise each commit is told to all followers.
+    pub(crate) notices: Option<Box<Notices>>,
 }
 
 impl Actions {
-    /// The actions of a [`Node`](crate::Node). It lets messages pass an unfinished write, but the driver must be able to read
-    /// their entries.
-    pub(crate) fn write_first(mut self) -> Self {
-        self.writes_first = true;
-        self
-    }
-
+    /// Whether a leader's write comes before the messages with its entries. By itself, the leader sends first, so that the
+    /// followers write while it writes. A [`Node`](crate::Node) lets messages pass an unfinished write, but its driver must be
+    /// able to read their entries.
     #[inline]
     pub(crate) fn writes_first(&self) -> bool {
-        self.writes_first
+        self.notices.is_some()
     }
 
     #[inline]
@@ -209,6 +206,18 @@ impl Actions {
         self.list.get(self.step..).unwrap_or_default()
     }
 
+    /// The number of actions before those of the current step.
+    #[inline]
+    pub(crate) fn before_step(&self) -> usize {
+        self.step
+    }
+
+    /// The actions from this place on.
+    #[inline]
+    pub(crate) fn tail_mut(&mut self, first: usize) -> &mut [Action] {
+        self.list.get_mut(first..).unwrap_or_default()
+    }
+
     /// Removes the first `count` actions.
     pub(crate) fn remove_first(&mut self, count: usize) {
         self.list.drain(..count.min(self.list.len()));
@@ -223,6 +232,15 @@ impl Actions {
     #[inline]
     pub(crate) fn send(&mut self, to: NodeId, message: Message) {
         self.push(Action::Send { to, message });
+    }
+
+    /// Sends a part of the log to the follower in this slot.
+    #[inline]
+    pub(crate) fn send_entries(&mut self, slot: usize, to: NodeId, message: AppendEntries) {
+        if let Some(notices) = &mut self.notices {
+            notices.note_told(slot, message.leader_commit);
+        }
+        self.send(to, Message::AppendEntries(message));
     }
 
     #[inline]

@@ -26,7 +26,9 @@ pub(crate) fn on_append_entries(
         // "1. Reply false if term < currentTerm."
         let (prev, hint) = (request.prev_log.index, LogPosition::default());
         let result = AppendResult::Refused { prev, hint };
-        refuse_entries(raft, from, request.round, result, actions);
+        // The sender may lead the current term, too. It would take a round of its earlier term for a recent round, and the
+        // refusal for a loss of entries.
+        refuse_entries(raft, from, Round(0), result, actions);
         return Ok(());
     }
     // Most messages are of a round that this node has seen.

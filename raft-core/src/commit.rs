@@ -3,12 +3,12 @@
 use rand_core::Rng;
 
 use crate::action::{Actions, LogAction};
-use crate::message::{AppendEntries, Message};
+use crate::message::AppendEntries;
 use crate::raft::Raft;
 use crate::removed;
 use crate::report::{LostReason, TransitionReason};
-use crate::role::{Part, Role, SendMode};
-use crate::types::LogIndex;
+use crate::role::{Part, Role};
+use crate::types::{LogIndex, NodeId};
 
 /// Figure 2, leaders: "If there exists an N such that N > commitIndex, a majority of matchIndex\[i\] >= N, and
 /// log\[N\].term == currentTerm: set commitIndex = N (sections 5.3, 5.4)."
@@ -32,6 +32,15 @@ pub(crate) fn advance_commit(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     replication.break_silence(raft.state.round);
     // Before any message that tells the commit index: nobody sees an entry before the leader's own readers.
     actions.log(LogAction::Commit { through });
+    let changed = raft.state.membership.since();
+    let commits_change = earlier < changed && changed <= through.index;
+    // While further entries wait, another commit follows soon.
+    let tells_all = commits_change
+        || earlier < replication.first
+        || actions
+            .notices
+            .as_ref()
+            .is_none_or(|it| !it.on_request && through == prev_log);
     let notice = AppendEntries {
         prev_log,
         ..raft.append_entries()
@@ -49,13 +58,44 @@ pub(crate) fn advance_commit(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
             return;
         };
         progress.knows_commit = false;
-        if progress.mode == SendMode::Stream && progress.next > prev_log.index {
-            actions.send(to, Message::AppendEntries(notice));
+        let notices = actions.notices.as_ref();
+        let tells = tells_all || notices.is_some_and(|it| it.is_awaited(slot, through.index));
+        if tells && progress.was_sent(prev_log.index) {
+            actions.send_entries(slot, to, notice);
         }
     }
-    let changed = raft.state.membership.since();
-    if earlier < changed && changed <= through.index {
+    if commits_change {
         removed::removal_committed(raft, actions);
+    }
+}
+
+/// Notes that a follower waits for the commit of an entry, and tells it the commit index if this is news.
+pub(crate) fn tell_commit(
+    raft: &mut Raft<impl Rng>,
+    to: NodeId,
+    through: LogIndex,
+    actions: &mut Actions,
+) {
+    let notice = AppendEntries {
+        prev_log: raft.state.last_log(),
+        ..raft.append_entries()
+    };
+    let slot = raft
+        .state
+        .membership
+        .slot_of(to)
+        .filter(|_| to != raft.config.id);
+    let replication = raft.state.role.replication_mut();
+    let (Some(slot), Some(replication), Some(notices)) = (slot, replication, &mut actions.notices)
+    else {
+        return;
+    };
+    notices.note_awaited(slot, through);
+    let progress = replication.progress.get(slot);
+    if notices.is_awaited(slot, notice.leader_commit)
+        && progress.is_some_and(|it| it.was_sent(notice.end()))
+    {
+        actions.send_entries(slot, to, notice);
     }
 }
 

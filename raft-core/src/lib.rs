@@ -12,7 +12,8 @@
 //!
 //! So a vote is durable before it is sent, an entry before it counts, and a crash between any two actions is safe. A
 //! leader with a stalled disk falls silent, and another is elected. [`Node`] relaxes the rule where this is safe: many
-//! appends share one sync, and heartbeats do not wait for it.
+//! appends share one sync, and neither heartbeats nor the commits of earlier entries wait for it. It also merges
+//! proposals in a row, and the messages that wait for one follower.
 //!
 //! - If a write fails, drop the node and restore it from the disk. Sync the files that you read before you use them,
 //!   because a crash may have left them in a cache.
@@ -198,6 +199,7 @@ mod log;
 mod log_error;
 mod membership;
 mod message;
+mod notices;
 mod progress;
 mod raft;
 mod removed;

@@ -238,6 +238,12 @@ impl Log {
         Ok(())
     }
 
+    /// Adds entries of the term of the last entry, which is behind the base.
+    #[inline]
+    pub(crate) fn extend_to(&mut self, last: LogIndex) {
+        self.last.index = last;
+    }
+
     /// Removes all entries behind `after`, and takes back their changes of members.
     pub(crate) fn truncate(&mut self, after: LogPosition, members: &mut Membership) {
         while self.runs.last().is_some_and(|run| run.first > after.index) {

@@ -177,13 +177,26 @@ pub struct AppendEntries {
     pub compacted: bool,
 }
 
+impl AppendEntries {
+    /// The index of the last entry, or of `prev_log` without entries.
+    #[inline]
+    pub(crate) fn end(&self) -> LogIndex {
+        LogIndex(
+            self.prev_log
+                .index
+                .0
+                .saturating_add(self.entries.count.into()),
+        )
+    }
+}
+
 /// Figure 2, AppendEntries RPC, results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct AppendEntriesResponse {
     /// "CurrentTerm, for leader to update itself."
     pub term: Term,
-    /// The round in the request.
+    /// The round in the request. Zero if the request was of an earlier term.
     pub round: Round,
     /// Figure 2's "success", and how far the logs agree.
     pub result: AppendResult,

@@ -8,7 +8,7 @@ use rand_core::Rng;
 use crate::action::{Actions, Append, LogAction};
 use crate::log::Entries;
 use crate::membership::{Change, MemberSet};
-use crate::message::{AppendEntries, AppendEntriesResponse, AppendResult, Message};
+use crate::message::{AppendEntries, AppendEntriesResponse, AppendResult};
 use crate::raft::Raft;
 use crate::report::{DropReason, ProposalRefusal};
 use crate::role::{Progress, Replication, Role, SendMode};
@@ -29,6 +29,9 @@ pub(crate) fn begin_replication(raft: &mut Raft<impl Rng>, actions: &mut Actions
     };
     let first = log.last().index.next();
     let slots = 0..raft.state.membership.slots();
+    if let Some(notices) = &mut actions.notices {
+        slots.clone().for_each(|slot| notices.reset(slot));
+    }
     leader.replication = Some(Box::new(Replication {
         // "Initialized to leader last log index + 1."
         progress: slots.map(|_| Progress::new(first)).collect(),
@@ -106,7 +109,7 @@ pub(crate) fn lead_entries(
     }
     let begins = replication.first == prev_log.index.next();
     if let Some(change) = change {
-        change_followers(raft, change);
+        change_followers(raft, change, actions);
     }
     let append = LogAction::Append(Append {
         after: prev_log.index,
@@ -139,6 +142,41 @@ pub(crate) fn lead_entries(
     Ok(())
 }
 
+/// Adds entries to the proposal of the latest step, if its followers have room for them and `agrees` says so. The state is
+/// then that after a second proposal, and the caller adds the entries to the write and the messages of that step.
+#[inline]
+pub(crate) fn extend_proposal(
+    raft: &mut Raft<impl Rng>,
+    count: u32,
+    agrees: impl FnOnce() -> bool,
+) -> bool {
+    if proposal_refusal(raft).is_some() {
+        return false;
+    }
+    let (Some(log), Role::Leader(leader)) = (&mut raft.state.log, &mut raft.state.role) else {
+        return false;
+    };
+    let Some(replication) = &mut leader.replication else {
+        return false;
+    };
+    let (progress, next) = (replication.progress.as_mut_slice(), log.last().index.next());
+    let last = LogIndex(log.last().index.0.saturating_add(count.into()));
+    let window = u64::from(raft.config.window);
+    let fits = |it: &Progress| it.next != next || last.0 - it.matched.0 <= window;
+    if last.0 == u64::MAX || !progress.iter().all(fits) || !agrees() {
+        return false;
+    }
+    log.extend_to(last);
+    for progress in progress.iter_mut().filter(|it| it.next == next) {
+        progress.next = last.next();
+    }
+    if let Some(own) = progress.get_mut(usize::from(leader.own)) {
+        own.matched = last;
+    }
+    debug_assert_eq!(raft.state.check(&raft.config), Ok(()));
+    true
+}
+
 /// Sends new entries to the followers that have been sent all others. Returns the others.
 #[inline]
 fn send_new(
@@ -164,7 +202,7 @@ fn send_new(
         let fits = last.0.saturating_sub(progress.matched.0) <= window;
         if progress.mode == SendMode::Stream && progress.next.previous() == prev && fits {
             progress.next = last.next();
-            actions.send(to, Message::AppendEntries(*message));
+            actions.send_entries(slot, to, *message);
             others = others.without(slot);
         }
     }
@@ -204,7 +242,7 @@ fn replicate(raft: &mut Raft<impl Rng>, slot: usize, actions: &mut Actions) {
             change,
             ..message
         };
-        actions.send(to, Message::AppendEntries(message));
+        actions.send_entries(slot, to, message);
     }
 }
 
@@ -227,7 +265,7 @@ fn probe(raft: &mut Raft<impl Rng>, slot: usize, with_entries: bool, actions: &m
         let (members, window) = (&raft.state.membership, raft.config.window);
         (message.entries, message.change) = log.entries_from(progress.next, window, members);
     }
-    actions.send(to, Message::AppendEntries(message));
+    actions.send_entries(slot, to, message);
 }
 
 /// Rounds are the clock of repair. With each round, a follower that has not acknowledged everything, or does not know the
@@ -327,9 +365,9 @@ pub(crate) fn on_append_entries_response(
     Ok(())
 }
 
-/// Makes room for a new follower, or forgets one.
+/// Makes room for a new follower.
 #[cold]
-fn change_followers(raft: &mut Raft<impl Rng>, change: Change) {
+fn change_followers(raft: &mut Raft<impl Rng>, change: Change, actions: &mut Actions) {
     let (members, log) = (&raft.state.membership, &raft.state.log);
     let (Role::Leader(leader), Some(log)) = (&mut raft.state.role, log) else {
         return;
@@ -339,6 +377,9 @@ fn change_followers(raft: &mut Raft<impl Rng>, change: Change) {
     };
     debug_assert_eq!(change.id(), id);
     // The slot may have belonged to another member.
+    if let Some(notices) = &mut actions.notices {
+        notices.reset(slot);
+    }
     let mut answered = core::mem::take(&mut leader.answered).into_vec();
     answered.resize(members.slots(), Round(0));
     if let Some(answered) = answered.get_mut(slot) {

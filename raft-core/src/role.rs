@@ -230,6 +230,12 @@ impl Progress {
         !self.lost_entries && self.mode != SendMode::Snapshot
     }
 
+    /// Whether the entries up to `last` are on their way or have arrived. If not, later entries bring the commit index.
+    #[inline]
+    pub(crate) fn was_sent(&self, last: LogIndex) -> bool {
+        self.mode == SendMode::Stream && self.next > last
+    }
+
     /// Nothing is known yet, and `next` is the first entry to send.
     pub(crate) const fn new(next: LogIndex) -> Self {
         Progress {

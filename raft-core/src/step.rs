@@ -19,10 +19,14 @@ use crate::role::{Follower, Part, Role};
 use crate::state::State;
 use crate::stored_log::{RestoreError, StoredLog, check_hard_state};
 use crate::timers::Timers;
-use crate::types::{HardState, LogIndex, LogPosition, NodeId, Round};
+use crate::types::{HardState, LogIndex, LogPosition, NodeId, Round, Term};
 use crate::{
     append_entries, changes, election, removed, replication, rounds, snapshots, transfer, votes,
 };
+
+/// The highest term that a driver can ask for. Elections must not run out of terms, and drivers take the upper half of all
+/// terms for damage.
+const HIGHEST_RAISED: Term = Term(u64::MAX / 4);
 
 impl<R: Rng> Raft<R> {
     /// Makes a node from the content of its disk, after every crash and at its first start. Only a first start that
@@ -167,6 +171,26 @@ impl<R: Rng> Raft<R> {
     /// The reason why the event would be refused.
     pub fn transfer_target(&self, to: Option<NodeId>) -> Result<NodeId, TransferRefusal> {
         transfer::transfer_target(self, to)
+    }
+
+    /// Raises the term to `at_least`, unless it is that high already. Use it when a cluster continues the work of an earlier
+    /// cluster, whose terms were fencing tokens. A term above `u64::MAX / 4` counts as that term.
+    ///
+    /// The node acts and reports as if a message had carried the term, so leases do not overlap: a leader steps down and
+    /// refuses votes for T, and a follower keeps its promise. Call it on every member, because a majority that has not heard
+    /// of the term can still elect a leader below it.
+    pub fn raise_term(&mut self, at_least: Term) -> Actions {
+        let mut actions = Actions::default();
+        self.raise_term_onto(at_least, &mut actions);
+        actions
+    }
+
+    pub(crate) fn raise_term_onto(&mut self, at_least: Term, actions: &mut Actions) {
+        let term = at_least.min(HIGHEST_RAISED);
+        if term > self.state.hard.current_term {
+            self.learn_term(term, actions);
+        }
+        debug_assert_eq!(self.state.check(&self.config), Ok(()));
     }
 
     /// Adds the actions of a message to the list.

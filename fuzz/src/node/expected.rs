@@ -4,8 +4,8 @@ use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
 use raft_core::{
-    Action, Config, Event, Leadership, LogAction, LogIndex, Membership, Message, Protocol, Raft,
-    RestoreError, Round, Term, Timer, TimerAction,
+    Action, Append, AppendEntries, Config, Event, Leadership, LogAction, LogIndex, Membership,
+    Message, NodeId, Protocol, Raft, RestoreError, Round, Term, Timer, TimerAction,
 };
 use raft_driver_sim::Random;
 
@@ -101,9 +101,57 @@ impl Expected {
         Some(Event::TimerFired { timer, number })
     }
 
+    /// Checks a write, which may hold several proposals.
+    pub(super) fn take_write(&mut self, mut rest: Append) {
+        while rest.entries.count > 0 {
+            let count = self.actions.iter().find_map(|(action, _)| match action {
+                Action::Log(LogAction::Append(append)) => Some(append.entries.count),
+                _ => None,
+            });
+            let mut part = rest;
+            part.entries.count = count.expect("a write").min(rest.entries.count);
+            self.take(&Action::Log(LogAction::Append(part)));
+            rest.after.0 += u64::from(part.entries.count);
+            rest.entries.count -= part.entries.count;
+        }
+    }
+
+    /// The place of an action. A merged message has that of its last part, and the other parts are removed.
+    fn place_of(&mut self, action: &Action) -> Option<usize> {
+        let Some((to, mut rest)) = request_of(action) else {
+            return self.actions.iter().position(|(next, _)| next == action);
+        };
+        let header =
+            |it: &AppendEntries| (it.term, it.round, it.lease, it.leader_commit, it.compacted);
+        loop {
+            let mut parts = self
+                .actions
+                .iter()
+                .map(|(it, _)| request_of(it))
+                .enumerate();
+            let (place, (_, part)) =
+                parts.find_map(|(place, it)| Some((place, it.filter(|it| it.0 == to)?)))?;
+            let fits = part.prev_log == rest.prev_log;
+            if part.entries.count > 0 {
+                assert!(fits, "{part:?} is left out");
+                assert_eq!(
+                    (part.term, part.entries.term, part.change),
+                    (rest.term, rest.entries.term, rest.change)
+                );
+                rest.entries.count = rest.entries.count.checked_sub(part.entries.count)?;
+                rest.prev_log.index.0 += u64::from(part.entries.count);
+                rest.prev_log.term = part.entries.term;
+            }
+            if fits && rest.entries.count == 0 && header(&part) == header(&rest) {
+                return Some(place);
+            }
+            self.actions.remove(place);
+        }
+    }
+
     /// Checks that the node may carry out this action now, and removes it.
     pub(super) fn take(&mut self, action: &Action) {
-        let place = self.actions.iter().position(|(next, _)| next == action);
+        let place = self.place_of(action);
         let place = place.unwrap_or_else(|| panic!("nobody asked for {action:?}"));
         let earlier = || self.actions.range(..place).map(|(action, _)| action);
         let passes = |kind: fn(&Action) -> bool| earlier().any(kind);
@@ -113,17 +161,10 @@ impl Expected {
         );
         let installs = |it: &Action| matches!(it, Action::Log(LogAction::InstallSnapshot { .. }));
         let appends = |it: &Action| matches!(it, Action::Log(LogAction::Append(_)));
-        let sends = |it: &Action| {
-            matches!(
-                it,
-                Action::Send {
-                    message: Message::AppendEntries(_),
-                    ..
-                }
-            )
-        };
+        // A leader's message may have become a part of a later one.
+        let is_first = !passes(|it| it.rests_on_log() && request_of(it).is_none());
         let (_, writes) = self.actions[place];
-        let its_turn = self.writes.synced >= writes && !passes(Action::rests_on_log);
+        let its_turn = self.writes.synced >= writes && is_first;
         let allowed = match action {
             _ if !action.rests_on_log() => true,
             Action::Log(LogAction::Append(_)) => !passes(installs) && !passes(appends),
@@ -132,9 +173,11 @@ impl Expected {
                 ..
             } => {
                 let told = request.leader_commit <= self.writes.committed;
-                let ahead = !passes(installs) && !passes(appends) && !passes(sends);
+                let ahead = !passes(installs) && !passes(appends);
                 its_turn || (told && ahead)
             }
+            // The caller checks that the entries are on the disk.
+            Action::Log(LogAction::Commit { .. }) => is_first,
             _ => its_turn,
         };
         assert!(allowed, "{action:?} does not wait its turn");
@@ -169,7 +212,11 @@ impl Expected {
     /// Checks that the node has a reason to wait.
     pub(super) fn check_wait(&self) {
         let syncing = self.writes.syncing > self.writes.synced;
-        let waits = |(action, _): &(Action, u64)| syncing && action.rests_on_log();
+        // The node leaves out commit notices and repeated probes.
+        let is_empty =
+            |action: &Action| request_of(action).is_some_and(|(_, it)| it.entries.count == 0);
+        let waits =
+            |(action, _): &(Action, u64)| (syncing && action.rests_on_log()) || is_empty(action);
         let next = self.actions.iter().find(|action| !waits(action));
         assert_eq!(next, None, "it waits instead");
     }
@@ -214,5 +261,15 @@ impl Expected {
     pub(super) fn lease_at(&self, now: Duration) -> Option<Term> {
         self.leads
             .filter(|_| self.lease_end.is_some_and(|end| now < end))
+    }
+}
+
+fn request_of(action: &Action) -> Option<(NodeId, AppendEntries)> {
+    match *action {
+        Action::Send {
+            to,
+            message: Message::AppendEntries(request),
+        } => Some((to, request)),
+        _ => None,
     }
 }

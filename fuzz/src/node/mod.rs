@@ -384,7 +384,7 @@ impl<O: Observer> World<O> {
 
     fn write(&mut self, append: Append, entries: u32) {
         let action = Action::Log(LogAction::Append(append));
-        self.expected.take(&action);
+        self.expected.take_write(append);
         self.observe(Observation::Action(&action));
         assert_eq!(entries, append.entries.count);
         self.disk.log.as_mut().expect("a log").write(&append);

@@ -1,9 +1,13 @@
 //! Parts for drivers: the loop, the deadlines of timers, the lease, the codec of messages, and traces.
 
 mod deadlines;
+mod lead;
 mod lease;
 mod memory_log;
+mod merge;
+mod next;
 mod node;
+mod payload;
 mod read;
 #[cfg(feature = "serde")]
 pub mod trace;
@@ -14,6 +18,7 @@ mod writes;
 pub use deadlines::Deadlines;
 pub use lease::Lease;
 pub use memory_log::{Entry, MemoryLog};
-pub use node::{Next, Node};
+pub use next::Next;
+pub use node::Node;
+pub use payload::Payload;
 pub use read::{LeadershipLost, Read};
-pub use writes::Payload;

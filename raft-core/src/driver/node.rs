@@ -6,18 +6,16 @@ use core::time::Duration;
 
 use rand_core::Rng;
 
-use crate::action::{Action, Actions, Append, LogAction};
+use crate::action::{Action, Actions, LogAction};
 use crate::config::Config;
-use crate::driver::writes::{Payload, Writes};
-use crate::driver::{Deadlines, Lease};
+use crate::driver::writes::Writes;
+use crate::driver::{Deadlines, Lease, Next, Payload};
 use crate::event::Event;
 use crate::membership::Membership;
 use crate::message::Message;
 use crate::raft::Raft;
-use crate::replication;
-use crate::report::ProposalRefusal;
 use crate::stored_log::{RestoreError, StoredLog};
-use crate::types::{HardState, LogPosition, NodeId};
+use crate::types::{HardState, LogPosition, NodeId, Term};
 
 /// Where to drop the actions that were carried out while others still wait.
 const COMPACT: usize = 64;
@@ -35,6 +33,9 @@ const MILLISECOND: Duration = Duration::from_millis(1);
 ///
 /// A driver that wants to see each step calls [`next_action`](Node::next_action), [`expire`](Node::expire) and
 /// [`step`](Node::step) itself. `next` is made of these three.
+///
+/// With a log, the messages that wait for one follower leave as one, and a commit index rides on the next entries. So step all
+/// that has arrived before you take the actions.
 ///
 /// Clone a node only to explore what it might do. Two running nodes with one id vote twice.
 ///
@@ -66,37 +67,16 @@ const MILLISECOND: Duration = Duration::from_millis(1);
 /// ```
 #[derive(Clone, Debug)]
 pub struct Node<R, I, E = ()> {
-    raft: Raft<R>,
+    pub(super) raft: Raft<R>,
     deadlines: Deadlines<I>,
     lease: Lease<I>,
-    actions: Actions,
+    pub(super) actions: Actions,
     /// How many of `actions` were returned to be carried out.
-    carried_out: usize,
+    pub(super) carried_out: usize,
     /// Whether a write is not on stable storage yet, or actions wait for one.
     writing: bool,
     /// None without a log.
-    writes: Option<Box<Writes<I, E>>>,
-}
-
-/// What a driver does next. `E` holds the bytes of entries.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[must_use = "carry out every action, in order"]
-pub enum Next<E = ()> {
-    /// Carry this action out completely before the next call. A [`Persist`](Action::Persist) is complete when the
-    /// state is on stable storage. If it fails, drop the node. Do not cancel an action half-way: the node takes it as done.
-    /// The node itself has already updated the timers and the lease.
-    CarryOut(Action),
-    /// Delete all entries of the log behind [`Append::after`], then add these. They need not be on stable storage yet, but
-    /// must be readable: the next actions may send them. [`MemoryLog::write`](crate::MemoryLog::write) does it in memory.
-    Write(Append, E),
-    /// Bring everything written so far to stable storage, then call [`synced`](Node::synced). If that fails, drop the node. A
-    /// driver that syncs on another thread continues its loop meanwhile.
-    Sync,
-    /// Wait for a message, but no longer than this. Then [`step`](Node::step) the message, if one came, and call
-    /// [`next`](Node::next) again. The time is a millisecond longer than necessary, so a runtime may round it down to
-    /// milliseconds. It never becomes zero, which some runtimes take for "no timeout".
-    /// So use an election timeout of at least 10 ms with this loop.
-    Wait(Duration),
+    pub(super) writes: Option<Box<Writes<I, E>>>,
 }
 
 impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>> Node<R, I> {
@@ -155,12 +135,13 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         }
     }
 
-    fn start((raft, actions): (Raft<R>, Actions), writes: Option<Box<Writes<I, E>>>) -> Self {
+    fn start((raft, mut actions): (Raft<R>, Actions), writes: Option<Box<Writes<I, E>>>) -> Self {
+        actions.notices = writes.is_some().then(Box::default);
         Node {
             deadlines: Deadlines::new(),
             lease: Lease::new(raft.config().lease()),
             raft,
-            actions: actions.write_first(),
+            actions,
             carried_out: 0,
             writing: false,
             writes,
@@ -245,23 +226,11 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         self.actions.latest_step()
     }
 
-    /// Appends new entries to the log of a leader, and returns the position of the last one. They are committed when an
-    /// [`Commit`](crate::LogAction::Commit) reaches this position. If the log has another term at this index by then, the entries are lost.
-    /// If a snapshot has replaced the log up to this index, only the state machine can tell.
-    ///
-    /// # Errors
-    ///
-    /// The reason for a refusal, and the entries.
-    pub fn propose(&mut self, entries: E) -> Result<LogPosition, (ProposalRefusal, E)> {
+    /// Raises the term as [`Raft::raise_term`] does, and returns the new actions as [`step`](Node::step) does.
+    pub fn raise_term(&mut self, at_least: Term) -> &[Action] {
         self.begin_step();
-        if let Err(reason) = replication::propose(&mut self.raft, entries.len(), &mut self.actions)
-        {
-            return Err((reason, entries));
-        }
-        if !entries.is_empty() {
-            self.queue_entries(entries);
-        }
-        Ok(self.raft.state().last_log())
+        self.raft.raise_term_onto(at_least, &mut self.actions);
+        self.actions.latest_step()
     }
 
     #[inline]
@@ -271,7 +240,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
     }
 
     #[inline]
-    fn begin_step(&mut self) {
+    pub(super) fn begin_step(&mut self) {
         if self.carried_out == self.actions.len() {
             self.actions.clear();
             self.carried_out = 0;
@@ -299,7 +268,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
     }
 
     /// Keeps the entries of the latest step until its write is handed out.
-    fn queue_entries(&mut self, entries: E) {
+    pub(super) fn queue_entries(&mut self, entries: E) {
         if let Some(writes) = &mut self.writes {
             writes.entries.push_back(entries);
         }
@@ -309,13 +278,18 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
     /// [`next`](Node::next). The result is never [`Next::Wait`].
     #[inline]
     pub fn next_action(&mut self, now: impl Fn() -> I) -> Option<Next<E>> {
-        if self.writing {
-            if self.stalls(&now) {
-                return None;
-            }
-            if !self.may_pass_write() {
+        if self.writing && self.stalls(&now) {
+            return None;
+        }
+        loop {
+            if self.writing && !self.may_pass_write() {
                 return self.next_waiting(now);
             }
+            // A single step has nothing to merge.
+            if self.carried_out >= self.actions.before_step() || !self.merge_next() {
+                break;
+            }
+            self.carried_out += 1;
         }
         let action = self.actions.get(self.carried_out)?;
         self.carried_out += 1;
@@ -337,6 +311,15 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         Some(Next::CarryOut(*action))
     }
 
+    /// Returns whether the next action has become a part of a later one.
+    #[inline(never)]
+    fn merge_next(&mut self) -> bool {
+        let pending = self.actions.tail_mut(self.carried_out);
+        self.writes
+            .as_ref()
+            .is_some_and(|it| it.merge_first(pending))
+    }
+
     /// Whether the next action may pass an unfinished write. Those before it that may not pass wait from now on.
     #[inline(always)]
     fn may_pass_write(&mut self) -> bool {
@@ -347,7 +330,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
             if !writes.holds_back(action) {
                 return true;
             }
-            if self.carried_out + 1 == self.actions.len() {
+            if self.carried_out + 1 == self.actions.len() && !writes.has_queue() {
                 // Nothing can pass it, so it stays where it is.
                 return false;
             }

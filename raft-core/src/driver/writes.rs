@@ -1,80 +1,22 @@
 //! The order of actions while the log is being written. Many steps share one sync, and no heartbeat waits for it.
 
 use alloc::collections::VecDeque;
-use alloc::vec;
-use alloc::vec::Vec;
 use core::ops::Add;
 use core::time::Duration;
 
 use crate::action::{Action, Append, LogAction};
-use crate::driver::Next;
-use crate::message::Message;
+use crate::driver::{Next, Payload, merge};
 use crate::types::LogIndex;
 
-/// The content of entries: a driver's own type, for example a `Vec` with an `Option<Command>` for each entry
-/// ([`MemoryLog`](crate::MemoryLog) stores them).
-///
-/// A node without a log uses `()`. A simulation that replicates positions only uses `u32`, the number of entries.
-pub trait Payload {
-    /// One entry without a command: a change of members, or a leader's first entry.
-    fn blank() -> Self;
-
-    /// The number of entries.
-    fn len(&self) -> u32;
-
-    /// Whether there are no entries.
-    fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
-    /// Drops the first `count` entries, because the log holds them already.
-    fn skip(&mut self, count: u32);
-}
-
-impl Payload for () {
-    fn blank() -> Self {}
-
-    fn len(&self) -> u32 {
-        0
-    }
-
-    fn skip(&mut self, _: u32) {}
-}
-
-impl Payload for u32 {
-    fn blank() -> Self {
-        1
-    }
-
-    fn len(&self) -> u32 {
-        *self
-    }
-
-    fn skip(&mut self, count: u32) {
-        *self = self.saturating_sub(count);
-    }
-}
-
-impl<T: Default> Payload for Vec<T> {
-    fn blank() -> Self {
-        vec![T::default()]
-    }
-
-    fn len(&self) -> u32 {
-        u32::try_from(Vec::len(self)).unwrap_or(u32::MAX)
-    }
-
-    fn skip(&mut self, count: u32) {
-        let count = usize::try_from(count).unwrap_or(usize::MAX);
-        self.drain(..count.min(Vec::len(self)));
-    }
-}
+/// Stands for a log that no unfinished write changes.
+const WHOLE_LOG: LogIndex = LogIndex(u64::MAX);
 
 /// The writes of a node's log, and the actions that wait for them.
 ///
 /// Control actions (state, timers, leadership, heartbeats, votes) never wait here. Of the others, in their order:
 /// - a write may pass actions that wait, but not a snapshot to install;
 /// - a leader's entries may pass an unfinished write, if the commit index that they carry was carried out already;
+/// - a commit may pass the unfinished writes of later entries, if these change no members;
 /// - all else waits until the writes before it are on stable storage.
 #[derive(Clone, Debug)]
 pub(super) struct Writes<I, E> {
@@ -97,6 +39,10 @@ pub(super) struct Writes<I, E> {
     next_since: Option<I>,
     /// The commit index of the latest `Commit` that was carried out.
     committed: LogIndex,
+    /// The last entry before all writes that were handed out and are not synced.
+    stable: LogIndex,
+    /// The same once the current sync has ended.
+    next_stable: LogIndex,
 }
 
 impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
@@ -113,6 +59,8 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
             sync_since: None,
             next_since: None,
             committed,
+            stable: WHOLE_LOG,
+            next_stable: WHOLE_LOG,
         }
     }
 
@@ -132,8 +80,34 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
             Some(commit) => {
                 self.waiting_writes > 0 || self.waiting_sends > 0 || commit > self.committed
             }
-            None => action.rests_on_log(),
+            None => action.rests_on_log() && (self.has_queue() || !self.commits_stable(action)),
         }
+    }
+
+    /// Whether the action commits entries that are on stable storage. A commit index rides on later entries, and must not
+    /// wait for their sync.
+    #[inline]
+    fn commits_stable(&self, action: &Action) -> bool {
+        matches!(action, Action::Log(LogAction::Commit { through }) if through.index <= self.stable)
+    }
+
+    /// Whether any action waits here.
+    #[inline]
+    pub(super) fn has_queue(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Merges the first of the actions that were not looked at into a later one, if it can.
+    pub(super) fn merge_first(&self, pending: &mut [Action]) -> bool {
+        let Some((first, later)) = pending.split_first_mut() else {
+            return false;
+        };
+        let mut is_synced = self.is_complete();
+        let later = later.iter_mut().map(|action| {
+            is_synced &= !appends(action);
+            (is_synced, action)
+        });
+        merge::into_later(first, later, self.committed)
     }
 
     /// Lets an action wait, so that later ones may pass it.
@@ -147,20 +121,26 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
     /// The first waiting action, if nothing before it holds it back any more.
     #[inline]
     pub(super) fn next_waiting(&mut self) -> Option<Action> {
-        if !self.has_waiting() {
-            return None;
+        while self.has_waiting() {
+            let (_, action) = self.waiting.pop_front()?;
+            self.asked -= u64::from(appends(&action));
+            self.waiting_writes -= usize::from(appends(&action) || installs(&action));
+            self.waiting_sends -= usize::from(commit_sent_with(&action).is_some());
+            let later = self
+                .waiting
+                .iter_mut()
+                .map(|(writes, action)| (self.synced >= *writes, action));
+            if !merge::into_later(&action, later, self.committed) {
+                return Some(action);
+            }
         }
-        let (_, action) = self.waiting.pop_front()?;
-        self.asked -= u64::from(appends(&action));
-        self.waiting_writes -= usize::from(appends(&action) || installs(&action));
-        self.waiting_sends -= usize::from(commit_sent_with(&action).is_some());
-        Some(action)
+        None
     }
 
     fn has_waiting(&self) -> bool {
         self.waiting.front().is_some_and(|(writes, action)| {
             let passes = commit_sent_with(action).is_some_and(|it| it <= self.committed);
-            self.synced >= *writes || passes
+            self.synced >= *writes || passes || self.commits_stable(action)
         })
     }
 
@@ -168,9 +148,10 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
     pub(super) fn is_idle(&self, pending: &[Action]) -> bool {
         let begins = self.sync_since.is_none() && self.written > self.synced;
         let (mut behind_snapshot, complete) = (false, self.is_complete());
-        let passes = pending.iter().any(|action| {
+        let passes = pending.iter().enumerate().any(|(place, action)| {
             let waits = (!complete && self.holds_back(action))
-                || (behind_snapshot && action.rests_on_log());
+                || (behind_snapshot && action.rests_on_log())
+                || (place > 0 && self.commits_stable(action));
             behind_snapshot |= matches!(action, Action::Log(LogAction::InstallSnapshot { .. }));
             !waits
         });
@@ -183,6 +164,10 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
         if self.sync_since.is_some() {
             self.next_since.get_or_insert_with(now);
         }
+        // A commit may have counted the majority of the new members.
+        let stable = append.change.map_or(append.after, |_| LogIndex(0));
+        self.stable = self.stable.min(stable);
+        self.next_stable = self.next_stable.min(stable);
         self.asked += 1;
         self.written += 1;
         let entries = self.entries.pop_front();
@@ -205,6 +190,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
         let begins = self.sync_since.is_none() && self.written > self.synced;
         if begins {
             self.syncing = self.written;
+            self.next_stable = WHOLE_LOG;
             self.sync_since = Some(self.next_since.take().unwrap_or_else(now));
         }
         begins
@@ -213,6 +199,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
     pub(super) fn synced(&mut self) {
         if self.sync_since.take().is_some() {
             self.synced = self.syncing;
+            self.stable = self.next_stable;
         }
     }
 }
@@ -227,11 +214,6 @@ fn installs(action: &Action) -> bool {
 
 /// The commit index that a leader sends with entries.
 fn commit_sent_with(action: &Action) -> Option<LogIndex> {
-    let Action::Send { message, .. } = action else {
-        return None;
-    };
-    let Message::AppendEntries(request) = message else {
-        return None;
-    };
+    let (_, request) = merge::sent_entries(action)?;
     Some(request.leader_commit)
 }

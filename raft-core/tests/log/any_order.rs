@@ -1,7 +1,7 @@
 //! Random runs: any event at any time, lost, repeated and reordered messages, crashes within writes, snapshots and changes of
 //! members. At the end the network works again, and the cluster commits.
 
-use raft_core::{Action, Change, Event, NodeId, Options, Protocol, Timer};
+use raft_core::{Action, Change, Event, NodeId, Options, Protocol, Role, Timer};
 use rand_core::Rng;
 
 use super::replicas::Replicas;
@@ -63,6 +63,16 @@ impl Run {
                 self.replicas.step(node, event);
             }
             _ => self.change_members(),
+        }
+    }
+
+    /// No disk loses acknowledged entries here, so no leader may believe that.
+    fn check_no_loss(&self) {
+        for node in self.replicas.nodes.values() {
+            if let Role::Leader(leader) = node.raft.state().role() {
+                let progress = &leader.replication.as_ref().unwrap().progress;
+                assert!(!progress.iter().any(|it| it.lost_entries), "{progress:?}");
+            }
         }
     }
 
@@ -179,6 +189,7 @@ fn run(seed: u64, changes: bool) {
     };
     for _ in 0..1_500 {
         run.step();
+        run.check_no_loss();
     }
     run.settle();
 }

@@ -15,13 +15,13 @@ use crate::common::split_mix::SplitMix64;
 const T: Duration = Duration::from_millis(500);
 
 /// Node 1 with its driver. Its entries have no content.
-struct Driver {
-    node: Node<SplitMix64, Duration, u32>,
-    now: Duration,
+pub(super) struct Driver {
+    pub(super) node: Node<SplitMix64, Duration, u32>,
+    pub(super) now: Duration,
 }
 
 impl Driver {
-    fn new(voters: u64) -> Driver {
+    pub(super) fn new(voters: u64) -> Driver {
         let founders: Vec<NodeId> = (1..=voters).map(NodeId).collect();
         let log = StoredLog::new(Membership::new(&founders).unwrap());
         let config = Config::new(NodeId(1), Options::default()).unwrap();
@@ -33,7 +33,7 @@ impl Driver {
     }
 
     /// A leader whose disk has not synced its first entry.
-    fn leader(voters: u64) -> Driver {
+    pub(super) fn leader(voters: u64) -> Driver {
         let mut driver = Driver::new(voters);
         driver.elect();
         driver
@@ -70,7 +70,7 @@ impl Driver {
     }
 
     /// Carries out what does not wait. A sync begins and does not end.
-    fn carry_out(&mut self) -> Vec<Action> {
+    pub(super) fn carry_out(&mut self) -> Vec<Action> {
         let mut actions = Vec::new();
         loop {
             match self.node.next(|| self.now) {
@@ -82,7 +82,7 @@ impl Driver {
         }
     }
 
-    fn receive(&mut self, from: u64, message: Message) -> Vec<Action> {
+    pub(super) fn receive(&mut self, from: u64, message: Message) -> Vec<Action> {
         let count = match &message {
             Message::AppendEntries(request) => request.entries.count,
             _ => 0,
@@ -91,7 +91,7 @@ impl Driver {
         self.carry_out()
     }
 
-    fn synced(&mut self) -> Vec<Action> {
+    pub(super) fn synced(&mut self) -> Vec<Action> {
         self.node.synced();
         self.carry_out()
     }
@@ -107,7 +107,7 @@ impl Driver {
     }
 
     /// Node 2 answers the newest heartbeat.
-    fn confirm(&mut self) {
+    pub(super) fn confirm(&mut self) {
         let state = self.node.raft().state();
         let response = HeartbeatResponse {
             term: state.current_term(),
@@ -120,7 +120,7 @@ impl Driver {
     }
 }
 
-fn commits(actions: &[Action]) -> bool {
+pub(super) fn commits(actions: &[Action]) -> bool {
     let is_commit = |action: &LogAction| matches!(action, LogAction::Commit { .. });
     log_actions(actions).iter().any(is_commit)
 }
@@ -327,4 +327,39 @@ fn a_transfer_ends_all_reads() {
     let _ = leader.node.step(Event::TransferLeadership { to, stopped });
     assert_eq!(leader.node.read_index(&read), Err(LeadershipLost));
     assert_eq!(leader.node.read(leader.now), None);
+}
+
+// Without it: two leases overlap, or a restart takes the term back.
+#[test]
+fn a_leader_that_raises_its_term_ends_its_lease_and_keeps_its_promise() {
+    let mut leader = Driver::leader(3);
+    leader.carry_out();
+    leader.synced();
+    leader.confirm();
+    assert_eq!(leader.node.raise_term(Term(1)), []);
+    assert_eq!(leader.node.lease().valid_at(leader.now), Some(Term(1)));
+    let raised = Term(1_800_000_000_000);
+    leader.node.raise_term(raised);
+    assert!(matches!(
+        leader.carry_out()[..],
+        [Action::Leadership(Leadership::Lost { .. }), Action::Persist(state), ..] if state.current_term == raised
+    ));
+    assert_eq!(leader.node.lease().valid_at(leader.now), None);
+    assert!(leader.node.raft().state().in_part_one());
+    assert_eq!(leader.node.deadlines().earliest(), Some(leader.now + T));
+    leader.elect();
+    assert!(leader.node.raft().state().current_term() > raised);
+}
+
+#[test]
+fn a_follower_that_raises_its_term_keeps_its_promise_and_terms_for_elections() {
+    let mut follower = Driver::new(3);
+    follower.receive(2, heartbeat(1));
+    let mut raft = follower.node.raft().clone();
+    assert!(matches!(
+        raft.raise_term(Term::MAX)[..],
+        [Action::Persist(_), Action::Report(_)]
+    ));
+    assert!(raft.state().in_part_one());
+    assert_eq!(raft.state().current_term(), Term(u64::MAX / 4));
 }

@@ -4,8 +4,8 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use raft_core::{
-    Action, AppendEntriesResponse, Config, Event, HardState, LogAction, LogIndex, Membership,
-    Message, Next, Node, NodeId, Options, RequestVote, StoredLog, Term, Timer,
+    Action, AppendEntries, AppendEntriesResponse, Config, Event, HardState, LogAction, LogIndex,
+    Membership, Message, Next, Node, NodeId, Options, RequestVote, StoredLog, Term, Timer,
 };
 use rand_core::Rng;
 
@@ -28,6 +28,25 @@ struct Tracked {
     node: Node<SplitMix64, Duration, u32>,
     actions: Vec<(Action, Fate)>,
     committed: LogIndex,
+    /// All messages that were handed out.
+    sent: Vec<Action>,
+}
+
+fn request_of(action: &Action) -> Option<(NodeId, AppendEntries)> {
+    match *action {
+        Action::Send {
+            to,
+            message: Message::AppendEntries(request),
+        } => Some((to, request)),
+        _ => None,
+    }
+}
+
+/// All that a merged message takes from its last part.
+fn ending(action: &Action) -> Option<impl PartialEq + use<>> {
+    let (to, it) = request_of(action)?;
+    let end = it.prev_log.index.0 + u64::from(it.entries.count);
+    Some((to, it.term, it.round, it.leader_commit, it.compacted, end))
 }
 
 impl Tracked {
@@ -41,6 +60,7 @@ impl Tracked {
             node,
             actions: Vec::new(),
             committed: LogIndex(0),
+            sent: Vec::new(),
         };
         tracked.stepped();
         tracked
@@ -66,9 +86,46 @@ impl Tracked {
     }
 
     fn propose(&mut self, count: u32) {
-        if self.node.propose(count).is_ok() {
-            self.stepped();
+        if self.node.propose(count).is_err() {
+            return;
         }
+        let step = self.node.latest_step();
+        if matches!(step[0], Action::Log(LogAction::Append(it)) if it.entries.count == count) {
+            return self.stepped();
+        }
+        // The proposal before has grown.
+        for (action, _) in self.actions.iter_mut().rev().take(step.len()) {
+            match action {
+                Action::Log(LogAction::Append(it)) => it.entries.count += count,
+                Action::Send {
+                    message: Message::AppendEntries(it),
+                    ..
+                } => it.entries.count += count,
+                _ => panic!("{action:?} is no part of a proposal"),
+            }
+        }
+    }
+
+    /// The place of an action. A merged message has that of its last part, and the other parts are done.
+    fn place_of(&mut self, action: &Action) -> Option<usize> {
+        let Some((to, merged)) = request_of(action) else {
+            return self
+                .actions
+                .iter()
+                .position(|it| *it == (*action, Fate::Waits));
+        };
+        self.sent.push(*action);
+        let mut count = 0;
+        self.actions.iter_mut().position(|(part, fate)| {
+            let Some((_, request)) =
+                request_of(part).filter(|it| it.0 == to && *fate == Fate::Waits)
+            else {
+                return false;
+            };
+            assert!(request.entries.count == 0 || request.entries.term == merged.entries.term);
+            (*fate, count) = (Fate::Done, count + request.entries.count);
+            count == merged.entries.count && ending(part) == ending(action)
+        })
     }
 
     fn fire(&mut self, timer: Timer) {
@@ -97,8 +154,7 @@ impl Tracked {
             }
             Next::Wait(_) => unreachable!(),
         };
-        let waits = |it: &(Action, Fate)| *it == (action, Fate::Waits);
-        let place = self.actions.iter().position(waits);
+        let place = self.place_of(&action);
         let place = place.expect("an action of a step, once");
         for (earlier, fate) in &self.actions[..place] {
             assert!(
@@ -122,13 +178,11 @@ impl Tracked {
     /// The contract: which action may pass an earlier one that is not complete.
     fn may_pass(&self, action: &Action, earlier: &Action, fate: Fate) -> bool {
         use LogAction::{Append, Commit, InstallSnapshot};
-        let entries = |action: &Action| match action {
-            Action::Send {
-                message: Message::AppendEntries(request),
-                ..
-            } => Some(request.leader_commit),
-            _ => None,
-        };
+        let entries = |action| request_of(action).map(|(_, it)| it.leader_commit);
+        if entries(earlier).is_some() {
+            // It may have become a part of a later message.
+            return true;
+        }
         if !earlier.rests_on_log() || !action.rests_on_log() {
             // Control actions pass the log, and nothing passes them.
             return earlier.rests_on_log();
@@ -137,6 +191,9 @@ impl Tracked {
             (_, Action::Log(InstallSnapshot { .. })) => false,
             (Action::Log(Append(_)), Action::Log(Append(_))) => fate != Fate::Waits,
             (Action::Log(Append(_)), _) => true,
+            (Action::Log(Commit { through }), Action::Log(Append(append))) => {
+                through.index <= append.after && fate != Fate::Waits
+            }
             (_, Action::Log(Append(_) | Commit { .. })) => {
                 let known = entries(action).is_some_and(|commit| commit <= self.committed);
                 known && fate != Fate::Waits
@@ -219,8 +276,12 @@ fn run(seed: u64) {
             node.drain();
             node.synced();
         }
-        let waits = |it: &&(Action, Fate)| it.1 != Fate::Done;
-        assert_eq!(node.actions.iter().find(waits), None);
+        let repeats = |action| {
+            request_of(action).is_some_and(|(_, it)| it.entries.count == 0)
+                && node.sent.iter().any(|sent| ending(sent) == ending(action))
+        };
+        let mut waiting = node.actions.iter().filter(|it| it.1 != Fate::Done);
+        assert_eq!(waiting.find(|it| !repeats(&it.0)), None);
     }
 }
 
@@ -300,9 +361,9 @@ fn entries_pass_a_write_unless_they_tell_a_commit_index_that_was_not_carried_out
     assert_eq!(sent_entries(&leader.drain().0), []);
     leader.synced();
     assert_eq!(leader.committed, LogIndex(1));
-    // The notice of the commit index, then the new entry.
+    // The commit index rides on the new entry.
     let sent = sent_entries(&leader.drain().0);
-    assert_eq!(sent, [(2, 3), (3, 3), (2, 3), (3, 3)]);
+    assert_eq!(sent, [(2, 3), (3, 3)]);
     assert_eq!(leader.committed, LogIndex(2));
 }
 

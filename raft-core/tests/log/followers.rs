@@ -152,17 +152,47 @@ fn a_follower_that_lost_entries_is_reported_once() {
     }
 }
 
-// Without it: the old member's acknowledgements and promises count for the new member.
+// Node 1 leads twice, and entries of its first term arrive in its second. Without it: a healthy follower is reported.
+#[test]
+fn the_refusal_of_an_earlier_term_is_no_loss_of_entries() {
+    let mut replicas = replicated();
+    replicas.round(1);
+    replicas.propose(1, 1);
+    let late = replicas.queue.clone();
+    replicas.deliver_all();
+    replicas.restart(1);
+    replicas.elect(1);
+    for _ in 0..5 {
+        replicas.round(1);
+    }
+    replicas.queue = late;
+    replicas.deliver_all();
+    assert!(!progress(&replicas, 2).lost_entries);
+}
+
+// Without it: the old member's acknowledgements and promises count for the new member, which may have the same id.
 #[test]
 fn a_new_member_in_an_old_slot_starts_from_zero() {
-    let mut replicas = replicated();
-    replicas.change(1, Change::Remove(NodeId(2)));
-    replicas.deliver_all();
-    replicas.change(1, Change::AddLearner(NodeId(4)));
-    let state = replicas.raft(1).state();
-    assert_eq!(state.membership().slot_of(NodeId(4)), Some(1));
-    assert_eq!(progress(&replicas, 4).matched, LogIndex(0));
-    assert!(matches!(state.role(), Role::Leader(leader) if leader.answered[1] == Round(0)));
+    for id in [4, 2] {
+        let mut replicas = replicated();
+        replicas.round(1);
+        replicas.answer(2, AppendResult::NoBase);
+        replicas.change(1, Change::Remove(NodeId(2)));
+        replicas.deliver_all();
+        replicas.start(id, None);
+        replicas.change(1, Change::AddLearner(NodeId(id)));
+        let state = replicas.raft(1).state();
+        assert_eq!(state.membership().slot_of(NodeId(id)), Some(1));
+        assert_eq!(progress(&replicas, id).matched, LogIndex(0));
+        assert!(matches!(state.role(), Role::Leader(leader) if leader.answered[1] == Round(0)));
+        for _ in 0..4 {
+            replicas.round(1);
+        }
+        assert_eq!(
+            reports(&replicas.change(1, Change::Promote(NodeId(id)))),
+            []
+        );
+    }
 }
 
 /// The log of the leader in Figure 7, and those of its followers.

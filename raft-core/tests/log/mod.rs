@@ -9,6 +9,7 @@ mod driver_order;
 mod elections;
 mod followers;
 mod members;
+mod merging;
 mod replicas;
 mod snapshots;
 mod stand_in;
