@@ -40,6 +40,7 @@ The file for all hosts. Its keys are the options of raft node and raft exec:
   id = 2
   address = \"10.0.0.2:7400\"
   host = \"host2\"
+  http = \"127.0.0.1:7402\"     # also `kv` and `kv-address`: for this node only
   [[node]]
   id = 3
   address = \"host3.example:7400\"
@@ -90,12 +91,8 @@ fn check_node(node: Option<u64>) -> Result<String, String> {
     if options.key_file.as_deref().is_some_and(needs_service) {
         (options.key_file, options.insecure) = (None, true);
     }
-    if options
-        .kv_password_file
-        .as_deref()
-        .is_some_and(needs_service)
-    {
-        (options.kv, options.kv_password_file) = (None, None);
+    if options.store.needs_service() {
+        options.kv = None;
     }
     let settings = options.settings()?;
     let config = settings.validate().map_err(StartError::Settings);
@@ -106,7 +103,7 @@ fn check_node(node: Option<u64>) -> Result<String, String> {
 
 /// The consequences of the configuration, a line each.
 fn describe(settings: &Settings, config: &Config, encrypted: bool) -> String {
-    let voters = settings.peers.len() + 1;
+    let voters = voters(settings);
     let failures = (voters - 1) / 2;
     let lease = config.lease().unwrap_or_default();
     let wait = takeover_wait(config, settings.kill_delay);
@@ -154,9 +151,14 @@ fn describe(settings: &Settings, config: &Config, encrypted: bool) -> String {
     lines.into_iter().map(line).collect()
 }
 
+fn voters(settings: &Settings) -> u32 {
+    let others = settings.peers.iter().filter(|(id, _)| *id != settings.id);
+    others.count() as u32 + 1
+}
+
 /// The time without an active leader after a crash. A new leader waits for `wait` before it is active.
 fn failover(settings: &Settings, config: &Config, wait: Duration) -> String {
-    let voters = settings.peers.len() as u32 + 1;
+    let voters = voters(settings);
     let (heartbeat, t) = (config.heartbeat_interval(), config.election_timeout());
     if voters < 3 {
         return "none: without the crashed node there is no majority".to_owned();

@@ -18,7 +18,9 @@ mod node;
 mod notification;
 mod output;
 mod program;
+mod reaper;
 mod recover;
+mod tls;
 
 use std::process::ExitCode;
 
@@ -77,7 +79,11 @@ fn main() -> ExitCode {
         Ok(cli) => cli.command,
         Err(error) => return print_help_or_error(&error),
     };
+    let is_process_1 = std::process::id() == 1;
     match subcommand {
+        Command::Node(_) if is_process_1 => reaper::run("node", 1),
+        #[cfg(target_os = "linux")]
+        Command::Exec(_) if is_process_1 => reaper::run("exec", 125),
         Command::Node(_) => node::run(),
         #[cfg(target_os = "linux")]
         Command::Exec(args) => exec::run(*args),

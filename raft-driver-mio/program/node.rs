@@ -22,7 +22,7 @@ use crate::notification::Notifier;
 #[command(after_help = "\
 Signals:
   TERM, INT  hand over the leadership, exit with 0; a second one exits at once
-  HUP        read the keys and the addresses of the peers again
+  HUP        read keys, password, certificate and peers' addresses again
   USR1       log the state of the node
   USR2       give up the leadership, as raft step-down does
   QUIT       as USR1, then as TERM

@@ -69,3 +69,11 @@ pub(crate) fn check_peer(
     };
     Err(format!("peer: {problem}").into())
 }
+
+/// A node's own entry in its list of peers, unless nothing can be sent there.
+pub(crate) fn own_address(peers: &[(NodeId, PeerAddress)], own: NodeId) -> Option<String> {
+    match &peers.iter().find(|(id, _)| *id == own)?.1 {
+        PeerAddress::Address(at) if at.port() == 0 || at.ip().is_unspecified() => None,
+        address => Some(address.to_string()),
+    }
+}

@@ -282,11 +282,16 @@ impl Handle {
     }
 
     /// Replaces the addresses of all peers. The old address of a peer is in use until its new host name is resolved.
+    /// An entry for this node is skipped: its own address changes at a start.
     ///
     /// # Errors
     ///
     /// An address is unusable, or these are not the peers of the node. Nothing changed.
-    pub fn replace_addresses(&self, peers: Vec<(NodeId, PeerAddress)>) -> Result<(), ReplaceError> {
+    pub fn replace_addresses(
+        &self,
+        mut peers: Vec<(NodeId, PeerAddress)>,
+    ) -> Result<(), ReplaceError> {
+        peers.retain(|(id, _)| *id != self.id());
         self.ask(|reply| Command::ReplaceAddresses(peers, reply))
             .unwrap_or(Err(ReplaceError::Stopped))
     }

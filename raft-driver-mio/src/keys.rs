@@ -3,7 +3,7 @@
 use std::fmt;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use raft_net::KEY_LEN;
@@ -19,7 +19,8 @@ const MAX_FILE_LEN: u64 = 16 * 1024;
 ///
 /// A key file is text, one key a line, `ID:KEY`: a decimal id from 0 to 255, a colon, and 32 random
 /// bytes as 64 hexadecimal digits. Blank lines and lines that begin with `#` are skipped. It holds
-/// 1 to [`Keyring::MAX_KEYS`] keys with distinct ids. Only its owner may have access to it (mode 0600 or stricter).
+/// 1 to [`Keyring::MAX_KEYS`] keys with distinct ids. Only its owner may have access to it (mode 0600 or stricter). If root owns it,
+/// its group may read it too (0640), as with a secret that is mounted into a container. Links are followed.
 ///
 /// ```text
 /// # raft key file: ID:KEY, one a line. The first seals, all open.
@@ -42,7 +43,7 @@ impl Keyring {
     ///
     /// # Errors
     ///
-    /// [`KeyError`] if the file cannot be read, if others than its owner have access to it, or if a line is no key.
+    /// [`KeyError`] if the file cannot be read, if its mode lets others in, or if a line is no key.
     pub fn read(path: &Path) -> Result<Keyring, KeyError> {
         Self::read_private(path, 0o077)
     }
@@ -73,11 +74,18 @@ impl Keyring {
             ));
         }
         let mode = metadata.permissions().mode() & 0o7777;
+        let (forbidden, mounted) = match metadata.uid() {
+            0 => (
+                0o037,
+                "a mounted secret needs mode 0440 and a group of this user; else ",
+            ),
+            _ => (forbidden, ""),
+        };
         if mode & forbidden != 0 {
             let name = path.to_string_lossy();
             let here = if name.starts_with('-') { "./" } else { "" };
             return Err(error(format!(
-                "has mode {mode:04o}, which lets others than its owner in; run: chmod 600 {here}{}",
+                "has mode {mode:04o}, which lets others than its owner in; {mounted}run: chmod 600 {here}{}",
                 shlex::try_quote(&name).unwrap_or_default()
             )));
         }

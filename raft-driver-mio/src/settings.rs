@@ -7,7 +7,7 @@ use std::time::Duration;
 use raft_core::{Config, LogPosition, Membership, NodeId, Options, Turn};
 use raft_replica::member::{self, Start};
 
-use crate::address::{Listen, PeerAddress, check_peer};
+use crate::address::{Listen, PeerAddress, check_peer, own_address};
 use crate::error::SettingsError;
 use crate::keys::Keyring;
 
@@ -25,7 +25,8 @@ pub struct Settings {
     pub id: NodeId,
     /// Where the node listens.
     pub listen: Listen,
-    /// The other voters.
+    /// The other voters. The list may include this node, so that all have the same. Its own entry is the address that it tells the
+    /// others, in place of [`listen`](Settings::listen).
     pub peers: Vec<(NodeId, PeerAddress)>,
     /// Whether this node is the whole cluster. It then leads without any vote, so a node of a larger cluster would be a
     /// second leader. Required without peers, an error with peers.
@@ -131,12 +132,11 @@ impl Settings {
             )
             .into());
         }
-        if self.peers.iter().any(|(id, _)| *id == self.id) {
-            return Err(format!(
-                "peer: node {} is this one: --peer (Settings::peers) names the other voters; leave this node out",
-                self.id
-            )
-            .into());
+        if self.peers.len() > self.others().count() + 1 {
+            let id = self.id;
+            return Err(
+                format!("peer: node {id} is named twice: give one address for each").into(),
+            );
         }
         let members = self.members()?;
         let mut options = self.options;
@@ -181,10 +181,10 @@ impl Settings {
     pub(crate) fn of_member(&self, config: Config, listen: SocketAddr) -> member::Settings {
         let mut member = member::Settings::new(&self.cluster, config, self.start());
         // A host that listens on all its addresses does not know the one by which others reach it.
-        member.address = (!listen.ip().is_unspecified()).then(|| listen.to_string());
+        let bound = (!listen.ip().is_unspecified()).then(|| listen.to_string());
+        member.address = own_address(&self.peers, self.id).or(bound);
         member.peers = self
-            .peers
-            .iter()
+            .others()
             .map(|(id, address)| (*id, address.to_string()))
             .collect();
         member.check_address = |text| {
@@ -205,6 +205,10 @@ impl Settings {
             member.limits.log = self.max_log;
         }
         member
+    }
+
+    fn others(&self) -> impl Iterator<Item = &(NodeId, PeerAddress)> {
+        self.peers.iter().filter(|(id, _)| *id != self.id)
     }
 
     fn check_preference(&self, members: &Membership) -> Result<(), SettingsError> {
@@ -233,14 +237,14 @@ impl Settings {
             )
             .into());
         }
-        for (id, address) in &self.peers {
+        for (id, address) in self.others() {
             check_peer(*id, address, listen)?;
         }
         if self.has_log && !self.first_start {
             // The log knows the members.
             return Ok(());
         }
-        let problem = match (self.alone, self.peers.is_empty()) {
+        let problem = match (self.alone, self.others().next().is_none()) {
             (true, true) | (false, false) => return Ok(()),
             (false, true) => {
                 "peer: there is none: name the other voters with --peer (Settings::peers), or insist with --alone \
@@ -260,7 +264,7 @@ impl Settings {
     ///
     /// [`SettingsError::Core`] if a voter is named twice, or if there are too many.
     pub fn members(&self) -> Result<Membership, SettingsError> {
-        let peers = self.peers.iter().map(|(id, _)| *id);
+        let peers = self.others().map(|(id, _)| *id);
         let voters: Vec<NodeId> = peers.chain([self.id]).collect();
         Ok(Membership::new(&voters)?)
     }

@@ -18,6 +18,8 @@ fn key_file(text: &str, mode: u32) -> KeyFile {
     let path = directory.path().join("key");
     fs::write(&path, text).unwrap();
     fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
+    // Files of root have another rule. It fails for all other users.
+    let _ = std::os::unix::fs::chown(&path, Some(1), None);
     KeyFile {
         _directory: directory,
         path,

@@ -13,7 +13,8 @@ use raft_driver_mio::{Member, MemberChange, PeerStatus, Step};
 
 use super::status::status_of_all;
 use super::{Failure, NO, TIMED_OUT, Target};
-use crate::member::options::{Peer, parse_id, parse_peer};
+use crate::member::options::parse_id;
+use crate::member::peers::{Peer, parse_peer};
 
 /// Interval between the steps of a change.
 const REPEAT: Duration = Duration::from_millis(50);

@@ -82,7 +82,7 @@ Environment of CMD: that of this process, and
 Signals:
   TERM, INT         stop CMD, hand over, exit with 0; a second one kills CMD and
                     exits with 128+N
-  HUP               read the keys and the addresses of the peers again
+  HUP               read keys, password, certificate and peers' addresses again
   QUIT, USR1, USR2  pass on to CMD's group (see --forward)
 
 Exit status:

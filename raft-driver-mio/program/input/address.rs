@@ -33,6 +33,9 @@ pub(crate) fn listen_kv(text: &str) -> Result<SocketAddr, String> {
                 .to_owned(),
         );
     }
+    if store.needs_tls {
+        return Err("a member takes TLS from --kv-tls-cert-file: write ADDRESS:PORT".to_owned());
+    }
     listen(&store.address)
 }
 
@@ -41,11 +44,12 @@ fn without_prefix<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
     start.eq_ignore_ascii_case(prefix).then_some(rest)
 }
 
-/// `HOST[:PORT]` or `redis://[[default]:PASSWORD@]HOST[:PORT][/0]`.
+/// `HOST[:PORT]` or `redis[s]://[[default]:PASSWORD@]HOST[:PORT][/0]`.
 pub(crate) struct Store {
     /// `HOST:PORT`.
     pub(crate) address: String,
     pub(crate) password: Option<String>,
+    pub(crate) needs_tls: bool,
 }
 
 impl Store {
@@ -53,9 +57,11 @@ impl Store {
     pub(crate) fn parse(text: &str) -> Result<Store, &'static str> {
         let text = text.trim();
         let (scheme, rest) = text.split_once("://").unwrap_or(("redis", text));
-        if !matches!(&*scheme.to_ascii_lowercase(), "redis" | "valkey") {
-            return Err("the store speaks plain TCP, without TLS: write redis://HOST:PORT");
-        }
+        let needs_tls = match &*scheme.to_ascii_lowercase() {
+            "redis" | "valkey" => false,
+            "rediss" | "valkeys" => true,
+            _ => return Err("write redis://HOST:PORT, or rediss://HOST:PORT for TLS"),
+        };
         let (login, rest) = rest.rsplit_once('@').unwrap_or(("", rest));
         let (user, password) = login.split_once(':').unwrap_or(("", login));
         if !matches!(user, "" | "default") {
@@ -82,6 +88,7 @@ impl Store {
                 false => format!("{host}:{REDIS_PORT}"),
             },
             password: (!password.is_empty()).then(|| password.into_owned()),
+            needs_tls,
         })
     }
 }
@@ -109,13 +116,14 @@ mod tests {
             "",
             "6379",
             ":6379",
-            "rediss://host",
+            "http://host",
             "redis://host/1",
             "redis://host?db=1",
             "redis://u:x@host",
         ] {
             assert!(Store::parse(text).is_err(), "{text}");
         }
+        assert!(listen_kv("rediss://localhost").is_err());
         assert!(listen_kv("redis://:x@localhost").is_err());
         assert_eq!(listen_kv("redis://localhost"), listen("127.0.0.1:6379"));
     }

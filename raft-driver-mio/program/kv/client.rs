@@ -1,23 +1,19 @@
 //! A connection to the store.
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Write};
-use std::net::TcpStream;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use raft_driver_mio::raft_replica::kv::Reply;
 
+use super::socket::Socket;
 use crate::ask::{Failure, NO_ANSWER};
 use crate::input::{address, path};
-use crate::member::{EX_CONFIG, config, options};
-
-/// Longer than a member waits for a leader before it refuses a command.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::member::{EX_CONFIG, config, options, store};
 
 /// The store that a command uses.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Target {
-    /// Address at which any member serves the store, or its URL: redis://HOST:PORT
+    /// Address at which any member serves the store, or its URL: redis://HOST:PORT or rediss://HOST:PORT
     #[arg(long, value_name = "HOST:PORT", env = "RAFT_KV", global = true)]
     kv: Option<String>,
     /// File with the password of the store
@@ -28,7 +24,10 @@ pub(crate) struct Target {
         global = true
     )]
     kv_password_file: Option<PathBuf>,
-    /// Configuration file of the member, which names both
+    /// Use TLS, and trust the certificates in this PEM file
+    #[arg(long, value_name = "FILE", env = "RAFT_KV_TLS_CA_FILE", global = true)]
+    kv_tls_ca_file: Option<PathBuf>,
+    /// Configuration file of the member, which names all these
     #[arg(long, value_name = "FILE", value_parser = path::parser(), env = "RAFT_CONFIG", global = true)]
     config: Option<PathBuf>,
 }
@@ -44,20 +43,19 @@ impl Target {
         let address::Store {
             address,
             password: in_url,
+            needs_tls,
         } = address::Store::parse(&address).map_err(|error| wrong(format!("kv: {error}")))?;
         let password = target.kv_password_file.as_deref();
-        let password = password.map(options::read_password).transpose();
-        let socket = TcpStream::connect(&address).and_then(|socket| {
-            socket.set_nodelay(true)?;
-            socket.set_read_timeout(Some(PATIENCE))?;
-            Ok(socket)
-        });
-        let socket = socket.map_err(|error| {
-            let text = format!("{address}: {error}: does a member run there with this --kv?");
-            Failure(text, NO_ANSWER)
-        });
+        let password = password.map(store::read_password).transpose();
+        if needs_tls && target.kv_tls_ca_file.is_none() {
+            let text = "kv-tls-ca-file: missing: give the certificates that you trust, such as /etc/ssl/certs/ca-certificates.crt";
+            return Err(wrong(text.to_owned()));
+        }
+        let tls = target.kv_tls_ca_file.as_deref().map(crate::tls::client);
+        let socket = Socket::connect(&address, tls.transpose().map_err(wrong)?);
+        let socket = socket.map_err(|error| Failure(format!("{address}: {error}"), NO_ANSWER))?;
         let mut client = Client {
-            socket: BufReader::new(socket?),
+            socket: BufReader::new(socket),
             address,
             unsent: Vec::new(),
         };
@@ -70,7 +68,7 @@ impl Target {
 
 /// A connection to the store of one member.
 pub(super) struct Client {
-    pub(super) socket: BufReader<TcpStream>,
+    pub(super) socket: BufReader<Socket>,
     pub(super) address: String,
     pub(super) unsent: Vec<u8>,
 }

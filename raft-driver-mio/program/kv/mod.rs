@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 mod client;
 mod format;
+mod socket;
 mod watch;
 
 use std::process::ExitCode;

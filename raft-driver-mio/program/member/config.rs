@@ -9,6 +9,8 @@ use clap::{Arg, ArgAction, ArgMatches, Command, FromArgMatches};
 use serde::Deserialize;
 use toml::{Table, Value};
 
+use super::peers::this_host;
+use super::table::{Entry, find};
 use crate::input;
 
 /// The text of each option that a process was given, by name. `None` for an option without a value.
@@ -28,6 +30,8 @@ pub(crate) fn read<A: FromArgMatches>(node: Option<u64>) -> Result<(A, Texts), S
         if command.get_arguments().any(|arg| arg.get_id() == "id") {
             let id = node.or_else(|| given.get_one("id").copied());
             file.select(id, &given).map_err(named)?;
+        } else {
+            file.select_store();
         }
         // After the name of the subcommand.
         arguments.splice(2..2, file.arguments(&command, &given).map_err(named)?);
@@ -73,18 +77,6 @@ struct File {
     node: Vec<Entry>,
     #[serde(flatten)]
     options: Table,
-}
-
-/// One node, in a file for all hosts.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Entry {
-    id: u64,
-    address: String,
-    host: Option<String>,
-    listen: Option<String>,
-    #[serde(default)]
-    witness: bool,
 }
 
 /// The ids of the `[[node]]` table of a file.
@@ -134,10 +126,10 @@ impl File {
                 "{name}: the file has a [[node]] table and is for all hosts: write it there, for each node"
             ));
         }
-        let host = rustix::system::uname();
-        let me = find(&self.node, id, &host.nodename().to_string_lossy())?;
-        let others = self.node.iter().filter(|entry| entry.id != me.id);
-        let peers: Vec<String> = others
+        let me = find(&self.node, id, &this_host())?;
+        let peers: Vec<String> = self
+            .node
+            .iter()
             .map(|entry| format!("{}={}", entry.id, entry.address))
             .collect();
         let id = i64::try_from(me.id).map_err(|error| format!("id: {}: {error}", me.id))?;
@@ -152,7 +144,44 @@ impl File {
         ];
         self.options
             .extend(options.map(|(name, value)| (name.to_owned(), value)));
+        if self.node.iter().any(Entry::names_store) {
+            // With --kv, the file no longer says where this node serves.
+            let is_true = |entry: &&Entry| {
+                entry.id != me.id || entry.kv_address.is_some() || !is_given(given, "kv")
+            };
+            let stores = self.node.iter().filter(is_true).filter_map(|entry| {
+                let store = entry.store(self.common_store(), entry.id == me.id)?;
+                Some(format!("{}={store}", entry.id))
+            });
+            let stores: Vec<String> = stores.collect();
+            self.options.entry("kv-address").or_insert(stores.into());
+        }
+        for (name, own) in [("kv", &me.kv), ("http", &me.http)] {
+            self.options
+                .extend(own.as_deref().map(|own| (name.to_owned(), own.into())));
+        }
         Ok(())
+    }
+
+    /// For a client: the store on this host, or else the first in the table. Any member takes any command.
+    fn select_store(&mut self) {
+        if !self.node.iter().any(Entry::names_store) {
+            return;
+        }
+        let (here, common) = (find(&self.node, None, &this_host()), self.common_store());
+        let own = here.ok().and_then(|entry| entry.store(common, true));
+        let first = || {
+            self.node
+                .iter()
+                .find_map(|entry| entry.store(common, false))
+        };
+        if let Some(store) = own.or_else(first) {
+            self.options.insert("kv".to_owned(), store.into());
+        }
+    }
+
+    fn common_store(&self) -> Option<&str> {
+        self.options.get("kv")?.as_str()
     }
 
     /// The options of the file that `command` has and that are not `given`, as arguments.
@@ -220,56 +249,4 @@ fn is_given(given: &ArgMatches, id: &str) -> bool {
         source,
         Some(ValueSource::CommandLine | ValueSource::EnvVariable)
     )
-}
-
-/// The entry with this id, or else the entry of this host.
-fn find<'a>(nodes: &'a [Entry], id: Option<u64>, host: &str) -> Result<&'a Entry, String> {
-    // A host may be named in full or by its first label.
-    let label = host.split('.').next().unwrap_or(host);
-    let is_here =
-        |name: &String| name.eq_ignore_ascii_case(host) || name.eq_ignore_ascii_case(label);
-    let matching = nodes.iter().filter(|entry| match id {
-        Some(id) => entry.id == id,
-        None => entry.host.as_ref().is_some_and(is_here),
-    });
-    let all: Vec<String> = nodes.iter().map(|entry| entry.id.to_string()).collect();
-    let all = all.join(", ");
-    match (matching.collect::<Vec<_>>().as_slice(), id) {
-        ([entry], _) => Ok(entry),
-        ([], Some(id)) => Err(format!("id: {id} is none of the nodes in the file: {all}")),
-        ([], None) => Err(format!(
-            "id: no node in the file has the host {host}: give --id, or add `host` to one of the nodes {all}"
-        )),
-        (_, Some(id)) => Err(format!("node: two nodes have the id {id}")),
-        (_, None) => Err(format!("node: two nodes have the host {host}")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_node_is_found_by_its_id_or_else_by_its_host() {
-        let text = "[[node]]\nid = 1\naddress = \"a:1\"\nhost = \"alpha\"\n\
-                    [[node]]\nid = 2\naddress = \"b:1\"\nhost = \"beta.example\"\n\
-                    [[node]]\nid = 3\naddress = \"c:1\"\n[[node]]\nid = 3\naddress = \"d:1\"\n";
-        let file: File = toml::from_str(text).expect("a table");
-        let find = |id, host| super::find(&file.node, id, host).map(|entry| entry.id);
-        assert_eq!(find(Some(2), "alpha"), Ok(2));
-        assert_eq!(find(None, "ALPHA.example"), Ok(1));
-        assert_eq!(find(None, "beta.example"), Ok(2));
-        for (id, host, part) in [
-            (
-                Some(4),
-                "alpha",
-                "id: 4 is none of the nodes in the file: 1, 2, 3",
-            ),
-            (None, "beta", "the host beta: give --id"),
-            (Some(3), "alpha", "two nodes have the id 3"),
-        ] {
-            let error = find(id, host).expect_err(part);
-            assert!(error.contains(part), "{error}");
-        }
-    }
 }

@@ -7,11 +7,15 @@ mod keys;
 mod limits;
 mod log;
 pub(crate) mod options;
+pub(crate) mod peers;
 mod reload;
+pub(crate) mod store;
 pub(crate) mod systemd;
+mod table;
 mod variables;
 
 use std::net::TcpListener;
+use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::{Config, ConfigError};
@@ -32,10 +36,10 @@ pub(crate) const EX_CONFIG: u8 = 78;
 /// A running member.
 pub(crate) struct Member {
     pub(crate) handle: Handle,
-    /// Reloads keys and addresses, for SIGHUP.
+    /// Reloads secrets and addresses, for SIGHUP.
     pub(crate) reload: Task,
     /// Serves the key/value store until it is dropped.
-    pub(crate) kv: Option<kv::Server>,
+    pub(crate) kv: Option<Arc<kv::Server>>,
     /// Writes the last lines when it is dropped.
     pub(crate) log: Log,
 }
@@ -85,7 +89,7 @@ pub(crate) fn start(
             1,
         )
     })?;
-    let kv_settings = options.kv_settings()?;
+    let (access, limits) = (options.store.access(options.kv)?, options.limits.limits()?);
     let cluster = settings.cluster.clone();
     let peers = settings.peers.clone();
     let comeback = comeback(&settings);
@@ -97,16 +101,9 @@ pub(crate) fn start(
         _ => refuse(explain(&error), status_of(&error)),
     })?;
     let handle = store.node().clone();
-    let kv = kv
-        .map(|listener| {
-            kv::serve_at_most(
-                listener,
-                store,
-                kv_settings,
-                options.limits.kv_max_connections,
-            )
-        })
-        .transpose();
+    let most = options.limits.kv_max_connections;
+    let serve = |listener| kv::serve_with(listener, store, limits, most, access).map(Arc::new);
+    let kv = kv.map(serve).transpose();
     let kv = kv.map_err(|error| refuse(format!("kv: {error}"), EX_CONFIG))?;
     reload::warn_of_other_members(&handle, &peers);
     if let Some(http) = http {
@@ -114,8 +111,9 @@ pub(crate) fn start(
     }
     systemd::follow(&handle).map_err(thread)?;
     let node = handle.clone();
-    let reload =
-        Task::start("raft-reload", move || reload::reload(&node, &texts)).map_err(thread)?;
+    let server = kv.as_ref().map(Arc::downgrade).unwrap_or_default();
+    let reload = move || reload::reload(&node, &server, &texts);
+    let reload = Task::start("raft-reload", reload).map_err(thread)?;
     Ok(Member {
         handle,
         reload,

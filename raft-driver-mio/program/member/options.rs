@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use raft_core::{NodeId, Options as CoreOptions};
@@ -12,12 +12,12 @@ use raft_driver_mio::{PeerAddress, Settings};
 use super::keys;
 use super::limits::LimitOptions;
 use super::log::Format;
+use super::peers::{self, Peer, parse_peer};
+use super::store::StoreOptions;
 use crate::input::{self, address, path};
 
 /// Without --kv, the log holds little more than the members, so the smallest disk is enough.
 const MAX_LOG: u64 = 16 << 10;
-
-pub(crate) type Peer = (NodeId, PeerAddress);
 
 // An option with a variable of the environment is also a key of the file of --config.
 // No doc comment: clap would take it for the description of the subcommand.
@@ -32,14 +32,16 @@ pub(crate) struct Options {
         default_value = "raft"
     )]
     cluster: String,
-    /// Number of this node, unique in the cluster
+    /// Number of this node, unique in the cluster [default: that of the --peer with this host's name]
     #[arg(long, value_parser = parse_id, env = "RAFT_ID")]
     pub(crate) id: Option<u64>,
-    /// UDP address to listen on. Any address but loopback needs --key-file
+    /// UDP address to listen on. Any address but loopback needs --key-file [default: this node's --peer, if that is no
+    /// host name]
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = address::listen, env = "RAFT_LISTEN")]
     listen: Option<SocketAddr>,
-    /// Number and address of another member. Repeat the option, or separate several members with commas. Needed at the
-    /// very first start. Later the log names the members, and this only replaces their addresses
+    /// Number and address of a member. Repeat the option, or separate several members with commas. The list may include
+    /// this node, so that all have the same. Needed at the very first start. Later the log names the members, and this
+    /// only replaces their addresses
     #[arg(long, value_name = "ID=HOST:PORT", value_parser = |text: &str| input::list(text, parse_peer), env = "RAFT_PEER")]
     peer: Vec<Box<[Peer]>>,
     /// Found a cluster of one node. Never found a larger cluster like this: each node would be a leader
@@ -98,14 +100,8 @@ pub(crate) struct Options {
     /// --kv-password-file
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = address::listen_kv, env = "RAFT_KV")]
     pub(crate) kv: Option<SocketAddr>,
-    /// File with the password for --kv. The connection is not encrypted
-    #[arg(
-        long,
-        value_name = "FILE",
-        env = "RAFT_KV_PASSWORD_FILE",
-        requires = "kv"
-    )]
-    pub(crate) kv_password_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) store: StoreOptions,
     #[command(flatten)]
     pub(crate) limits: LimitOptions,
     /// Record every event of this node in FILE, for raft-sim view. At 256 MiB the file is renamed to FILE.1
@@ -134,11 +130,19 @@ pub(crate) struct Options {
 impl Options {
     /// The settings of the node. Reads the key file.
     pub(crate) fn settings(&self) -> Result<Settings, String> {
-        let id = NodeId(required(self.id, "id")?);
-        let listen = required(self.listen, "listen")?;
+        let peers = self.peer.concat();
+        let id = match self.id {
+            Some(id) => NodeId(id),
+            None => peers::own_id(&peers, &peers::this_host())?,
+        };
+        let listed = peers.iter().find_map(|peer| match peer {
+            (own, PeerAddress::Address(address)) if *own == id => Some(*address),
+            _ => None,
+        });
+        let listen = required(self.listen.or(listed), "listen")?;
         let state_dir = path::expand("state-dir", required(self.state_dir.as_ref(), "state-dir")?)?;
         let mut settings = Settings::new(self.cluster.clone(), id, listen, state_dir);
-        settings.peers = self.peer.concat();
+        settings.peers = peers;
         settings.alone = self.alone;
         settings.first_start = self.init;
         settings.join = self.join;
@@ -160,27 +164,9 @@ impl Options {
             ..CoreOptions::default()
         };
         self.check_addresses()?;
-        self.kv_settings()?;
+        self.store.access(self.kv)?;
+        self.limits.limits()?;
         Ok(settings)
-    }
-
-    /// The settings of the key/value store. Reads the file with the password.
-    pub(crate) fn kv_settings(&self) -> Result<raft_driver_mio::kv::Settings, String> {
-        let file = self.kv_password_file.as_deref();
-        let password = file.map(read_password).transpose()?;
-        if let Some(address) = self.kv
-            && !address.ip().is_loopback()
-            && password.is_none()
-        {
-            return Err(format!(
-                "kv: {address} is not loopback: everybody who can reach it could change the store. Use 127.0.0.1 or \
-                 ::1, or give --kv-password-file"
-            ));
-        }
-        Ok(raft_driver_mio::kv::Settings {
-            password,
-            limits: self.limits.limits()?,
-        })
     }
 
     fn check_addresses(&self) -> Result<(), String> {
@@ -207,18 +193,6 @@ impl Options {
     }
 }
 
-/// Reads the file with the password of the key/value store.
-pub(crate) fn read_password(path: &Path) -> Result<String, String> {
-    let path = path::expand("kv-password-file", path)?;
-    let password = input::file::read(&path);
-    let error = |error| format!("kv-password-file: {}: {error}", path.display());
-    let password = password.map_err(error)?.trim_end().to_owned();
-    if password.is_empty() {
-        return Err("kv-password-file: the file is empty: write a password into it".to_owned());
-    }
-    Ok(password)
-}
-
 pub(crate) fn required<T>(value: Option<T>, name: &str) -> Result<T, String> {
     value.ok_or_else(|| {
         format!("{name}: missing: give --{name}, or `{name}` in the file of --config")
@@ -239,20 +213,4 @@ fn parse_format(text: &str) -> Result<Format, &'static str> {
 pub(crate) fn parse_id(text: &str) -> Result<u64, String> {
     let error = |_| format!("`{text}` is not a node number: write a number such as 2");
     text.trim().parse().map_err(error)
-}
-
-pub(crate) fn parse_peer(text: &str) -> Result<Peer, String> {
-    let peer = text.split_once('=');
-    let Some((id, address)) =
-        peer.and_then(|(id, address)| Some((id.trim().parse().ok()?, address)))
-    else {
-        return Err(format!(
-            "`{text}` is no peer: write ID=HOST:PORT, as in 2=10.0.0.2:7400"
-        ));
-    };
-    let address = address.trim().parse();
-    Ok((
-        NodeId(id),
-        address.map_err(|error| format!("node {id}: {error}"))?,
-    ))
 }

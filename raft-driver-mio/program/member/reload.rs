@@ -1,45 +1,62 @@
-//! SIGHUP: the node reads its keys and the addresses of its peers again while it runs.
+//! SIGHUP: the node reads its secrets and the addresses of its peers again while it runs.
 
 use std::collections::BTreeSet;
+use std::sync::Weak;
 
 use raft_core::{NodeId, Term};
 use raft_driver_mio::Handle;
+use raft_driver_mio::kv::Server;
 use tracing::{error, info, warn};
 
 use super::config::{self, Texts};
-use super::options::{Options, Peer};
+use super::options::Options;
+use super::peers::Peer;
 use super::systemd;
 
 /// Reloads `node`, which was started with `texts`. An error is logged, and changes nothing.
-pub(crate) fn reload(node: &Handle, texts: &Texts) {
+pub(crate) fn reload(node: &Handle, server: &Weak<Server>, texts: &Texts) {
     let id = node.id().0;
-    systemd::reloading(|| match try_reload(node, texts) {
+    systemd::reloading(|| match try_reload(node, server, texts) {
         Ok(()) => info!(event = "reloaded", node = id),
         Err(error) => error!(event = "reload_failed", node = id, error),
     });
 }
 
-fn try_reload(node: &Handle, before: &Texts) -> Result<(), String> {
+fn try_reload(node: &Handle, server: &Weak<Server>, before: &Texts) -> Result<(), String> {
     let (options, now) = config::read::<Options>(None)?;
     for ((name, before), now) in before.iter().zip(now.values()) {
         let same = match name.as_str() {
-            "peer" => true,
-            "key-file" => before.is_some() == now.is_some(),
+            "peer" | "kv-address" => true,
+            "key-file" | "kv-password-file" | "kv-tls-cert-file" | "kv-tls-key-file" => {
+                before.is_some() == now.is_some()
+            }
             _ => before == now,
         };
         if !same {
             let [before, now] = [before, now].map(|text| text.as_deref().unwrap_or("not given"));
             return Err(format!(
-                "{name}: it was {before} and is {now} now: only keys and the addresses of peers can change while a \
-                 node runs. Undo the change, or restart the node"
+                "{name}: it was {before} and is {now} now: only keys, password, certificate and the addresses of peers \
+                 can change while a node runs. Undo the change, or restart the node"
             ));
         }
     }
     let settings = options.settings()?;
+    if settings.id != node.id() {
+        return Err(format!(
+            "peer: the list now gives this host the number {}: undo the change",
+            settings.id
+        ));
+    }
+    let access = options.store.access(options.kv)?;
     // The addresses first: the node may refuse them.
     let replaced = node.replace_addresses(settings.peers.clone());
     replaced.map_err(|error| error.to_string())?;
     warn_of_other_members(node, &settings.peers);
+    if let Some(server) = server.upgrade() {
+        server
+            .replace_access(access)
+            .map_err(|error| error.to_string())?;
+    }
     match settings.keys {
         Some(keys) => node.replace_keys(keys).map_err(|error| error.to_string()),
         None => Ok(()),

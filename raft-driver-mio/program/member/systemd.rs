@@ -4,13 +4,16 @@
 //! Errors are ignored: a node must not stop because the service manager does not listen.
 
 use std::io;
+#[cfg(target_os = "linux")]
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::mpsc::RecvTimeoutError;
 use std::thread;
 use std::time::Duration;
 
 use raft_core::RoleKind;
 use raft_driver_mio::{Handle, Status};
-use sd_notify::{NotifyState, notify};
+use sd_notify::NotifyState;
 
 /// Sends READY now, and STATUS and WATCHDOG from now on.
 ///
@@ -61,6 +64,20 @@ pub(crate) fn reloading(reload: impl FnOnce()) {
 
 pub(crate) fn stopping() {
     let _ = notify(&[NotifyState::Stopping]);
+}
+
+/// `sd_notify::notify` takes an abstract name, which begins with `@`, for a path.
+fn notify(states: &[NotifyState]) -> io::Result<()> {
+    let name = std::env::var_os("NOTIFY_SOCKET").ok_or(io::ErrorKind::NotFound)?;
+    let address = match name.as_encoded_bytes() {
+        #[cfg(target_os = "linux")]
+        [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
+        _ => SocketAddr::from_pathname(&name)?,
+    };
+    let lines: String = states.iter().map(|state| format!("{state}\n")).collect();
+    UnixDatagram::unbound()?
+        .send_to_addr(lines.as_bytes(), &address)
+        .map(drop)
 }
 
 /// The status line of `systemctl status`.

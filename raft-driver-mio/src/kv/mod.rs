@@ -2,10 +2,12 @@
 //!
 //! One thread runs the [`Service`](raft_replica::kv::Service) for all clients. `docs/kv.md` of this crate tells what clients may rely on.
 
+mod access;
 mod host;
 mod sockets;
+mod tls;
 
-use std::io::{self, ErrorKind};
+use std::io;
 use std::net::{SocketAddr, TcpListener as StdTcpListener};
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -14,7 +16,9 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::replicate::Replicated;
 
+pub use access::Access;
 pub use raft_replica::kv::{Limits, Settings, Store};
+pub use rustls;
 
 use sockets::{Signal, Sockets};
 
@@ -37,6 +41,17 @@ impl Server {
     /// The address on which it listens.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Replaces password, certificate and addresses. Open connections keep the old password and certificate.
+    ///
+    /// # Errors
+    ///
+    /// There is no password, and the server listens beyond loopback.
+    pub fn replace_access(&self, access: Access) -> io::Result<()> {
+        access.check(self.address)?;
+        *self.signal.access() = access;
+        Ok(())
     }
 }
 
@@ -74,12 +89,31 @@ pub fn serve_at_most(
     settings: Settings,
     connections: usize,
 ) -> io::Result<Server> {
+    let access = Access {
+        password: settings.password,
+        ..Access::default()
+    };
+    serve_with(listener, store, settings.limits, connections, access)
+}
+
+/// As [`serve_at_most`], also with TLS and the addresses of the members.
+///
+/// # Errors
+///
+/// Those of [`serve`].
+pub fn serve_with(
+    listener: StdTcpListener,
+    store: Replicated<Store>,
+    limits: Limits,
+    connections: usize,
+    access: Access,
+) -> io::Result<Server> {
     let address = listener.local_addr()?;
-    if !address.ip().is_loopback() && settings.password.is_none() {
-        let text = format!("{address} is not loopback: give a password, or listen on loopback");
-        return Err(io::Error::new(ErrorKind::InvalidInput, text));
-    }
+    access.check(address)?;
+    let password = access.password.clone();
+    let settings = Settings { limits, password };
     let sockets = Sockets::new(listener, store, settings, allow_files(connections))?;
+    *sockets.signal.access() = access;
     let signal = Arc::clone(&sockets.signal);
     let thread = std::thread::Builder::new().name("raft-kv".to_owned());
     let thread = thread.spawn(move || sockets.run())?;

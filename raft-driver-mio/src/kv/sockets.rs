@@ -2,18 +2,20 @@
 
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, TcpListener as StdTcpListener};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Wake;
 use std::time::{Duration, Instant, SystemTime};
 
-use mio::net::{TcpListener, TcpStream};
+use mio::net::TcpListener;
 use mio::{Events, Interest, Poll, Token, Waker};
-use raft_replica::kv::{Members, Service, Settings, Store};
+use raft_replica::kv::{Service, Settings, Store};
 use rustix::net::sockopt;
 use tracing::{info, warn};
 
+use super::access::Access;
 use super::host::Member;
+use super::tls::{Failures, Stream};
 use crate::replicate::Replicated;
 
 const LISTENER: Token = Token(0);
@@ -31,19 +33,32 @@ pub(super) struct Sockets {
     address: SocketAddr,
     last_token: Token,
     member: Member,
-    service: Service<Member, TcpStream>,
+    service: Service<Member, Stream>,
+    /// Whether any client has used TLS. Its handshake goes on in a read, also when the socket has new room.
+    has_tls: bool,
+    tls_failures: Arc<Failures>,
     pub(super) signal: Arc<Signal>,
 }
 
-/// Wakes the thread, or ends it.
-#[derive(Debug)]
+/// Wakes the thread, ends it, or gives it new secrets.
 pub(super) struct Signal {
     waker: Waker,
     is_woken: AtomicBool,
     ends: AtomicBool,
+    access: Mutex<Access>,
+}
+
+impl std::fmt::Debug for Signal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Signal").finish_non_exhaustive()
+    }
 }
 
 impl Signal {
+    pub(super) fn access(&self) -> MutexGuard<'_, Access> {
+        self.access.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(super) fn end(&self) {
         self.ends.store(true, Ordering::SeqCst);
         let _ = self.waker.wake();
@@ -74,6 +89,7 @@ impl Sockets {
             waker: Waker::new(poll.registry(), WAKER)?,
             is_woken: false.into(),
             ends: false.into(),
+            access: Mutex::default(),
         });
         Ok(Sockets {
             poll,
@@ -82,6 +98,8 @@ impl Sockets {
             last_token: WAKER,
             member: Member::new(store, Arc::clone(&signal).into()),
             service: Service::new(settings, connections, Duration::ZERO),
+            has_tls: false,
+            tls_failures: Arc::default(),
             signal,
         })
     }
@@ -100,7 +118,10 @@ impl Sockets {
             let mut may_accept = next_refresh <= Instant::now();
             if may_accept {
                 next_refresh = Instant::now() + REFRESH;
-                self.service.set_members(self.members());
+                let status = self.member.store.latest();
+                let members = self.signal.access().members(status, self.address);
+                self.service.set_members(members);
+                self.tls_failures.report();
             }
             for event in &events {
                 match event.token() {
@@ -108,7 +129,8 @@ impl Sockets {
                     WAKER => {}
                     Token(id) => {
                         let has_ended = event.is_read_closed() || event.is_error();
-                        self.service.ready(id, event.is_readable(), has_ended);
+                        let has_input = event.is_readable() || self.has_tls;
+                        self.service.ready(id, has_input, has_ended);
                     }
                 }
             }
@@ -130,31 +152,6 @@ impl Sockets {
         }
     }
 
-    /// The members that this member's clients can reach: only itself on loopback, and otherwise all, on the same port.
-    fn members(&self) -> Members {
-        let status = self.member.store.latest();
-        let mut hosts = vec![self.address.ip()];
-        let mut leader = 0;
-        if !self.address.ip().is_loopback() {
-            for peer in &status.peers {
-                let Some(address) = peer.address else {
-                    continue;
-                };
-                if status.leader == Some(peer.id) {
-                    leader = hosts.len();
-                }
-                hosts.push(address.ip());
-            }
-        }
-        let port = self.address.port();
-        let addresses = hosts.iter().map(|host| (host.to_string(), port));
-        Members {
-            cluster: status.cluster,
-            addresses: addresses.collect(),
-            leader,
-        }
-    }
-
     fn accept(&mut self) -> io::Result<()> {
         let (mut socket, _) = self.listener.accept()?;
         socket.set_nodelay(true)?;
@@ -162,12 +159,17 @@ impl Sockets {
         sockopt::set_socket_keepalive(&socket, true)?;
         sockopt::set_tcp_keepidle(&socket, KEEPALIVE)?;
         let reached = socket.local_addr()?.ip().to_canonical();
-        let reached = self.address.ip().is_unspecified().then_some(reached);
+        let access = self.signal.access();
+        let is_given = access.given(self.member.store.id()).is_some();
+        let reached = (self.address.ip().is_unspecified() && !is_given).then_some(reached);
         self.last_token.0 += 1;
         let both = Interest::READABLE | Interest::WRITABLE;
         self.poll
             .registry()
             .register(&mut socket, self.last_token, both)?;
+        let socket = Stream::new(socket, access.tls.clone(), &self.tls_failures)?;
+        self.has_tls |= access.tls.is_some();
+        self.service.set_password(access.password.as_deref());
         self.service.accept(self.last_token.0, socket, reached);
         Ok(())
     }

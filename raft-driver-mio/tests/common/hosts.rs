@@ -29,25 +29,30 @@ pub(crate) fn raft<A: AsRef<OsStr>>(arguments: impl IntoIterator<Item = A>) -> C
     command
 }
 
-/// Runs a command that ends by itself. Its output must fit into a pipe.
+/// Runs a command that ends by itself.
 pub(crate) fn finish(command: &mut Command) -> Output {
     let child = command
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn();
     let mut process = Process(child.expect("the program runs"));
-    let status = process.wait_for_status();
-    let read = |pipe: Option<&mut dyn Read>| {
-        let mut bytes = Vec::new();
-        let read = pipe.expect("a pipe").read_to_end(&mut bytes);
-        read.expect("its output");
-        bytes
-    };
+    let (stdout, stderr) = (
+        drain(process.0.stdout.take()),
+        drain(process.0.stderr.take()),
+    );
     Output {
-        status,
-        stdout: read(process.0.stdout.as_mut().map(|pipe| pipe as &mut dyn Read)),
-        stderr: read(process.0.stderr.as_mut().map(|pipe| pipe as &mut dyn Read)),
+        status: process.wait_for_status(),
+        stdout: stdout.join().expect("its output"),
+        stderr: stderr.join().expect("its output"),
     }
+}
+
+fn drain(pipe: Option<impl Read + Send + 'static>) -> std::thread::JoinHandle<Vec<u8>> {
+    std::thread::spawn(|| {
+        let mut bytes = Vec::new();
+        pipe.expect("a pipe").read_to_end(&mut bytes).expect("read");
+        bytes
+    })
 }
 
 pub(crate) fn output(arguments: &[&str]) -> Output {

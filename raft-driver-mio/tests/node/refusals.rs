@@ -123,20 +123,21 @@ fn a_misspelt_variable_causes_a_warning() {
 }
 
 #[test]
-fn peer_options_name_exactly_the_other_voters() {
+fn peer_options_name_each_voter_once() {
     let hosts = Hosts::new(3);
     let state = format!("--state-dir={}", hosts.path("1"));
     let rest = ["--id=1", "--listen=127.0.0.1:7402", &state, "--init"];
-    let cases: [(&[&str], &[&str]); 4] = [
+    let cases: [(&[&str], &[&str]); 5] = [
         (&[], &["--peer", "--alone", "without anybody's vote"]),
         (
             &["--alone", "--peer=2=127.0.0.1:7403"],
             &["alone: ", "--peer"],
         ),
         (
-            &["--peer=1=127.0.0.1:7403"],
-            &["node 1", "names the other voters", "leave this node out"],
+            &["--peer=1=127.0.0.1:7403,1=127.0.0.1:7404"],
+            &["node 1 is named twice"],
         ),
+        (&["--peer=1=127.0.0.1:7402"], &["there is none", "--alone"]),
         (
             &["--peer=2=127.0.0.1:7402"],
             &["node 2", "same address", "127.0.0.1:7402"],

@@ -291,6 +291,8 @@ fn a_credential_of_systemd_is_a_key_file() {
     fs::create_dir(&directory).expect("a directory");
     let file = format!("{directory}/billing");
     fs::copy(hosts.path("key"), &file).expect("a file");
+    // Any file of root may be readable by its group. It fails for all other users.
+    let _ = std::os::unix::fs::chown(&file, Some(1), None);
     let command = |key_file: &str, mode| {
         fs::set_permissions(&file, fs::Permissions::from_mode(mode)).expect("a mode");
         let mut command = raft(["node", "--id=1", "--listen", &hosts.address(1), "--init"]);

@@ -1,6 +1,8 @@
 //! The commands of the program `raft`, with real processes on loopback addresses.
 
+mod addresses;
 mod config;
+mod container;
 mod control;
 mod fence;
 mod http;
@@ -11,6 +13,7 @@ mod members;
 mod metrics;
 mod status;
 mod systemd;
+mod tls;
 
 /// For tests that do not mind another election.
 const QUICK: &str = "--election-timeout=200ms";

@@ -76,6 +76,22 @@ fn the_service_manager_gets_ready_status_and_stopping() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn the_socket_may_have_an_abstract_name() {
+    use std::os::linux::net::SocketAddrExt;
+    let hosts = Hosts::steady(1);
+    let name = hosts.path("notify");
+    let address = std::os::unix::net::SocketAddr::from_abstract_name(&name).expect("a name");
+    let socket = UnixDatagram::bind_addr(&address).expect("a socket");
+    socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    let mut command = hosts.member("node", 1, &[]);
+    command.env("NOTIFY_SOCKET", format!("@{name}"));
+    let manager = Manager { hosts, socket };
+    let _node = Node::spawn(command, 1, manager.hosts.path(1));
+    assert_eq!(manager.told(), "READY=1\n");
+}
+
+#[test]
 fn the_watchdog_is_fed_while_the_node_answers() {
     let manager = Manager::new();
     let mut node = manager.start(Some(Duration::from_millis(200)));

@@ -87,6 +87,13 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         self.members = Some(Arc::new(members));
     }
 
+    /// Sets the password for the clients that are accepted from now on.
+    pub fn set_password(&mut self, password: Option<&str>) {
+        if self.settings.password.as_deref() != password {
+            Arc::make_mut(&mut self.settings).password = password.map(str::to_owned);
+        }
+    }
+
     /// Takes a client, or refuses it at the limit. No earlier client had its `id`. If this member listens on all its addresses,
     /// `reached` is the one that the client has used.
     pub fn accept(&mut self, id: usize, mut socket: S, reached: Option<IpAddr>) {

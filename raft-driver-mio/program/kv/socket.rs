@@ -1,0 +1,89 @@
+//! A client's socket, with or without TLS.
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::TcpStream;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection, Stream};
+
+/// Longer than a member waits for a leader before it refuses a command.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A port without TLS may wait for the end of a line, and never answer.
+const HANDSHAKE: Duration = Duration::from_secs(10);
+
+pub(super) struct Socket(TcpStream, Option<ClientConnection>);
+
+impl Socket {
+    pub(super) fn connect(address: &str, tls: Option<Arc<ClientConfig>>) -> Result<Socket, String> {
+        let failed = |error| format!("{error}: does a member run there with this --kv?");
+        let mut socket = TcpStream::connect(address).map_err(failed)?;
+        socket.set_nodelay(true).map_err(failed)?;
+        let session = tls.map(|config| shake_hands(&mut socket, address, config));
+        let session = session.transpose().map_err(explain)?;
+        socket.set_read_timeout(Some(PATIENCE)).map_err(failed)?;
+        Ok(Socket(socket, session))
+    }
+
+    pub(super) fn set_read_timeout(&self, timeout: Option<Duration>) -> io::Result<()> {
+        self.0.set_read_timeout(timeout)
+    }
+}
+
+fn shake_hands(
+    socket: &mut TcpStream,
+    address: &str,
+    config: Arc<ClientConfig>,
+) -> io::Result<ClientConnection> {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let name = match ServerName::try_from(host.to_owned()) {
+        Ok(name @ ServerName::DnsName(_)) => name,
+        // The member's own `kv` may be 0.0.0.0, which leads to loopback.
+        _ => socket.peer_addr()?.ip().into(),
+    };
+    let mut session = ClientConnection::new(config, name).map_err(io::Error::other)?;
+    socket.set_read_timeout(Some(HANDSHAKE))?;
+    while session.is_handshaking() {
+        session.complete_io(socket)?;
+    }
+    Ok(session)
+}
+
+fn explain(error: io::Error) -> String {
+    let remedy = match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        Some(rustls::Error::InvalidCertificate(_)) => {
+            "the member's certificate must name the host of --kv, be signed by one in --kv-tls-ca-file, and not be a CA itself"
+        }
+        _ => "does the member run with --kv-tls-cert-file?",
+    };
+    format!("TLS: {error}: {remedy}")
+}
+
+impl Read for Socket {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let Socket(socket, Some(session)) = self else {
+            return self.0.read(buffer);
+        };
+        let closed = |error: io::Error| match error.kind() {
+            ErrorKind::UnexpectedEof => io::Error::other("the member closed the connection"),
+            _ => error,
+        };
+        Stream::new(session, socket).read(buffer).map_err(closed)
+    }
+}
+
+impl Write for Socket {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            Socket(socket, Some(session)) => Stream::new(session, socket).write(bytes),
+            Socket(socket, None) => socket.write(bytes),
+        }
+    }
+
+    /// Each write sends its bytes, and a read sends any rest first.
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,68 @@
+//! The list of peers, and how a host finds itself in it.
+
+use std::net::IpAddr;
+
+use raft_core::NodeId;
+use raft_driver_mio::PeerAddress;
+
+pub(crate) type Peer = (NodeId, PeerAddress);
+
+pub(super) fn this_host() -> String {
+    rustix::system::uname()
+        .nodename()
+        .to_string_lossy()
+        .into_owned()
+}
+
+/// Whether `HOST:PORT` names this host. Either name may have more labels: the pod `raft-0` is `raft-0.raft:7400`.
+pub(super) fn is_at(address: &str, host: &str) -> bool {
+    let name = address.rsplit_once(':').map_or(address, |(name, _)| name);
+    let mut labels = name.split('.').zip(host.split('.'));
+    name.parse::<IpAddr>().is_err() && labels.all(|(one, other)| one.eq_ignore_ascii_case(other))
+}
+
+/// The id of the only peer that has the name of this host.
+pub(super) fn own_id(peers: &[Peer], host: &str) -> Result<NodeId, String> {
+    let mut here = peers
+        .iter()
+        .filter(|(_, address)| is_at(&address.to_string(), host));
+    match (here.next(), here.next()) {
+        (Some((id, _)), None) => Ok(*id),
+        _ => Err(format!(
+            "id: missing: give --id, or `id` in the file of --config, or exactly one --peer with this host's name, {host}"
+        )),
+    }
+}
+
+pub(crate) fn parse_peer(text: &str) -> Result<Peer, String> {
+    let peer = text.split_once('=');
+    let Some((id, address)) =
+        peer.and_then(|(id, address)| Some((id.trim().parse().ok()?, address)))
+    else {
+        return Err(format!(
+            "`{text}` is no peer: write ID=HOST:PORT, as in 2=10.0.0.2:7400"
+        ));
+    };
+    let address = address.trim().parse();
+    Ok((
+        NodeId(id),
+        address.map_err(|error| format!("node {id}: {error}"))?,
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_finds_itself_by_its_name() {
+        let list = "0=raft-1.raft:1 1=raft-10.raft:1 2=db.east:1 3=db.west:1 4=10.0.0.1:1 5=b:1";
+        let peers = crate::input::list(list, parse_peer).expect("a list");
+        let find = |host| own_id(&peers, host).ok().map(|id| id.0);
+        assert_eq!(
+            ["raft-1", "RAFT-10", "db.west", "b.example"].map(find),
+            [0, 1, 3, 5].map(Some)
+        );
+        assert_eq!(["raft", "db", "10", ""].map(find), [None; 4]);
+    }
+}

@@ -1,0 +1,104 @@
+//! The options for the clients of a member's key/value store.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use raft_driver_mio::kv::Access;
+
+use super::peers::{Peer, parse_peer};
+use crate::input::{self, path};
+
+// No doc comment: clap would take it for the description of the subcommand.
+#[derive(Clone, Debug, clap::Args)]
+// In a file for all hosts, some nodes may serve no store.
+#[command(group = clap::ArgGroup::new("served").args(["kv", "config"]).multiple(true))]
+pub(crate) struct StoreOptions {
+    /// File with the password for --kv
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "RAFT_KV_PASSWORD_FILE",
+        requires = "served"
+    )]
+    kv_password_file: Option<PathBuf>,
+    /// PEM file with the certificate for --kv, and then its chain. With it, clients need TLS 1.3. Without it, their
+    /// connections are not encrypted
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "RAFT_KV_TLS_CERT_FILE",
+        requires = "served"
+    )]
+    kv_tls_cert_file: Option<PathBuf>,
+    /// PEM file with the private key of that certificate
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "RAFT_KV_TLS_KEY_FILE",
+        requires = "served"
+    )]
+    kv_tls_key_file: Option<PathBuf>,
+    /// Where clients reach the store of each member, for answers to SENTINEL. Needed if ports differ or are translated
+    #[arg(long, value_name = "ID=HOST:PORT", value_parser = |text: &str| input::list(text, parse_peer), env = "RAFT_KV_ADDRESS")]
+    kv_address: Vec<Box<[Peer]>>,
+}
+
+impl StoreOptions {
+    /// Reads the password and the certificate, if the member serves a store.
+    pub(crate) fn access(&self, listen: Option<SocketAddr>) -> Result<Access, String> {
+        let mut access = Access::default();
+        let Some(listen) = listen else {
+            return Ok(access);
+        };
+        let password = self.kv_password_file.as_deref();
+        access.password = password.map(read_password).transpose()?;
+        if !listen.ip().is_loopback() && access.password.is_none() {
+            return Err(format!(
+                "kv: {listen} is not loopback: everybody who can reach it could change the store. Use 127.0.0.1 or \
+                 ::1, or give --kv-password-file"
+            ));
+        }
+        access.tls = match (&self.kv_tls_cert_file, &self.kv_tls_key_file) {
+            (Some(chain), Some(key)) => Some(crate::tls::server(chain, key)?),
+            (None, None) => None,
+            _ => {
+                return Err(
+                    "kv: TLS needs both --kv-tls-cert-file and --kv-tls-key-file".to_owned(),
+                );
+            }
+        };
+        for (id, address) in self.kv_address.concat() {
+            if access.addresses.insert(id, address).is_some() {
+                return Err(format!(
+                    "kv-address: node {id} is named twice: give one address for each"
+                ));
+            }
+        }
+        Ok(access)
+    }
+
+    /// Whether only a service of systemd can read one of the files.
+    pub(crate) fn needs_service(&self) -> bool {
+        let files = [
+            &self.kv_password_file,
+            &self.kv_tls_cert_file,
+            &self.kv_tls_key_file,
+        ];
+        files
+            .into_iter()
+            .flatten()
+            .any(|file| path::needs_service(file))
+    }
+}
+
+/// Reads the file with the password of the key/value store.
+pub(crate) fn read_password(path: &Path) -> Result<String, String> {
+    let path = path::expand("kv-password-file", path)?;
+    let password = input::file::read(&path);
+    let error = |error| format!("kv-password-file: {}: {error}", path.display());
+    let password = password.map_err(error)?.trim_end().to_owned();
+    if password.is_empty() {
+        return Err("kv-password-file: the file is empty: write a password into it".to_owned());
+    }
+    Ok(password)
+}

@@ -1,0 +1,124 @@
+//! A client's socket, with or without TLS. The service sees no difference.
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::sync::{Arc, Mutex};
+
+use mio::net::TcpStream;
+use rustls::{Error, InvalidMessage, ServerConfig, ServerConnection};
+use tracing::warn;
+
+/// The connections that broke the rules of TLS since the last report, and the latest reason.
+#[derive(Default)]
+pub(super) struct Failures(Mutex<Option<(u64, Error)>>);
+
+impl Failures {
+    pub(super) fn report(&self) {
+        if let Some((clients, error)) = self.0.lock().ok().and_then(|mut it| it.take()) {
+            let remedy = "clients need TLS 1.3, and must trust the certificate";
+            warn!(event = "kv_tls_failed", clients, %error, remedy);
+        }
+    }
+}
+
+pub(super) struct Stream(TcpStream, Option<Box<Tls>>);
+
+struct Tls {
+    session: ServerConnection,
+    /// The service never flushes. So encrypted bytes count as written only when the socket has them all; until then the service
+    /// offers them again.
+    encrypted: usize,
+    failures: Arc<Failures>,
+}
+
+impl Stream {
+    pub(super) fn new(
+        socket: TcpStream,
+        config: Option<Arc<ServerConfig>>,
+        failures: &Arc<Failures>,
+    ) -> io::Result<Stream> {
+        let session = config.map(ServerConnection::new).transpose();
+        let tls = session.map_err(io::Error::other)?.map(|session| Tls {
+            session,
+            encrypted: 0,
+            failures: Arc::clone(failures),
+        });
+        Ok(Stream(socket, tls.map(Box::new)))
+    }
+}
+
+impl Tls {
+    fn send(&mut self, socket: &mut TcpStream) -> io::Result<()> {
+        while self.session.wants_write() && self.session.write_tls(socket)? > 0 {}
+        Ok(())
+    }
+
+    fn read(&mut self, socket: &mut TcpStream, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            match self.session.reader().read(buffer) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+                // Many clients just close. A command that is cut off does not run.
+                read => return read.or(Ok(0)),
+            }
+            // For the handshake. A full socket must not stop the input.
+            let _ = self.send(socket);
+            self.session.read_tls(socket)?;
+            if let Err(error) = self.session.process_new_packets() {
+                if error == InvalidMessage::InvalidContentType.into() {
+                    let _ = socket.write(b"-ERR this port needs TLS: use rediss://\r\n");
+                }
+                if let Ok(mut failures) = self.failures.0.lock() {
+                    *failures = Some((failures.as_ref().map_or(1, |it| it.0 + 1), error));
+                }
+                return Err(ErrorKind::InvalidData.into());
+            }
+        }
+    }
+}
+
+impl Read for Stream {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let Stream(socket, Some(tls)) = self else {
+            return self.0.read(buffer);
+        };
+        // The service takes a short read to mean that no input is left.
+        let mut length = 0;
+        while length < buffer.len() {
+            match tls.read(socket, &mut buffer[length..]) {
+                Ok(0) => break,
+                Ok(more) => length += more,
+                Err(error) if length > 0 && error.kind() == ErrorKind::WouldBlock => break,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(length)
+    }
+}
+
+impl Write for Stream {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let Stream(socket, Some(tls)) = self else {
+            return self.0.write(bytes);
+        };
+        if tls.encrypted == 0 {
+            // It takes 64 KiB at most.
+            tls.encrypted = tls.session.writer().write(bytes)?;
+        }
+        tls.send(socket)?;
+        let written = tls.encrypted.min(bytes.len());
+        tls.encrypted -= written;
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        if let Stream(socket, Some(tls)) = self {
+            tls.session.send_close_notify();
+            let _ = tls.send(socket);
+        }
+    }
+}

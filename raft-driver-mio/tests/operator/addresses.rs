@@ -1,0 +1,118 @@
+//! One list of peers for all, and the addresses that clients are told.
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+use rustix::process::Signal;
+
+use crate::common::hosts::{Hosts, Node, leader, raft, said};
+use crate::common::wait_until;
+
+fn start(hosts: &Hosts, id: u64, more: &[&str]) -> Node {
+    fs::write(hosts.path(format!("password{id}")), "secret").expect("a file");
+    let mut command = hosts.command(id, &["node", "--init", hosts.election_timeout]);
+    command.arg(format!("--id={id}")).args(more);
+    command.args(["--kv-password-file", &hosts.path(format!("password{id}"))]);
+    Node::spawn(command, id, hosts.path(id))
+}
+
+/// The address at which a node serves the store.
+fn store(node: &Node) -> String {
+    let line = node.line(&["kv_ready"]);
+    let (_, listen) = line.split_once("listen=").expect("an address");
+    listen.trim().replace("0.0.0.0", "127.0.0.1")
+}
+
+/// The addresses in an answer to `SENTINEL`.
+fn sentinel(store: &str, question: &str) -> Vec<String> {
+    let (mut socket, mut text) = (TcpStream::connect(store).expect("a store"), String::new());
+    let commands = format!("AUTH secret\r\nSENTINEL {question} raft\r\nQUIT\r\n");
+    socket.write_all(commands.as_bytes()).expect("sent");
+    socket.read_to_string(&mut text).expect("an answer");
+    let words: Vec<_> = text.lines().filter(|line| !line.starts_with('$')).collect();
+    let facts = words.windows(4).filter(|words| words[0] == "ip");
+    facts
+        .map(|words| format!("{}:{}", words[1], words[3]))
+        .collect()
+}
+
+#[test]
+fn all_nodes_take_the_same_list_of_peers() {
+    let hosts = Hosts::new(3);
+    let [one, two] = [1, 2].map(|id| hosts.address(id));
+    let three = hosts.address(3).replace(":7400", ":7401");
+    let peers = format!("--peer=1={one},2={two},3={three}");
+    let nodes = [1, 2, 3].map(|id| start(&hosts, id, &[&peers, "--kv=0.0.0.0:0"]));
+    leader(&nodes);
+    for node in &nodes {
+        node.signal(Signal::HUP);
+        node.line(&["event=reloaded"]);
+        let status = node.status().expect("a status");
+        assert_eq!((status.voters, status.peers.len()), (3, 2));
+    }
+    // Node 3 has another UDP port, so the port of its store cannot be inferred.
+    let own = store(&nodes[0]);
+    let alike = two.replace(":7400", &own["127.0.0.1".len()..]);
+    wait_until("two stores", || {
+        sentinel(&own, "SENTINELS") == [&*own, &alike]
+    });
+}
+
+#[test]
+fn a_node_tells_the_others_its_own_entry() {
+    let hosts = Hosts::new(1);
+    let kv = format!("--kv={}", hosts.address(1));
+    let node = hosts.start(1, &["--peer=1=one.invalid:7", &kv, super::QUICK]);
+    node.line(&["kv_ready"]);
+    assert_eq!(said(&mut raft(["kv", "set", "a", "1", &kv])).0, Some(0));
+    wait_until("the name is in the log", || {
+        let files = fs::read_dir(hosts.path("1/log")).expect("a log").flatten();
+        let mut contents = files.filter_map(|file| fs::read(file.path()).ok());
+        contents.any(|bytes| bytes.windows(13).any(|it| it == b"one.invalid:7"))
+    });
+}
+
+#[test]
+fn each_node_of_a_file_has_its_own_store_and_http() {
+    let hosts = Hosts::new(3);
+    let at = |id, port: u64| {
+        hosts
+            .address(id)
+            .replace(":7400", &format!(":{}", port + id))
+    };
+    let entry = |id| {
+        format!(
+            "[[node]]\nid = {id}\naddress = {:?}\nhttp = {:?}\n",
+            hosts.address(id),
+            at(id, 7500)
+        )
+    };
+    let (file, one) = (hosts.path("cluster.toml"), at(1, 7600));
+    let text = [
+        entry(1) + &format!("kv = {one:?}\nwitness = true\n"),
+        entry(2) + "kv = '0.0.0.0:0'\nkv-address = 'two.invalid:2'\n",
+        entry(3) + "witness = true\n",
+    ];
+    fs::write(&file, text.concat()).expect("a file");
+    let nodes = [1, 2, 3].map(|id| start(&hosts, id, &["--config", &file]));
+    assert_eq!(leader(&nodes), 2);
+    for id in 1..=3 {
+        TcpStream::connect(at(id, 7500)).expect("HTTP");
+    }
+    for store in nodes[..2].iter().map(store) {
+        wait_until("the leader", || {
+            sentinel(&store, "MASTER") == ["two.invalid:2"]
+        });
+    }
+    assert_eq!(sentinel(&one, "SENTINELS"), [&*one, "two.invalid:2"]);
+    let mut set = raft(["kv", "set", "a", "1", "--config", &file]);
+    let (status, _, error) = said(set.args(["--kv-password-file", &hosts.path("password1")]));
+    assert_eq!(status, Some(0), "{error}");
+
+    fs::write(&file, text.concat().replace("two.", "new.")).expect("a file");
+    nodes[0].signal(Signal::HUP);
+    wait_until("the new name", || {
+        sentinel(&one, "MASTER") == ["new.invalid:2"]
+    });
+}
