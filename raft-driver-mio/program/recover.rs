@@ -13,7 +13,7 @@ use crate::member;
 ///
 /// While a majority can come back, repair that instead. Run this on one stopped node only: of several survivors, on the
 /// one whose last entry has the highest term, and then the highest number. It removes all other members. Then start the
-/// node, and let others join it under new numbers (see raft add).
+/// node, and the others with --auto and empty state directories (or see raft add).
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
@@ -44,7 +44,9 @@ fn go_on(args: &Args) -> Result<u8, Failure> {
     });
     match recovered {
         Ok(true) => {
-            crate::output::print("done: start the node, and then add others with raft add\n");
+            crate::output::print(
+                "done: start the node, and then the others with --auto and empty state directories, or add others with raft add\n",
+            );
             Ok(0)
         }
         Ok(false) => Err(Failure("nothing has changed".to_owned(), NO)),
@@ -70,7 +72,7 @@ fn describe(survivor: &Survivor) -> String {
 This is node {id} of {cluster}. Its log ends with entry {} of term {}.
 Later entries that only other members have will be lost.
 These members will be removed: {others}
-They must never run again with their state: they could still elect a leader.
+Stop them if you can: until they reach this node, they could still elect a leader.
 ",
         last.index, last.term
     )

@@ -33,10 +33,16 @@ pub struct Settings {
     pub alone: bool,
     /// The directory of the durable state and the control socket.
     pub state_dir: PathBuf,
+    /// Whether the node finds out by itself how to start, the same at every start and on every host. It restarts from its state, founds
+    /// the cluster if all [`peers`](Settings::peers) are new too, or takes its old place with a new disk if its state is lost. List all
+    /// members as peers. Only for [`replicate`](crate::replicate), in place of [`first_start`](Settings::first_start) and
+    /// [`join`](Settings::join), which count first.
+    #[cfg(feature = "replication")]
+    pub auto: bool,
     /// Whether this is the very first start of the node, which creates its state. Any later start needs that state: a
     /// node that lost it could vote twice in a term, and needs a new id.
     pub first_start: bool,
-    /// Whether this is the very first start of a node that joins a running cluster, in place of
+    /// Whether this node joins a running cluster, or has joined it, in place of
     /// [`first_start`](Settings::first_start). Only for [`replicate`](crate::replicate). The node learns the members from the
     /// others, and votes as soon as it was [added](crate::Handle::change_members).
     #[cfg(feature = "replication")]
@@ -98,6 +104,8 @@ impl Settings {
             peers: Vec::new(),
             alone: false,
             state_dir: state_dir.into(),
+            #[cfg(feature = "replication")]
+            auto: false,
             first_start: false,
             #[cfg(feature = "replication")]
             join: false,
@@ -173,6 +181,8 @@ impl Settings {
                 replace_voters: true,
                 ..
             } => Start::ReplaceVoters,
+            #[cfg(feature = "replication")]
+            Settings { auto: true, .. } => Start::Auto,
             _ => Start::Restart,
         }
     }
@@ -240,7 +250,7 @@ impl Settings {
         for (id, address) in self.others() {
             check_peer(*id, address, listen)?;
         }
-        if self.has_log && !self.first_start {
+        if self.has_log && !self.first_start && self.start() != Start::Auto {
             // The log knows the members.
             return Ok(());
         }

@@ -120,7 +120,7 @@ impl Drop for Ending {
 
 /// An error about the lock tells more than one about the port. But a port in use must not leave a new directory.
 fn lock_and_bind(settings: &Settings) -> Result<(Arc<StateDir>, UdpSocket), StartError> {
-    if matches!(settings.start(), Start::Found | Start::Join) {
+    if matches!(settings.start(), Start::Auto | Start::Found | Start::Join) {
         let socket = bind(&settings.listen)?;
         return Ok((
             StateDir::create(&settings.state_dir).map_err(StartError::Store)?,

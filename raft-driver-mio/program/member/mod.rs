@@ -136,7 +136,8 @@ fn comeback(settings: &Settings) -> String {
     let state_dir = quoted(&settings.state_dir.to_string_lossy());
     format!(
         "run `raft replace {old} {new}={address} --state-dir {state_dir}` on another host, and start this one with --id \
-         {new}, --join and an empty --state-dir. If {new} is taken, the command names another number"
+         {new}, --join and an empty --state-dir. If {new} is taken, the command names another number. \
+         Or start this node with --auto and all members as --peer: it then takes its place again by itself"
     )
 }
 
@@ -189,6 +190,7 @@ pub(crate) fn status_of(error: &StartError) -> u8 {
         | StartError::Store(
             StoreError::Exists { .. }
             | StoreError::Version { .. }
+            | StoreError::Retired(_)
             | StoreError::OtherCluster { .. }
             | StoreError::OtherNode { .. }
             | StoreError::ClusterName { .. },

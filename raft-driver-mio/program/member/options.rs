@@ -50,11 +50,15 @@ pub(crate) struct Options {
     /// Directory of the state and the control socket of this node
     #[arg(long, value_name = "DIR", env = "RAFT_STATE_DIR")]
     pub(crate) state_dir: Option<PathBuf>,
-    /// Found the cluster, together with each --peer. Only for the very first start of this node: a node that lost its
+    /// Found the cluster, restart, or take this node's place again after its state was lost: the same at every start. List
+    /// all members with --peer
+    #[arg(long, env = "RAFT_AUTO")]
+    auto: bool,
+    /// Found the cluster without --auto, together with each --peer. Only for the very first start of this node: a node that lost its
     /// state needs a new --id
     #[arg(long)]
     init: bool,
-    /// Join a running cluster in place of --init, at the very first start of this node. Name its members with --peer, and
+    /// Join a running cluster in place of --init. It may stay for later starts. Name its members with --peer, and
     /// add this node with raft add on one of them
     #[arg(long, conflicts_with = "init")]
     join: bool,
@@ -146,6 +150,7 @@ impl Options {
         settings.alone = self.alone;
         settings.first_start = self.init;
         settings.join = self.join;
+        settings.auto = self.auto;
         if self.kv.is_none() {
             settings.max_log = MAX_LOG;
         }

@@ -123,7 +123,7 @@ where
     let path = backup.as_ref();
     let file = backup::open(path, |image| Replica::<S>::check_image(image));
     let mut file = file.map_err(|error| StartError::Backup(path.to_owned(), error))?;
-    settings.first_start = !settings.join;
+    settings.first_start = !settings.join && !settings.auto;
     start(settings, state, Some(&mut file))
 }
 

@@ -69,6 +69,15 @@ pub enum StoreError {
     /// The node joins with the id of a voter. The voter's entries and votes may be what a majority rests on.
     #[error("{0}: node {1} is a voter of this cluster, and has lost its state; {REPLACE}")]
     LostVoter(PathBuf, NodeId),
+    /// The directory of this node must not vote again, for this reason.
+    #[error("{0}: node {1} cannot go on with this directory: {2}; {REPLACE}")]
+    Unfit(PathBuf, NodeId, &'static str),
+    /// The cluster was recovered on another host.
+    #[error(
+        "{0}: the cluster was recovered without this node, whose files may hold writes that the cluster lacks; move the \
+             directory away, and start the node with an empty one"
+    )]
+    Retired(PathBuf),
     /// The state file has this version, which this program does not know.
     #[error(
         "{0}: the state has version {1}, which this program does not read; use the program that wrote it, or a \
@@ -106,6 +115,12 @@ pub enum StoreError {
 }
 
 impl StoreError {
+    /// The text without the remedy.
+    pub(crate) fn cause(&self) -> String {
+        let text = self.to_string();
+        text.split("; ").next().unwrap_or_default().to_owned()
+    }
+
     pub(crate) fn io(action: &'static str, path: &Path) -> impl Fn(io::Error) -> StoreError {
         move |source| StoreError::Io(path.to_owned(), action, source)
     }
@@ -135,6 +150,7 @@ impl StoreError {
                 | Self::NoLog(_)
                 | Self::SnapshotDamaged(..)
                 | Self::LostVoter(..)
+                | Self::Unfit(..)
                 | Self::ImplausibleTerm(..)
         )
     }

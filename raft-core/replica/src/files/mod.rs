@@ -2,10 +2,11 @@
 //!
 //! | name | content |
 //! |---|---|
-//! | `state` | the term and the vote ([`StateFile`]) |
+//! | `state` | the term, the vote, and the identities of the disk and its cluster ([`StateFile`]) |
 //! | `founding` | the state with which the cluster began |
 //! | `log/` | the segments of the [log](crate::log) |
 //! | `snapshots/` | a file for each snapshot |
+//! | `aside/` | files that were damaged or replaced. No member reads or deletes them |
 //!
 //! The host supplies the file calls as a [`Dir`]. The crate `raft-files` has those of Unix.
 
@@ -13,8 +14,10 @@ mod dir;
 mod error;
 pub(crate) mod founding;
 mod identity;
+pub(crate) mod renewal;
 pub(crate) mod segments;
 pub(crate) mod snapshots;
+pub(crate) mod standing;
 mod state_file;
 mod state_format;
 #[cfg(test)]

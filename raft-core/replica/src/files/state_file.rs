@@ -8,9 +8,10 @@ use raft_core::{HardState, LogPosition, NodeId, Term};
 use super::dir::{Dir, read_part};
 use super::error::{MAX_CLUSTER, MAX_TERM, StoreError};
 use super::identity::Identity;
+use super::standing::Standing;
 use super::state_format::{self, Contents};
 
-const NAME: &str = "state";
+pub(super) const NAME: &str = "state";
 /// Earlier releases had random letters in place of `new`.
 const TEMPORARY: &str = ".state-new.tmp";
 /// New voters may know fewer terms than the replaced ones. A term that is higher by this much was never reached before,
@@ -28,9 +29,37 @@ pub struct StateFile {
     pub(crate) voters: Option<Vec<NodeId>>,
     /// An entry that the log has on disk. A log that ends before it was replaced by an old copy.
     pub(crate) last_log: LogPosition,
+    /// `None` without a log, and before version 4.
+    standing: Option<Standing>,
+    has_changed: bool,
 }
 
 impl StateFile {
+    /// A state that replaces any file at its first write.
+    pub(crate) fn new(dir: Arc<dyn Dir>, identity: Identity) -> StateFile {
+        StateFile {
+            dir,
+            identity,
+            state: HardState::first_boot(),
+            voters: None,
+            last_log: LogPosition::default(),
+            standing: None,
+            has_changed: false,
+        }
+    }
+
+    pub(crate) fn path(&self) -> std::path::PathBuf {
+        self.dir.path(NAME)
+    }
+
+    pub(crate) fn standing(&self) -> Option<&Standing> {
+        self.standing.as_ref()
+    }
+
+    pub(crate) fn set_standing(&mut self, standing: Standing) {
+        (self.standing, self.has_changed) = (Some(standing), true);
+    }
+
     /// The state of a node that never ran.
     ///
     /// # Errors
@@ -40,13 +69,7 @@ impl StateFile {
         StateFile::check_name(&identity)?;
         match read(&*dir) {
             Ok(_) => Err(StoreError::Exists(dir.path(NAME))),
-            Err(StoreError::Absent(_)) => Ok(StateFile {
-                dir,
-                identity,
-                state: HardState::first_boot(),
-                voters: None,
-                last_log: LogPosition::default(),
-            }),
+            Err(StoreError::Absent(_)) => Ok(StateFile::new(dir, identity)),
             Err(error) => Err(error),
         }
     }
@@ -94,6 +117,7 @@ impl StateFile {
             state,
             voters,
             last_log,
+            standing,
         } = state_format::decode(&dir.path(NAME), &read(&*dir)?, &identity)?;
         Ok(StateFile {
             dir,
@@ -101,6 +125,8 @@ impl StateFile {
             state,
             voters,
             last_log,
+            standing,
+            has_changed: false,
         })
     }
 
@@ -158,7 +184,7 @@ impl StateFile {
                 let _ = self.dir.remove(&name);
             }
         }
-        if !self.has_same_voters() {
+        if self.has_changed || !self.has_same_voters() {
             return self.persist(&self.state());
         }
         // The file may have been copied here, or the last writer was killed before it synced the name.
@@ -175,7 +201,7 @@ impl StateFile {
     /// [`StoreError::Io`]. Stable storage then holds the old or the new state.
     pub fn persist(&mut self, state: &HardState) -> Result<(), StoreError> {
         self.state = *state;
-        let bytes = state_format::encode(&self.identity, state, self.last_log);
+        let bytes = state_format::encode(&self.identity, state, self.last_log, self.standing());
         self.replace(&bytes).map_err(|error| {
             let _ = self.dir.remove(TEMPORARY);
             StoreError::Io(self.dir.path(NAME), "write", error)

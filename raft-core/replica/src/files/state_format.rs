@@ -5,7 +5,7 @@
 //! | bytes | content |
 //! |---|---|
 //! | 8 | `raftstat` |
-//! | 4 | version: 3 |
+//! | 4 | version: 4, or 3 for a node without a log |
 //! | 4 | length of the file |
 //! | 2 | length of the cluster's name |
 //! | … | the cluster's name, UTF-8 |
@@ -17,6 +17,7 @@
 //! | 2 | number of voters; version 1 ends before this field |
 //! | 8 each | the voters, ascending |
 //! | 8 + 8 | term and index of an entry that the log had on disk; version 2 ends before it |
+//! | … | the `Standing` of the disk, in postcard; version 3 ends before it |
 //! | 4 | CRC-32 (IEEE) of all preceding bytes |
 //!
 //! Every version begins with the first three fields and ends with the checksum. So a reader can tell a newer file from
@@ -29,17 +30,30 @@ use raft_core::{HardState, LogIndex, LogPosition, NodeId, Term};
 
 use super::error::{MAX_TERM, StoreError};
 use super::identity::Identity;
+use super::standing::Standing;
 
 /// The longest file that is read, in bytes.
 pub(super) const MAX_LEN: usize = 1 << 20;
 
 const MAGIC: &[u8; 8] = b"raftstat";
-const VERSION: u32 = 3;
+const VERSION: u32 = 4;
 const PREFIX: usize = 8 + 4 + 4;
 const CHECKSUM: usize = 4;
 
 /// A state file. The cluster's name has at most [`MAX_CLUSTER`](super::error::MAX_CLUSTER) bytes.
-pub(super) fn encode(identity: &Identity, state: &HardState, last_log: LogPosition) -> Vec<u8> {
+pub(super) fn encode(
+    identity: &Identity,
+    state: &HardState,
+    last_log: LogPosition,
+    standing: Option<&Standing>,
+) -> Vec<u8> {
+    // Only a sequence without a length cannot be written, and there is none.
+    let (version, standing) = standing.map_or((3, Vec::new()), |it| {
+        (
+            VERSION,
+            postcard::to_extend(it, Vec::new()).unwrap_or_default(),
+        )
+    });
     let Identity {
         cluster,
         id,
@@ -48,8 +62,19 @@ pub(super) fn encode(identity: &Identity, state: &HardState, last_log: LogPositi
     let voters: Vec<NodeId> = members.voters().collect();
     let mut file = Vec::with_capacity(1024);
     file.extend_from_slice(MAGIC);
-    file.extend_from_slice(&VERSION.to_le_bytes());
-    let length = PREFIX + 2 + cluster.len() + 8 + 8 + 9 + 12 + 2 + 8 * voters.len() + 16 + CHECKSUM;
+    file.extend_from_slice(&version.to_le_bytes());
+    let length = PREFIX
+        + 2
+        + cluster.len()
+        + 8
+        + 8
+        + 9
+        + 12
+        + 2
+        + 8 * voters.len()
+        + 16
+        + standing.len()
+        + CHECKSUM;
     file.extend_from_slice(&(length as u32).to_le_bytes());
     file.extend_from_slice(&(cluster.len() as u16).to_le_bytes());
     file.extend_from_slice(cluster.as_bytes());
@@ -66,6 +91,7 @@ pub(super) fn encode(identity: &Identity, state: &HardState, last_log: LogPositi
     }
     file.extend_from_slice(&last_log.term.0.to_le_bytes());
     file.extend_from_slice(&last_log.index.0.to_le_bytes());
+    file.extend_from_slice(&standing);
     let checksum = crc32fast::hash(&file);
     file.extend_from_slice(&checksum.to_le_bytes());
     file
@@ -77,6 +103,7 @@ pub(super) struct Contents {
     /// `None` in version 1.
     pub(super) voters: Option<Vec<NodeId>>,
     pub(super) last_log: LogPosition,
+    pub(super) standing: Option<Standing>,
 }
 
 /// Reads a state file, which must be whole, of a known version, and of this cluster and node.
@@ -168,6 +195,11 @@ fn read_fields<'a>(fields: &mut Fields<'a>, version: u32) -> Option<(&'a [u8], N
             index: LogIndex(fields.u64()?),
         },
     };
+    let mut standing = None;
+    if version >= 4 {
+        let (read, rest) = postcard::take_from_bytes(fields.0).ok()?;
+        (standing, fields.0) = (Some(read), rest);
+    }
     let state = HardState {
         current_term,
         voted_for,
@@ -178,6 +210,7 @@ fn read_fields<'a>(fields: &mut Fields<'a>, version: u32) -> Option<(&'a [u8], N
         state,
         voters,
         last_log,
+        standing,
     };
     complete.then_some((cluster, node, contents))
 }

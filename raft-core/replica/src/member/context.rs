@@ -11,6 +11,8 @@ use raft_core::{
 };
 use rand_core::Rng;
 
+use super::gate::Gate;
+use super::hello::Hellos;
 use super::io::{Notice, Output};
 use super::job::{Job, Task};
 use super::packet::Packet;
@@ -19,11 +21,15 @@ use super::settings::Settings;
 /// The contents of entries. Raft's own entries have none.
 pub(super) type Contents = Vec<Option<Bytes>>;
 
+pub(super) type Core = Node<Box<dyn Rng + Send>, Duration, Contents>;
+
 pub(super) struct Context {
     pub(super) id: NodeId,
     pub(super) settings: Settings,
-    pub(super) node: Node<Box<dyn Rng + Send>, Duration, Contents>,
+    pub(super) node: Core,
     pub(super) now: Duration,
+    pub(super) gate: Gate,
+    pub(super) hellos: Hellos,
     pub(super) outputs: VecDeque<Output>,
 }
 
@@ -56,6 +62,12 @@ impl Context {
             }
         };
         self.state().leader().filter(|_| !is_presumed_lost)
+    }
+
+    /// Whether a node votes. `None` if it is no member.
+    pub(super) fn votes(&self, id: NodeId) -> Option<bool> {
+        let members = self.state().membership();
+        members.slot_of(id).map(|slot| members.is_voter(slot))
     }
 
     /// How far a member is, if this one leads.
@@ -120,6 +132,7 @@ impl Context {
     }
 
     pub(super) fn send(&mut self, to: NodeId, packet: Packet) {
+        let packet = self.gate.stamp(to, packet);
         self.outputs.push_back(Output::Send { to, packet });
     }
 

@@ -100,10 +100,11 @@ impl Counters {
                 cx.warn_of_drop("lease_too_long", Some(leader));
             }
             Report::EntriesLost { follower } => {
+                cx.gate.shun(follower);
                 // The leader finds it again with each answer.
                 let loss = Some((follower, term));
                 if std::mem::replace(&mut self.latest_loss, loss) != loss {
-                    let remedy = "its disk is damaged or an old copy: replace it by a node with a new id (raft replace)";
+                    let remedy = "its disk is damaged or an old copy: start it with --auto, or replace it (raft replace)";
                     warn!(event = "entries_lost", node, follower = follower.0, remedy);
                 }
             }

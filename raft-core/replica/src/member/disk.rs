@@ -2,14 +2,18 @@
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use tracing::warn;
 
 use super::error::Failure;
 use super::job::{
-    Done, Fetched, Finished, ImageTask, Job, Lane, LogResult, LogTask, Task, TransferTask,
+    Done, Fetched, Finished, ImageTask, Job, Lane, LogResult, LogTask, Renew, Task, TransferTask,
 };
+use super::log_files::UnopenedLog;
 use crate::files::segments::SegmentFiles;
 use crate::files::snapshots::{self, Incoming, Snapshots};
-use crate::files::{StateFile, StoreError, is_full};
+use crate::files::{StateFile, StoreError, is_full, renewal};
 use crate::log::DiskLog;
 
 /// The files of a member. It runs the jobs of all lanes but [`Lane::Apply`].
@@ -40,7 +44,14 @@ impl Disk {
     /// Runs a job, and blocks until it has ended.
     pub fn run(&mut self, job: Job) -> Done {
         Done(match (job.0, &mut self.state) {
-            (Task::Persist(state, last_log), Some(file)) => {
+            (Task::Renew(task), _) => self.renew(task).map_or_else(
+                |error| Finished::Failed(Failure::Log(error)),
+                |()| Finished::Renewed,
+            ),
+            (Task::Persist(state, last_log, standing), Some(file)) => {
+                if let Some(standing) = standing {
+                    file.set_standing(*standing);
+                }
                 file.last_log = last_log;
                 match file.persist(&state) {
                     Ok(()) => Finished::Persisted,
@@ -57,6 +68,28 @@ impl Disk {
             (Task::Transfer(attempt, task), _) => self.transfer(attempt, task),
             (Task::Persist(..) | Task::Apply(_), _) => return Done::wrong_lane(),
         })
+    }
+
+    fn renew(&mut self, task: Renew) -> io::Result<()> {
+        let dir = &self.snapshots.0;
+        match task {
+            Renew::Drain(Lane::Log) => self.log = None,
+            Renew::Drain(Lane::Transfer) => self.incoming = None,
+            Renew::Drain(_) => {}
+            Renew::SetAside { may_found } => {
+                if let Some(folder) = renewal::set_aside(&**dir, may_found)? {
+                    warn!(event = "files_set_aside", path = %dir.path(&folder).display(), remedy = "delete this folder when the cluster is whole");
+                }
+            }
+            Renew::CreateLog(new, seed) => {
+                let (settings, founders) = *new;
+                self.log = Some(
+                    UnopenedLog::New(SegmentFiles::new(Arc::clone(dir), seed), founders)
+                        .open(&**dir, &settings)?,
+                );
+            }
+        }
+        Ok(())
     }
 
     fn change_log(&mut self, mut task: LogTask, measures: bool) -> io::Result<Finished> {

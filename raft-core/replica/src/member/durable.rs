@@ -8,6 +8,7 @@ use raft_core::{HardState, LogPosition};
 use super::context::Context;
 use super::job::Task;
 use super::timings::Timings;
+use crate::files::standing::Standing;
 
 pub(super) struct Durable {
     state: HardState,
@@ -15,6 +16,7 @@ pub(super) struct Durable {
     last_log: LogPosition,
     /// When the unfinished write began. The member does nothing else meanwhile.
     began: Option<Duration>,
+    is_for_core: bool,
     pub(super) syncs: Timings,
 }
 
@@ -24,6 +26,7 @@ impl Durable {
             state,
             last_log,
             began: None,
+            is_for_core: false,
             syncs: Timings::default(),
         }
     }
@@ -37,14 +40,25 @@ impl Durable {
     }
 
     pub(super) fn persist(&mut self, cx: &mut Context, state: HardState) {
-        (self.state, self.began) = (state, Some(cx.now));
-        cx.run(Task::Persist(state, self.last_log));
+        (self.state, self.began, self.is_for_core) = (state, Some(cx.now), true);
+        cx.run(Task::Persist(state, self.last_log, None));
+    }
+
+    pub(super) fn save(&mut self, cx: &mut Context, standing: &Standing) {
+        (self.began, self.is_for_core) = (Some(cx.now), false);
+        cx.run(Task::Persist(
+            self.state,
+            self.last_log,
+            Some(Box::new(standing.clone())),
+        ));
     }
 
     pub(super) fn persisted(&mut self, cx: &mut Context) {
         if let Some(began) = self.began.take() {
             self.syncs.add(cx.since(began));
-            cx.trace(|| What::Synced {});
+            if self.is_for_core {
+                cx.trace(|| What::Synced {});
+            }
         }
     }
 

@@ -1,10 +1,13 @@
 //! The content of a member's disk at a start.
 
+use std::path::PathBuf;
+
 use bytes::Bytes;
-use raft_core::{HardState, LogError, LogPosition, Membership, MemoryLog, StoredLog};
+use raft_core::{HardState, LogError, LogIndex, LogPosition, Membership, MemoryLog, StoredLog};
 
 use super::job::Applied;
 use crate::files::snapshots::Snapshot;
+use crate::files::standing::Standing;
 
 pub(super) struct Found {
     pub(super) state: HardState,
@@ -13,6 +16,8 @@ pub(super) struct Found {
     /// The voters of a member that only elects.
     pub(super) voters: Membership,
     pub(super) log: Option<FoundLog>,
+    /// With the path of the directory, for errors. `None` if the member only elects.
+    pub(super) standing: Option<(Standing, PathBuf)>,
 }
 
 pub(super) struct FoundLog {
@@ -22,6 +27,21 @@ pub(super) struct FoundLog {
     pub(super) applied: Applied,
     pub(super) free: u64,
     pub(super) checks: RequestChecks,
+}
+
+impl FoundLog {
+    /// The same disk and state machine with a new log: that of these founders, or of a node that joins.
+    pub(super) fn emptied(&self, founders: Option<Membership>) -> FoundLog {
+        FoundLog {
+            entries: founders.map_or_else(MemoryLog::joining, MemoryLog::new),
+            snapshot: None,
+            applied: Applied {
+                through: LogIndex(0),
+                ..self.applied
+            },
+            ..*self
+        }
+    }
 }
 
 /// The questions about a request that need the type of the state machine.

@@ -8,8 +8,10 @@ use bytes::Bytes;
 use raft_core::{Entry, HardState, LogIndex, LogPosition, Membership, NodeId};
 
 use super::error::Failure;
+use super::settings::Settings;
 use crate::files::StoreError;
 use crate::files::snapshots::{CheckImage, Snapshot};
+use crate::files::standing::Standing;
 use crate::log::Batch;
 use crate::storage::WriteImage;
 
@@ -32,13 +34,24 @@ pub enum Lane {
 pub struct Job(pub(super) Task);
 
 pub(super) enum Task {
-    Persist(HardState, LogPosition),
+    Persist(HardState, LogPosition, Option<Box<Standing>>),
+    Renew(Renew),
     /// With `true`, the free space is measured.
     Log(LogTask, bool),
     Apply(ApplyTask),
     Image(ImageTask),
     /// The number tells the attempts apart.
     Transfer(u64, TransferTask),
+}
+
+pub(super) enum Renew {
+    /// Ends after all earlier jobs of the lane, and closes its files.
+    Drain(Lane),
+    SetAside {
+        may_found: bool,
+    },
+    /// With the founders, unless the node joins, and a random number.
+    CreateLog(Box<(Settings, Option<Membership>)>, u64),
 }
 
 pub(super) enum LogTask {
@@ -99,7 +112,8 @@ impl Job {
     pub fn lane(&self) -> Lane {
         match self.0 {
             Task::Persist(..) => Lane::State,
-            Task::Log(..) => Lane::Log,
+            Task::Renew(Renew::Drain(lane)) => lane,
+            Task::Log(..) | Task::Renew(_) => Lane::Log,
             Task::Apply(_) => Lane::Apply,
             Task::Image(_) => Lane::Image,
             Task::Transfer(..) => Lane::Transfer,
@@ -114,6 +128,7 @@ pub(super) enum Finished {
     Nothing,
     Failed(Failure),
     Persisted,
+    Renewed,
     Log(LogResult),
     Applied(Applied),
     ImageTaken(WriteImage, CheckImage),

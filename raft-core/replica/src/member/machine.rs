@@ -8,7 +8,7 @@ use raft_core::{LogIndex, NodeId};
 use tracing::{error, info};
 
 use super::error::Failure;
-use super::job::{Applied, ApplyTask, Committed, Done, Finished, Job, Task};
+use super::job::{Applied, ApplyTask, Committed, Done, Finished, Job, Renew, Task};
 use crate::files::snapshots::{Snapshot, Snapshots};
 use crate::{ApplyError, Caller, Outcome, Refusal, Replica, StateMachine, Storage, Ticket};
 
@@ -79,8 +79,10 @@ impl<S: Storage> Machine<S> {
             list: Vec::new(),
             is_reloaded: false,
         };
-        let Task::Apply(task) = job.0 else {
-            return (Done::wrong_lane(), outcomes);
+        let task = match job.0 {
+            Task::Apply(task) => task,
+            Task::Renew(Renew::Drain(_)) => return (Done(Finished::Renewed), outcomes),
+            _ => return (Done::wrong_lane(), outcomes),
         };
         if self.has_failed {
             return (Done(Finished::Nothing), outcomes);

@@ -16,6 +16,8 @@
 //! durable. So it is safe whichever threads run the lanes, and however long they take. It logs through `tracing`.
 
 mod admin;
+mod admission;
+mod beginning;
 mod contacts;
 mod context;
 mod counters;
@@ -23,19 +25,25 @@ mod disk;
 mod durable;
 mod error;
 mod found;
+mod gate;
 mod handover;
+mod hello;
 mod inbox;
 mod inline;
 mod io;
 mod job;
+mod log_files;
 mod machine;
 mod names;
 mod open;
 mod opening;
 mod packet;
+mod random;
 mod recover;
 mod replication;
+mod seats;
 mod settings;
+mod stamp;
 mod stats;
 mod take_back;
 mod takeover;

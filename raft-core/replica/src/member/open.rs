@@ -8,6 +8,8 @@ use bytes::Bytes;
 use raft_core::{LogIndex, Membership, MemoryLog};
 use rand_core::Rng;
 
+use super::admission::warn_of_loss;
+use super::beginning::{Beginning, check_mark};
 use super::error::OpenError;
 use super::found::{Found, FoundLog, RequestChecks};
 use super::machine::Machine;
@@ -55,7 +57,7 @@ pub fn open<S: Storage>(
 ///
 /// # Errors
 ///
-/// As for [`open`]. A backup is refused unless the start is [`Start::Found`].
+/// As for [`open`]. A backup is refused unless the member may found a cluster.
 pub fn open_with_backup<S: Storage>(
     settings: Settings,
     dir: Arc<dyn Dir>,
@@ -64,40 +66,28 @@ pub fn open_with_backup<S: Storage>(
     mut rng: Box<dyn Rng + Send>,
     now: Duration,
 ) -> Result<Parts<S>, OpenError> {
-    let founds = settings.start == Start::Found;
-    if backup.is_some() && !founds {
-        let error = "a backup founds a new cluster: join or restart without it";
-        return Err(OpenError::Settings(error.to_owned()));
-    }
-    let (mut files, entries) = Opening::with_log(&settings, Arc::clone(&dir), rng.next_u64())?;
-    let (id, snapshots) = (settings.config.id(), Snapshots(Arc::clone(&dir)));
+    let id = settings.config.id();
     let mut machine = Machine::new(
         id,
         Replica::open(state).map_err(OpenError::State)?,
-        snapshots.clone(),
+        Snapshots(Arc::clone(&dir)),
     );
-    let snapshot = load(&mut machine, &snapshots, &entries)?;
-    let replica = &mut machine.replica;
-    // A node that joins will get a snapshot.
-    let replays_all = snapshot.is_none() && entries != MemoryLog::joining() && !replica.has_begun();
-    if !founds
-        && replays_all
-        && let Some(image) = founding::read(&*dir)?
-    {
-        replica.restore(image).map_err(OpenError::State)?;
-    } else if founds || replays_all {
-        let founded = match backup {
-            Some(backup) => replica.found_from(backup),
-            None => replica.found(),
-        };
-        let image = founded
-            .and_then(|()| replica.image())
-            .map_err(cannot_found)?;
-        files.founding = Some((image, |image| Replica::<S>::check_image(image)));
-    }
+    let (files, entries, snapshot) = match read(&settings, &dir, &mut machine, backup, &mut *rng) {
+        // Something else in the place of a file is a mistake of the setup.
+        Err(OpenError::Store(error))
+            if settings.start == Start::Auto
+                && error.is_lost()
+                && !matches!(error, StoreError::NotAFile(..)) =>
+        {
+            let files = Opening::lost(&settings, Arc::clone(&dir), rng.next_u64())?;
+            warn_of_loss(id, &error);
+            (files, MemoryLog::joining(), None)
+        }
+        read => read?,
+    };
     let caller = Caller::new(
         id,
-        replica,
+        &machine.replica,
         rng.next_u64(),
         PATIENCE * settings.config.election_timeout(),
         now,
@@ -120,13 +110,66 @@ pub fn open_with_backup<S: Storage>(
         found(&files, Membership::new(&[])?, Some(log)),
         rng,
     )?;
-    files.check_end(member.state().last_log())?;
+    if member.settings().start == Start::Auto
+        && member.settings().peers.is_empty()
+        && member.state().membership().peers_of(id).next().is_some()
+    {
+        return Err(OpenError::Settings("auto: this node lists no peers, so it would found a second cluster if it lost its disk: name the other members \
+             with --peer (Settings::peers)".to_owned()));
+    }
     Ok(Parts {
         member,
         files,
         machine,
         caller,
     })
+}
+
+/// Reads and checks all files, and brings the state machine to the beginning of the log.
+fn read<S: Storage>(
+    settings: &Settings,
+    dir: &Arc<dyn Dir>,
+    machine: &mut Machine<S>,
+    backup: Option<&mut dyn Read>,
+    rng: &mut dyn Rng,
+) -> Result<(Opening, MemoryLog<Bytes>, Option<Snapshot>), OpenError> {
+    let (mut files, entries) = Opening::with_log(settings, Arc::clone(dir), rng)?;
+    check_mark(settings, &**dir, &files.state)?;
+    let founds = files.beginning.may_found();
+    if backup.is_some() && !founds {
+        let error = "a backup founds a new cluster: join or restart without it";
+        return Err(OpenError::Settings(error.to_owned()));
+    }
+    if files.beginning == Beginning::Blank && machine.replica.has_begun() {
+        // A state machine on disk has outlived the directory.
+        return Err(StoreError::Absent(files.state.path()).into());
+    }
+    let snapshot = load(machine, &Snapshots(Arc::clone(dir)), &entries)?;
+    // A crash may have come between the arrival of a snapshot and its install.
+    let installed = snapshot
+        .as_ref()
+        .map(|it| it.position)
+        .filter(|it| entries.position(it.index) != Some(*it));
+    files.check_end(installed.unwrap_or_default().max(entries.last()))?;
+    let replica = &mut machine.replica;
+    // A node that joins will get a snapshot.
+    let replays_all = snapshot.is_none() && entries != MemoryLog::joining() && !replica.has_begun();
+    if !founds
+        && replays_all
+        && let Some(image) = founding::read(&**dir)?
+    {
+        replica.restore(image).map_err(OpenError::State)?;
+    } else if founds || replays_all {
+        let founded = match backup {
+            Some(backup) => replica.found_from(backup),
+            None => replica.found(),
+        };
+        let image = founded
+            .and_then(|()| replica.image())
+            .map_err(cannot_found)?;
+        files.founding = Some((image, |image| Replica::<S>::check_image(image)));
+    }
+    Ok((files, entries, snapshot))
 }
 
 /// Reads the state file of a member that only elects. Its voters are this member and [`Settings::peers`].
@@ -150,6 +193,7 @@ fn found(files: &Opening, voters: Membership, log: Option<FoundLog>) -> Found {
         last_log: files.state.last_log,
         voters,
         log,
+        standing: files.standing(),
     }
 }
 

@@ -1,19 +1,24 @@
 //! The files of a member during its start: first they are only read, then they are repaired.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::{fmt, io};
 
 use bytes::Bytes;
 use raft_core::{HardState, LogPosition, Membership, MemoryLog, NodeId};
+use rand_core::Rng;
 use tracing::warn;
 
+use super::beginning::{Beginning, examine, lost_state};
 use super::disk::Disk;
 use super::error::OpenError;
+use super::log_files::UnopenedLog;
 use super::settings::{Settings, Start};
 use crate::files::segments::{self, SegmentFiles};
-use crate::files::snapshots::{self, CheckImage, Snapshots};
+use crate::files::snapshots::{CheckImage, Snapshots};
+use crate::files::standing::Standing;
 use crate::files::{Dir, Identity, StateFile, StoreError, founding};
-use crate::log::{self, Cut, DiskLog, Files};
+use crate::log::{self, DiskLog};
 use crate::storage::WriteImage;
 
 /// Files that were read, and not changed. So a start that is refused, by the member or by its host, leaves them to the program that
@@ -23,15 +28,10 @@ pub struct Opening {
     settings: Settings,
     dir: Arc<dyn Dir>,
     pub(super) state: StateFile,
+    pub(super) beginning: Beginning,
     log: Option<UnopenedLog>,
     /// A founding state that the directory lacks.
     pub(super) founding: Option<(WriteImage, CheckImage)>,
-}
-
-enum UnopenedLog {
-    /// With the founders, unless the node joins.
-    New(SegmentFiles, Option<Membership>),
-    Read(DiskLog<SegmentFiles>, Option<Cut>),
 }
 
 /// This member and the peers of its settings.
@@ -59,6 +59,7 @@ impl Opening {
         let open = match settings.start {
             Start::Found | Start::Join => StateFile::create,
             Start::Restart => StateFile::open,
+Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot heal: use replicate, or leave Settings::auto out".to_owned())),
             Start::ReplaceVoters => StateFile::replace_voters,
         };
         let state = open(
@@ -70,6 +71,7 @@ impl Opening {
             dir,
             state,
             log: None,
+            beginning: Beginning::Restart,
             founding: None,
         })
     }
@@ -77,14 +79,9 @@ impl Opening {
     pub(super) fn with_log(
         settings: &Settings,
         dir: Arc<dyn Dir>,
-        seed: u64,
+        rng: &mut dyn Rng,
     ) -> Result<(Opening, MemoryLog<Bytes>), OpenError> {
-        // The log names the members.
-        let identity = Identity::new(
-            &settings.cluster,
-            settings.config.id(),
-            Membership::new(&[])?,
-        );
+        let (seed, (state, beginning)) = (rng.next_u64(), examine(settings, &dir, rng.next_u64())?);
         let (files, folder) = (
             || SegmentFiles::new(Arc::clone(&dir), seed),
             dir.path(segments::FOLDER),
@@ -94,36 +91,30 @@ impl Opening {
                 founders
                     .clone()
                     .map_or_else(MemoryLog::joining, MemoryLog::new),
-                UnopenedLog::New(files(), founders),
+                Some(UnopenedLog::New(files(), founders)),
             )
         };
-        let (state, (entries, log)) = if matches!(settings.start, Start::Found | Start::Join) {
-            let state = first_state(&dir, identity)?;
-            if !files()
-                .numbers()
-                .map_err(StoreError::io("read", &folder))?
-                .is_empty()
-            {
-                return Err(StoreError::Exists(folder).into());
-            }
-            (
-                state,
-                new((settings.start == Start::Found)
-                    .then(|| voters(settings))
-                    .transpose()?),
-            )
-        } else {
-            let state = StateFile::with_any_voters(Arc::clone(&dir), identity)?;
-            let log = match DiskLog::inspect(
+        let (entries, log) = match beginning {
+            Beginning::Found => new(Some(voters(settings)?)),
+            Beginning::Join => new(None),
+            Beginning::Blank | Beginning::Lost => (MemoryLog::joining(), None),
+            Beginning::Restart => match DiskLog::inspect(
                 files(),
                 &settings.cluster,
                 settings.config.id(),
                 Bytes::copy_from_slice,
             ) {
-                Ok((log, entries, cut)) => (entries, UnopenedLog::Read(log, cut)),
-                Err(log::OpenError::Absent) => new(Some(
-                    former_voters(settings, &state)?.ok_or(StoreError::NoLog(folder))?,
-                )),
+                Ok((log, entries, cut)) => (entries, Some(UnopenedLog::Read(log, cut))),
+                Err(log::OpenError::Absent) => match state
+                    .standing()
+                    .filter(|it| it.identity.is_some() && state.state() == HardState::first_boot())
+                {
+                    // A crash came between the admission and the new log.
+                    Some(standing) => new(standing.founders(settings.config.id())),
+                    None => new(Some(
+                        former_voters(settings, &state)?.ok_or(StoreError::NoLog(folder))?,
+                    )),
+                },
                 Err(log::OpenError::Io(error)) => {
                     return Err(StoreError::Io(folder, "read", error).into());
                 }
@@ -131,19 +122,39 @@ impl Opening {
                     let path = dir.path(&segments::name(damage.segment));
                     return Err(StoreError::LogDamaged(path, damage.offset, damage.reason).into());
                 }
-            };
-            (state, log)
+            },
         };
         Ok((
             Opening {
                 settings: settings.clone(),
                 dir,
                 state,
-                log: Some(log),
+                log,
+                beginning,
                 founding: None,
             },
             entries,
         ))
+    }
+
+    /// For a member that heals, and whose files are unusable.
+    pub(super) fn lost(
+        settings: &Settings,
+        dir: Arc<dyn Dir>,
+        random: u64,
+    ) -> Result<Opening, OpenError> {
+        Ok(Opening {
+            settings: settings.clone(),
+            state: lost_state(settings, &dir, random)?,
+            dir,
+            beginning: Beginning::Lost,
+            log: None,
+            founding: None,
+        })
+    }
+
+    pub(super) fn standing(&self) -> Option<(Standing, PathBuf)> {
+        Some((self.state.standing()?.clone(), self.dir.path("")))
     }
 
     /// Checks that the log, which ends with this entry, has all that it had when the state was written.
@@ -167,14 +178,18 @@ impl Opening {
     pub fn accept(mut self) -> Result<Disk, OpenError> {
         // After a crash, the same start must work again: a first start needs its state before its log, and a migration needs the
         // old state until there is a log.
-        let is_first = matches!(self.settings.start, Start::Found | Start::Join);
+        let is_first = self.beginning.may_found() || self.beginning == Beginning::Join;
         self.store_founding()?;
         if is_first {
             self.state.accept()?;
         }
-        let log = self.log.take().map(|log| self.open_log(log)).transpose();
+        let log = self
+            .log
+            .take()
+            .map(|log| log.open(&*self.dir, &self.settings))
+            .transpose();
         let log = log.map_err(StoreError::io("write", &self.dir.path(segments::FOLDER)))?;
-        if !is_first {
+        if self.beginning == Beginning::Restart {
             self.state.accept()?;
         }
         Ok(Disk {
@@ -194,7 +209,7 @@ impl Opening {
         else {
             return Ok(());
         };
-        if self.settings.start != Start::Found {
+        if !self.beginning.may_found() {
             // An older release has run without the file.
             let remedy = "pass the same state at the next start";
             warn!(event = "founding_state_not_stored", node = self.settings.config.id().0, %error, remedy);
@@ -204,82 +219,6 @@ impl Opening {
             io::ErrorKind::InvalidData => cannot_found(error),
             _ => StoreError::Io(self.dir.path(founding::NAME), "write", error).into(),
         })
-    }
-
-    fn open_log(&self, log: UnopenedLog) -> io::Result<DiskLog<SegmentFiles>> {
-        for folder in [segments::FOLDER, snapshots::FOLDER] {
-            self.dir.create_folder(folder)?;
-            for name in self
-                .dir
-                .list(folder)?
-                .iter()
-                .filter(|name| name.ends_with(".tmp"))
-            {
-                self.dir.remove(&format!("{folder}/{name}"))?;
-            }
-            // The last process may have been killed before it did this.
-            self.dir.sync(folder)?;
-        }
-        // A copy of the directory may still be in the cache. The segments were synced when they were read.
-        let images = self
-            .dir
-            .list(snapshots::FOLDER)?
-            .into_iter()
-            .map(|name| format!("{}/{name}", snapshots::FOLDER));
-        for file in images
-            .chain([founding::NAME.to_owned()])
-            .filter_map(|name| self.dir.open(&name).ok())
-        {
-            file.sync()?;
-        }
-        self.dir.sync("")?;
-        let id = self.settings.config.id();
-        let mut log = match log {
-            UnopenedLog::New(files, founders) => {
-                DiskLog::create(files, &self.settings.cluster, id, founders.as_ref())?
-            }
-            UnopenedLog::Read(log, None) => log,
-            UnopenedLog::Read(
-                mut log,
-                Some(Cut {
-                    segment,
-                    offset,
-                    bytes,
-                }),
-            ) => {
-                let is_torn = !log::is_zeros(&log.files_mut().read_part(segment, offset, bytes)?);
-                log.files_mut().truncate(segment, offset)?;
-                let reason = "a crash tore the last write";
-                if is_torn {
-                    warn!(
-                        event = "log_cut",
-                        node = id.0,
-                        segment,
-                        offset,
-                        bytes,
-                        reason
-                    );
-                }
-                log
-            }
-        };
-        log.files_mut().zero_up_to(self.settings.limits.segment());
-        Ok(log.with_segments_of(self.settings.limits.segment()))
-    }
-}
-
-fn first_state(dir: &Arc<dyn Dir>, identity: Identity) -> Result<StateFile, StoreError> {
-    match StateFile::create(Arc::clone(dir), identity.clone()) {
-        // The first start may have been interrupted before there was a log. The node has promised nothing then.
-        Err(exists @ StoreError::Exists(_)) => {
-            let state = StateFile::with_any_voters(Arc::clone(dir), identity)?;
-            if state.state() == HardState::first_boot() {
-                Ok(state)
-            } else {
-                Err(exists)
-            }
-        }
-        created => created,
     }
 }
 

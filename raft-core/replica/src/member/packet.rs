@@ -43,6 +43,15 @@ impl Packet {
     /// The longest content of a [`Packet::Hello`], in bytes.
     pub const MAX_HELLO: usize = 4 << 10;
 
+    /// The message of the core in this packet, for a host that observes.
+    pub fn message(&self) -> Option<Message> {
+        match self {
+            Packet::Message(message) => Some(*message),
+            Packet::Datagram(bytes) => wire::decode(bytes.get(super::stamp::Stamp::LENGTH..)?).ok(),
+            _ => None,
+        }
+    }
+
     /// How the packet travels.
     pub fn channel(&self) -> Channel {
         match self {

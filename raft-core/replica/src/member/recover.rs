@@ -32,7 +32,8 @@ pub struct Survivor {
 }
 
 /// Makes a stopped member the only voter of its cluster, and raises its term by a million. Returns whether `confirm` agreed; if
-/// not, nothing has changed. The removed members must never run again with their files.
+/// not, nothing has changed. The cluster gets a new identity: former members stop when they hear of it, and empty ones that heal
+/// take their places.
 ///
 /// # Errors
 ///
@@ -48,7 +49,8 @@ pub fn recover(
         Config::new(id, Options::default())?,
         Start::Restart,
     );
-    let (files, entries) = Opening::with_log(&settings, Arc::clone(&dir), rng.next_u64())?;
+    let (files, entries) = Opening::with_log(&settings, Arc::clone(&dir), &mut *rng)?;
+    let identity = rng.next_u64();
     let snapshots = Snapshots(Arc::clone(&dir));
     let newest = snapshots
         .reaching(entries.base())?
@@ -81,6 +83,13 @@ pub fn recover(
         .state
         .zip(disk.log)
         .ok_or(StoreError::NoLog(folder.clone()))?;
+    if let Some(standing) = state.standing() {
+        state.set_standing(standing.recovered(
+            id,
+            &members.peers_of(id).collect::<Vec<_>>(),
+            identity,
+        ));
+    }
     // Before the log, which must not get ahead of it.
     state.persist(&raised)?;
     let failed = StoreError::io("write", &folder);

@@ -41,9 +41,13 @@ pub struct Settings {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Start {
-    /// The very first start of a founder. A member that has lost its files needs a new id instead.
+    /// Every start of a member with a log. The member restarts from its files. Without any, it founds a cluster if all
+    /// [peers](Settings::peers) are new too. If its files are missing, damaged or outdated, it takes its place in the running cluster
+    /// as a new disk. The peers and this member must be a majority of the members.
+    Auto,
+    /// The very first start of a founder. Never use it for a member that has lost its files.
     Found,
-    /// The very first start of a member that will be [added](super::MemberChange::Add) to a running cluster.
+    /// A start of a member that will be, or was, [added](super::MemberChange::Add) to a running cluster.
     Join,
     /// Any later start.
     Restart,

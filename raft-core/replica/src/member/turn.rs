@@ -4,26 +4,32 @@ use std::fmt;
 use std::time::Duration;
 
 use raft_core::trace::What;
-use raft_core::{Action, Event, LogAction, Message, Next, Node, NodeId, Report, State};
+use raft_core::{
+    Action, Event, HardState, Leadership, LogAction, LostReason, Message, Next, Node, NodeId,
+    Report, State,
+};
 use rand_core::Rng;
 use tracing::info;
 
 use super::admin::{Admin, Reply, Step, Token};
+use super::admission::{Admission, NewCore};
 use super::contacts::Contact;
-use super::context::{Contents, Context};
+use super::context::{Contents, Context, Core};
 use super::counters::Counters;
 use super::durable::Durable;
 use super::error::{Failure, OpenError};
-use super::found::{Found, stored};
+use super::found::{Found, FoundLog, stored};
 use super::handover::Handover;
 use super::inbox::Inbox;
 use super::io::{Input, Notice, Output};
 use super::job::{Done, Finished};
-use super::packet::{Channel, LinkOrder, Packet, Peer};
+use super::packet::{Channel, LinkEvent, LinkOrder, Packet, Peer};
+use super::random::Random;
 use super::replication::Replication;
 use super::settings::Settings;
-use super::stats::Stats;
-use super::view::View;
+use super::stats::{LogStatus, Stats};
+use super::view::{Tenure, View};
+use crate::files::StoreError;
 
 /// Housekeeping has no timers of its own, and relies on a turn at least this often.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
@@ -37,6 +43,9 @@ pub struct Member {
     counters: Counters,
     /// `None` if the member only elects.
     replication: Option<Box<Replication>>,
+    admission: Option<Box<Admission>>,
+    /// The pattern of a new log.
+    empty_log: Option<FoundLog>,
     /// The view that was published last.
     view: View,
     is_paused: bool,
@@ -47,6 +56,21 @@ pub struct Member {
     has_stopped: bool,
 }
 
+fn core_with(
+    settings: &Settings,
+    state: HardState,
+    log: &FoundLog,
+    rng: Box<dyn Rng + Send>,
+) -> Result<Core, OpenError> {
+    let log = stored(&log.entries, log.snapshot.as_ref())?;
+    Ok(Node::restore_with_log(
+        settings.config.clone(),
+        state,
+        log,
+        rng,
+    )?)
+}
+
 impl Member {
     pub(super) fn restore(
         settings: Settings,
@@ -54,13 +78,9 @@ impl Member {
         mut rng: Box<dyn Rng + Send>,
     ) -> Result<Member, OpenError> {
         let (config, state, seed) = (settings.config.clone(), found.state, rng.next_u64());
+        let own_seed = rng.next_u64();
         let node = match &found.log {
-            Some(log) => Node::restore_with_log(
-                config,
-                state,
-                stored(&log.entries, log.snapshot.as_ref())?,
-                rng,
-            )?,
+            Some(log) => core_with(&settings, state, log, rng)?,
             None => Node::without_log(Node::restore(
                 config,
                 found.voters,
@@ -75,6 +95,8 @@ impl Member {
             settings,
             node,
             now: Duration::ZERO,
+            gate: Default::default(),
+            hellos: Default::default(),
             outputs: Default::default(),
         };
         cx.trace(|| What::Started {});
@@ -83,6 +105,10 @@ impl Member {
             durable: Durable::new(state, found.last_log),
             handover: Handover::new(&cx.settings),
             counters: Counters::new(id),
+            admission: found.standing.map(|(standing, path)| {
+                Box::new(Admission::new(&mut cx, standing, path, own_seed))
+            }),
+            empty_log: found.log.as_ref().map(|log| log.emptied(None)),
             replication: found
                 .log
                 .map(|log| Box::new(Replication::new(&cx, log, seed))),
@@ -148,6 +174,9 @@ impl Member {
                 )
             });
         }
+        if !self.runs_core() {
+            return self.advance_without_core();
+        }
         let mut installs = false;
         if let Some(replication) = &mut self.replication {
             replication.start_log_job(&mut self.cx);
@@ -159,12 +188,7 @@ impl Member {
             self.carry_out(next);
             return None;
         }
-        self.publish();
-        for (token, reply) in self.handover.take_replies() {
-            self.cx.notify(Notice::Reply(token, reply));
-        }
-        if self.handover.has_ended(&self.cx) {
-            self.stop(Ok(()));
+        if self.report() {
             return None;
         }
         if installs {
@@ -180,7 +204,7 @@ impl Member {
             return self.wait_for(|_| true);
         }
         // Timers first: a flood of packets must not delay a heartbeat or an election.
-        if self.serve_timer() {
+        if self.serve_timer() || self.serve_admission() {
             return None;
         }
         self.wait_for(|_| true)?;
@@ -193,6 +217,7 @@ impl Member {
         let due = [
             self.cx.node.deadlines().earliest(),
             self.handover.deadline(),
+            self.admission.as_ref().map(|it| it.due()),
             self.replication.as_ref().and_then(|it| it.deadline()),
         ];
         Some(
@@ -201,6 +226,103 @@ impl Member {
                 .fold(self.next_tick, Duration::min)
                 .saturating_sub(now),
         )
+    }
+
+    fn runs_core(&self) -> bool {
+        self.admission
+            .as_ref()
+            .is_none_or(|it| it.standing().runs())
+    }
+
+    /// A blank or lost member only exchanges hellos, and answers its host.
+    fn advance_without_core(&mut self) -> Option<Duration> {
+        if self.report() || self.serve_admission() {
+            return None;
+        }
+        self.wait_for(|_| true)?;
+        let (admission, now) = (self.admission.as_mut()?, self.cx.now);
+        if self.next_tick <= now {
+            self.next_tick = now + self.cx.election_timeout();
+            admission.wake();
+            return None;
+        }
+        Some(admission.due().min(self.next_tick) - now)
+    }
+
+    /// Tells the host the news. Returns whether the member has stopped.
+    fn report(&mut self) -> bool {
+        self.publish();
+        for (token, reply) in self.handover.take_replies() {
+            self.cx.notify(Notice::Reply(token, reply));
+        }
+        if self.handover.has_ended(&self.cx) {
+            self.stop(Ok(()));
+        }
+        self.has_stopped
+    }
+
+    /// Returns whether it was due.
+    fn serve_admission(&mut self) -> bool {
+        let cx = &mut self.cx;
+        let (Some(admission), Some(replication)) = (
+            self.admission.as_mut().filter(|it| it.due() <= cx.now),
+            &mut self.replication,
+        ) else {
+            return false;
+        };
+        match admission.serve(cx, &mut self.durable, &mut replication.directory) {
+            Ok(None) if cx.leads() && !self.durable.is_writing() => replication.heal(
+                cx,
+                &self.handover,
+                admission.standing(),
+                &admission.claims(cx),
+            ),
+            Ok(new) => self.replace_core(new),
+            Err(failure) => self.stop(Err(failure)),
+        }
+        true
+    }
+
+    fn wake_admission(&mut self) {
+        self.admission.iter_mut().for_each(|it| it.wake());
+    }
+
+    fn replace_core(&mut self, new: Option<NewCore>) {
+        let (Some(NewCore(founders)), Some(admission), Some(replication), Some(empty)) = (
+            new,
+            &mut self.admission,
+            &mut self.replication,
+            &self.empty_log,
+        ) else {
+            return;
+        };
+        let (cx, log, rng) = (
+            &mut self.cx,
+            empty.emptied(founders),
+            Box::new(Random::new(admission.random.next())),
+        );
+        match core_with(&cx.settings, HardState::first_boot(), &log, rng) {
+            Ok(node) => cx.node = node,
+            Err(error) => return self.stop(Err(Failure::Log(std::io::Error::other(error)))),
+        }
+        if let Some(Tenure { term, .. }) = self.handover.tenure {
+            self.handover.carry_out(
+                cx,
+                Leadership::Lost {
+                    term,
+                    reason: LostReason::HigherTerm,
+                },
+            );
+        }
+        replication.start_over(cx, log, admission.random.next());
+        if self.is_paused || !self.is_fit {
+            cx.step(Event::Pause);
+        }
+        self.view = View {
+            lost: self.handover.lost,
+            ..View::default()
+        };
+        cx.outputs.push_back(Output::Publish(self.view));
     }
 
     /// Takes the first input that is wanted now, or returns how long to wait for one.
@@ -231,13 +353,57 @@ impl Member {
                     .as_ref()
                     .is_none_or(|it| it.follower_has_room(id))
             });
+            self.wake_admission();
         } else {
             return self.handover.expire(cx);
         }
         true
     }
 
+    /// Takes the inputs that concern the disk's place in the cluster. Returns any other that may pass.
+    fn screen(&mut self, input: Input) -> Option<Input> {
+        let (runs, cx) = (self.runs_core(), &mut self.cx);
+        let (Some(admission), Some(replication)) = (&mut self.admission, &mut self.replication)
+        else {
+            return Some(input);
+        };
+        let (durable, directory) = (&mut self.durable, &mut replication.directory);
+        match input {
+            Input::Packet {
+                from,
+                packet: Packet::Hello(hello),
+            } if !cx.node.is_stalled(cx.now) => {
+                let new = admission.receive(cx, durable, directory, from, &hello);
+                self.replace_core(new);
+            }
+            Input::Packet { from, packet } if runs => match cx.gate.admit(from, packet) {
+                Ok(packet) => return Some(Input::Packet { from, packet }),
+                Err(reason) => cx.count_drop(reason),
+            },
+            Input::Packet { .. } => cx.count_drop("other_disk"),
+            Input::Done(Done(Finished::Renewed)) => admission.job_finished(),
+            Input::Done(Done(Finished::Fetched(_, Err(error @ StoreError::LostVoter(..)))))
+                if runs =>
+            {
+                let new = admission.lose(cx, durable, directory, error);
+                self.replace_core(Some(new));
+            }
+            Input::Done(Done(Finished::Persisted | Finished::Failed(_)))
+            | Input::Link {
+                event: LinkEvent::Called(_),
+                ..
+            }
+            | Input::Read(_)
+            | Input::Admin(..) => return Some(input),
+            _ => return runs.then_some(input),
+        }
+        None
+    }
+
     fn take(&mut self, input: Input) -> Result<(), Failure> {
+        let Some(input) = self.screen(input) else {
+            return Ok(());
+        };
         let cx = &mut self.cx;
         match (input, &mut self.replication) {
             (Input::Admin(token, admin), _) => self.obey(token, admin),
@@ -305,6 +471,9 @@ impl Member {
             Admin::SetFit(is_fit) => self.hold(self.is_paused, is_fit),
             Admin::SetAddresses(peers) => {
                 cx.settings.peers = peers;
+                self.admission
+                    .iter_mut()
+                    .for_each(|it| it.settings_changed());
                 self.announce_peers();
             }
             Admin::SetLastLog(position) => _ = cx.step(Event::LogTailMoved(position)),
@@ -326,7 +495,7 @@ impl Member {
 
     fn announce_peers(&mut self) {
         if let Some(replication) = &mut self.replication {
-            return replication.announce_peers(&mut self.cx);
+            return replication.directory.announce(&mut self.cx);
         }
         let peers = self.cx.settings.peers.clone().into_iter();
         let peers = peers.map(|(id, address)| Peer {
@@ -363,6 +532,16 @@ impl Member {
                     self.counters.report(cx, report);
                 }
             }
+        }
+        if let (
+            Some(
+                Action::Leadership(Leadership::Gained { .. })
+                | Action::Report(Report::EntriesLost { .. }),
+            ),
+            Some(admission),
+        ) = (action, &mut self.admission)
+        {
+            admission.wake();
         }
         // At once: the next action may tell a peer that the lease has ended, or that an entry is committed.
         match action {
@@ -417,7 +596,9 @@ impl Member {
             ..self.view
         };
         self.cx.outputs.push_back(Output::Publish(self.view));
-        if let Some(replication) = &mut self.replication {
+        if self.runs_core()
+            && let Some(replication) = &mut self.replication
+        {
             replication.stop(&mut self.cx);
         }
         if result.is_ok() {
@@ -441,17 +622,27 @@ impl Member {
         &self.view
     }
 
+    /// The random name of this member's files. It changes when the member starts over as a new disk. `None` without a log.
+    pub fn disk(&self) -> Option<u64> {
+        Some(self.admission.as_ref()?.standing().bid.disk.0)
+    }
+
+    /// The number that tells this cluster from other foundings with its name, once this member runs in a cluster that has one.
+    pub fn identity(&self) -> Option<u64> {
+        self.cx.gate.identity().filter(|_| self.runs_core())
+    }
+
     /// The voters that founded the cluster. A member that has not joined yet knows none.
     pub fn founders(&self) -> Vec<NodeId> {
         match &self.replication {
-            Some(replication) => replication.directory().founders().to_vec(),
+            Some(replication) => replication.directory.founders().to_vec(),
             None => self.state().membership().voters().collect(),
         }
     }
 
     /// Where the others reach this member, by its settings or by the log.
     pub fn address(&self) -> Option<&str> {
-        let stored = || self.replication.as_ref()?.directory().stored(self.cx.id);
+        let stored = || self.replication.as_ref()?.directory.stored(self.cx.id);
         self.cx
             .settings
             .address
@@ -479,7 +670,21 @@ impl Member {
             elections: self.counters.elections,
             leader_changes: self.counters.leader_changes,
             sync_seconds: self.durable.syncs,
-            log: self.replication.as_ref().map(|it| it.status(&self.cx)),
+            log: self.replication.as_ref().zip(self.admission.as_ref()).map(
+                |(replication, admission)| LogStatus {
+                    waits_for: admission.waits_for(&self.cx, &replication.directory),
+                    lost: self
+                        .state()
+                        .membership()
+                        .iter()
+                        .filter(|id| {
+                            self.cx.gate.shunned(*id).is_some()
+                                || self.cx.progress(*id).is_some_and(|it| it.lost_entries)
+                        })
+                        .collect(),
+                    ..replication.status(&self.cx)
+                },
+            ),
         }
     }
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use raft_core::{LogIndex, LogPosition, Membership};
 
-use super::directory::is_addresses;
 use super::log::Log;
+use super::record::is_addresses;
 use crate::files::snapshots::Snapshot;
 use crate::member::context::Context;
 use crate::member::job::{Applied, ApplyTask, Committed, Task};

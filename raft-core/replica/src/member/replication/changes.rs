@@ -5,10 +5,14 @@ use raft_core::{Change, ChangeRefusal, Event, LogIndex, NodeId};
 use super::directory::Directory;
 use super::frames::{Frame, Note};
 use super::links::Links;
+use super::record::Update;
+use crate::files::standing::DiskId;
 use crate::member::admin::{MemberChange, Step, TransferError};
 use crate::member::context::Context;
 use crate::member::handover::Handover;
+use crate::member::hello::{listed, names_majority};
 use crate::member::packet::Channel;
+use crate::member::seats::{Leaving, Origin, Seat};
 use crate::member::stats::MemberStatus;
 
 /// A follower's part: it asks the leader, and keeps the latest answer.
@@ -17,12 +21,6 @@ pub(super) struct Changes(Option<(MemberChange, Step)>);
 
 fn waiting(text: &str) -> Step {
     Step::Waiting(text.to_owned())
-}
-
-/// Whether a node votes. `None` if it is no member.
-fn votes(cx: &Context, id: NodeId) -> Option<bool> {
-    let members = cx.state().membership();
-    members.slot_of(id).map(|slot| members.is_voter(slot))
 }
 
 impl Changes {
@@ -47,8 +45,8 @@ impl Changes {
             links.send_frame(cx, leader, &Frame::Note(Note::Change(change.clone())));
         }
         let is_done = match change {
-            MemberChange::Add(id, _) => votes(cx, *id) == Some(true),
-            MemberChange::Remove(id) => votes(cx, *id).is_none(),
+            MemberChange::Add(id, _) => cx.votes(*id) == Some(true),
+            MemberChange::Remove(id) => cx.votes(*id).is_none(),
             MemberChange::Known(_) => true,
         };
         // The answer of the leader comes before the next repetition.
@@ -68,11 +66,21 @@ impl Changes {
 pub(super) fn lead(
     cx: &mut Context,
     handover: &mut Handover,
-    directory: &Directory,
+    directory: &mut Directory,
     change: &MemberChange,
 ) -> Step {
     if cx.node.is_stalled(cx.now) {
         return waiting("the disk of the leader hangs");
+    }
+    let lacks_roll = cx.gate.identity().is_some() && directory.seats(cx).is_none();
+    if (lacks_roll || !directory.is_settled(cx)) && !matches!(change, MemberChange::Known(_)) {
+        return refusal(ChangeRefusal::Pending);
+    }
+    if let Some(id) = short_list(cx, directory, change) {
+        return Step::Refused(format!(
+            "node {id} runs with --auto, and its peers would be no majority of the members any more, so they could found \
+             a second cluster: list all present and future members there first"
+        ));
     }
     match change {
         MemberChange::Add(id, address) => add(cx, handover, directory, *id, address),
@@ -84,10 +92,32 @@ pub(super) fn lead(
     }
 }
 
+/// A member that heals, and whose list would name no majority after the change.
+fn short_list(cx: &Context, directory: &Directory, change: &MemberChange) -> Option<NodeId> {
+    let before = directory.seat_ids(cx);
+    let mut after = before.clone();
+    match change {
+        MemberChange::Add(id, _) => after.insert(*id),
+        MemberChange::Remove(id) => after.remove(id),
+        MemberChange::Known(_) => return None,
+    };
+    let list = |id| {
+        if id == cx.id {
+            listed(&cx.settings)
+        } else {
+            cx.hellos.get(&id)?.0.listed.clone()
+        }
+    };
+    after.iter().copied().find(|id| {
+        list(*id)
+            .is_some_and(|list| names_majority(&list, &before) && !names_majority(&list, &after))
+    })
+}
+
 fn add(
     cx: &mut Context,
     handover: &Handover,
-    directory: &Directory,
+    directory: &mut Directory,
     id: NodeId,
     address: &String,
 ) -> Step {
@@ -96,22 +126,26 @@ fn add(
         .last()
         .map_or(0, |id| id.0)
         .saturating_add(1);
-    let mut addresses = directory.addresses(cx);
+    let addresses = directory.addresses(cx);
     let is_stored = directory.stored(id) == Some(address);
     // A node with the id of another one would vote in its place.
-    if !is_stored && addresses.get(&id).is_some_and(|used| used != address) {
+    if !is_stored
+        && cx.votes(id).is_some()
+        && addresses.get(&id).is_some_and(|used| used != address)
+    {
         return Step::Refused(format!(
             "node {id} is a member at another address: choose another id, such as {free_id}, or remove that node first \
              if it does not vote yet"
         ));
     }
-    if directory.was_removed(cx, id) {
+    // Without an identity, nothing tells the new node from the removed one.
+    if directory.seats(cx).is_none() && directory.was_removed(cx, id) {
         return Step::Refused(format!(
             "node {id} was removed: choose another id, such as {free_id}"
         ));
     }
-    let change = match votes(cx, id) {
-        Some(true) => return done_when_committed(cx, directory),
+    let change = match cx.votes(id) {
+        Some(true) => return Step::Done,
         Some(false) => Change::Promote(id),
         None => match (cx.settings.check_address)(address) {
             Ok(()) => Change::AddLearner(id),
@@ -127,18 +161,34 @@ fn add(
         Err(reason) => return refusal(reason),
         Ok(()) => {}
     }
-    if change == Change::AddLearner(id) && !is_stored {
-        addresses.insert(id, address.clone());
-        if let Err(reason) = Directory::propose(cx, &addresses, None) {
-            return Step::Waiting(reason.to_string());
-        }
+    let seat = directory.seats(cx).map(|_| match directory.seat(cx, id) {
+        Some(seat) if seat.leaving.is_some() => seat.successor(DiskId::NONE, Origin::Added),
+        seat => seat.unwrap_or(Seat::new(0, DiskId::NONE, Origin::Added)),
+    });
+    if change == Change::AddLearner(id)
+        && let Err(reason) = directory.propose_seat(cx, id, seat, Some(address))
+    {
+        return Step::Waiting(reason.to_string());
     }
     begin(cx, change)
 }
 
-fn remove(cx: &mut Context, handover: &mut Handover, directory: &Directory, id: NodeId) -> Step {
-    let Some(is_voter) = votes(cx, id) else {
-        return done_when_committed(cx, directory);
+fn remove(
+    cx: &mut Context,
+    handover: &mut Handover,
+    directory: &mut Directory,
+    id: NodeId,
+) -> Step {
+    let removed = directory.seat(cx, id).map(|seat| Seat {
+        leaving: Some(Leaving::Removed),
+        ..seat
+    });
+    let Some(is_voter) = cx.votes(id) else {
+        return match directory.propose_seat(cx, id, removed, None) {
+            Ok(()) if directory.is_settled(cx) => Step::Done,
+            Ok(()) => refusal(ChangeRefusal::Pending),
+            Err(reason) => Step::Waiting(reason.to_string()),
+        };
     };
     let change = Change::Remove(id);
     if id == cx.id {
@@ -157,7 +207,18 @@ fn remove(cx: &mut Context, handover: &mut Handover, directory: &Directory, id: 
         return refusal(reason);
     }
     let addresses = directory.addresses(cx);
-    if is_voter && let Err(reason) = Directory::propose(cx, &addresses, Some(id)) {
+    let told = match removed {
+        None if is_voter => directory.propose(
+            cx,
+            &Update {
+                addresses,
+                removed: Some(id),
+                seats: None,
+            },
+        ),
+        seat => directory.propose_seat(cx, id, seat, None),
+    };
+    if let Err(reason) = told {
         return Step::Waiting(reason.to_string());
     }
     begin(cx, change)
@@ -172,13 +233,6 @@ fn begin(cx: &mut Context, change: Change) -> Step {
         Change::AddLearner(_) => "the new member receives the log",
         Change::Promote(_) | Change::Remove(_) => "a majority stores the change",
     })
-}
-
-fn done_when_committed(cx: &Context, directory: &Directory) -> Step {
-    match directory.is_committed(cx.state().membership().since()) {
-        true => Step::Done,
-        false => refusal(ChangeRefusal::Pending),
-    }
 }
 
 /// Most refusals of the core end by themselves, or an operator can end them.

@@ -1,39 +1,27 @@
-//! The addresses of the members, and the ids that cannot come back. They follow the log: a cut takes them back, and a snapshot
+//! The addresses of the members, and their seats. They follow the log: a cut takes them back, and a snapshot
 //! holds those of its position.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use raft_core::{LogIndex, LogPosition, Membership, NodeId, ProposalRefusal};
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+
 use tracing::warn;
 
 use super::frames::Note;
 use super::links::Links;
+use super::record::{Addresses, Record, Update, read};
 use crate::member::context::Context;
 use crate::member::io::{News, Notice, Output};
 use crate::member::packet::{LinkOrder, Peer};
+use crate::member::seats::{Leaving, Seat, Seats};
 
-/// The first byte of an entry with addresses. Requests are written in `MessagePack`, which never uses this byte.
-const ADDRESSES: u8 = 0xc1;
 /// How many addresses a member keeps that are not in its log.
 const MAX_HINTS: usize = 2 * Membership::MAX_MEMBERS;
 /// After this many election timeouts with a leader, the log has all addresses that matter.
 const HINT_TICKS: u32 = 20;
 /// After this many election timeouts without a leader, a member asks whether the cluster has moved on without it.
 const LONELY_TICKS: u32 = 3;
-
-pub(super) type Addresses = BTreeMap<NodeId, String>;
-
-/// The directory as of an entry.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Record {
-    founders: Vec<NodeId>,
-    addresses: Addresses,
-    /// The voters that were to be removed. Those that are no members cannot come back.
-    removed: BTreeSet<NodeId>,
-}
 
 #[derive(Default)]
 pub(crate) struct Directory {
@@ -50,25 +38,10 @@ pub(crate) struct Directory {
     /// The election timeouts with a leader since the latest hint, and without a leader in a row.
     hint_age: u32,
     lonely: u32,
+    /// Whether this leader has proposed seats that the core has not let it write yet.
+    awaits_seats: bool,
     is_called: bool,
     is_removed: bool,
-}
-
-/// Reads a value whose last field older programs did not write. It is then empty.
-fn read<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
-    postcard::from_bytes(&[bytes, &[0]].concat()).ok()
-}
-
-/// Whether an entry is for the directory, not for the state machine.
-pub(super) fn is_addresses(entry: &[u8]) -> bool {
-    entry.first() == Some(&ADDRESSES)
-}
-
-fn entry_of(addresses: &Addresses, removed: Option<NodeId>) -> Bytes {
-    // Only a sequence without a length cannot be written, and there is none.
-    postcard::to_extend(&(addresses, removed), vec![ADDRESSES])
-        .unwrap_or_default()
-        .into()
 }
 
 /// A name stays a name: the IP on which a member listens today may be another one after its next start.
@@ -79,13 +52,6 @@ fn own_address<'a>(set: Option<&'a String>, stored: Option<&'a String>) -> Optio
         .find(is_name)
         .or(set)
         .or(stored)
-}
-
-impl Record {
-    /// Whether a former voter is no member any more. `removed` lacks those that a recovery removed.
-    fn was_removed(&self, id: NodeId, members: &Membership) -> bool {
-        (self.removed.contains(&id) || self.founders.contains(&id)) && members.slot_of(id).is_none()
-    }
 }
 
 impl Directory {
@@ -123,14 +89,9 @@ impl Directory {
             self.announced = None;
         }
         for (index, content) in (after.0 + 1..).zip(contents) {
-            if let Some([ADDRESSES, content @ ..]) = content.as_deref()
-                && let Some((addresses, removed)) = read::<(_, Option<NodeId>)>(content)
-            {
-                let mut record = Record {
-                    addresses,
-                    ..self.latest().clone()
-                };
-                record.removed.extend(removed);
+            if let Some(update) = content.as_deref().and_then(Update::decode) {
+                self.awaits_seats &= update.seats.is_none();
+                let record = self.latest().after(update);
                 self.pending.push_back((LogIndex(index), record));
                 self.hints.clear();
                 self.announced = None;
@@ -150,7 +111,7 @@ impl Directory {
         }
     }
 
-    pub(crate) fn founders(&self) -> &[NodeId] {
+    pub(in crate::member) fn founders(&self) -> &[NodeId] {
         &self.committed.founders
     }
 
@@ -159,7 +120,7 @@ impl Directory {
     }
 
     /// Whether this node knows that it was removed.
-    pub(super) fn is_removed(&self) -> bool {
+    pub(in crate::member) fn is_removed(&self) -> bool {
         self.is_removed
     }
 
@@ -169,8 +130,13 @@ impl Directory {
             founders,
             addresses,
             removed,
+            seats,
         } = self.latest();
-        let told = founders.iter().chain(addresses.keys()).chain(removed);
+        let told = founders
+            .iter()
+            .chain(addresses.keys())
+            .chain(removed)
+            .chain(seats.iter().flat_map(|seats| seats.all.keys()));
         cx.state()
             .membership()
             .iter()
@@ -179,12 +145,12 @@ impl Directory {
     }
 
     /// The address of a node in the log.
-    pub(crate) fn stored(&self, id: NodeId) -> Option<&String> {
+    pub(in crate::member) fn stored(&self, id: NodeId) -> Option<&String> {
         self.latest().addresses.get(&id)
     }
 
     /// The address to which the transport sends.
-    pub(super) fn of_peer(&self, id: NodeId) -> Option<&String> {
+    pub(in crate::member) fn of_peer(&self, id: NodeId) -> Option<&String> {
         self.peers
             .iter()
             .find(|peer| peer.id == id)
@@ -202,31 +168,156 @@ impl Directory {
                 .or(self.stored(id))
                 .or(self.of_peer(id)),
         };
-        cx.state()
-            .membership()
-            .iter()
+        self.seat_ids(cx)
+            .into_iter()
             .filter_map(|id| Some((id, address(id)?.clone())))
             .collect()
     }
 
+    pub(super) fn latest_seats(&self) -> Option<&Seats> {
+        self.latest().seats.as_ref()
+    }
+
+    pub(in crate::member) fn committed_seats(&self) -> Option<&Seats> {
+        self.committed.seats.as_ref()
+    }
+
+    /// The latest seats, unless they are from before a recovery.
+    pub(super) fn seats(&self, cx: &Context) -> Option<&Seats> {
+        self.latest_seats()
+            .filter(|seats| cx.gate.identity().is_none_or(|own| own == seats.identity))
+    }
+
+    pub(in crate::member) fn seat(&self, cx: &Context, id: NodeId) -> Option<Seat> {
+        self.latest().seat(id, cx.state().membership())
+    }
+
+    pub(in crate::member) fn committed_seat(&self, cx: &Context, id: NodeId) -> Option<Seat> {
+        self.committed_seats()
+            .filter(|seats| Some(seats.identity) == cx.gate.identity())?;
+        self.committed
+            .seat(id, cx.state().members_at(self.through)?)
+    }
+
+    fn is_vacant(&self, cx: &Context, id: NodeId) -> bool {
+        self.seat(cx, id)
+            .is_some_and(|seat| seat.leaving == Some(Leaving::Vacated))
+    }
+
+    /// The members, and the seats that wait for a disk.
+    pub(in crate::member) fn seat_ids(&self, cx: &Context) -> BTreeSet<NodeId> {
+        let seats = self
+            .latest_seats()
+            .into_iter()
+            .flat_map(|seats| seats.all.keys().copied());
+        seats
+            .filter(|id| !self.was_removed(cx, *id))
+            .chain(cx.state().membership().iter())
+            .collect()
+    }
+
+    /// Whether this node is a voter for good.
+    pub(in crate::member) fn is_promoted(&self, cx: &Context) -> bool {
+        cx.state()
+            .members_at(self.through)
+            .is_some_and(|members| members.voters().any(|id| id == cx.id))
+    }
+
+    /// Whether all changes of members and seats are committed. Only then may the next one begin.
+    pub(super) fn is_settled(&self, cx: &Context) -> bool {
+        !self.awaits_seats
+            && self.latest_seats() == self.committed_seats()
+            && self.is_committed(cx.state().membership().since())
+    }
+
+    pub(super) fn leadership_ended(&mut self) {
+        self.awaits_seats = false;
+    }
+
     pub(super) fn propose(
+        &mut self,
         cx: &mut Context,
-        addresses: &Addresses,
-        removed: Option<NodeId>,
+        update: &Update,
     ) -> Result<(), ProposalRefusal> {
-        cx.propose(vec![Some(entry_of(addresses, removed))])
+        cx.propose(vec![Some(update.encode())])?;
+        self.awaits_seats |= update.seats.is_some();
+        Ok(())
+    }
+
+    pub(super) fn propose_roll(&mut self, cx: &mut Context, seats: Seats) {
+        // The seats that a recovery has emptied keep their addresses.
+        let mut addresses = self.latest().addresses.clone();
+        addresses.extend(self.addresses(cx));
+        // After a refusal the leader tries again.
+        let _ = self.propose(
+            cx,
+            &Update {
+                addresses,
+                removed: None,
+                seats: Some(seats),
+            },
+        );
+    }
+
+    /// Writes a seat and its address to the log, unless they are there.
+    pub(super) fn propose_seat(
+        &mut self,
+        cx: &mut Context,
+        id: NodeId,
+        seat: Option<Seat>,
+        address: Option<&String>,
+    ) -> Result<(), ProposalRefusal> {
+        let (before, mut addresses) = (self.seat(cx, id), self.addresses(cx));
+        let mut seat = seat.filter(|seat| Some(*seat) != before);
+        if seat.is_none() && address.is_none_or(|address| self.stored(id) == Some(address)) {
+            return Ok(());
+        }
+        if let Some(seat) = seat
+            .as_mut()
+            .filter(|seat| before.is_some_and(|before| before.generation < seat.generation))
+        {
+            seat.since = LogPosition {
+                term: cx.state().current_term(),
+                index: LogIndex(cx.state().last_log().index.0 + 1),
+            };
+            // At once: a late answer of the former disk must not count as one of the learner.
+            cx.gate.expect(id, seat.generation);
+        }
+        addresses.extend(address.map(|address| (id, address.clone())));
+        let seats = self
+            .seats(cx)
+            .zip(seat)
+            .map(|(seats, seat)| seats.with(id, seat));
+        self.propose(
+            cx,
+            &Update {
+                addresses,
+                removed: None,
+                seats,
+            },
+        )
+    }
+
+    pub(in crate::member) fn peers(&self) -> &[Peer] {
+        &self.peers
     }
 
     /// A new leader writes to the log where the members are, unless it is there. So a member finds the others without settings.
-    pub(super) fn propose_if_changed(&self, cx: &mut Context) {
+    pub(super) fn propose_if_changed(&mut self, cx: &mut Context) {
         let addresses = self.addresses(cx);
-        if addresses != self.latest().addresses {
+        if addresses != self.latest().addresses && !self.awaits_seats {
             // The next leader does it otherwise.
-            let _ = Directory::propose(cx, &addresses, None);
+            let _ = self.propose(
+                cx,
+                &Update {
+                    addresses,
+                    ..Update::default()
+                },
+            );
         }
     }
 
-    pub(super) fn hint(&mut self, addresses: Addresses) {
+    pub(in crate::member) fn hint(&mut self, addresses: Addresses) {
         for (id, address) in addresses {
             if self.hints.len() == MAX_HINTS {
                 self.hints.pop_first();
@@ -238,7 +329,7 @@ impl Directory {
     }
 
     /// A node has called that is none of the peers. This member may have been away for long.
-    pub(super) fn called(&mut self, id: NodeId, address: Option<String>) {
+    pub(in crate::member) fn called(&mut self, id: NodeId, address: Option<String>) {
         self.is_called = true;
         // It may be a voter that was added meanwhile, and the only one that is up.
         if let Some(address) = address {
@@ -270,7 +361,10 @@ impl Directory {
 
     pub(super) fn tell_if_removed(&self, cx: &mut Context, links: &mut Links, to: NodeId) {
         let committed = cx.state().members_at(self.through);
-        if committed.is_some_and(|members| self.committed.was_removed(to, members)) {
+        if committed.is_some_and(|members| self.committed.was_removed(to, members))
+            && cx.gate.is_current(to)
+            && !self.seat_ids(cx).contains(&to)
+        {
             links.send_note(cx, to, Note::Removed);
         }
     }
@@ -283,15 +377,16 @@ impl Directory {
     }
 
     /// A change of members counts as soon as it is in the log.
-    pub(super) fn follow_members(&mut self, cx: &mut Context) {
+    pub(in crate::member) fn follow_members(&mut self, cx: &mut Context) {
         if self.announced != Some(cx.state().membership().entry()) {
             self.announce(cx);
         }
     }
 
     /// Tells the transport the peers. Former members stay until the next change of addresses, to learn that they were removed.
-    pub(super) fn announce(&mut self, cx: &mut Context) {
+    pub(in crate::member) fn announce(&mut self, cx: &mut Context) {
         self.announced = Some(cx.state().membership().entry());
+        cx.gate.follow_log(self.latest_seats());
         // The leader stays in any case: a new member reads from it addresses that are older than this leader.
         let leader = cx
             .state()
@@ -305,7 +400,7 @@ impl Directory {
         let peer = |(id, address)| Peer {
             id,
             address,
-            is_former: self.was_removed(cx, id),
+            is_former: self.was_removed(cx, id) || self.is_vacant(cx, id),
         };
         let peers: Vec<Peer> = addresses.into_iter().map(peer).collect();
         if peers != self.peers {
@@ -327,7 +422,7 @@ impl Directory {
         }
     }
 
-    pub(super) fn removed(&mut self, cx: &mut Context) {
+    pub(in crate::member) fn removed(&mut self, cx: &mut Context) {
         if !std::mem::replace(&mut self.is_removed, true) {
             let remedy = "this node was removed from the cluster: stop it";
             warn!(event = "removed", node = cx.id.0, remedy);
@@ -337,51 +432,4 @@ impl Directory {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn at(address: &str) -> Addresses {
-        [(NodeId(1), address.to_owned())].into()
-    }
-
-    /// These bytes are released.
-    #[test]
-    fn golden_bytes() {
-        assert_eq!(
-            *entry_of(&at("a:1"), Some(NodeId(2))),
-            *b"\xc1\x01\x01\x03a:1\x01\x02"
-        );
-        let mut directory = Directory::default();
-        // Older programs wrote no removed ids.
-        directory.load(b"\x02\x01\x02\x01\x01\x03a:1", None);
-        assert_eq!(directory.founders(), [NodeId(1), NodeId(2)]);
-        assert_eq!(directory.latest().addresses, at("a:1"));
-        directory.write(
-            LogIndex(0),
-            &[Some(Bytes::from_static(b"\xc1\x01\x01\x03b:1"))],
-        );
-        assert_eq!(directory.latest().addresses, at("b:1"));
-        directory.write(LogIndex(1), &[Some(entry_of(&at("c:1"), Some(NodeId(2))))]);
-        directory.commit(LogIndex(2));
-        assert_eq!(directory.store(), b"\x02\x01\x02\x01\x01\x03c:1\x01\x02");
-    }
-
-    #[test]
-    fn a_cut_takes_addresses_back_and_a_snapshot_has_those_of_its_position() {
-        let mut directory = Directory::default();
-        let entries = [
-            entry_of(&at("old"), None),
-            entry_of(&at("new"), Some(NodeId(7))),
-        ];
-        directory.write(LogIndex(0), &entries.map(Some));
-        directory.commit(LogIndex(1));
-        assert_eq!(directory.latest().addresses, at("new"));
-        let old = Record {
-            addresses: at("old"),
-            ..Record::default()
-        };
-        assert_eq!(read(&directory.store()), Some(old.clone()));
-        directory.write(LogIndex(1), &[None]);
-        assert_eq!(*directory.latest(), old);
-    }
-}
+mod tests;

@@ -99,7 +99,7 @@ impl Fetch {
                 from,
                 Note::NeedSnapshot {
                     at_least: if cx.is_joining() {
-                        at_least.max(self.present)
+                        at_least.max(self.present).max(cx.gate.since())
                     } else {
                         at_least
                     },
@@ -144,6 +144,7 @@ impl Fetch {
         let is_needed = cx.is_joining() || position.index > cx.state().commit();
         if self.download.is_none()
             && is_needed
+            && position >= cx.gate.since()
             && self.not_before <= cx.now
             && cx.state().leader() == Some(from)
         {

@@ -8,6 +8,7 @@ use super::frames::{Frame, Note};
 use crate::member::context::Context;
 use crate::member::io::Output;
 use crate::member::packet::{Channel, LinkOrder, Packet};
+use crate::member::stamp::Stamp;
 
 /// How many notes wait for a peer at most. The oldest is dropped: every question is repeated.
 const MAX_NOTES: usize = 16;
@@ -49,7 +50,7 @@ impl Links {
 
     pub(super) fn send(&mut self, cx: &mut Context, to: NodeId, packet: Packet) {
         let window = self.window(to, packet.channel());
-        window.room = window.room.saturating_sub(packet.size());
+        window.room = window.room.saturating_sub(packet.size() + Stamp::LENGTH);
         cx.send(to, packet);
     }
 

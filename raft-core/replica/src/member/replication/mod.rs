@@ -8,10 +8,12 @@ mod directory;
 mod feeds;
 mod fetch;
 mod frames;
+mod healer;
 mod lend;
 mod links;
 mod log;
 mod reads;
+mod record;
 mod requests;
 mod retention;
 mod space;
@@ -34,14 +36,17 @@ use super::io::{Input, News, Notice};
 use super::job::{ApplyTask, Done, Finished, Task};
 use super::packet::{LinkEvent, Packet};
 use super::stats::LogStatus;
+use crate::files::standing::Standing;
 use alarm::Alarm;
 use applier::Applier;
 use changes::Changes;
 use compaction::Compaction;
-use directory::Directory;
+pub(super) use directory::Directory;
 use feeds::Feeds;
 use fetch::Fetch;
 use frames::{Frame, Note};
+use healer::Healer;
+pub(super) use healer::{Claim, Claims};
 use lend::Loans;
 use links::Links;
 use log::Log;
@@ -59,7 +64,8 @@ pub(super) struct Replication {
     requests: Requests,
     reads: Reads,
     space: Space,
-    directory: Directory,
+    pub(super) directory: Directory,
+    healer: Healer,
     changes: Changes,
     compaction: Compaction,
     retention: Retention,
@@ -97,6 +103,7 @@ impl Replication {
             space: Space::default(),
             directory,
             changes: Changes::default(),
+            healer: Healer::default(),
             compaction,
             retention: Retention::installed(given.index),
             loans: Loans::default(),
@@ -144,16 +151,19 @@ impl Replication {
                 self.log.install(cx, durable, &snapshot);
                 self.directory.load(&snapshot.directory, None);
                 self.directory.commit(position.index);
+                self.directory.follow_members(cx);
                 self.applier.load(cx, &snapshot);
                 self.compaction.installed(snapshot);
                 self.retention = Retention::installed(position.index);
             }
             Next::CarryOut(Action::Leadership(Leadership::Gained { .. })) => {
+                self.healer.begin_to_lead(cx);
                 self.requests.begin_to_lead(cx, &self.applier)
             }
             Next::CarryOut(Action::Leadership(Leadership::Lost { .. })) => {
                 self.feeds.clear(cx, &mut self.links);
                 self.loans.clear();
+                self.directory.leadership_ended();
             }
             Next::CarryOut(_) | Next::Wait(_) => {}
         }
@@ -175,6 +185,8 @@ impl Replication {
             Input::Packet { from, packet } => self.fetch.receive(cx, from, packet),
             Input::Link { peer, event } => self.link_changed(cx, peer, event),
             Input::Done(Done(finished)) => return self.finished(cx, durable, finished),
+            // The first request names the founding state, which the snapshot is about to replace.
+            Input::Request(_) if cx.is_joining() => {}
             Input::Request(request) if !self.is_removed() => self.requests.push(cx, request),
             Input::Read(token) if !self.is_removed() => self.reads.add(token),
             Input::Request(_) | Input::Read(_) | Input::Admin(..) => {}
@@ -232,7 +244,7 @@ impl Replication {
             Note::Full => self.space.leader_is_full(cx, links, from),
             Note::HasRoom => self.space.give_way(cx, handover, from),
             Note::Change(change) if cx.leads() => {
-                let step = changes::lead(cx, handover, &self.directory, &change);
+                let step = changes::lead(cx, handover, &mut self.directory, &change);
                 links.send_note(cx, from, Note::ChangeIs(change, step));
             }
             Note::Change(_) => {}
@@ -338,7 +350,7 @@ impl Replication {
             Finished::Fetched(attempt, fetched) => {
                 return self.fetch.finished(cx, &mut self.links, attempt, fetched);
             }
-            Finished::Nothing | Finished::Failed(_) | Finished::Persisted => {}
+            Finished::Nothing | Finished::Failed(_) | Finished::Persisted | Finished::Renewed => {}
         }
         Ok(())
     }
@@ -441,7 +453,7 @@ impl Replication {
         change: &MemberChange,
     ) -> Step {
         match cx.leads() {
-            true => changes::lead(cx, handover, &self.directory, change),
+            true => changes::lead(cx, handover, &mut self.directory, change),
             false => self
                 .changes
                 .ask(cx, &mut self.links, &self.directory, change),
@@ -461,10 +473,6 @@ impl Replication {
         self.log.start_job(cx, self.space.needs_room());
     }
 
-    pub(super) fn announce_peers(&mut self, cx: &mut Context) {
-        self.directory.announce(cx);
-    }
-
     pub(super) fn stop(&mut self, cx: &mut Context) {
         self.log.stop(cx);
         cx.run(Task::Apply(ApplyTask::Save));
@@ -478,8 +486,39 @@ impl Replication {
         self.directory.is_removed()
     }
 
-    pub(super) fn directory(&self) -> &Directory {
-        &self.directory
+    pub(super) fn heal(
+        &mut self,
+        cx: &mut Context,
+        handover: &Handover,
+        standing: &Standing,
+        claims: &Claims,
+    ) {
+        self.healer.serve(
+            cx,
+            &mut self.directory,
+            &handover.contacts,
+            standing,
+            claims,
+        );
+    }
+
+    /// Begins anew with an empty log. The readers and the addresses stay.
+    pub(super) fn start_over(&mut self, cx: &mut Context, found: FoundLog, seed: u64) {
+        let former = std::mem::replace(self, Replication::new(cx, found, seed));
+        former
+            .reads
+            .latest()
+            .into_iter()
+            .for_each(|token| self.reads.add(token));
+        self.directory.hint(
+            former
+                .directory
+                .peers()
+                .iter()
+                .map(|peer| (peer.id, peer.address.clone()))
+                .collect(),
+        );
+        self.directory.announce(cx);
     }
 
     pub(super) fn memory(&self) -> usize {

@@ -42,6 +42,10 @@ impl Reads {
         }
     }
 
+    pub(super) fn latest(&self) -> Option<Token> {
+        self.latest
+    }
+
     pub(super) fn add(&mut self, token: Token) {
         self.latest = self.latest.max(Some(token));
     }

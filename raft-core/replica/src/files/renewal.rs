@@ -1,0 +1,84 @@
+//! Moves the files of a lost member to a numbered folder in `aside/`. None is deleted.
+
+use std::io::{self, ErrorKind};
+
+use super::dir::{Dir, Reader, Writer};
+use super::{founding, segments, snapshots, state_file};
+
+const ASIDE: &str = "aside";
+const FOLDERS: [&str; 2] = [segments::FOLDER, snapshots::FOLDER];
+
+/// The files of the log and of the snapshots.
+fn data(dir: &dyn Dir) -> io::Result<Vec<String>> {
+    let mut names = dir.list("")?;
+    names.retain(|name| name == "log-end");
+    for folder in FOLDERS {
+        names.extend(
+            dir.list(folder)?
+                .iter()
+                .map(|name| format!("{folder}/{name}")),
+        );
+    }
+    Ok(names)
+}
+
+/// Whether a member has left files here, beside its state file.
+pub(crate) fn was_used(dir: &dyn Dir) -> io::Result<bool> {
+    Ok(!data(dir)?.is_empty() || !dir.list(ASIDE)?.is_empty())
+}
+
+/// Returns the folder, unless there was nothing to move. A member that `may_found` keeps its founding state.
+///
+/// The state file is only copied, so that the directory never looks new. That copy comes last, and completes the folder.
+pub(crate) fn set_aside(dir: &dyn Dir, may_found: bool) -> io::Result<Option<String>> {
+    let mut names = data(dir)?;
+    if may_found && names.is_empty() {
+        return Ok(None);
+    }
+    names.extend(
+        dir.list("")?
+            .into_iter()
+            .filter(|name| name == founding::NAME && !may_found),
+    );
+    let target = choose_folder(dir, &names)?;
+    let folders = [
+        ASIDE.to_owned(),
+        target.clone(),
+        format!("{target}/{}", FOLDERS[0]),
+        format!("{target}/{}", FOLDERS[1]),
+    ];
+    // The new names become durable before the old ones go.
+    let all = || folders.iter().map(String::as_str).chain(FOLDERS);
+    let sync = || all().chain([""]).try_for_each(|folder| dir.sync(folder));
+    all().try_for_each(|folder| dir.create_folder(folder))?;
+    sync()?;
+    for name in &names {
+        dir.rename(name, &format!("{target}/{name}"))?;
+    }
+    sync()?;
+    let mut copy = Writer::new(dir.create(&format!("{target}/{}", state_file::NAME))?, 0);
+    match dir.open(state_file::NAME) {
+        Ok(file) => _ = io::copy(&mut Reader { file, offset: 0 }, &mut copy)?,
+        Err(error) if error.kind() == ErrorKind::NotFound => {}
+        Err(error) => return Err(error),
+    }
+    copy.file.sync()?;
+    dir.sync(&target)?;
+    Ok(Some(target))
+}
+
+/// The folder of an attempt that a crash has interrupted, or a new one.
+fn choose_folder(dir: &dyn Dir, names: &[String]) -> io::Result<String> {
+    let last = dir
+        .list(ASIDE)?
+        .iter()
+        .filter_map(|name| name.parse::<u32>().ok())
+        .max()
+        .unwrap_or(1);
+    let is_free = |name: &str| {
+        dir.open(&format!("{ASIDE}/{last}/{name}"))
+            .is_err_and(|error| error.kind() == ErrorKind::NotFound)
+    };
+    let resumes = is_free(state_file::NAME) && names.iter().all(|name| is_free(name));
+    Ok(format!("{ASIDE}/{}", u64::from(last) + u64::from(!resumes)))
+}

@@ -1,0 +1,83 @@
+//! Creates the files of a log, or repairs them after a crash.
+
+use std::io;
+
+use raft_core::Membership;
+use tracing::warn;
+
+use super::settings::Settings;
+use crate::files::segments::{self, SegmentFiles};
+use crate::files::{Dir, founding, snapshots};
+use crate::log::{self, Cut, DiskLog, Files};
+
+pub(super) enum UnopenedLog {
+    /// With the founders, unless the node joins.
+    New(SegmentFiles, Option<Membership>),
+    Read(DiskLog<SegmentFiles>, Option<Cut>),
+}
+
+impl UnopenedLog {
+    pub(super) fn open(
+        self,
+        dir: &dyn Dir,
+        settings: &Settings,
+    ) -> io::Result<DiskLog<SegmentFiles>> {
+        for folder in [segments::FOLDER, snapshots::FOLDER] {
+            dir.create_folder(folder)?;
+            for name in dir
+                .list(folder)?
+                .iter()
+                .filter(|name| name.ends_with(".tmp"))
+            {
+                dir.remove(&format!("{folder}/{name}"))?;
+            }
+            // The last process may have been killed before it did this.
+            dir.sync(folder)?;
+        }
+        // A copy of the directory may still be in the cache. The segments were synced when they were read.
+        let images = dir
+            .list(snapshots::FOLDER)?
+            .into_iter()
+            .map(|name| format!("{}/{name}", snapshots::FOLDER));
+        for file in images
+            .chain([founding::NAME.to_owned()])
+            .filter_map(|name| dir.open(&name).ok())
+        {
+            file.sync()?;
+        }
+        dir.sync("")?;
+        let id = settings.config.id();
+        let mut log = match self {
+            UnopenedLog::New(files, founders) => {
+                DiskLog::create(files, &settings.cluster, id, founders.as_ref())?
+            }
+            UnopenedLog::Read(log, None) => log,
+            UnopenedLog::Read(
+                mut log,
+                Some(Cut {
+                    segment,
+                    offset,
+                    bytes,
+                }),
+            ) => {
+                let is_torn = !log::is_zeros(&log.files_mut().read_part(segment, offset, bytes)?);
+                log.files_mut().truncate(segment, offset)?;
+                let reason = "a crash tore the last write";
+                if is_torn {
+                    warn!(
+                        event = "log_cut",
+                        node = id.0,
+                        segment,
+                        offset,
+                        bytes,
+                        reason
+                    );
+                }
+                log
+            }
+        };
+        log.files_mut().zero_up_to(settings.limits.segment());
+        Ok(log.with_segments_of(settings.limits.segment()))
+    }
+}
+

@@ -1,0 +1,43 @@
+//! Numbers for a member that starts over while it runs. The host's generator belongs to its first core.
+
+use std::convert::Infallible;
+
+use rand_core::TryRng;
+
+/// `SplitMix64`.
+pub(super) struct Random(u64);
+
+impl Random {
+    pub(super) fn new(seed: u64) -> Random {
+        Random(seed)
+    }
+
+    pub(super) fn next(&mut self) -> u64 {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let rounds = [
+            (30, 0xbf58_476d_1ce4_e5b9),
+            (27, 0x94d0_49bb_1331_11eb),
+            (31, 1),
+        ];
+        rounds.iter().fold(self.0, |mixed, (shift, factor)| {
+            (mixed ^ (mixed >> shift)).wrapping_mul(*factor)
+        })
+    }
+}
+
+impl TryRng for Random {
+    type Error = Infallible;
+
+    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
+        Ok(self.next() as u32)
+    }
+
+    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
+        Ok(self.next())
+    }
+
+    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
+        bytes.fill_with(|| self.next() as u8);
+        Ok(())
+    }
+}

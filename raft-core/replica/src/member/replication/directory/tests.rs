@@ -1,0 +1,56 @@
+
+use super::*;
+
+fn entry_of(addresses: &Addresses, removed: Option<NodeId>) -> Bytes {
+    Update {
+        addresses: addresses.clone(),
+        removed,
+        seats: None,
+    }
+    .encode()
+}
+
+fn at(address: &str) -> Addresses {
+    [(NodeId(1), address.to_owned())].into()
+}
+
+/// These bytes are released.
+#[test]
+fn golden_bytes() {
+    assert_eq!(
+        *entry_of(&at("a:1"), Some(NodeId(2))),
+        *b"\xc1\x01\x01\x03a:1\x01\x02"
+    );
+    let mut directory = Directory::default();
+    // Older programs wrote no removed ids.
+    directory.load(b"\x02\x01\x02\x01\x01\x03a:1", None);
+    assert_eq!(directory.founders(), [NodeId(1), NodeId(2)]);
+    assert_eq!(directory.latest().addresses, at("a:1"));
+    directory.write(
+        LogIndex(0),
+        &[Some(Bytes::from_static(b"\xc1\x01\x01\x03b:1"))],
+    );
+    assert_eq!(directory.latest().addresses, at("b:1"));
+    directory.write(LogIndex(1), &[Some(entry_of(&at("c:1"), Some(NodeId(2))))]);
+    directory.commit(LogIndex(2));
+    assert_eq!(directory.store(), b"\x02\x01\x02\x01\x01\x03c:1\x01\x02");
+}
+
+#[test]
+fn a_cut_takes_addresses_back_and_a_snapshot_has_those_of_its_position() {
+    let mut directory = Directory::default();
+    let entries = [
+        entry_of(&at("old"), None),
+        entry_of(&at("new"), Some(NodeId(7))),
+    ];
+    directory.write(LogIndex(0), &entries.map(Some));
+    directory.commit(LogIndex(1));
+    assert_eq!(directory.latest().addresses, at("new"));
+    let old = Record {
+        addresses: at("old"),
+        ..Record::default()
+    };
+    assert_eq!(read(&directory.store()), Some(old.clone()));
+    directory.write(LogIndex(1), &[None]);
+    assert_eq!(*directory.latest(), old);
+}
