@@ -42,6 +42,8 @@ pub enum Promise {
     FreesSpace,
     /// A key of the store never expires early. It is late by at most the time without a leader, and half a second for each new one.
     Expires,
+    /// A cluster that heals is founded, and gets all its voters back. No intact disk loses its place without a rival.
+    Heals,
 }
 
 /// A broken promise.

@@ -6,6 +6,8 @@ use core::time::Duration;
 use raft_core::NodeId;
 use raft_replica::member::Lane;
 
+use super::dir::SimDir;
+use super::failure::Promise;
 use super::host::{Crash, LANES, Moment};
 use super::hosts::Hosts;
 use crate::settings::Conditions;
@@ -32,6 +34,56 @@ impl Hosts<'_> {
     /// Ends the process of a node later.
     pub fn crash_at(&mut self, node: NodeId, moment: Moment, crash: Crash) {
         self.host_mut(node).doom = Some((moment, crash));
+    }
+
+    /// Ends the process of a node, and gives its machine an empty disk. Returns the former one.
+    pub fn wipe(&mut self, node: NodeId) -> SimDir {
+        let empty = self.host_mut(node).new_dir();
+        self.swap_disk(node, empty)
+    }
+
+    /// The same with any disk.
+    pub fn swap_disk(&mut self, node: NodeId, disk: SimDir) -> SimDir {
+        self.crash(node, Crash::Kill);
+        std::mem::replace(&mut self.host_mut(node).dir, disk)
+    }
+
+    /// From now on it is no failure if a node stops by itself, or has forgotten its promises so far.
+    pub fn excuse(&mut self, node: NodeId) {
+        self.host_mut(node).may_stop = true;
+        self.safety.forget(self.host(node).disk);
+    }
+
+    /// Ends the checks of a promise, for a run outside its conditions.
+    pub fn waive(&mut self, promise: Promise) {
+        self.waived.push(promise);
+    }
+
+    /// Gives one of the [last machines](super::Setup::twins) an empty disk, and the number and settings of a node. All nodes hear both.
+    /// They answer the first, until they are [routed](Self::route) elsewhere.
+    pub fn make_twin(&mut self, machine: NodeId, node: NodeId) {
+        self.wipe(machine);
+        self.host_mut(machine).settings = self.host(node).settings.clone();
+        self.names.twins.insert(machine, node);
+        self.names.routes.retain(|_, target| *target != machine);
+    }
+
+    /// Lets a sender find this machine under its number.
+    pub fn route(&mut self, sender: NodeId, machine: NodeId) {
+        let number = self.names.number(machine);
+        let before = self
+            .names
+            .routes
+            .insert((sender, number), machine)
+            .unwrap_or(number);
+        if before != machine && before != sender {
+            self.disconnect(sender, before);
+        }
+    }
+
+    /// Loses all hellos to and from a node. To the others it then looks like a release that has none.
+    pub fn set_drops_hellos(&mut self, node: NodeId, drops: bool) {
+        self.host_mut(node).drops_hellos = drops;
     }
 
     /// Suspends a process, or lets it go on. Its clock runs meanwhile.

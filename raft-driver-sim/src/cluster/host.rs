@@ -94,6 +94,10 @@ pub(super) struct Host {
     /// Why the last process stopped by itself, or did not start.
     pub(super) error: Option<String>,
     pub(super) is_paused: bool,
+    /// The disk id of the latest process.
+    pub(super) disk: u64,
+    pub(super) may_stop: bool,
+    pub(super) drops_hellos: bool,
     /// Whether the member has stopped, and only its jobs go on.
     pub(super) is_stopping: bool,
     pub(super) wake: Time,
@@ -121,6 +125,9 @@ impl Host {
             peers: Vec::new(),
             error: None,
             is_paused: false,
+            disk: 0,
+            may_stop: false,
+            drops_hellos: false,
             is_stopping: false,
             wake: NEVER,
             stalled: [false; LANES.len()],
@@ -129,6 +136,13 @@ impl Host {
             ends: [NEVER; LANES.len()],
             random,
         }
+    }
+
+    pub(super) fn new_dir(&mut self) -> SimDir {
+        SimDir::new(Random::new(
+            self.random.below(u64::MAX),
+            Stream::Disk { index: 0 },
+        ))
     }
 
     pub(super) fn runs(&self) -> bool {

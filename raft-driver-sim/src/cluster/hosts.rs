@@ -13,6 +13,7 @@ use raft_replica::member::{
 use super::dir::SimDir;
 use super::failure::{Failure, Promise};
 use super::host::{Counts, Crash, Host, Moment, NEVER};
+use super::names::Names;
 use super::packets::Packets;
 use super::safety::Safety;
 use super::setup::Setup;
@@ -34,7 +35,9 @@ pub struct Hosts<'a> {
     pub(super) transport: Box<dyn Transport>,
     pub(super) replies: BTreeMap<Token, Reply>,
     pub(super) failure: Option<Failure>,
-    safety: Safety,
+    pub(super) safety: Safety,
+    pub(super) names: Names,
+    pub(super) waived: Vec<Promise>,
     observer: Option<&'a mut dyn Observer>,
     seed: u64,
     outputs: u32,
@@ -80,6 +83,8 @@ impl<'a> Hosts<'a> {
             replies: BTreeMap::new(),
             failure: None,
             safety: Safety::default(),
+            names: Names::default(),
+            waived: Vec::new(),
             observer,
             seed,
             outputs: 0,
@@ -166,8 +171,10 @@ impl<'a> Hosts<'a> {
     }
 
     fn fail(&mut self, promise: Promise, explanation: String) {
-        let failure = self.broken(promise, explanation);
-        self.failure.get_or_insert(failure);
+        if !self.waived.contains(&promise) {
+            let failure = self.broken(promise, explanation);
+            self.failure.get_or_insert(failure);
+        }
     }
 
     pub(super) fn observe(&mut self, node: NodeId, observation: Observation<'_>) {
@@ -242,20 +249,27 @@ impl<'a> Hosts<'a> {
     pub(super) fn started(&mut self, node: NodeId, member: &Member) {
         let host = self.host_mut(node);
         host.view = Some(*member.view());
-        if std::mem::replace(&mut host.settings.start, Start::Restart) == Start::Restart {
+        let disk = member.disk().unwrap_or_default();
+        if host.settings.start != Start::Auto {
+            host.settings.start = Start::Restart;
+        }
+        if std::mem::replace(&mut host.disk, disk) != 0 {
             self.observe(node, Observation::Fault(ObservedFault::Restart));
         }
         self.transport
             .start(&mut self.wires, node.0 as usize, member);
         self.wires.wake(node.0 as usize);
-        if let Err(explanation) = self.safety.started(node, member.state()) {
+        if let Err(explanation) = self.safety.started(node, disk, member.state()) {
             self.fail(Promise::Durable, explanation);
         }
     }
 
     /// A member does not start, or stops by itself.
     pub(super) fn gave_up(&mut self, node: NodeId, error: String) {
-        if !self.disk(node).take_refusal() && !self.disk(node).is_damaged() {
+        if !self.disk(node).take_refusal()
+            && !self.disk(node).is_damaged()
+            && !self.host(node).may_stop
+        {
             self.fail(Promise::Runs, format!("node {node} has stopped: {error}"));
         }
         self.host_mut(node).error = Some(error);
@@ -287,12 +301,19 @@ impl<'a> Hosts<'a> {
             if self.outputs > MAX_OUTPUTS {
                 return self.fail(Promise::Runs, format!("node {node} never waits"));
             }
-            match process.next(now) {
+            let output = process.next(now);
+            self.hosts[index].disk = process.member().disk().unwrap_or_default();
+            match output {
                 Output::Send { to, packet } => self.send(node, to, packet),
                 Output::Link(order) => {
                     if let LinkOrder::Peers(peers) = &order {
                         self.hosts[index].peers = peers.iter().map(|peer| peer.id).collect();
                     }
+                    let order = self.names.order(
+                        node,
+                        order,
+                        self.node_ids().skip(self.setup.nodes() - self.setup.twins),
+                    );
                     self.transport.order(&mut self.wires, index, order);
                 }
                 Output::Run(job) => self.hosts[index].push_job(job, self.wires.now),
@@ -329,7 +350,17 @@ impl<'a> Hosts<'a> {
             .receive(&mut self.wires, index, process.member())
         {
             self.hosts[index].counts.received(&input);
-            process.handle(input);
+            if !(self.hosts[index].drops_hellos
+                && matches!(
+                    input,
+                    Input::Packet {
+                        packet: Packet::Hello(_),
+                        ..
+                    }
+                ))
+            {
+                process.handle(self.names.input(input));
+            }
             any = true;
         }
         any
@@ -337,11 +368,14 @@ impl<'a> Hosts<'a> {
 
     fn send(&mut self, from: NodeId, to: NodeId, packet: Packet) {
         let (mut is_request, mut bytes) = (true, packet.size());
-        if let Packet::Message(message) = &packet {
-            self.safety.sent(from, to, message);
+        if let Some(message) = packet.message() {
+            self.safety.sent(self.host(from).disk, to, &message);
             is_request = message.kind().is_request();
-            bytes = raft_core::wire::encode(message, &mut [0; raft_core::wire::MAX_LEN]).len();
+            bytes = raft_core::wire::encode(&message, &mut [0; raft_core::wire::MAX_LEN]).len();
+        } else if self.host(from).drops_hellos && matches!(packet, Packet::Hello(_)) {
+            return;
         }
+        let to = self.names.machine(from, to);
         if to.0 < self.hosts.len() as u64 {
             self.transport
                 .send(&mut self.wires, from.0 as usize, to.0 as usize, packet);
@@ -358,7 +392,7 @@ impl<'a> Hosts<'a> {
 
     fn publish(&mut self, node: NodeId, view: View) {
         self.host_mut(node).view = Some(view);
-        if let Err(explanation) = self.safety.published(node, &view) {
+        if let Err(explanation) = self.safety.published(node, self.host(node).disk, &view) {
             self.fail(Promise::OneLeader, explanation);
         }
         let has_lease = |id: &NodeId| {

@@ -30,6 +30,7 @@ mod host;
 mod hosts;
 mod ledger;
 mod members;
+mod names;
 mod packets;
 mod safety;
 mod setup;

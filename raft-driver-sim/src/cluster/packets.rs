@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::collections::VecDeque;
 
-use raft_core::{Message, NodeId};
+use raft_core::NodeId;
 use raft_replica::member::{Channel, Input, LinkEvent, LinkOrder, Member, Packet};
 
 use super::setup::Setup;
@@ -65,8 +65,8 @@ struct Stream {
 }
 
 enum Event {
-    /// Without a message, an attempt to connect.
-    Datagram(Option<Message>),
+    /// Without a packet, an attempt to connect.
+    Datagram(Option<Packet>),
     /// Without a packet, a part of a frame.
     Slice(u64, Option<Packet>),
     Timer(u64),
@@ -240,7 +240,7 @@ impl Packets {
         wires: &mut Wires,
         from: usize,
         to: usize,
-        message: Option<Message>,
+        packet: Option<Packet>,
     ) {
         let (end, sender) = (&mut self.ends[to], NodeId(from as u64));
         if !end.is_up || end.inputs.len() >= SOCKET {
@@ -249,10 +249,10 @@ impl Packets {
         end.heard |= 1 << from;
         if end.known >> from & 1 == 0 {
             self.tell(wires, to, from, LinkEvent::Called(Some(address(sender))));
-        } else if let Some(message) = message {
+        } else if let Some(packet) = packet {
             end.inputs.push_back(Input::Packet {
                 from: sender,
-                packet: Packet::Message(message),
+                packet,
             });
             wires.wake(to);
         }
@@ -273,22 +273,23 @@ impl Transport for Packets {
     }
 
     fn send(&mut self, wires: &mut Wires, from: usize, to: usize, packet: Packet) {
-        let Packet::Message(message) = packet else {
+        if packet.channel() != Channel::Datagram {
             let stream = &mut self.links[from][to].streams[stream_of(packet.channel())];
             stream.held += packet.size();
             stream.unsent.push_back(packet);
             return self.flow(wires, from, to);
-        };
+        }
+        let is_request = packet.message().is_none_or(|it| it.kind().is_request());
         if self.may_call(from, to) {
             for delay in wires
                 .network
-                .copies(from, to, &message)
+                .copies_of(from, to, is_request)
                 .into_iter()
                 .flatten()
             {
                 self.agenda.push(
                     wires.now + delay,
-                    (from, to, Event::Datagram(Some(message))),
+                    (from, to, Event::Datagram(Some(packet.clone()))),
                 );
             }
         }
@@ -347,7 +348,7 @@ impl Transport for Packets {
             return;
         };
         match event {
-            Event::Datagram(message) => self.datagram_arrives(wires, from, to, message),
+            Event::Datagram(packet) => self.datagram_arrives(wires, from, to, packet),
             Event::Slice(epoch, _) | Event::Timer(epoch) if epoch != self.links[from][to].epoch => {
             }
             Event::Timer(_) => {

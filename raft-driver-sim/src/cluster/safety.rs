@@ -9,9 +9,10 @@ use raft_replica::member::View;
 #[derive(Default)]
 pub(super) struct Safety {
     leaders: BTreeMap<Term, NodeId>,
-    votes: BTreeMap<NodeId, (Term, Option<NodeId>)>,
-    /// The last entry that each node has acknowledged, and the term of that leader.
-    acknowledged: BTreeMap<NodeId, (Term, LogIndex)>,
+    /// By disk.
+    votes: BTreeMap<u64, (Term, Option<NodeId>)>,
+    /// The last entry that each disk has acknowledged, and the term of that leader.
+    acknowledged: BTreeMap<u64, (Term, LogIndex)>,
     digests: BTreeMap<LogIndex, u64>,
 }
 
@@ -20,8 +21,8 @@ impl Safety {
         &self.leaders
     }
 
-    pub(super) fn published(&mut self, node: NodeId, view: &View) -> Result<(), String> {
-        self.voted(node, view.term, view.voted_for);
+    pub(super) fn published(&mut self, node: NodeId, disk: u64, view: &View) -> Result<(), String> {
+        self.voted(disk, view.term, view.voted_for);
         match view
             .tenure
             .map(|it| (it.term, *self.leaders.entry(it.term).or_insert(node)))
@@ -33,12 +34,12 @@ impl Safety {
         }
     }
 
-    fn voted(&mut self, node: NodeId, term: Term, candidate: Option<NodeId>) {
-        let vote = self.votes.entry(node).or_default();
+    fn voted(&mut self, disk: u64, term: Term, candidate: Option<NodeId>) {
+        let vote = self.votes.entry(disk).or_default();
         *vote = (term, candidate).max(*vote);
     }
 
-    pub(super) fn sent(&mut self, from: NodeId, to: NodeId, message: &Message) {
+    pub(super) fn sent(&mut self, from: u64, to: NodeId, message: &Message) {
         match message {
             Message::RequestVoteResponse(it) if it.vote_granted => {
                 self.voted(from, it.term, Some(to))
@@ -53,11 +54,16 @@ impl Safety {
         }
     }
 
-    pub(super) fn started(&self, node: NodeId, state: &State) -> Result<(), String> {
+    pub(super) fn forget(&mut self, disk: u64) {
+        self.votes.remove(&disk);
+        self.acknowledged.remove(&disk);
+    }
+
+    pub(super) fn started(&self, node: NodeId, disk: u64, state: &State) -> Result<(), String> {
         let (term, last) = (state.current_term(), state.last_log().index);
         if let Some((told, _)) = self
             .votes
-            .get(&node)
+            .get(&disk)
             .filter(|it| **it > (term, state.voted_for()))
         {
             return Err(format!(
@@ -67,7 +73,7 @@ impl Safety {
         // Only the leader of a later term may cut the log.
         match self
             .acknowledged
-            .get(&node)
+            .get(&disk)
             .filter(|it| **it > (term, last))
         {
             Some((_, index)) => Err(format!(

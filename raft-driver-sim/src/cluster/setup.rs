@@ -18,6 +18,10 @@ pub struct Setup {
     pub founders: usize,
     /// How many further machines there are. A node on them joins when it is started. Default: 2.
     pub spares: usize,
+    /// How many machines after those may become [twins](super::Hosts::make_twin). Not with the real transport. Default: 0.
+    pub twins: usize,
+    /// Whether all nodes start with [`Start::Auto`]. Default: no.
+    pub heals: bool,
     /// The timing of all members.
     pub options: Options,
     /// The limits of all members.
@@ -40,6 +44,8 @@ impl Default for Setup {
         Setup {
             founders: 3,
             spares: 2,
+            twins: 0,
+            heals: false,
             options: Options::default(),
             limits: Limits::default(),
             network: Conditions::default(),
@@ -54,13 +60,15 @@ impl Default for Setup {
 
 impl Setup {
     pub(super) fn nodes(&self) -> usize {
-        self.founders + self.spares
+        self.founders + self.spares + self.twins
     }
 
     /// The settings for the first start of a node. Its peers are the founders.
     pub(super) fn settings(&self, id: NodeId) -> Result<Settings, ConfigError> {
         let founders = 0..self.founders as u64;
-        let start = if founders.contains(&id.0) {
+        let start = if self.heals {
+            Start::Auto
+        } else if founders.contains(&id.0) {
             Start::Found
         } else {
             Start::Join

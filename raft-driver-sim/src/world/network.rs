@@ -79,8 +79,13 @@ impl Network {
     /// Draws the delays of the copies of a message as it is sent. A later cut does not affect messages under way.
     #[inline]
     pub(crate) fn copies(&mut self, from: usize, to: usize, message: &Message) -> Copies {
+        self.copies_of(from, to, message.kind().is_request())
+    }
+
+    #[inline]
+    pub(crate) fn copies_of(&mut self, from: usize, to: usize, is_request: bool) -> Copies {
         let link = *self.link(from, to);
-        let conditions = link.conditions.unwrap_or(if message.kind().is_request() {
+        let conditions = link.conditions.unwrap_or(if is_request {
             self.requests
         } else {
             self.responses

@@ -88,6 +88,7 @@ impl Campaign {
             leaderships,
             snapshots,
             changes,
+            healed,
             faults,
             ..
         } = &self.totals;
@@ -101,7 +102,7 @@ impl Campaign {
             let report = json!({
                 "seed": first_seed, "runs": runs, "failed": failed, "failed_by_promise": self.failed,
                 "cluster_hours": hours, "cpu_minutes": minutes, "commands": commands, "reads": reads,
-                "leaderships": leaderships, "snapshots_sent": snapshots, "changes_of_members": changes, "faults": faults,
+                "leaderships": leaderships, "snapshots_sent": snapshots, "changes_of_members": changes, "healed": healed, "faults": faults,
             });
             say!("{report}");
             return;

@@ -196,11 +196,19 @@ fn tell_removed(majority: &mut Majority<'_, '_>) -> Result<(), Failure> {
                 .healthy()
                 .iter()
                 .any(|id| cluster.host(node).peers.contains(id));
-            (can_ask && !cluster.view(node)?.removed)
+            // A blank node has never been a member.
+            let has_log = cluster.member(node)?.member().state().log()?.has_base();
+            (can_ask && has_log && !cluster.view(node)?.removed)
                 .then(|| format!("node {node} does not know that it was removed"))
         })?;
         majority.run.cluster.crash(node, Crash::Kill);
         majority.run.operator.removed.retain(|id| *id != node);
+        if majority.run.plan.heals {
+            // Its number may return.
+            majority.run.cluster.wipe(node);
+            majority.run.disks.remove(&node);
+            majority.run.operator.spares.push(node);
+        }
     }
     Ok(())
 }

@@ -6,8 +6,7 @@ use raft_core::{LogIndex, NodeId};
 use raft_replica::member::MemberChange;
 
 use super::plan::ENTRY;
-use super::run::{Load, Run};
-use super::storm::{CRASHES, heal, revive};
+use super::run::{CRASHES, Load, Run, heal, revive};
 use crate::cluster::{Crash, Failure, Promise};
 
 /// How many election timeouts of a wait may pass without a leader.

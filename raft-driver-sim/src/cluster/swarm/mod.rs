@@ -13,6 +13,7 @@
 mod calm;
 mod clients;
 mod dice;
+mod losses;
 mod majority;
 mod operator;
 mod plan;
@@ -71,14 +72,20 @@ impl Swarm {
     pub fn on_wire(mut self) -> Self {
         let least = (64 << 10) * 1_000 / self.plan.timeout().as_millis() as u64;
         let setup = &mut self.plan.setup;
+        setup.twins = 0;
         (setup.wire, setup.bandwidth) = (true, setup.bandwidth.max(least));
         self
+    }
+
+    /// Whether this run loses and heals disks.
+    pub fn heals(&self) -> bool {
+        self.plan.heals
     }
 
     fn with_dice(seed: u64, mut dice: Dice) -> Self {
         Swarm {
             seed,
-            plan: Plan::draw(&mut dice),
+            plan: Plan::draw(&mut dice).draw_healing(&mut dice),
             dice,
         }
     }
@@ -108,11 +115,17 @@ impl Swarm {
             } else {
                 ROUNDS
             } {
+                losses::choose_victims(&mut run);
                 storm::run(&mut run)?;
+                losses::settle(&mut run)?;
                 calm::run(&mut run)?;
                 if run.dice.is_used_up() {
-                    break;
+                    return Ok(());
                 }
+            }
+            // Without a majority nothing heals, but nothing may be lost either.
+            if losses::choose_all_but_one(&mut run) {
+                storm::run(&mut run)?;
             }
             Ok(())
         }));

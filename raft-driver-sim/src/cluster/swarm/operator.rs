@@ -13,7 +13,7 @@ pub(super) struct Operator {
     /// The removed nodes that may not know it yet.
     pub(super) removed: Vec<NodeId>,
     pub(super) finished: u64,
-    spares: Vec<NodeId>,
+    pub(super) spares: Vec<NodeId>,
     asked: Option<Token>,
 }
 
@@ -21,6 +21,7 @@ impl Operator {
     pub(super) fn new(cluster: &Cluster<'_, Ledger>) -> Self {
         let (voters, spares) = cluster
             .node_ids()
+            .take(cluster.setup.founders + cluster.setup.spares)
             .partition(|id| cluster.view(*id).is_some());
         Operator {
             voters,
@@ -99,7 +100,9 @@ impl Operator {
             return;
         }
         let settings = cluster.settings_mut(node);
-        if settings.start == Start::Join || !self.removed.contains(&node) && dice.one_in(2) {
+        if settings.start == Start::Join
+            || settings.start != Start::Auto && !self.removed.contains(&node) && dice.one_in(2)
+        {
             let peers = self.voters.iter().filter(|id| **id != node);
             settings.peers = peers.map(|id| (*id, address(*id))).collect();
         }

@@ -30,6 +30,8 @@ pub(super) struct Plan {
     /// A bit for each kind of fault in the storms.
     pub(super) faults: u64,
     pub(super) changes_members: bool,
+    /// Whether disks are lost and healed. Unless the setup heals, the members begin like a release without hellos.
+    pub(super) heals: bool,
     /// Whether leaders give way to node 0.
     pub(super) takes_back: bool,
     /// Whether the long phases of steady load and of silence are left out.
@@ -79,6 +81,8 @@ impl Plan {
             setup: Setup {
                 founders: dice.pick(&[1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5]),
                 spares: if changes_members { 4 } else { 0 },
+                twins: 0,
+                heals: false,
                 options: Options {
                     election_timeout: timeout,
                     heartbeat_interval: timeout / dice.pick(&[4, 4, 5]),
@@ -114,10 +118,20 @@ impl Plan {
                 1 << dice.below(3)
             },
             faults: (0..32).map(|bit| dice.below(2) << bit).sum(),
+            heals: false,
             changes_members,
             takes_back: dice.one_in(10),
             is_brief: false,
         }
+    }
+
+    /// Every third cluster with ample disks heals.
+    pub(super) fn draw_healing(mut self, dice: &mut Dice) -> Plan {
+        self.heals = self.disks == Disks::Ample && dice.one_in(3);
+        if self.heals {
+            (self.setup.twins, self.setup.heals) = (2, !dice.one_in(3));
+        }
+        self
     }
 
     pub(super) fn timeout(&self) -> Duration {

@@ -4,13 +4,14 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use raft_core::NodeId;
+use raft_replica::member::Admin;
 
 use super::clients::Clients;
 use super::dice::Dice;
 use super::operator::Operator;
 use super::plan::{ENTRY, Plan};
 use super::totals::Totals;
-use crate::cluster::{Cluster, Failure, Ledger, Promise, Write};
+use crate::cluster::{Cluster, Crash, Failure, Ledger, Promise, Write};
 use crate::time::Time;
 use crate::world::Observer;
 
@@ -32,6 +33,12 @@ pub(super) struct Run<'a> {
     pub(super) notes: Vec<(u64, String)>,
     /// The members that get no load.
     pub(super) avoided: Vec<NodeId>,
+    /// The nodes that may lose their disks in this storm, and the machines that run as their twins.
+    pub(super) victims: Vec<NodeId>,
+    pub(super) twins: Vec<NodeId>,
+    /// The disk id of each voter when the cluster was whole last.
+    pub(super) disks: BTreeMap<NodeId, u64>,
+    pub(super) healed: u64,
     load: Load,
     /// The load takes none of a fuzzer's choices.
     load_dice: Dice,
@@ -51,6 +58,7 @@ impl<'a> Run<'a> {
         let mut cluster =
             Ledger::observed(&plan.setup, seed, observer).expect("every drawn setup is valid");
         for node in cluster.node_ids() {
+            cluster.set_drops_hellos(node, plan.heals && !plan.setup.heals);
             if plan.limited >> node.0 & 1 == 1 {
                 cluster.disk(node).set_capacity(plan.capacity());
             }
@@ -67,6 +75,10 @@ impl<'a> Run<'a> {
             dice,
             clients: Clients::default(),
             avoided: Vec::new(),
+            victims: Vec::new(),
+            twins: Vec::new(),
+            disks: BTreeMap::new(),
+            healed: 0,
             load: Load::None,
             load_dice: Dice::new(!seed, None),
             next_command: Time::default(),
@@ -104,8 +116,8 @@ impl<'a> Run<'a> {
                 .collect();
             let (role, term, files) = (view.role, view.term, self.cluster.disk(node).files(""));
             self.note(format!(
-                "node {node}: {role:?} in term {term}, last {}, commit {}, applied {}, room {}, members {members:?}, peers {peers:?}, {files:?}",
-                log.last, log.commit, log.applied, log.has_room
+                "node {node}: {role:?} in term {term}, last {}, commit {}, applied {}, room {}, members {members:?}, peers {peers:?}, {files:?}, {:?}",
+                log.last, log.commit, log.applied, log.has_room, log.waits_for
             ));
         }
     }
@@ -145,6 +157,7 @@ impl<'a> Run<'a> {
     fn send_command(&mut self) {
         let (dice, plan, mut members) = (&mut self.load_dice, &self.plan, self.operator.members());
         members.retain(|id| !self.avoided.contains(id));
+        members.extend(&self.twins);
         let (write, pause) = if let Load::Light(timeouts) = self.load {
             (Write::pad(0), plan.timeout() * timeouts)
         } else {
@@ -167,7 +180,7 @@ impl<'a> Run<'a> {
             .node_ids()
             .map(|id| self.cluster.counts(id).starts)
             .sum();
-        512 + 150 * u64::from(starts)
+        1_024 + 150 * u64::from(starts)
     }
 
     fn check_bounds(&self) -> Result<(), Failure> {
@@ -211,7 +224,29 @@ impl<'a> Run<'a> {
                 .map(|id| self.cluster.counts(id).snapshots)
                 .sum(),
             changes: self.operator.finished,
+            healed: self.healed,
             faults: self.faults.clone(),
         }
     }
+}
+
+pub(super) const CRASHES: [Crash; 3] = [Crash::Kill, Crash::PowerCut, Crash::TornPowerCut];
+
+/// Starts a node. Damage stays unless it prevents the start.
+pub(super) fn revive(run: &mut Run<'_>, node: NodeId) {
+    run.start(node);
+    if run.cluster.view(node).is_none() {
+        run.cluster.disk(node).undo_damage();
+        run.start(node);
+    }
+}
+
+/// Ends the faults of a node, and starts it.
+pub(super) fn heal(run: &mut Run<'_>, node: NodeId) {
+    run.cluster.heal(node);
+    run.cluster.set_bandwidth(node, run.plan.setup.bandwidth);
+    revive(run, node);
+    // A leader that was suspended has not looked at its clock yet.
+    run.clients.read(&mut run.cluster, node);
+    run.cluster.admin(node, Admin::SetPaused(false));
 }

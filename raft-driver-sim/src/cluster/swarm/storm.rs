@@ -5,7 +5,8 @@ use core::time::Duration;
 use raft_core::NodeId;
 use raft_replica::member::{Admin, Work};
 
-use super::run::{Load, Run};
+use super::losses;
+use super::run::{CRASHES, Load, Run, heal};
 use crate::cluster::host::LANES;
 use crate::cluster::{Crash, Failure, Moment, Write};
 use crate::random::Chance;
@@ -67,15 +68,18 @@ const FAULTS: [Fault; 24] = [
     Fault::ClientsLeave,
 ];
 
-pub(super) const CRASHES: [Crash; 3] = [Crash::Kill, Crash::PowerCut, Crash::TornPowerCut];
-
 pub(super) fn run(run: &mut Run<'_>) -> Result<(), Failure> {
     let load = run.dice.pick(&[Load::Busy, Load::Busy, Load::Light(1)]);
     run.note(format!("a storm begins, load {load:?}"));
     run.set_load(load);
     let pause = run.plan.timeout() * run.dice.pick(&[1, 4, 8]) / 4;
     for _ in 0..run.dice.pick(&[0, 5, 15, 50]) {
-        let nodes = [run.operator.members(), run.operator.removed.clone()].concat();
+        let nodes = [
+            run.operator.members(),
+            run.operator.removed.clone(),
+            run.twins.clone(),
+        ]
+        .concat();
         let (any, other) = (run.dice.pick(&nodes), run.dice.pick(&nodes));
         let node = run
             .cluster
@@ -83,40 +87,27 @@ pub(super) fn run(run: &mut Run<'_>) -> Result<(), Failure> {
             .filter(|_| run.dice.one_in(3))
             .unwrap_or(any);
         let kind = run.dice.below(FAULTS.len() as u64);
-        if run.plan.faults >> kind & 1 == 1 {
+        if run.plan.heals && run.dice.one_in(4) {
+            losses::inject(run, any)?;
+        } else if run.plan.faults >> kind & 1 == 1 {
             run.note_fault(&FAULTS[kind as usize], node);
             inject(run, FAULTS[kind as usize], node, other)?;
         } else {
             run.note(format!("node {any} is healed"));
             heal(run, any);
         }
-        if run.plan.changes_members && run.dice.one_in(20) {
-            run.operator.begin(&mut run.cluster, &mut run.dice, &[]);
+        // The founders of a cluster that heals list no further nodes yet.
+        let may_change =
+            run.plan.changes_members && !(run.plan.setup.heals && run.disks.is_empty());
+        if may_change && run.dice.one_in(20) {
+            run.operator
+                .begin(&mut run.cluster, &mut run.dice, &run.victims);
         }
         run.operator.ask(&mut run.cluster, other);
         let time = run.dice.up_to(pause);
         run.pass(time)?;
     }
     Ok(())
-}
-
-/// Starts a node. Damage stays unless it prevents the start.
-pub(super) fn revive(run: &mut Run<'_>, node: NodeId) {
-    run.start(node);
-    if run.cluster.view(node).is_none() {
-        run.cluster.disk(node).undo_damage();
-        run.start(node);
-    }
-}
-
-/// Ends the faults of a node, and starts it.
-pub(super) fn heal(run: &mut Run<'_>, node: NodeId) {
-    run.cluster.heal(node);
-    run.cluster.set_bandwidth(node, run.plan.setup.bandwidth);
-    revive(run, node);
-    // A leader that was suspended has not looked at its clock yet.
-    run.clients.read(&mut run.cluster, node);
-    run.cluster.admin(node, Admin::SetPaused(false));
 }
 
 fn inject(run: &mut Run<'_>, fault: Fault, node: NodeId, other: NodeId) -> Result<(), Failure> {
@@ -165,6 +156,9 @@ fn inject(run: &mut Run<'_>, fault: Fault, node: NodeId, other: NodeId) -> Resul
             .disk(node)
             .fill(dice.below(2 * run.plan.setup.limits.log)),
         Fault::DiskError => cluster.disk(node).fail_after(dice.below(30)),
+        // A member that heals gives its place up for it.
+        Fault::SnapshotDamage | Fault::FileDamage
+            if run.plan.heals && !run.victims.contains(&node) => {}
         Fault::SnapshotDamage => _ = cluster.disk(node).flip_bit("snapshots/"),
         Fault::FileDamage => {
             _ = cluster

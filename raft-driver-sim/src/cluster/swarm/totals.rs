@@ -19,6 +19,8 @@ pub struct Totals {
     pub snapshots: u64,
     /// The finished changes of members.
     pub changes: u64,
+    /// The voters that had another disk after a storm.
+    pub healed: u64,
     /// The faults, by kind.
     pub faults: BTreeMap<String, u64>,
 }
@@ -32,6 +34,7 @@ impl Totals {
         self.leaderships += other.leaderships;
         self.snapshots += other.snapshots;
         self.changes += other.changes;
+        self.healed += other.healed;
         for (kind, count) in other.faults {
             *self.faults.entry(kind).or_default() += count;
         }

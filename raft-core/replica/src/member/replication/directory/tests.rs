@@ -1,4 +1,3 @@
-
 use super::*;
 
 fn entry_of(addresses: &Addresses, removed: Option<NodeId>) -> Bytes {
