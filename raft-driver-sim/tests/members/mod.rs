@@ -1,6 +1,7 @@
 //! Whole members keep their promises under random faults.
 
 mod dir;
+mod healing;
 mod limits;
 
 use raft_driver_sim::cluster::swarm::{Swarm, Totals};

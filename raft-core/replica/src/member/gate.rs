@@ -192,3 +192,74 @@ impl Gate {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use raft_core::{Message, RequestVote, RequestVoteResponse, Term};
+
+    use super::*;
+    use crate::files::standing::Phase;
+
+    const REQUEST: Message = Message::RequestVote(RequestVote {
+        term: Term(1),
+        last_log: LogPosition {
+            term: Term(0),
+            index: raft_core::LogIndex(0),
+        },
+        leadership_transfer: false,
+    });
+    const VOTE: Message = Message::RequestVoteResponse(RequestVoteResponse {
+        term: Term(1),
+        vote_granted: true,
+    });
+
+    fn node(seat: u64, identity: u64, generation: u32) -> (NodeId, Gate) {
+        let mut gate = Gate::default();
+        gate.follow_standing(
+            NodeId(seat),
+            &Standing {
+                identity: Some(identity),
+                generation,
+                ..Standing::new(Phase::Running, 1)
+            },
+        );
+        (NodeId(seat), gate)
+    }
+
+    fn passes(from: &(NodeId, Gate), to: &mut (NodeId, Gate), message: Message) -> bool {
+        to.1.admit(from.0, from.1.stamp(to.0, Packet::Message(message)))
+            == Ok(Packet::Message(message))
+    }
+
+    #[test]
+    fn a_member_that_lags_never_mixes_up_the_disks_of_a_seat() {
+        let (mut stale, mut old, mut new) = (node(1, 7, 0), node(2, 7, 0), node(2, 7, 1));
+        assert!(passes(&old, &mut stale, VOTE) && !passes(&stale, &mut new, REQUEST));
+        assert!(passes(&new, &mut stale, REQUEST) && !passes(&new, &mut stale, VOTE));
+        assert!(passes(&stale, &mut new, VOTE) && !passes(&stale, &mut old, VOTE));
+        assert!(!passes(&old, &mut stale, VOTE));
+    }
+
+    #[test]
+    fn only_the_own_identity_passes() {
+        let mut own = node(1, 7, 0);
+        for (sender, is_heard) in [
+            (node(2, 7, 0).1, true),
+            (node(2, 8, 0).1, false),
+            (Gate::default(), false),
+        ] {
+            let frames = [3, 2 * SMALL].map(|size| Packet::Frame(vec![vec![1; size].into()]));
+            for packet in frames
+                .into_iter()
+                .chain([Packet::Message(REQUEST), Packet::BulkBegan("header".into())])
+            {
+                assert_eq!(
+                    own.1
+                        .admit(NodeId(2), sender.stamp(own.0, packet.clone()))
+                        .ok(),
+                    is_heard.then_some(packet)
+                );
+            }
+        }
+    }
+}

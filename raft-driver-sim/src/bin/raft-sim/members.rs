@@ -111,7 +111,9 @@ impl Campaign {
         say!(
             "{passed} of {runs} runs passed: {hours:.1} cluster-hours, {commands} commands, {reads} reads, {faults} faults"
         );
-        say!("{leaderships} leaderships, {snapshots} snapshots sent, {changes} changes of members");
+        say!(
+            "{leaderships} leaderships, {snapshots} snapshots sent, {changes} changes of members, {healed} voters healed"
+        );
         for (promise, seeds) in &self.failed {
             say!(
                 "{promise} is broken in {} runs, first with seed {}",

@@ -1,4 +1,4 @@
-//! The conclusions that a member draws from a hello. Each rule has a run in the simulator's `tests/members/healing.rs`.
+//! The conclusions that a member draws from a hello.
 
 use std::collections::BTreeSet;
 

@@ -12,7 +12,7 @@ use raft_replica::kv::Store;
 use raft_replica::member::{Admin, Work};
 
 use super::dice::Dice;
-use super::storm::CRASHES;
+use super::run::CRASHES;
 use super::totals::Totals;
 use crate::cluster::{Cluster, Failure, Promise, Setup};
 use crate::settings::Conditions;

@@ -1,0 +1,142 @@
+//! Damaged, outdated and superseded directories.
+
+use std::sync::Arc;
+
+use raft_driver_sim::{Random, Stream};
+
+use super::*;
+
+fn spoil(hosts: &mut Hosts, node: NodeId, name: &str) {
+    hosts.crash(node, Crash::PowerCut);
+    let file = hosts.disk(node).open(name).unwrap();
+    file.write_at(20, b"damage")
+        .and_then(|()| file.sync())
+        .unwrap();
+}
+
+#[test]
+fn the_disk_id_goes_with_the_vote() {
+    let mut hosts = founded(3, Start::Auto);
+    let disk = member(&hosts, C).disk();
+    hosts.crash(C, Crash::Kill);
+    hosts.disk(C).remove("state").unwrap();
+    hosts.start(C);
+    assert_eq!(member(&hosts, C).identity(), None);
+    until(&mut hosts, 18, |it| is_ready(it, C));
+    assert_ne!(member(&hosts, C).disk(), disk);
+}
+
+#[test]
+fn damage_on_every_host_founds_nothing_and_changes_no_file() {
+    let mut hosts = founded(3, Start::Auto);
+    for (node, name) in [(A, "state"), (B, "log/0000000001"), (C, "founding")] {
+        spoil(&mut hosts, node, name);
+    }
+    let before = [A, B, C].map(|node| contents(hosts.disk(node), ""));
+    [A, B, C].into_iter().for_each(|node| hosts.start(node));
+    pass(&mut hosts, 30);
+    assert_eq!(hosts.leader(), None);
+    assert!([A, B, C].map(|node| contents(hosts.disk(node), "")) == before);
+}
+
+#[test]
+fn damaged_files_are_kept_whole_through_a_power_cut_at_any_call() {
+    for calls in 0..32 {
+        let mut hosts = founded(3, Start::Auto);
+        spoil(&mut hosts, C, "log/0000000001");
+        let before = contents(hosts.disk(C), "");
+        hosts.start(C);
+        hosts.crash_at(C, Moment::InJob(Lane::Log, calls), Crash::TornPowerCut);
+        until(&mut hosts, 15, |it| it.view(C).is_none());
+        hosts.start(C);
+        until(&mut hosts, 30, |it| is_ready(it, C));
+        let kept = ["aside/1/", "aside/2/"]
+            .map(|folder| contents(hosts.disk(C), folder))
+            .concat();
+        assert!(
+            before.iter().all(|file| kept.contains(file)),
+            "after {calls} calls"
+        );
+    }
+}
+
+#[test]
+fn a_damaged_disk_joins_no_other_cluster() {
+    let mut hosts = founded(3, Start::Auto);
+    hosts.waive(Promise::OneLeader);
+    hosts.waive(Promise::EqualStates);
+    spoil(&mut hosts, C, "log/0000000001");
+    let [_, _, damaged] = [A, B, C].map(|node| wipe(&mut hosts, node, Start::Auto));
+    assert_eq!(write(&mut hosts, A), 1);
+    hosts.swap_disk(C, damaged);
+    hosts.start(C);
+    pass(&mut hosts, 30);
+    assert!(waits_for(&hosts, C).contains("another founding"));
+}
+
+#[test]
+fn an_old_copy_is_marked_while_the_third_host_is_down() {
+    for start in [Start::Restart, Start::Auto] {
+        let mut hosts = founded(3, Start::Auto);
+        let copy = contents(hosts.disk(C), "");
+        hosts.crash(B, Crash::Kill);
+        write(&mut hosts, A);
+        hosts.excuse(C);
+        hosts.wipe(C);
+        hosts.disk(C).create_folder("log").unwrap();
+        for (name, bytes) in copy {
+            hosts
+                .disk(C)
+                .create(&name)
+                .unwrap()
+                .write_at(0, &bytes)
+                .unwrap();
+        }
+        hosts.settings_mut(C).start = start;
+        hosts.start(C);
+        pass(&mut hosts, 4);
+        assert_eq!(
+            hosts.error(C).is_some_and(|it| it.contains("old copy")),
+            start == Start::Restart
+        );
+        hosts.crash(A, Crash::Kill);
+        hosts.start(B);
+        restart(&mut hosts, C, Start::Auto);
+        pass(&mut hosts, 15);
+        assert_eq!(hosts.leader(), None);
+        hosts.start(A);
+        until(&mut hosts, 20, |it| is_ready(it, C));
+        assert_eq!(write(&mut hosts, C), 3);
+    }
+}
+
+#[test]
+fn after_a_recovery_old_hosts_stop_for_good_and_empty_ones_take_their_places() {
+    let mut hosts = founded(3, Start::Auto);
+    hosts.waive(Promise::OneLeader);
+    hosts.waive(Promise::EqualStates);
+    hosts.partition(&[C]);
+    hosts.crash(C, Crash::Kill);
+    let random = Box::new(Random::new(1, Stream::Script));
+    assert!(
+        raft_replica::member::recover(Arc::new(hosts.disk(C).clone()), random, |_| true).unwrap()
+    );
+    hosts.start(C);
+    assert_eq!([C, C, A].map(|node| write(&mut hosts, node)), [2, 3, 2]);
+    let term = hosts.view(C).unwrap().term;
+    hosts.partition(&[]);
+    [A, B].into_iter().for_each(|node| hosts.excuse(node));
+    for node in [A, B, A, B] {
+        hosts.start(node);
+        stops(&mut hosts, node, "recovered without this node");
+        assert!(!hosts.disk(node).files("log/").is_empty());
+    }
+    for node in [A, B] {
+        wipe(&mut hosts, node, Start::Auto);
+    }
+    until(&mut hosts, 10, |it| is_ready(it, A) && is_ready(it, B));
+    assert_eq!(
+        (write(&mut hosts, A), hosts.view(A).unwrap().term),
+        (4, term)
+    );
+}

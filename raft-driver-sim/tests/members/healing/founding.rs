@@ -1,0 +1,150 @@
+//! A cluster gets one identity: at its founding, or when its last member is upgraded.
+
+use super::*;
+
+#[test]
+fn founding_waits_until_all_have_synced_the_roll() {
+    let mut hosts = started(3, Start::Auto);
+    until(&mut hosts, 1, |it| it.counts(C).requests > 0);
+    hosts.set_stalled(C, Lane::State, true);
+    pass(&mut hosts, 10);
+    assert_eq!(member(&hosts, A).identity(), None);
+    assert!(waits_for(&hosts, A).contains("node 2 has not answered"));
+    restart(&mut hosts, C, Start::Auto);
+    hosts.heal(C);
+    assert_eq!(write(&mut hosts, C), 1);
+}
+
+#[test]
+fn a_wipe_or_a_power_cut_at_any_moment_of_a_founding_blocks_nothing() {
+    for turns in (0..90).step_by(3) {
+        let mut hosts = started(3, Start::Auto);
+        let end = hosts.now() + T;
+        (0..turns).for_each(|_| _ = hosts.step(end).unwrap());
+        restart(&mut hosts, B, Start::Auto);
+        wipe(&mut hosts, C, Start::Auto);
+        until(&mut hosts, 25, |it| is_ready(it, C));
+        assert_eq!(write(&mut hosts, B), 1);
+    }
+}
+
+#[test]
+fn a_cluster_of_one_grows_only_when_its_list_has_grown() {
+    let mut hosts = founded(1, Start::Auto);
+    let add = MemberChange::Add(B, address(B));
+    hosts.start(B);
+    assert!(
+        hosts
+            .change_members(A, &add, 10 * T)
+            .unwrap_err()
+            .explanation
+            .contains("second cluster")
+    );
+    hosts.admin(A, Admin::SetAddresses([(B, address(B))].into()));
+    hosts.change_members(A, &add, 10 * T).unwrap();
+    hosts.excuse(A);
+    restart(&mut hosts, A, Start::Auto);
+    stops(&mut hosts, A, "lists no peers");
+}
+
+#[test]
+fn two_foundings_never_mix() {
+    let mut hosts = founded(3, Start::Found);
+    hosts.waive(Promise::OneLeader);
+    hosts.waive(Promise::EqualStates);
+    hosts.crash(A, Crash::Kill);
+    pass(&mut hosts, 1);
+    hosts.crash(C, Crash::Kill);
+    hosts.crash(B, Crash::Kill);
+    pass(&mut hosts, 1);
+    wipe(&mut hosts, B, Start::Found);
+    wipe(&mut hosts, C, Start::Found);
+    (0..5).for_each(|_| _ = write(&mut hosts, B));
+    for start in [Start::Restart, Start::Auto] {
+        restart(&mut hosts, A, start);
+        let last = member(&hosts, A).state().last_log();
+        pass(&mut hosts, 20);
+        assert_eq!(member(&hosts, A).state().last_log(), last);
+        assert!(waits_for(&hosts, A).contains("another founding"));
+    }
+}
+
+#[test]
+fn a_wiped_and_a_lagging_voter_erase_nothing() {
+    // Beside a member without hellos there is no identity, and only the pins protect.
+    for is_mixed in [false, true] {
+        let mut hosts = started(3, Start::Found);
+        hosts.set_drops_hellos(A, is_mixed);
+        let_a_lead(&mut hosts);
+        assert_eq!(member(&hosts, B).identity().is_none(), is_mixed);
+        hosts.crash(B, Crash::Kill);
+        write(&mut hosts, A);
+        hosts.crash(A, Crash::Kill);
+        hosts.crash(C, Crash::Kill);
+        pass(&mut hosts, 1);
+        hosts.start(B);
+        hosts.excuse(C);
+        wipe(&mut hosts, C, Start::Found);
+        stops(&mut hosts, C, "it is empty");
+        hosts.start(A);
+        assert_eq!(write(&mut hosts, B), 3);
+    }
+}
+
+#[test]
+fn only_auto_heals_and_only_init_cannot_be_repeated() {
+    let mut hosts = founded(3, Start::Found);
+    hosts.excuse(C);
+    restart(&mut hosts, C, Start::Found);
+    stops(&mut hosts, C, "there is state already");
+    restart(&mut hosts, C, Start::Join);
+    assert_eq!(write(&mut hosts, C), 2);
+    wipe(&mut hosts, C, Start::Restart);
+    stops(&mut hosts, C, "there is no state");
+    for reason in ["it is empty", "has found it empty"] {
+        restart(&mut hosts, C, Start::Join);
+        stops(&mut hosts, C, reason);
+    }
+    restart(&mut hosts, C, Start::Auto);
+    until(&mut hosts, 18, |it| is_ready(it, C));
+}
+
+#[test]
+fn an_upgrade_cuts_nobody_off_and_then_heals() {
+    for wipes_last in [false, true] {
+        let mut hosts = started(3, Start::Found);
+        [A, B, C]
+            .into_iter()
+            .for_each(|node| hosts.set_drops_hellos(node, true));
+        let_a_lead(&mut hosts);
+        for node in [A, B] {
+            hosts.set_drops_hellos(node, false);
+            restart(&mut hosts, node, Start::Auto);
+            pass(&mut hosts, 15);
+            write(&mut hosts, C);
+            assert_eq!(member(&hosts, A).identity(), None);
+        }
+        hosts.set_drops_hellos(C, false);
+        if wipes_last {
+            hosts.wipe(C);
+        }
+        restart(&mut hosts, C, Start::Auto);
+        until(&mut hosts, 20, |it| {
+            is_ready(it, C) && member(it, C).identity().is_some()
+        });
+        wipe(&mut hosts, A, Start::Auto);
+        until(&mut hosts, 18, |it| is_ready(it, A));
+        assert_eq!(write(&mut hosts, A), 4);
+    }
+}
+
+#[test]
+fn a_late_founder_enters_with_its_own_disk() {
+    let mut hosts = started(3, Start::Found);
+    hosts.wipe(C);
+    let_a_lead(&mut hosts);
+    pass(&mut hosts, 15);
+    restart(&mut hosts, C, Start::Found);
+    until(&mut hosts, 4, |it| member(it, C).identity().is_some());
+    assert_eq!(write(&mut hosts, C), 2);
+}

@@ -1,0 +1,129 @@
+//! Founding and healing: for each rule, the run that breaks without it.
+
+mod damage;
+mod founding;
+mod seats;
+
+use std::time::Duration;
+
+use raft_core::{NodeId, Options};
+use raft_driver_sim::cluster::{
+    Cluster, Crash, Ledger, Moment, Promise, Setup, SimDir, Write, address,
+};
+use raft_replica::files::Dir;
+use raft_replica::member::{Admin, Lane, Member, MemberChange, Start};
+
+const T: Duration = Duration::from_millis(500);
+const A: NodeId = NodeId(0);
+const B: NodeId = NodeId(1);
+const C: NodeId = NodeId(2);
+const D: NodeId = NodeId(3);
+const E: NodeId = NodeId(4);
+const TWIN: NodeId = NodeId(5);
+
+type Hosts = Cluster<'static, Ledger>;
+
+/// Founders that have started, and have not heard each other yet.
+fn started(founders: usize, start: Start) -> Hosts {
+    let mut setup = Setup::default();
+    (setup.founders, setup.spares, setup.twins, setup.heals) =
+        (founders, 5 - founders, 1, start == Start::Auto);
+    setup.options = Options {
+        heartbeat_interval: T / 4,
+        ..setup.options
+    };
+    Ledger::cluster(&setup, 1).unwrap()
+}
+
+/// A cluster with one write, which `A` leads.
+fn founded(founders: usize, start: Start) -> Hosts {
+    let mut hosts = started(founders, start);
+    let_a_lead(&mut hosts);
+    hosts
+}
+
+fn let_a_lead(hosts: &mut Hosts) {
+    for is_paused in [true, false] {
+        for node in [B, C, D, E] {
+            hosts.admin(node, Admin::SetPaused(is_paused));
+        }
+        hosts.elect(10 * T).unwrap();
+    }
+    write(hosts, A);
+    pass(hosts, 2);
+}
+
+#[track_caller]
+fn write(hosts: &mut Hosts, node: NodeId) -> u64 {
+    hosts
+        .call(node, &Write::put(0, 10), 20 * T)
+        .unwrap()
+        .unwrap()
+        .count
+}
+
+#[track_caller]
+fn pass(hosts: &mut Hosts, timeouts: u32) {
+    hosts.run_for(timeouts * T).unwrap();
+}
+
+#[track_caller]
+fn until(hosts: &mut Hosts, timeouts: u32, holds: impl Fn(&Hosts) -> bool) {
+    assert!(hosts.run_until(timeouts * T, |it| holds(it)).unwrap());
+}
+
+#[track_caller]
+fn member(hosts: &Hosts, node: NodeId) -> &Member {
+    hosts.member(node).unwrap().member()
+}
+
+/// Whether a seat votes in the log of a node. `None` if it is no member there.
+fn votes(hosts: &Hosts, node: NodeId, seat: NodeId) -> Option<bool> {
+    let members = member(hosts, node).state().membership();
+    members.slot_of(seat).map(|slot| members.is_voter(slot))
+}
+
+fn waits_for(hosts: &Hosts, node: NodeId) -> String {
+    member(hosts, node)
+        .stats()
+        .log
+        .unwrap()
+        .waits_for
+        .unwrap_or_default()
+}
+
+fn is_ready(hosts: &Hosts, node: NodeId) -> bool {
+    hosts.view(node).is_some_and(|view| view.leader.is_some()) && waits_for(hosts, node).is_empty()
+}
+
+fn restart(hosts: &mut Hosts, node: NodeId, start: Start) {
+    hosts.crash(node, Crash::PowerCut);
+    hosts.settings_mut(node).start = start;
+    hosts.start(node);
+}
+
+fn wipe(hosts: &mut Hosts, node: NodeId, start: Start) -> SimDir {
+    let former = hosts.wipe(node);
+    restart(hosts, node, start);
+    former
+}
+
+#[track_caller]
+fn stops(hosts: &mut Hosts, node: NodeId, reason: &str) {
+    until(hosts, 10, |it| it.view(node).is_none());
+    assert!(
+        hosts.error(node).unwrap().contains(reason),
+        "{:?}",
+        hosts.error(node)
+    );
+}
+
+/// The names after `prefix`, and the contents.
+fn contents(disk: &SimDir, prefix: &str) -> Vec<(String, Vec<u8>)> {
+    let read = |(name, length): (String, u64)| {
+        let mut bytes = vec![0; length as usize];
+        let count = disk.open(&name).ok()?.read_at(0, &mut bytes).unwrap();
+        (count > 0).then(|| (name[prefix.len()..].to_owned(), bytes))
+    };
+    disk.files(prefix).into_iter().filter_map(read).collect()
+}

@@ -1,0 +1,149 @@
+//! A new disk takes the place of a lost one.
+
+use super::*;
+
+fn route_all(hosts: &mut Hosts, machine: NodeId) {
+    hosts
+        .node_ids()
+        .for_each(|sender| hosts.route(sender, machine));
+}
+
+#[test]
+fn each_disk_is_wiped_as_soon_as_the_one_before_is_ready() {
+    let mut hosts = founded(3, Start::Auto);
+    let identity = member(&hosts, A).identity();
+    for node in [A, B, C] {
+        wipe(&mut hosts, node, Start::Auto);
+        until(&mut hosts, 18, |it| is_ready(it, node));
+    }
+    assert_eq!(write(&mut hosts, C), 2);
+    assert_eq!(member(&hosts, A).identity(), identity);
+}
+
+#[test]
+fn a_member_that_missed_two_healings_cannot_win_and_follows_a_healed_leader() {
+    let mut hosts = founded(5, Start::Auto);
+    hosts.crash(E, Crash::Kill);
+    for node in [C, D] {
+        wipe(&mut hosts, node, Start::Auto);
+        until(&mut hosts, 18, |it| is_ready(it, node));
+        write(&mut hosts, A);
+    }
+    hosts.partition(&[A, B]);
+    hosts.start(E);
+    assert_eq!(write(&mut hosts, E), 4);
+    assert_ne!(hosts.leader(), Some(E));
+}
+
+#[test]
+fn a_disk_gets_no_generation_that_another_leader_could_give_again() {
+    let mut hosts = founded(3, Start::Auto);
+    wipe(&mut hosts, C, Start::Auto);
+    until(&mut hosts, 15, |it| votes(it, A, C) == Some(false));
+    hosts.set_stalled(B, Lane::Log, true);
+    pass(&mut hosts, 10);
+    assert_eq!(member(&hosts, C).identity(), None);
+    hosts.heal(B);
+    until(&mut hosts, 15, |it| is_ready(it, C));
+}
+
+#[test]
+fn a_second_wipe_or_a_new_leader_at_any_step_ends_with_three_voters() {
+    for (steps, wipes) in (1..=3).flat_map(|steps| [(steps, false), (steps, true)]) {
+        let mut hosts = founded(3, Start::Auto);
+        wipe(&mut hosts, C, Start::Auto);
+        for step in &[None, Some(false), Some(true)][..steps] {
+            until(&mut hosts, 15, |it| votes(it, B, C) == *step);
+        }
+        match wipes {
+            true => _ = wipe(&mut hosts, C, Start::Auto),
+            false => restart(&mut hosts, A, Start::Auto),
+        }
+        assert_eq!(write(&mut hosts, B), 2);
+        until(&mut hosts, 30, |it| is_ready(it, C));
+    }
+}
+
+#[test]
+fn a_disk_votes_before_it_knows_of_its_promotion() {
+    let mut hosts = founded(3, Start::Auto);
+    wipe(&mut hosts, C, Start::Auto);
+    until(&mut hosts, 15, |it| votes(it, A, C) == Some(false));
+    until(&mut hosts, 5, |it| votes(it, A, C) == Some(true));
+    hosts.crash(C, Crash::PowerCut);
+    pass(&mut hosts, 1);
+    hosts.crash(A, Crash::Kill);
+    hosts.start(C);
+    assert_eq!(votes(&hosts, C, C), Some(false));
+    assert_eq!(write(&mut hosts, C), 2);
+}
+
+#[test]
+fn a_twin_takes_nothing_while_the_holder_answers_or_has_the_address() {
+    let mut hosts = founded(3, Start::Auto);
+    let disk = member(&hosts, C).disk();
+    hosts.make_twin(TWIN, C);
+    hosts.start(TWIN);
+    hosts.crash(C, Crash::Kill);
+    pass(&mut hosts, 20);
+    hosts.start(C);
+    for machine in [C, TWIN, C, TWIN, C] {
+        route_all(&mut hosts, machine);
+        pass(&mut hosts, 7);
+    }
+    assert_eq!(
+        (member(&hosts, C).disk(), member(&hosts, TWIN).identity()),
+        (disk, None)
+    );
+    assert_eq!(write(&mut hosts, C), 2);
+}
+
+#[test]
+fn twins_evict_each_other_ever_more_slowly() {
+    let mut hosts = founded(3, Start::Auto);
+    hosts.make_twin(TWIN, C);
+    hosts.start(TWIN);
+    for (machine, silence) in [(TWIN, 10), (C, 20), (TWIN, 40)] {
+        route_all(&mut hosts, machine);
+        hosts.partition(&[A, B, machine]);
+        pass(&mut hosts, silence - 1);
+        assert_eq!(member(&hosts, machine).identity(), None);
+        until(&mut hosts, 8, |it| is_ready(it, machine));
+    }
+}
+
+#[test]
+fn a_removed_host_does_not_add_itself_but_its_number_may_return() {
+    for start in [Start::Auto, Start::Join] {
+        let mut hosts = founded(3, Start::Auto);
+        // The leader keeps a snapshot from before the seat was ever a member.
+        hosts.start(E);
+        hosts
+            .change_members(A, &MemberChange::Add(E, address(E)), 10 * T)
+            .unwrap();
+        for _ in 0..2 {
+            wipe(&mut hosts, D, start);
+            pass(&mut hosts, 15);
+            assert_eq!(votes(&hosts, A, D), None);
+            hosts
+                .change_members(A, &MemberChange::Add(D, address(D)), 10 * T)
+                .unwrap();
+            restart(&mut hosts, D, start);
+            write(&mut hosts, D);
+            hosts
+                .change_members(B, &MemberChange::Remove(D), 10 * T)
+                .unwrap();
+            until(&mut hosts, 10, |it| it.view(D).unwrap().removed);
+        }
+    }
+}
+
+#[test]
+fn nothing_heals_or_founds_without_a_majority_of_the_old_voters() {
+    let mut hosts = founded(3, Start::Auto);
+    wipe(&mut hosts, B, Start::Auto);
+    wipe(&mut hosts, C, Start::Auto);
+    pass(&mut hosts, 30);
+    assert_eq!(hosts.leader(), None);
+    assert!(waits_for(&hosts, B).contains("raft recover"));
+}
