@@ -128,7 +128,7 @@ fn start_and_wait() -> Result<(), Refusal> {
     let ended = handle.join();
     let clear = hooks.is_none_or(hooks::Hooks::join);
     drop(log);
-    ended.map_err(|error| failed(error.to_string()))?;
+    ended.map_err(|error| Refusal::stopped(&error, 1))?;
     if clear {
         Ok(())
     } else {

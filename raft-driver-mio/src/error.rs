@@ -113,8 +113,8 @@ pub enum NodeError {
     /// The node's thread panicked, which is a bug.
     #[error("the node's thread panicked: please report it")]
     Panicked,
-    /// The node has joined under the id of a voter whose files are lost.
-    #[error("{0}. With the program, that is --join under a new --id, and raft replace")]
+    /// The cluster has found that the directory of this node must not vote again.
+    #[error("{0}")]
     Lost(StoreError),
 }
 

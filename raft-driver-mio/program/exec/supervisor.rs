@@ -350,7 +350,7 @@ impl Supervisor {
         let error = match (self.handle.join(), &self.exit) {
             (Ok(()), Some(exit)) => return Ok(exit.status),
             (Ok(()), None) => "the node was stopped".to_owned(),
-            (Err(error), _) => error.to_string(),
+            (Err(error), _) => return Err(Refusal::stopped(&error, FAILED)),
         };
         let status = FAILED;
         Err(Refusal { error, status })

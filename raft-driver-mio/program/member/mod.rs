@@ -21,7 +21,8 @@ use std::time::Duration;
 use raft_core::{Config, ConfigError};
 use raft_driver_mio::kv::{self, Store};
 use raft_driver_mio::{
-    Handle, Listen, Settings, SettingsError, StartError, StoreError, kill_budget, replicate,
+    Handle, Listen, NodeError, Settings, SettingsError, StartError, StoreError, kill_budget,
+    replicate,
 };
 
 use background::Task;
@@ -48,6 +49,27 @@ pub(crate) struct Member {
 pub(crate) struct Refusal {
     pub(crate) error: String,
     pub(crate) status: u8,
+}
+
+impl Refusal {
+    /// A node has stopped by itself. It exits with `status`, unless a restart does not help.
+    pub(crate) fn stopped(error: &NodeError, status: u8) -> Refusal {
+        let text = without_fields(&error.to_string());
+        match error {
+            NodeError::Lost(lost) if lost.is_lost() => Refusal {
+                error: format!("{text}: see --join and raft replace"),
+                status: EX_CONFIG,
+            },
+            NodeError::Lost(_) => Refusal {
+                error: text,
+                status: EX_CONFIG,
+            },
+            _ => Refusal {
+                error: text,
+                status,
+            },
+        }
+    }
 }
 
 impl From<String> for Refusal {
@@ -136,8 +158,7 @@ fn comeback(settings: &Settings) -> String {
     let state_dir = quoted(&settings.state_dir.to_string_lossy());
     format!(
         "run `raft replace {old} {new}={address} --state-dir {state_dir}` on another host, and start this one with --id \
-         {new}, --join and an empty --state-dir. If {new} is taken, the command names another number. \
-         Or start this node with --auto and all members as --peer: it then takes its place again by itself"
+         {new}, --join and an empty --state-dir. If {new} is taken, the command names another number"
     )
 }
 
@@ -175,6 +196,10 @@ pub(crate) fn explain(error: &StartError) -> String {
             .replace("election_timeout", "election timeout"),
         _ => error.to_string(),
     };
+    without_fields(&text)
+}
+
+fn without_fields(text: &str) -> String {
     let mut parts = text.split(" (Settings::");
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |text, part| {

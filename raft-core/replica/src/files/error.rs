@@ -127,7 +127,7 @@ impl StoreError {
 }
 
 /// The remedy for lost state.
-const REPLACE: &str = "put a backup of this directory back only if this node did not run since; \
+const REPLACE: &str = "a node with a log takes its place again with --auto (Settings::auto); \
     otherwise replace it by a node with a new id (Settings::join here; on another member, Handle::change_members adds \
     the new node and removes the old one)";
 

@@ -80,4 +80,3 @@ impl UnopenedLog {
         Ok(log.with_segments_of(settings.limits.segment()))
     }
 }
-
