@@ -35,14 +35,6 @@ impl Postponing {
     pub const Off: bool = false;
 }
 
-impl<O: Observer> World<O> {
-    former! {
-        "use `forbid_campaigns`" pub fn keep_from_campaigning(&mut self, node: NodeId) { self.forbid_campaigns(node) }
-        "use `allow_campaigns`" pub fn let_campaign(&mut self, node: NodeId) { self.allow_campaigns(node) }
-        "use `end_faults`" pub fn calm(&mut self, settings: &Settings) { self.end_faults(settings) }
-    }
-}
-
 #[doc(hidden)]
 #[deprecated(note = "use `lab`")]
 pub mod lab3a {

@@ -5,204 +5,203 @@ use core::time::Duration;
 use raft_core::{HardState, LostReason, Message, NodeId, Round, Term};
 
 use super::transfer::Transfer;
-use super::{Checker, Invariant};
+use super::{Checker, Invariant, leases, transfer};
 use crate::settings::lease;
 use crate::time::{LocalTime, Time};
 
-impl Checker {
-    /// A node writes `next` over `durable`.
-    pub(crate) fn persists(
-        &mut self,
-        time: Time,
-        index: usize,
-        durable: &HardState,
-        next: &HardState,
-    ) {
-        if next.current_term < durable.current_term {
-            self.violate(time, index, Invariant::TermMonotone, || {
-                format!("{next:?} is written over {durable:?}")
-            });
-        }
-        let same_term = next.current_term == durable.current_term;
-        if same_term && durable.voted_for.is_some() && next.voted_for != durable.voted_for {
-            self.violate(time, index, Invariant::VoteImmutable, || {
-                format!("{next:?} is written over {durable:?}")
-            });
-        }
+/// A node writes `next` over `durable`.
+pub(crate) fn persists(
+    checker: &mut Checker,
+    time: Time,
+    index: usize,
+    durable: &HardState,
+    next: &HardState,
+) {
+    if next.current_term < durable.current_term {
+        checker.violate(time, index, Invariant::TermMonotone, || {
+            format!("{next:?} is written over {durable:?}")
+        });
     }
+    let same_term = next.current_term == durable.current_term;
+    if same_term && durable.voted_for.is_some() && next.voted_for != durable.voted_for {
+        checker.violate(time, index, Invariant::VoteImmutable, || {
+            format!("{next:?} is written over {durable:?}")
+        });
+    }
+}
 
-    /// A node sends a message.
-    pub(crate) fn sent(
-        &mut self,
-        time: Time,
-        index: usize,
-        to: NodeId,
-        message: &Message,
-        durable: &HardState,
-    ) {
-        let me = NodeId(index as u64);
-        let mut term = message.term();
-        match *message {
-            Message::Heartbeat(request) => {
-                self.round_sent(time, index, (term, request.round), request.lease);
-                self.requires_vote(time, index, durable, term, me);
+/// A node sends a message.
+pub(crate) fn sent(
+    checker: &mut Checker,
+    time: Time,
+    index: usize,
+    to: NodeId,
+    message: &Message,
+    durable: &HardState,
+) {
+    let me = NodeId(index as u64);
+    let mut term = message.term();
+    match *message {
+        Message::Heartbeat(request) => {
+            round_sent(checker, time, index, (term, request.round), request.lease);
+            requires_vote(checker, time, index, durable, term, me);
+        }
+        Message::AppendEntries(request) => {
+            round_sent(checker, time, index, (term, request.round), request.lease);
+            requires_vote(checker, time, index, durable, term, me);
+        }
+        Message::RequestVote(request) => {
+            if request.leadership_transfer {
+                transfer::passes_stickiness(checker, time, index, term);
             }
-            Message::AppendEntries(request) => {
-                self.round_sent(time, index, (term, request.round), request.lease);
-                self.requires_vote(time, index, durable, term, me);
+            voted(checker, time, index, term, me);
+            requires_vote(checker, time, index, durable, term, me);
+        }
+        Message::RequestVoteResponse(response) if response.vote_granted => {
+            voted(checker, time, index, term, to);
+            requires_vote(checker, time, index, durable, term, to);
+        }
+        // The sender is still in the term before.
+        Message::RequestPreVote(_) => term = Term(term.0.saturating_sub(1)),
+        Message::HeartbeatResponse(response) => {
+            let seen = &mut checker.seen[index];
+            seen.owes_answer = false;
+            if response.success {
+                seen.answered = seen.answered.max((response.term, response.round));
             }
-            Message::RequestVote(request) => {
-                if request.leadership_transfer {
-                    self.passes_stickiness(time, index, term);
-                }
-                self.voted(time, index, term, me);
-                self.requires_vote(time, index, durable, term, me);
-            }
-            Message::RequestVoteResponse(response) if response.vote_granted => {
-                self.voted(time, index, term, to);
-                self.requires_vote(time, index, durable, term, to);
-            }
-            // The sender is still in the term before.
-            Message::RequestPreVote(_) => term = Term(term.0.saturating_sub(1)),
-            Message::HeartbeatResponse(response) => {
-                let seen = &mut self.seen[index];
-                seen.owes_answer = false;
-                if response.success {
-                    seen.answered = seen.answered.max((response.term, response.round));
-                }
-            }
-            Message::TimeoutNow(request) => self.asked_to_take_over(time, index, to, &request),
-            Message::RequestVoteResponse(_)
-            | Message::AppendEntriesResponse(_)
-            | Message::RequestPreVoteResponse(_) => {}
         }
-        if durable.current_term < term {
-            self.violate(time, index, Invariant::Durability, || {
-                format!("{message:?} leaves while the disk holds {durable:?}")
-            });
+        Message::TimeoutNow(request) => {
+            transfer::asked_to_take_over(checker, time, index, to, &request)
         }
-        let reached = self.seen[index].term;
-        if reached < term {
-            self.violate(time, index, Invariant::TermMonotone, || {
-                format!("{message:?} leaves a node in term {reached}")
-            });
-        }
+        Message::RequestVoteResponse(_)
+        | Message::AppendEntriesResponse(_)
+        | Message::RequestPreVoteResponse(_) => {}
     }
-
-    /// A leader sends a heartbeat, or entries.
-    fn round_sent(
-        &mut self,
-        time: Time,
-        index: usize,
-        (term, round): (Term, Round),
-        announced: Duration,
-    ) {
-        let taken = lease(&self.options[index]).unwrap_or_default();
-        // A leader that stands in takes no lease.
-        if announced != taken && !announced.is_zero() {
-            self.violate(time, index, Invariant::OneLease, || {
-                format!("it takes leases of {taken:?} and announces {announced:?}")
-            });
-        }
-        let seen = &self.seen[index];
-        if seen.leading != Some(term) && self.leaders.get(&term) != Some(&index) {
-            self.violate(time, index, Invariant::OneLeaderPerTerm, || {
-                format!("it sends a message as the leader of term {term}, which it did not win")
-            });
-        } else if (seen.round_term, seen.round) < (term, round) {
-            self.violate(time, index, Invariant::OneLease, || {
-                format!("round {round} of term {term} is sent before the clock was read for it")
-            });
-        }
+    if durable.current_term < term {
+        checker.violate(time, index, Invariant::Durability, || {
+            format!("{message:?} leaves while the disk holds {durable:?}")
+        });
     }
-
-    fn requires_vote(
-        &mut self,
-        time: Time,
-        index: usize,
-        durable: &HardState,
-        term: Term,
-        vote: NodeId,
-    ) {
-        if durable.current_term == term && durable.voted_for != Some(vote) {
-            self.violate(time, index, Invariant::Durability, || {
-                format!("its disk lacks the vote for {vote} in term {term}: {durable:?}")
-            });
-        }
+    let reached = checker.seen[index].term;
+    if reached < term {
+        checker.violate(time, index, Invariant::TermMonotone, || {
+            format!("{message:?} leaves a node in term {reached}")
+        });
     }
+}
 
-    fn voted(&mut self, time: Time, index: usize, term: Term, vote: NodeId) {
-        let first = *self.votes.entry((term, index)).or_insert(vote);
-        if first != vote {
-            self.violate(time, index, Invariant::VoteOncePerTerm, || {
-                format!("it votes for {vote} in term {term}, in which it voted for {first}")
-            });
-        }
+/// A leader sends a heartbeat, or entries.
+fn round_sent(
+    checker: &mut Checker,
+    time: Time,
+    index: usize,
+    (term, round): (Term, Round),
+    announced: Duration,
+) {
+    let taken = lease(&checker.options[index]).unwrap_or_default();
+    // A leader that stands in takes no lease.
+    if announced != taken && !announced.is_zero() {
+        checker.violate(time, index, Invariant::OneLease, || {
+            format!("it takes leases of {taken:?} and announces {announced:?}")
+        });
     }
-
-    /// A node gained leadership.
-    pub(crate) fn gained(
-        &mut self,
-        time: Time,
-        index: usize,
-        term: Term,
-        predecessor_stopped: bool,
-        durable: &HardState,
-        clocks: impl Fn(usize) -> LocalTime,
-    ) {
-        let me = NodeId(index as u64);
-        let first = *self.leaders.entry(term).or_insert(index);
-        if first != index {
-            self.violate(time, index, Invariant::OneLeaderPerTerm, || {
-                format!("it leads in term {term}, in which node {first} led")
-            });
-        }
-        if durable.current_term < term {
-            self.violate(time, index, Invariant::Durability, || {
-                format!("it leads in term {term} while its disk holds {durable:?}")
-            });
-        }
-        self.requires_vote(time, index, durable, term, me);
-        if let Some(old) = self.seen[index].leading.replace(term) {
-            self.violate(time, index, Invariant::LeadershipOrder, || {
-                format!("it gains term {term} and has not lost term {old}")
-            });
-        }
-        let stopped = self.transfer_to(index, term);
-        if predecessor_stopped && !stopped.is_some_and(Transfer::has_stopped) {
-            self.violate(time, index, Invariant::OneLease, || {
-                format!("it leads in term {term} and assumes that its predecessor has stopped")
-            });
-        }
-        self.none_disturbed(time, index, term, clocks);
+    let seen = &checker.seen[index];
+    if seen.leading != Some(term) && checker.leaders.get(&term) != Some(&index) {
+        checker.violate(time, index, Invariant::OneLeaderPerTerm, || {
+            format!("it sends a message as the leader of term {term}, which it did not win")
+        });
+    } else if (seen.round_term, seen.round) < (term, round) {
+        checker.violate(time, index, Invariant::OneLease, || {
+            format!("round {round} of term {term} is sent before the clock was read for it")
+        });
     }
+}
 
-    /// A node lost leadership. Its work may still need time to stop, unless a transfer said that it has stopped.
-    pub(crate) fn lost(
-        &mut self,
-        time: Time,
-        index: usize,
-        term: Term,
-        reason: LostReason,
-        local: LocalTime,
-    ) {
-        let seen = &mut self.seen[index];
-        if reason == LostReason::Transfer {
-            let time_to_stop = self
-                .transfers
-                .get(&term)
-                .map(|transfer| transfer.time_to_stop);
-            let at_the_latest =
-                local + time_to_stop.unwrap_or(self.options[index].election_timeout);
-            seen.undisturbed = seen
-                .undisturbed
-                .map(|(led, ends)| (led, ends.min(at_the_latest)));
-        }
-        let led = seen.leading.take();
-        if led != Some(term) {
-            self.violate(time, index, Invariant::LeadershipOrder, || {
-                format!("it loses term {term} while it leads in {led:?}")
-            });
-        }
+fn requires_vote(
+    checker: &mut Checker,
+    time: Time,
+    index: usize,
+    durable: &HardState,
+    term: Term,
+    vote: NodeId,
+) {
+    if durable.current_term == term && durable.voted_for != Some(vote) {
+        checker.violate(time, index, Invariant::Durability, || {
+            format!("its disk lacks the vote for {vote} in term {term}: {durable:?}")
+        });
+    }
+}
+
+fn voted(checker: &mut Checker, time: Time, index: usize, term: Term, vote: NodeId) {
+    let first = *checker.votes.entry((term, index)).or_insert(vote);
+    if first != vote {
+        checker.violate(time, index, Invariant::VoteOncePerTerm, || {
+            format!("it votes for {vote} in term {term}, in which it voted for {first}")
+        });
+    }
+}
+
+/// A node gained leadership.
+pub(crate) fn gained(
+    checker: &mut Checker,
+    time: Time,
+    index: usize,
+    term: Term,
+    predecessor_stopped: bool,
+    durable: &HardState,
+    clocks: impl Fn(usize) -> LocalTime,
+) {
+    let me = NodeId(index as u64);
+    let first = *checker.leaders.entry(term).or_insert(index);
+    if first != index {
+        checker.violate(time, index, Invariant::OneLeaderPerTerm, || {
+            format!("it leads in term {term}, in which node {first} led")
+        });
+    }
+    if durable.current_term < term {
+        checker.violate(time, index, Invariant::Durability, || {
+            format!("it leads in term {term} while its disk holds {durable:?}")
+        });
+    }
+    requires_vote(checker, time, index, durable, term, me);
+    if let Some(old) = checker.seen[index].leading.replace(term) {
+        checker.violate(time, index, Invariant::LeadershipOrder, || {
+            format!("it gains term {term} and has not lost term {old}")
+        });
+    }
+    let stopped = transfer::transfer_to(checker, index, term);
+    if predecessor_stopped && !stopped.is_some_and(Transfer::has_stopped) {
+        checker.violate(time, index, Invariant::OneLease, || {
+            format!("it leads in term {term} and assumes that its predecessor has stopped")
+        });
+    }
+    leases::none_disturbed(checker, time, index, term, clocks);
+}
+
+/// A node lost leadership. Its work may still need time to stop, unless a transfer said that it has stopped.
+pub(crate) fn lost(
+    checker: &mut Checker,
+    time: Time,
+    index: usize,
+    term: Term,
+    reason: LostReason,
+    local: LocalTime,
+) {
+    let seen = &mut checker.seen[index];
+    if reason == LostReason::Transfer {
+        let time_to_stop = checker
+            .transfers
+            .get(&term)
+            .map(|transfer| transfer.time_to_stop);
+        let at_the_latest = local + time_to_stop.unwrap_or(checker.options[index].election_timeout);
+        seen.undisturbed = seen
+            .undisturbed
+            .map(|(led, ends)| (led, ends.min(at_the_latest)));
+    }
+    let led = seen.leading.take();
+    if led != Some(term) {
+        checker.violate(time, index, Invariant::LeadershipOrder, || {
+            format!("it loses term {term} while it leads in {led:?}")
+        });
     }
 }

@@ -3,10 +3,10 @@
 //! It keeps the votes and leaders of all terms. "No two nodes ever led in one term" finds bugs that "no two nodes lead
 //! in one term now" misses.
 
-mod history;
-mod lease;
-mod log;
-mod rounds;
+pub(crate) mod history;
+pub(crate) mod leases;
+pub(crate) mod logs;
+pub(crate) mod rounds;
 mod single_step;
 mod step;
 #[cfg(test)]
@@ -17,7 +17,7 @@ mod timers;
 mod transfer;
 #[cfg(test)]
 mod transfer_tests;
-mod transitions;
+pub(crate) mod transitions;
 
 use core::fmt;
 use core::time::Duration;
@@ -179,7 +179,7 @@ pub(crate) struct Checker {
     /// The leadership transfer of each term.
     transfers: BTreeMap<Term, Transfer>,
     violation: Option<Violation>,
-    logs: log::Logs,
+    logs: logs::Logs,
     /// The configuration of each node.
     options: Vec<Options>,
     /// The shortest election timeout of all nodes.
@@ -199,7 +199,7 @@ impl Checker {
             votes: BTreeMap::new(),
             transfers: BTreeMap::new(),
             violation: None,
-            logs: log::Logs::default(),
+            logs: logs::Logs::default(),
             shortest_timeout: options
                 .iter()
                 .map(|options| options.election_timeout)

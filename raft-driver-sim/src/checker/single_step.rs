@@ -2,7 +2,7 @@
 
 use raft_core::{Role, Round, State};
 
-use super::{Checker, Invariant, Seen, Step};
+use super::{Checker, Invariant, Seen, Step, transfer, transitions};
 use crate::settings::Settings;
 use crate::time::Time;
 
@@ -26,14 +26,19 @@ pub(crate) fn check_alone(
     if let Role::Leader(leader) = before.role() {
         seen.armed_at = leader.armed_at;
         if let Some(transfer) = leader.transfer {
-            checker.transfer_under_way(before.current_term(), transfer.to, transfer.stopped);
+            transfer::transfer_under_way(
+                &mut checker,
+                before.current_term(),
+                transfer.to,
+                transfer.stopped,
+            );
         }
     }
     checker.seen[index] = seen;
     // There is no clock, so every round may have begun just now.
     let begun = 1..=before.round().0;
     checker.rounds[index] = begun.map(|round| (Round(round), step.local)).collect();
-    checker.stepped(Time::default(), index, step);
+    transitions::stepped(&mut checker, Time::default(), index, step);
     match checker.violation {
         Some(violation) => Err((violation.invariant, violation.explanation)),
         None => Ok(()),

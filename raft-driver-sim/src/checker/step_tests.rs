@@ -9,7 +9,7 @@ use raft_core::{
 };
 
 use super::tests::{NOW, at, broken, checker, heartbeat, vote};
-use super::{Checker, Invariant, Step};
+use super::{Checker, Invariant, Step, transitions};
 use crate::random::{Random, Stream};
 use crate::time::LocalTime;
 
@@ -72,7 +72,7 @@ pub(super) fn show(
         config: raft.config(),
         local: now,
     };
-    checker.stepped(NOW, 0, &step);
+    transitions::stepped(&mut checker, NOW, 0, &step);
     broken(&checker)
 }
 
@@ -141,7 +141,7 @@ fn finds_an_old_round_that_sets_the_check_quorum_timer() {
         config: raft.config(),
         local: at(100),
     };
-    checker.stepped(NOW, 0, &step);
+    transitions::stepped(&mut checker, NOW, 0, &step);
     assert_eq!(broken(&checker), None);
     let (event, mut actions) = answer(&mut raft, 1, follows(3));
     let verdict = |actions: &[Action]| {

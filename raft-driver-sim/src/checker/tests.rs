@@ -7,7 +7,7 @@ use raft_core::{
     Membership, Message, NodeId, Options, Raft, RequestVoteResponse, Round, State, Term,
 };
 
-use super::{Checker, Invariant};
+use super::{Checker, Invariant, history, leases, rounds};
 use crate::random::{Random, Stream};
 use crate::settings::Settings;
 use crate::time::{LocalTime, Time};
@@ -57,13 +57,20 @@ pub(super) fn at(milliseconds: u64) -> LocalTime {
 
 fn gains(checker: &mut Checker, index: usize, term: u64, now: LocalTime) {
     let disk = disk(term, Some(index as u64));
-    checker.gained(NOW, index, Term(term), false, &disk, |_| now);
+    history::gained(checker, NOW, index, Term(term), false, &disk, |_| now);
 }
 
 /// Node 1 votes for node 0 in `term`, and node 0 leads.
 fn elect(checker: &mut Checker, term: u64) {
     reach(checker, term);
-    checker.sent(NOW, 1, NodeId(0), &vote(term), &disk(term, Some(0)));
+    history::sent(
+        checker,
+        NOW,
+        1,
+        NodeId(0),
+        &vote(term),
+        &disk(term, Some(0)),
+    );
     gains(checker, 0, term, at(0));
 }
 
@@ -81,10 +88,10 @@ fn fresh_state() -> State {
 fn accepts_an_election() {
     let mut checker = checker();
     elect(&mut checker, 1);
-    checker.round_started(NOW, 0, Term(1), Round(1), at(0));
+    rounds::round_started(&mut checker, NOW, 0, Term(1), Round(1), at(0));
     let message = Message::Heartbeat(heartbeat(1, 1));
-    checker.sent(NOW, 0, NodeId(1), &message, &disk(1, Some(0)));
-    checker.lost(NOW, 0, Term(1), LostReason::Transfer, at(0));
+    history::sent(&mut checker, NOW, 0, NodeId(1), &message, &disk(1, Some(0)));
+    history::lost(&mut checker, NOW, 0, Term(1), LostReason::Transfer, at(0));
     assert_eq!(checker.violation(), None);
 }
 
@@ -92,7 +99,7 @@ fn accepts_an_election() {
 fn finds_two_leaders_of_a_term_at_different_times() {
     let mut checker = checker();
     elect(&mut checker, 1);
-    checker.lost(NOW, 0, Term(1), LostReason::Transfer, at(0));
+    history::lost(&mut checker, NOW, 0, Term(1), LostReason::Transfer, at(0));
     gains(&mut checker, 2, 1, at(0));
     assert_eq!(broken(&checker), Some(Invariant::OneLeaderPerTerm));
 }
@@ -102,7 +109,7 @@ fn finds_a_heartbeat_without_an_election() {
     let mut checker = checker();
     elect(&mut checker, 1);
     let message = Message::Heartbeat(heartbeat(1, 1));
-    checker.sent(NOW, 2, NodeId(1), &message, &disk(1, Some(2)));
+    history::sent(&mut checker, NOW, 2, NodeId(1), &message, &disk(1, Some(2)));
     assert_eq!(broken(&checker), Some(Invariant::OneLeaderPerTerm));
 }
 
@@ -110,10 +117,10 @@ fn finds_a_heartbeat_without_an_election() {
 fn finds_a_second_vote_in_a_term() {
     let mut checker = checker();
     reach(&mut checker, 1);
-    checker.sent(NOW, 1, NodeId(0), &vote(1), &disk(1, Some(0)));
-    checker.sent(NOW, 1, NodeId(0), &vote(1), &disk(1, Some(0)));
+    history::sent(&mut checker, NOW, 1, NodeId(0), &vote(1), &disk(1, Some(0)));
+    history::sent(&mut checker, NOW, 1, NodeId(0), &vote(1), &disk(1, Some(0)));
     assert_eq!(broken(&checker), None);
-    checker.sent(NOW, 1, NodeId(2), &vote(1), &disk(1, Some(2)));
+    history::sent(&mut checker, NOW, 1, NodeId(2), &vote(1), &disk(1, Some(2)));
     assert_eq!(broken(&checker), Some(Invariant::VoteOncePerTerm));
 }
 
@@ -126,10 +133,10 @@ fn finds_a_leader_without_a_majority() {
     };
     let mut alone = checker();
     let mut elected = alone.clone();
-    alone.majority(NOW, 0, &members, &gained);
+    rounds::majority(&mut alone, NOW, 0, &members, &gained);
     assert_eq!(broken(&alone), Some(Invariant::QuorumBacked));
     elect(&mut elected, 1);
-    elected.majority(NOW, 0, &members, &gained);
+    rounds::majority(&mut elected, NOW, 0, &members, &gained);
     assert_eq!(broken(&elected), None);
 }
 
@@ -138,7 +145,7 @@ fn finds_a_vote_that_is_not_on_the_disk() {
     for durable in [disk(0, None), disk(1, None), disk(1, Some(2))] {
         let mut checker = checker();
         reach(&mut checker, 1);
-        checker.sent(NOW, 1, NodeId(0), &vote(1), &durable);
+        history::sent(&mut checker, NOW, 1, NodeId(0), &vote(1), &durable);
         assert_eq!(broken(&checker), Some(Invariant::Durability), "{durable:?}");
     }
 }
@@ -151,7 +158,7 @@ fn finds_a_falling_term_and_a_changed_vote_on_a_disk() {
         (disk(2, Some(0)), disk(2, Some(1)), Invariant::VoteImmutable),
     ] {
         let mut checker = checker();
-        checker.persists(NOW, 0, &before, &after);
+        history::persists(&mut checker, NOW, 0, &before, &after);
         assert_eq!(broken(&checker), Some(invariant));
     }
 }
@@ -163,8 +170,8 @@ fn finds_leadership_that_is_gained_or_lost_twice() {
     let mut gained_twice = checker.clone();
     elect(&mut gained_twice, 2);
     assert_eq!(broken(&gained_twice), Some(Invariant::LeadershipOrder));
-    checker.lost(NOW, 0, Term(1), LostReason::Transfer, at(0));
-    checker.lost(NOW, 0, Term(1), LostReason::Transfer, at(0));
+    history::lost(&mut checker, NOW, 0, Term(1), LostReason::Transfer, at(0));
+    history::lost(&mut checker, NOW, 0, Term(1), LostReason::Transfer, at(0));
     assert_eq!(broken(&checker), Some(Invariant::LeadershipOrder));
 }
 
@@ -173,22 +180,22 @@ fn finds_a_round_without_a_start_time() {
     let mut checker = checker();
     elect(&mut checker, 1);
     let message = Message::Heartbeat(heartbeat(1, 1));
-    checker.sent(NOW, 0, NodeId(1), &message, &disk(1, Some(0)));
+    history::sent(&mut checker, NOW, 0, NodeId(1), &message, &disk(1, Some(0)));
     assert_eq!(broken(&checker), Some(Invariant::OneLease));
 }
 
 /// Node 0 leads in term 1, and a majority confirms its first round, which began at 0 ms.
 fn confirm(checker: &mut Checker, ends: LocalTime) {
     elect(checker, 1);
-    checker.round_started(NOW, 0, Term(1), Round(1), at(0));
+    rounds::round_started(checker, NOW, 0, Term(1), Round(1), at(0));
     checker.seen[2].answered = (Term(1), Round(1));
-    checker.confirmed(NOW, 0, (Term(1), Round(1)), Some(ends), |_| at(10));
+    leases::confirmed(checker, NOW, 0, (Term(1), Round(1)), Some(ends), |_| at(10));
 }
 
 /// Node 1 gains term 2 with the vote of node 2, when the clock of node 0 shows `now`.
 fn successor(mut checker: Checker, now: LocalTime) -> Option<Invariant> {
     reach(&mut checker, 2);
-    checker.sent(NOW, 2, NodeId(1), &vote(2), &disk(2, Some(1)));
+    history::sent(&mut checker, NOW, 2, NodeId(1), &vote(2), &disk(2, Some(1)));
     gains(&mut checker, 1, 2, now);
     broken(&checker)
 }
@@ -200,12 +207,19 @@ fn finds_two_leases_on_different_clocks() {
     confirm(&mut checker, at(400));
     checker.seen[1].leading = Some(Term(2));
     checker.seen[2].answered = (Term(2), Round(1));
-    checker.round_started(NOW, 1, Term(2), Round(1), at(1_390));
+    rounds::round_started(&mut checker, NOW, 1, Term(2), Round(1), at(1_390));
     let confirmed = (Term(2), Round(1));
     let mut early = checker.clone();
-    early.confirmed(NOW, 1, confirmed, Some(at(1_790)), clocks(399));
+    leases::confirmed(&mut early, NOW, 1, confirmed, Some(at(1_790)), clocks(399));
     assert_eq!(broken(&early), Some(Invariant::OneLease));
-    checker.confirmed(NOW, 1, confirmed, Some(at(1_790)), clocks(491));
+    leases::confirmed(
+        &mut checker,
+        NOW,
+        1,
+        confirmed,
+        Some(at(1_790)),
+        clocks(491),
+    );
     assert_eq!(broken(&checker), None);
 }
 
@@ -230,7 +244,14 @@ fn finds_an_early_successor_also_after_a_crash() {
 fn finds_an_early_successor_of_a_leader_that_learnt_a_higher_term() {
     let mut checker = checker();
     confirm(&mut checker, at(400));
-    checker.lost(NOW, 0, Term(1), LostReason::HigherTerm, at(20));
+    history::lost(
+        &mut checker,
+        NOW,
+        0,
+        Term(1),
+        LostReason::HigherTerm,
+        at(20),
+    );
     assert_eq!(
         successor(checker.clone(), at(490)),
         Some(Invariant::OneLease)
@@ -256,10 +277,17 @@ fn finds_a_round_that_half_of_the_voters_confirm() {
     let mut checker = Checker::new(&settings, 1);
     reach(&mut checker, 1);
     for voter in 1..=6 {
-        checker.sent(NOW, voter, NodeId(0), &vote(1), &disk(1, Some(0)));
+        history::sent(
+            &mut checker,
+            NOW,
+            voter,
+            NodeId(0),
+            &vote(1),
+            &disk(1, Some(0)),
+        );
     }
     gains(&mut checker, 0, 1, at(0));
-    checker.round_started(NOW, 0, Term(1), Round(1), at(0));
+    rounds::round_started(&mut checker, NOW, 0, Term(1), Round(1), at(0));
     let answer = Message::HeartbeatResponse(HeartbeatResponse {
         term: Term(1),
         success: true,
@@ -268,7 +296,14 @@ fn finds_a_round_that_half_of_the_voters_confirm() {
         commit: LogIndex(0),
     });
     for voter in 1..=5 {
-        checker.sent(NOW, voter, NodeId(0), &answer, &disk(1, Some(0)));
+        history::sent(
+            &mut checker,
+            NOW,
+            voter,
+            NodeId(0),
+            &answer,
+            &disk(1, Some(0)),
+        );
     }
     let mut half = checker.clone();
     let members: Vec<NodeId> = (0..12).map(NodeId).collect();
@@ -277,10 +312,10 @@ fn finds_a_round_that_half_of_the_voters_confirm() {
         term: Term(1),
         round: Round(1),
     };
-    half.majority(NOW, 0, &members, &confirmed);
+    rounds::majority(&mut half, NOW, 0, &members, &confirmed);
     assert_eq!(broken(&half), Some(Invariant::QuorumBacked));
-    checker.sent(NOW, 6, NodeId(0), &answer, &disk(1, Some(0)));
-    checker.majority(NOW, 0, &members, &confirmed);
+    history::sent(&mut checker, NOW, 6, NodeId(0), &answer, &disk(1, Some(0)));
+    rounds::majority(&mut checker, NOW, 0, &members, &confirmed);
     assert_eq!(broken(&checker), None);
 }
 
@@ -288,12 +323,12 @@ fn finds_a_round_that_half_of_the_voters_confirm() {
 fn finds_a_heartbeat_with_a_wrong_lease() {
     let mut checker = checker();
     elect(&mut checker, 1);
-    checker.round_started(NOW, 0, Term(1), Round(1), at(0));
+    rounds::round_started(&mut checker, NOW, 0, Term(1), Round(1), at(0));
     let message = Message::Heartbeat(Heartbeat {
         lease: Duration::from_millis(399),
         ..heartbeat(1, 1)
     });
-    checker.sent(NOW, 0, NodeId(1), &message, &disk(1, Some(0)));
+    history::sent(&mut checker, NOW, 0, NodeId(1), &message, &disk(1, Some(0)));
     assert_eq!(broken(&checker), Some(Invariant::OneLease));
 }
 
@@ -301,11 +336,11 @@ fn finds_a_heartbeat_with_a_wrong_lease() {
 fn finds_a_round_after_the_end_of_a_leadership() {
     let mut checker = checker();
     confirm(&mut checker, at(400));
-    checker.lost(NOW, 0, Term(1), LostReason::Transfer, at(20));
+    history::lost(&mut checker, NOW, 0, Term(1), LostReason::Transfer, at(20));
     let mut begins = checker.clone();
-    begins.round_started(NOW, 0, Term(1), Round(2), at(30));
+    rounds::round_started(&mut begins, NOW, 0, Term(1), Round(2), at(30));
     assert_eq!(broken(&begins), Some(Invariant::LeadershipOrder));
-    checker.confirmed(NOW, 0, (Term(1), Round(1)), None, |_| at(30));
+    leases::confirmed(&mut checker, NOW, 0, (Term(1), Round(1)), None, |_| at(30));
     assert_eq!(broken(&checker), Some(Invariant::LeadershipOrder));
 }
 
@@ -321,10 +356,10 @@ fn finds_a_restart_without_the_state_of_the_disk() {
 fn finds_a_leader_that_no_majority_answers() {
     let mut checker = checker();
     checker.seen[0].kind = raft_core::RoleKind::Leader;
-    checker.election_timer_set(0, at(100));
+    rounds::election_timer_set(&mut checker, 0, at(100));
     // 2T, and half a heartbeat interval.
-    checker.turn_ended(NOW, 0, at(1_125));
+    rounds::turn_ended(&mut checker, NOW, 0, at(1_125));
     assert_eq!(broken(&checker), None);
-    checker.turn_ended(NOW, 0, at(1_126));
+    rounds::turn_ended(&mut checker, NOW, 0, at(1_126));
     assert_eq!(broken(&checker), Some(Invariant::CheckQuorum));
 }

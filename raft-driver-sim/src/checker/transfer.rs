@@ -24,82 +24,78 @@ impl Transfer {
     }
 }
 
-impl Checker {
-    pub(super) fn transfer_begun(&mut self, time: Time, index: usize, step: &Step<'_>) {
-        let Some(raft_core::Transfer { to, stopped, .. }) = step.begins_transfer() else {
-            return;
-        };
-        let term = step.state.current_term();
-        let time_to_stop = match step.config.lease() {
-            Some(lease) if !stopped => step.config.election_timeout().saturating_sub(lease),
-            Some(_) | None => Duration::ZERO,
-        };
-        let transfer = Transfer {
-            to,
-            stopped,
-            time_to_stop,
-            asked: false,
-        };
-        if self.transfers.insert(term, transfer).is_some() {
-            self.violate(time, index, Invariant::LeadershipOrder, || {
-                format!("a second transfer begins in term {term}")
+pub(super) fn transfer_begun(checker: &mut Checker, time: Time, index: usize, step: &Step<'_>) {
+    let Some(raft_core::Transfer { to, stopped, .. }) = step.begins_transfer() else {
+        return;
+    };
+    let term = step.state.current_term();
+    let time_to_stop = match step.config.lease() {
+        Some(lease) if !stopped => step.config.election_timeout().saturating_sub(lease),
+        Some(_) | None => Duration::ZERO,
+    };
+    let transfer = Transfer {
+        to,
+        stopped,
+        time_to_stop,
+        asked: false,
+    };
+    if checker.transfers.insert(term, transfer).is_some() {
+        checker.violate(time, index, Invariant::LeadershipOrder, || {
+            format!("a second transfer begins in term {term}")
+        });
+    }
+}
+
+/// Adds a transfer that began before the checker did.
+pub(super) fn transfer_under_way(checker: &mut Checker, term: Term, to: NodeId, stopped: bool) {
+    let transfer = Transfer {
+        to,
+        stopped,
+        time_to_stop: Duration::ZERO,
+        asked: false,
+    };
+    checker.transfers.insert(term, transfer);
+}
+
+/// Whether the leader of `term` asked a successor to take over in `next`.
+pub(super) fn hands_over(checker: &Checker, term: Term, next: Term) -> bool {
+    term.next() == Some(next) && checker.transfers.contains_key(&term)
+}
+
+/// The transfer by which `index` may take over in `term`.
+pub(super) fn transfer_to(checker: &Checker, index: usize, term: Term) -> Option<&Transfer> {
+    let before = Term(term.0.checked_sub(1)?);
+    let transfer = checker.transfers.get(&before)?;
+    (transfer.asked && transfer.to == NodeId(index as u64)).then_some(transfer)
+}
+
+pub(super) fn asked_to_take_over(
+    checker: &mut Checker,
+    time: Time,
+    index: usize,
+    to: NodeId,
+    request: &TimeoutNow,
+) {
+    let term = request.term;
+    let leads = checker.leaders.get(&term) == Some(&index);
+    match checker.transfers.get_mut(&term) {
+        Some(transfer) if leads && transfer.to == to && transfer.stopped == request.stopped => {
+            transfer.asked = true;
+        }
+        transfer => {
+            let transfer = transfer.copied();
+            checker.violate(time, index, Invariant::Stickiness, || {
+                format!("it sends {request:?} to node {to} in a transfer that is {transfer:?}")
             });
         }
     }
+}
 
-    /// Adds a transfer that began before the checker did.
-    pub(super) fn transfer_under_way(&mut self, term: Term, to: NodeId, stopped: bool) {
-        let transfer = Transfer {
-            to,
-            stopped,
-            time_to_stop: Duration::ZERO,
-            asked: false,
-        };
-        self.transfers.insert(term, transfer);
-    }
-
-    /// Whether the leader of `term` asked a successor to take over in `next`.
-    pub(super) fn hands_over(&self, term: Term, next: Term) -> bool {
-        term.next() == Some(next) && self.transfers.contains_key(&term)
-    }
-
-    /// The transfer by which `index` may take over in `term`.
-    pub(super) fn transfer_to(&self, index: usize, term: Term) -> Option<&Transfer> {
-        let before = Term(term.0.checked_sub(1)?);
-        let transfer = self.transfers.get(&before)?;
-        (transfer.asked && transfer.to == NodeId(index as u64)).then_some(transfer)
-    }
-
-    pub(super) fn asked_to_take_over(
-        &mut self,
-        time: Time,
-        index: usize,
-        to: NodeId,
-        request: &TimeoutNow,
-    ) {
-        let term = request.term;
-        let leads = self.leaders.get(&term) == Some(&index);
-        match self.transfers.get_mut(&term) {
-            Some(transfer) if leads && transfer.to == to && transfer.stopped == request.stopped => {
-                transfer.asked = true;
-            }
-            transfer => {
-                let transfer = transfer.copied();
-                self.violate(time, index, Invariant::Stickiness, || {
-                    format!("it sends {request:?} to node {to} in a transfer that is {transfer:?}")
-                });
-            }
-        }
-    }
-
-    /// A node sent a vote request that overrides stickiness. Only the target of a transfer may do so.
-    pub(super) fn passes_stickiness(&mut self, time: Time, index: usize, term: Term) {
-        if self.transfer_to(index, term).is_none() {
-            self.violate(time, index, Invariant::Stickiness, || {
-                format!(
-                    "it overrides stickiness in term {term}, but no leader asked it to take over"
-                )
-            });
-        }
+/// A node sent a vote request that overrides stickiness. Only the target of a transfer may do so.
+pub(super) fn passes_stickiness(checker: &mut Checker, time: Time, index: usize, term: Term) {
+    if transfer_to(checker, index, term).is_none() {
+        checker.violate(time, index, Invariant::Stickiness, || {
+            format!("it overrides stickiness in term {term}, but no leader asked it to take over")
+        });
     }
 }

@@ -7,7 +7,7 @@ use raft_core::{
 
 use super::step_tests::{leader, take, watching};
 use super::tests::{NOW, at, broken, vote};
-use super::{Checker, Invariant, Step};
+use super::{Checker, Invariant, Step, history, leases, rounds, transitions};
 
 /// Node 0 leads term 1. Its round of 0 ms is confirmed, and it begins a transfer to node 1 at 20 ms.
 fn hands_over(stopped: bool) -> Checker {
@@ -15,9 +15,16 @@ fn hands_over(stopped: bool) -> Checker {
     let mut checker = watching(&raft, at(0));
     checker.leaders.insert(Term(1), 0);
     checker.seen[0].leading = Some(Term(1));
-    checker.round_started(NOW, 0, Term(1), Round(1), at(0));
+    rounds::round_started(&mut checker, NOW, 0, Term(1), Round(1), at(0));
     checker.seen[2].answered = (Term(1), Round(1));
-    checker.confirmed(NOW, 0, (Term(1), Round(1)), Some(at(400)), |_| at(10));
+    leases::confirmed(
+        &mut checker,
+        NOW,
+        0,
+        (Term(1), Round(1)),
+        Some(at(400)),
+        |_| at(10),
+    );
     let to = Some(NodeId(1));
     let (event, actions) = take(&mut raft, Event::TransferLeadership { to, stopped });
     let step = Step {
@@ -27,8 +34,8 @@ fn hands_over(stopped: bool) -> Checker {
         config: raft.config(),
         local: at(20),
     };
-    checker.stepped(NOW, 0, &step);
-    checker.lost(NOW, 0, Term(1), LostReason::Transfer, at(20));
+    transitions::stepped(&mut checker, NOW, 0, &step);
+    history::lost(&mut checker, NOW, 0, Term(1), LostReason::Transfer, at(20));
     for seen in &mut checker.seen {
         seen.term = Term(2);
     }
@@ -47,7 +54,7 @@ fn disk(vote: u64) -> HardState {
 fn ask(checker: &mut Checker, to: u64, stopped: bool) {
     let term = Term(1);
     let request = Message::TimeoutNow(TimeoutNow { term, stopped });
-    checker.sent(NOW, 0, NodeId(to), &request, &disk(0));
+    history::sent(checker, NOW, 0, NodeId(to), &request, &disk(0));
 }
 
 fn campaign(checker: &mut Checker, node: usize) {
@@ -56,15 +63,23 @@ fn campaign(checker: &mut Checker, node: usize) {
         last_log: LogPosition::default(),
         leadership_transfer: true,
     });
-    checker.sent(NOW, node, NodeId(2), &request, &disk(node as u64));
+    history::sent(checker, NOW, node, NodeId(2), &request, &disk(node as u64));
 }
 
 /// Node 1 gains term 2 when the clock of node 0 shows `now` milliseconds.
 fn take_over(mut checker: Checker, predecessor_stopped: bool, now: u64) -> Option<Invariant> {
     campaign(&mut checker, 1);
-    checker.sent(NOW, 2, NodeId(1), &vote(2), &disk(1));
+    history::sent(&mut checker, NOW, 2, NodeId(1), &vote(2), &disk(1));
     let clocks = |_| at(now);
-    checker.gained(NOW, 1, Term(2), predecessor_stopped, &disk(1), clocks);
+    history::gained(
+        &mut checker,
+        NOW,
+        1,
+        Term(2),
+        predecessor_stopped,
+        &disk(1),
+        clocks,
+    );
     broken(&checker)
 }
 
@@ -123,6 +138,6 @@ fn finds_a_vote_request_that_overrides_stickiness_in_a_later_term() {
         current_term: Term(3),
         ..disk(1)
     };
-    checker.sent(NOW, 1, NodeId(2), &request, &durable);
+    history::sent(&mut checker, NOW, 1, NodeId(2), &request, &durable);
     assert_eq!(broken(&checker), Some(Invariant::Stickiness));
 }

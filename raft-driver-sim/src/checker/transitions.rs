@@ -4,44 +4,42 @@ use raft_core::{Action, Event, Leadership, Message, Options, Protocol, RoleKind,
 
 use super::step::{Broken, Step, ensure};
 use super::timers::{check_postponing, check_timers, contact, heard, hears_leader, leader_answers};
-use super::{Checker, Invariant, Seen};
+use super::{Checker, Invariant, Seen, logs, rounds, transfer};
 use crate::time::{LocalTime, Time};
 
-impl Checker {
-    /// A node stepped an event.
-    pub(crate) fn stepped(&mut self, time: Time, index: usize, step: &Step<'_>) {
-        let before = self.seen[index];
-        let state = step.state;
-        let after = Seen {
-            term: state.current_term(),
-            voted_for: state.voted_for(),
-            kind: state.role().kind(),
-            in_part_one: state.in_part_one(),
-            paused: state.paused(),
-            contact: contact(&before, step),
-            heard: heard(&before, step),
-            owes_answer: before.owes_answer || answers_heartbeat(step),
-            ..before
-        };
-        self.seen[index] = after;
-        if (before.kind, after.kind) != (RoleKind::Leader, RoleKind::Leader)
-            && after.kind == RoleKind::Leader
-        {
-            self.leader_completeness(time, index, state);
-        }
-        if let Err(broken) = check_step(self, index, &before, &after, step) {
-            let Broken(invariant, what) = broken;
-            self.violate(time, index, invariant, || {
-                format!(
-                    "{what}: {:?} in term {} with vote {:?} becomes {:?} in term {} with vote {:?} by {:?}, which leads to {:?}",
-                    before.kind, before.term, before.voted_for, after.kind, after.term, after.voted_for,
-                    step.event, step.actions
-                )
-            });
-        }
-        self.quorum_renewed(time, index, step);
-        self.transfer_begun(time, index, step);
+/// A node stepped an event.
+pub(crate) fn stepped(checker: &mut Checker, time: Time, index: usize, step: &Step<'_>) {
+    let before = checker.seen[index];
+    let state = step.state;
+    let after = Seen {
+        term: state.current_term(),
+        voted_for: state.voted_for(),
+        kind: state.role().kind(),
+        in_part_one: state.in_part_one(),
+        paused: state.paused(),
+        contact: contact(&before, step),
+        heard: heard(&before, step),
+        owes_answer: before.owes_answer || answers_heartbeat(step),
+        ..before
+    };
+    checker.seen[index] = after;
+    if (before.kind, after.kind) != (RoleKind::Leader, RoleKind::Leader)
+        && after.kind == RoleKind::Leader
+    {
+        logs::leader_completeness(checker, time, index, state);
     }
+    if let Err(broken) = check_step(checker, index, &before, &after, step) {
+        let Broken(invariant, what) = broken;
+        checker.violate(time, index, invariant, || {
+            format!(
+                "{what}: {:?} in term {} with vote {:?} becomes {:?} in term {} with vote {:?} by {:?}, which leads to {:?}",
+                before.kind, before.term, before.voted_for, after.kind, after.term, after.voted_for,
+                step.event, step.actions
+            )
+        });
+    }
+    rounds::quorum_renewed(checker, time, index, step);
+    transfer::transfer_begun(checker, time, index, step);
 }
 
 fn check_step(
@@ -224,7 +222,7 @@ fn check_message(
             let repeated = before.voted_for == Some(from) && before.term == request.term;
             let for_transfer = request.leadership_transfer
                 && (before.kind != RoleKind::Leader
-                    || checker.hands_over(before.term, request.term));
+                    || transfer::hands_over(checker, before.term, request.term));
             let sticks = options.protocol == Protocol::Standard
                 && !for_transfer
                 && !repeated

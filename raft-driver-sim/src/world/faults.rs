@@ -5,11 +5,11 @@ use core::time::Duration;
 
 use raft_core::{Event, LogPosition, NodeId};
 
-use super::World;
 use super::clock::ClockRate;
 use super::log::LogDisk;
 use super::machine::{Interrupt, Machine};
 use super::observer::{ObservedFault, Observer};
+use super::{World, driver, events};
 use crate::settings::{Conditions, DiskOptions, Settings};
 
 /// Faults. They take effect at once. A fault that does not apply, such as the crash of a stopped node, does nothing.
@@ -47,7 +47,7 @@ impl<O: Observer> World<O> {
         let index = self.index(node);
         if self.machines[index].process.is_none() {
             self.fault(index, ObservedFault::Restart);
-            self.start(index);
+            events::start(self, index);
         }
     }
 
@@ -71,7 +71,7 @@ impl<O: Observer> World<O> {
         let index = self.index(node);
         if core::mem::take(&mut self.machines[index].paused) {
             self.fault(index, ObservedFault::Resume);
-            self.serve(index);
+            driver::serve(self, index);
         }
     }
 
@@ -86,7 +86,7 @@ impl<O: Observer> World<O> {
         let machine = &mut self.machines[index];
         machine.clock.set_rate(rate, self.now);
         machine.wake = None;
-        self.schedule_wake(index);
+        driver::schedule_wake(self, index);
     }
 
     /// Moves the node's clock forward. The checker ignores leases from now on.
@@ -97,7 +97,7 @@ impl<O: Observer> World<O> {
         let machine = &mut self.machines[index];
         machine.clock.leap(by, self.now);
         machine.wake = None;
-        self.serve(index);
+        driver::serve(self, index);
     }
 
     /// Sets the behaviour of the node's disk from the next write on.
@@ -119,26 +119,38 @@ impl<O: Observer> World<O> {
         let index = self.index(node);
         self.fault(index, ObservedFault::LogTail(last_log));
         self.machines[index].disk.last_log = last_log;
-        self.tell(index, Event::LogTailMoved(last_log));
+        driver::tell(self, index, Event::LogTailMoved(last_log));
     }
 
     /// Asks the node to hand leadership over ([`Event::TransferLeadership`]).
     pub fn transfer_leadership(&mut self, node: NodeId, to: Option<NodeId>, stopped: bool) {
         let index = self.index(node);
-        self.tell(index, Event::TransferLeadership { to, stopped });
+        driver::tell(self, index, Event::TransferLeadership { to, stopped });
     }
 
     /// Keeps the node from campaigning until [`World::allow_campaigns`] or a restart ([`Event::Pause`]). It still
     /// votes.
     pub fn forbid_campaigns(&mut self, node: NodeId) {
         let index = self.index(node);
-        self.tell(index, Event::Pause);
+        driver::tell(self, index, Event::Pause);
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `forbid_campaigns`")]
+    pub fn keep_from_campaigning(&mut self, node: NodeId) {
+        self.forbid_campaigns(node)
     }
 
     /// Lets the node campaign again ([`Event::Resume`]).
     pub fn allow_campaigns(&mut self, node: NodeId) {
         let index = self.index(node);
-        self.tell(index, Event::Resume);
+        driver::tell(self, index, Event::Resume);
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `allow_campaigns`")]
+    pub fn let_campaign(&mut self, node: NodeId) {
+        self.allow_campaigns(node)
     }
 
     /// Cuts the link from `from` to `to`: messages sent from now on are lost.
@@ -208,6 +220,12 @@ impl<O: Observer> World<O> {
             self.restart(node);
             self.allow_campaigns(node);
         }
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `end_faults`")]
+    pub fn calm(&mut self, settings: &Settings) {
+        self.end_faults(settings)
     }
 
     /// Sets the conditions of requests and responses on all links without conditions of their own.

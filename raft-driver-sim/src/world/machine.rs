@@ -4,14 +4,14 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use raft_core::{
-    Action, Config, Event, LogIndex, Membership, Message, Next, Node, Read, Term, Timer,
-    TimerAction,
+    Action, Config, ConfigError, Event, LogIndex, Membership, Message, Next, Node, NodeId, Read,
+    Term, Timer, TimerAction,
 };
 
 use super::clock::Clock;
 use super::disk::Disk;
 use super::log::{Batch, LogDisk};
-use crate::random::Random;
+use crate::random::{Random, Stream};
 use crate::settings::{Settings, Syncing};
 use crate::time::{LocalTime, Time};
 
@@ -155,6 +155,33 @@ fn election_timer(action: &Action) -> Option<u64> {
 }
 
 impl Machine {
+    pub(crate) fn new(
+        settings: &Settings,
+        seed: u64,
+        index: usize,
+        id: NodeId,
+        members: &Membership,
+    ) -> Result<Machine, ConfigError> {
+        // Clocks show different times, so that code that compares them fails.
+        let shown = LocalTime::from_nanos((index as u64 + 1) * 1_000_000_007);
+        Ok(Machine {
+            config: Config::new(id, settings.options_of(id))?,
+            members: members.clone(),
+            log: settings.log.map(|log| {
+                let founds = members.slot_of(id).is_some();
+                LogDisk::new(id, founds.then(|| members.clone()), log.sync_max)
+            }),
+            log_syncs: false,
+            clock: Clock::new(shown),
+            disk: Disk::new(settings.disk, Random::new(seed, Stream::Disk { index })),
+            process: None,
+            starts: 0,
+            paused: false,
+            interrupt: None,
+            wake: None,
+        })
+    }
+
     /// Whether the process can carry out its next action.
     pub(crate) fn can_act(&self) -> bool {
         self.process.is_some()

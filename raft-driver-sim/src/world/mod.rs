@@ -1,8 +1,10 @@
 //! The simulated world: machines, a network, and a queue of events.
 
+mod clients;
 mod clock;
 mod disk;
 mod driver;
+mod events;
 mod faults;
 mod log;
 mod machine;
@@ -11,18 +13,21 @@ mod observer;
 mod queue;
 mod replicate;
 mod stats;
-mod status;
+mod step;
 mod trace;
 
-use raft_core::{Config, ConfigError, Membership, Node, NodeId};
+use core::time::Duration;
 
-use crate::checker::{Checker, Violation};
+use raft_core::{
+    Change, ConfigError, Event, HardState, LogIndex, LogPosition, Membership, NodeId,
+    ProposalRefusal, Role, RoleKind, State, Term, Timer,
+};
+
+use crate::checker::{Checker, Violation, logs};
 use crate::random::{Random, Stream};
-use crate::settings::Settings;
+use crate::settings::{Conditions, DiskOptions, Settings};
 use crate::time::{LocalTime, Time};
 pub(crate) use clock::Clock;
-use disk::Disk;
-use log::LogDisk;
 use machine::{Machine, Process};
 pub(crate) use network::Network;
 use queue::{Due, Queue};
@@ -77,7 +82,7 @@ impl<O: Observer> World<O> {
         let machines = ids
             .iter()
             .enumerate()
-            .map(|(index, id)| make_machine(settings, seed, index, *id, &members))
+            .map(|(index, id)| Machine::new(settings, seed, index, *id, &members))
             .collect::<Result<Vec<Machine>, ConfigError>>()?;
         let mut world = World {
             now: Time::default(),
@@ -97,7 +102,7 @@ impl<O: Observer> World<O> {
             settings: settings.clone(),
         };
         for index in 0..world.machines.len() {
-            world.start(index);
+            events::start(&mut world, index);
         }
         if settings.log.is_some_and(|log| log.propose_every.is_some()) {
             world.queue.push(world.now, Due::Propose);
@@ -119,7 +124,7 @@ impl<O: Observer> World<O> {
     /// # Errors
     ///
     /// The first [`Violation`] of an invariant.
-    pub fn run_for(&mut self, duration: core::time::Duration) -> Result<(), Violation> {
+    pub fn run_for(&mut self, duration: Duration) -> Result<(), Violation> {
         self.run_until(self.now + duration)
     }
 
@@ -147,7 +152,7 @@ impl<O: Observer> World<O> {
             };
             self.now = now;
             self.stats.events += 1;
-            self.handle(due);
+            events::handle(self, due);
         }
     }
 
@@ -179,114 +184,224 @@ impl<O: Observer> World<O> {
             .observe(self.now, NodeId(index as u64), observation);
     }
 
-    fn handle(&mut self, due: Due) {
-        match due {
-            Due::Delivery {
-                from,
-                to,
-                message,
-                entries,
-            } => {
-                let accepted = self.machines[to]
-                    .process
-                    .as_mut()
-                    .is_some_and(|process| process.accept(from, message, entries));
-                if accepted {
-                    self.stats.count_delivered(&message, self.settings.meter);
-                    self.serve(to);
-                } else {
-                    self.lose(from, to, &message);
-                }
-            }
-            Due::Propose => self.clients_propose(),
-            Due::Snapshot { from, to, starts } => self.snapshot_arrives(from, to, starts),
-            Due::LogSynced { node, starts } => {
-                if self.machines[node].starts == starts && self.machines[node].process.is_some() {
-                    self.log_synced(node);
-                    self.serve(node);
-                }
-            }
-            Due::Wake { node } => {
-                if self.machines[node].wake == Some(self.now) {
-                    self.machines[node].wake = None;
-                    self.serve(node);
-                }
-            }
-            Due::Synced { node, starts } => {
-                if self.machines[node].starts == starts && self.machines[node].process.is_some() {
-                    self.machines[node].disk.synced();
-                    self.observe(node, Observation::Synced);
-                    self.serve(node);
-                }
-            }
-        }
+    /// Proposes commands at a node, and returns the position of the last one. It is committed when an entry at this index is
+    /// applied that has this term. The nodes need [`Settings::log`].
+    ///
+    /// # Errors
+    ///
+    /// The reason for a refusal. A node that is down or suspended refuses as one that does not lead.
+    pub fn propose(
+        &mut self,
+        node: NodeId,
+        commands: &[u64],
+    ) -> Result<LogPosition, ProposalRefusal> {
+        clients::propose(self, node, commands)
     }
 
-    /// Starts a process from its disk.
-    pub(crate) fn start(&mut self, index: usize) {
-        let machine = &mut self.machines[index];
-        let starts = machine.starts;
-        machine.starts += 1;
-        let stream = if self.settings.same_draws {
-            Stream::Node { index: 0, starts }
-        } else {
-            Stream::Node { index, starts }
-        };
-        let random = Random::new(self.seed, stream);
-        let durable = machine.disk.open();
-        machine.log_syncs = false;
-        let config = machine.config.clone();
-        let restored = match &mut machine.log {
-            Some(log) => Node::restore_with_log(config, durable, log.open(), random),
-            None => {
-                let (members, last_log) = (machine.members.clone(), machine.disk.last_log);
-                let node = Node::restore(config, members, durable, last_log, random);
-                node.map(Node::without_log)
-            }
-        };
-        let local = machine.clock.read(self.now);
-        match restored {
-            Ok(node) => {
-                let state = node.raft().state();
-                if self.settings.check {
-                    self.checker
-                        .restored(self.now, index, local, state, &durable);
-                }
-                let started = Observation::State(state);
-                self.observer
-                    .observe(self.now, NodeId(index as u64), started);
-                machine.process = Some(Process::new(node));
-                self.load_snapshot(index);
-                self.serve(index);
-            }
-            Err(error) => self.checker.refused_restore(self.now, index, &error),
-        }
+    /// Begins a linearizable read at a node. The checker compares its answer with everything that was committed before. Returns
+    /// whether the node takes the read; a new leader may still refuse it later.
+    pub fn read(&mut self, node: NodeId) -> bool {
+        clients::read(self, node)
     }
-}
 
-fn make_machine(
-    settings: &Settings,
-    seed: u64,
-    index: usize,
-    id: NodeId,
-    members: &Membership,
-) -> Result<Machine, ConfigError> {
-    // Clocks show different times, so that code that compares them fails.
-    let shown = LocalTime::from_nanos((index as u64 + 1) * 1_000_000_007);
-    Ok(Machine {
-        config: Config::new(id, settings.options_of(id))?,
-        members: members.clone(),
-        log: settings.log.map(|log| {
-            let founds = members.slot_of(id).is_some();
-            LogDisk::new(id, founds.then(|| members.clone()), log.sync_max)
-        }),
-        log_syncs: false,
-        clock: Clock::new(shown),
-        disk: Disk::new(settings.disk, Random::new(seed, Stream::Disk { index })),
-        process: None,
-        starts: 0,
-        paused: false,
-        interrupt: None,
-        wake: None,
-    })
+    /// Lets a node take a snapshot of everything that it has applied, and delete its log up to `keep` entries before it. The
+    /// log keeps the entries behind a snapshot that another node has just loaded.
+    pub fn compact(&mut self, node: NodeId, keep: u64) {
+        replicate::compact(self, node, keep)
+    }
+
+    /// Asks a node to change the members ([`Event::ChangeMembers`]).
+    pub fn change_members(&mut self, node: NodeId, change: Change) {
+        let index = self.index(node);
+        let event = Event::ChangeMembers {
+            change,
+            since: None,
+        };
+        driver::tell(self, index, event);
+    }
+
+    /// Proposes that many commands, each with a number of its own. The result is that of [`World::propose`].
+    pub(crate) fn propose_next(
+        &mut self,
+        node: NodeId,
+        count: u32,
+    ) -> Result<LogPosition, ProposalRefusal> {
+        let first = self.commands + 1;
+        self.commands += u64::from(count);
+        let commands: Vec<u64> = (first..=self.commands).collect();
+        clients::propose(self, node, &commands)
+    }
+
+    /// An entry in a node's log. `None` if the log does not hold it.
+    pub fn entry(&self, node: NodeId, index: LogIndex) -> Option<Entry> {
+        let log = self.machines[self.index(node)].log.as_ref()?;
+        log.written().entry(index).copied()
+    }
+
+    /// The entries in a node's log, without those that were deleted after a snapshot.
+    pub fn entries(&self, node: NodeId) -> impl Iterator<Item = &Entry> {
+        let log = self.machines[self.index(node)].log.as_ref();
+        log.into_iter().flat_map(|log| log.written().entries())
+    }
+
+    /// The number of the newest command that was proposed.
+    pub(crate) fn newest_command(&self) -> u64 {
+        self.commands
+    }
+
+    /// The entry that nodes have applied at this index.
+    pub(crate) fn committed(&self, index: LogIndex) -> Option<Entry> {
+        logs::committed_entry(&self.checker, index)
+    }
+
+    /// The last entry that a node's state machine has applied. Zero while the node is down.
+    pub fn applied(&self, node: NodeId) -> LogIndex {
+        let process = self.machines[self.index(node)].process.as_ref();
+        process.map_or(LogIndex(0), |process| process.applied)
+    }
+
+    /// The world's time.
+    pub fn now(&self) -> Time {
+        self.now
+    }
+
+    /// The seed of the world.
+    pub fn seed(&self) -> u64 {
+        self.seed
+    }
+
+    /// The ids of all nodes, ascending.
+    pub fn node_ids(&self) -> impl Iterator<Item = NodeId> + use<O> {
+        (0..self.machines.len() as u64).map(NodeId)
+    }
+
+    /// Whether the links between two nodes work in both directions.
+    pub fn are_linked(&self, a: NodeId, b: NodeId) -> bool {
+        let (a, b) = (self.index(a), self.index(b));
+        !self.network.is_cut(a, b) && !self.network.is_cut(b, a)
+    }
+
+    /// The state of a node. `None` while it is down.
+    pub fn state(&self, node: NodeId) -> Option<&State> {
+        self.process(node)
+            .map(|process| process.node.raft().state())
+    }
+
+    /// The state on a node's disk.
+    pub fn durable(&self, node: NodeId) -> HardState {
+        self.machines[self.index(node)].disk.durable
+    }
+
+    /// The end of a node's log.
+    pub fn last_log(&self, node: NodeId) -> LogPosition {
+        self.machines[self.index(node)].disk.last_log
+    }
+
+    /// The reading of a node's clock.
+    pub fn local_time(&self, node: NodeId) -> LocalTime {
+        self.local_now(self.index(node))
+    }
+
+    /// Whether the link from one node to another is cut.
+    pub fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
+        self.network.is_cut(self.index(from), self.index(to))
+    }
+
+    /// The remaining time of a node's election timer, and the duration that it was set to. `None` while it is not set.
+    pub fn election_timer(&self, node: NodeId) -> Option<(Duration, Duration)> {
+        let now = self.local_time(node);
+        let process = self.process(node)?;
+        let due = process.node.deadlines().get(Timer::Election)?;
+        Some((due - now, process.election_set_to))
+    }
+
+    /// The behaviour of a node's disk.
+    pub fn disk(&self, node: NodeId) -> DiskOptions {
+        self.machines[self.index(node)].disk.options
+    }
+
+    /// The conditions of requests and responses on links without conditions of their own.
+    pub fn conditions(&self) -> (Conditions, Conditions) {
+        (self.network.requests, self.network.responses)
+    }
+
+    /// Whether a node's process is suspended.
+    pub fn is_paused(&self, node: NodeId) -> bool {
+        self.machines[self.index(node)].paused
+    }
+
+    /// The term that a node leads, by the actions that it has carried out. Another node may lead a higher term already.
+    pub fn leading(&self, node: NodeId) -> Option<Term> {
+        self.process(node).and_then(|process| process.leading)
+    }
+
+    /// The running leader of the highest term, and that term.
+    pub fn leader(&self) -> Option<(NodeId, Term)> {
+        self.node_ids()
+            .filter_map(|node| Some((node, self.leading(node)?)))
+            .max_by_key(|(_, term)| *term)
+    }
+
+    /// The term of the lease that a node holds by its own clock.
+    pub fn lease(&self, node: NodeId) -> Option<Term> {
+        let now = self.local_time(node);
+        self.process(node)?.node.lease().valid_at(now)
+    }
+
+    /// The leader that all members follow, learners included. All of them run and are in its term.
+    pub fn agreed_leader(&self) -> Option<NodeId> {
+        let (leader, term) = self.leader()?;
+        self.state(leader)?
+            .membership()
+            .iter()
+            .all(|node| {
+                self.state(node).is_some_and(|state| {
+                    let kind = state.role().kind();
+                    state.current_term() == term
+                        && state.leader() == Some(leader)
+                        && matches!(kind, RoleKind::Follower | RoleKind::Leader)
+                })
+            })
+            .then_some(leader)
+    }
+
+    /// The highest term of all nodes. Stopped nodes count with the state of their disks.
+    pub fn highest_term(&self) -> Term {
+        self.node_ids()
+            .map(|node| match self.state(node) {
+                Some(state) => state.current_term(),
+                None => self.durable(node).current_term,
+            })
+            .max()
+            .unwrap_or_default()
+    }
+
+    /// The role of a node. `None` while it is down.
+    pub fn role(&self, node: NodeId) -> Option<&Role> {
+        self.state(node).map(State::role)
+    }
+
+    /// The counters of the world.
+    pub fn stats(&self) -> &Stats {
+        &self.stats
+    }
+
+    /// The violation that stopped the world.
+    pub fn violation(&self) -> Option<&Violation> {
+        self.checker.violation()
+    }
+
+    fn process(&self, node: NodeId) -> Option<&Process> {
+        self.machines[self.index(node)].process.as_ref()
+    }
+
+    pub(crate) fn index(&self, node: NodeId) -> usize {
+        let index = node.0 as usize;
+        assert!(
+            index < self.machines.len(),
+            "the world has the nodes 0 to {}, not {node}",
+            self.machines.len() - 1
+        );
+        index
+    }
 }

@@ -1,0 +1,186 @@
+//! The invariants of replicated logs (Figure 3 of the paper).
+
+use std::collections::{BTreeMap, VecDeque};
+
+use raft_core::{LogIndex, LogPosition, State, Term};
+
+use super::{Checker, Invariant};
+use crate::time::Time;
+
+type Entry = raft_core::Entry<u64>;
+
+/// The number of committed entries that the checker remembers, so that long runs take no more memory.
+const MOST: usize = 1 << 16;
+
+/// The entries that any node has written or applied.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Logs {
+    /// Each entry, and the term of the entry before it.
+    written: BTreeMap<(LogIndex, Term), (Entry, Term)>,
+    /// The last committed entry that is forgotten.
+    forgotten: LogIndex,
+    /// The committed entries behind it. Each was committed in this term or earlier.
+    committed: VecDeque<(Entry, Term)>,
+}
+
+impl Logs {
+    fn committed(&self, at: LogIndex) -> Option<&(Entry, Term)> {
+        let offset = at.0.checked_sub(self.forgotten.0 + 1)?;
+        self.committed.get(offset as usize)
+    }
+
+    fn commit(&mut self, entry: Entry, term: Term) {
+        self.committed.push_back((entry, term));
+        if self.committed.len() > MOST {
+            self.committed.pop_front();
+            self.forgotten = LogIndex(self.forgotten.0 + 1);
+            while let Some(first) = self.written.first_entry()
+                && first.key().0 <= self.forgotten
+            {
+                first.remove();
+            }
+        }
+    }
+}
+
+/// Log matching: "if two logs contain an entry with the same index and term, then the logs are identical in all entries up
+/// through the given index."
+pub(crate) fn wrote(
+    checker: &mut Checker,
+    time: Time,
+    index: usize,
+    before: Option<LogPosition>,
+    entries: &[Entry],
+) {
+    let Some(LogPosition {
+        mut term,
+        index: mut at,
+    }) = before
+    else {
+        checker.violate(time, index, Invariant::LogMatching, || {
+            "it writes entries behind a gap".to_owned()
+        });
+        return;
+    };
+    for entry in entries {
+        at = LogIndex(at.0 + 1);
+        let written = (*entry, core::mem::replace(&mut term, entry.term));
+        if at <= checker.logs.forgotten {
+            continue;
+        }
+        let earlier = *checker
+            .logs
+            .written
+            .entry((at, entry.term))
+            .or_insert(written);
+        if earlier != written {
+            checker.violate(time, index, Invariant::LogMatching, || {
+                format!("entry {at} is {written:?} here and {earlier:?} elsewhere")
+            });
+        }
+    }
+}
+
+/// A node tells the leader that its log equals the leader's up to an entry.
+pub(crate) fn acknowledged(
+    checker: &mut Checker,
+    time: Time,
+    index: usize,
+    through: LogIndex,
+    is_durable: bool,
+) {
+    if !is_durable {
+        checker.violate(time, index, Invariant::Durability, || {
+            format!("it acknowledges entry {through}, which is not on its disk")
+        });
+    }
+}
+
+/// State machine safety: "if a server has applied a log entry at a given index to its state machine, no other server will
+/// ever apply a different log entry for the same index." `term` is the current term of the node.
+pub(crate) fn applied(
+    checker: &mut Checker,
+    time: Time,
+    index: usize,
+    at: LogIndex,
+    entry: Option<&Entry>,
+    term: Term,
+) {
+    let Some(entry) = entry else {
+        checker.violate(time, index, Invariant::StateMachineSafety, || {
+            format!("it applies entry {at}, which its log lacks")
+        });
+        return;
+    };
+    match checker.logs.committed(at) {
+        Some((first, _)) => {
+            let first = *first;
+            if first != *entry {
+                checker.violate(time, index, Invariant::StateMachineSafety, || {
+                    format!("it applies {entry:?} as entry {at}, which is {first:?}")
+                });
+            }
+        }
+        None if at > checker.logs.forgotten => checker.logs.commit(*entry, term),
+        None => {}
+    }
+}
+
+pub(crate) fn committed_entry(checker: &Checker, at: LogIndex) -> Option<Entry> {
+    checker.logs.committed(at).map(|(entry, _)| *entry)
+}
+
+/// The last entry that any node has applied.
+pub(crate) fn committed(checker: &Checker) -> LogIndex {
+    LogIndex(checker.logs.forgotten.0 + checker.logs.committed.len() as u64)
+}
+
+/// A read shows everything that was committed before it began.
+pub(crate) fn answered_read(
+    checker: &mut Checker,
+    time: Time,
+    index: usize,
+    applied: LogIndex,
+    committed: LogIndex,
+) {
+    if applied < committed && checker.check_leases {
+        checker.violate(time, index, Invariant::LinearizableReads, || {
+            format!("it answers a read after entry {applied}; {committed} was committed before")
+        });
+    }
+}
+
+/// A snapshot holds committed entries only.
+pub(crate) fn installed(checker: &mut Checker, time: Time, index: usize, position: LogPosition) {
+    let committed = checker.logs.committed(position.index).copied();
+    let known = position.index > checker.logs.forgotten;
+    if known && committed.is_none_or(|(entry, _)| entry.term != position.term) {
+        checker.violate(time, index, Invariant::StateMachineSafety, || {
+            format!("it installs a snapshot up to {position:?}, where {committed:?} is committed")
+        });
+    }
+}
+
+/// Leader completeness: "if a log entry is committed in a given term, then that entry will be present in the logs of the
+/// leaders for all higher-numbered terms." So nothing committed is ever lost. A leader of a lower term may lack the
+/// entry.
+pub(super) fn leader_completeness(checker: &mut Checker, time: Time, index: usize, state: &State) {
+    let Some(log) = state.log() else {
+        return;
+    };
+    let earlier = |(_, (_, term)): &(usize, &(Entry, Term))| *term < state.current_term();
+    // By log matching, the log holds all entries before this one, too.
+    let Some((offset, (entry, _))) = (checker.logs.committed.iter().enumerate()).rfind(earlier)
+    else {
+        return;
+    };
+    let at = LogIndex(checker.logs.forgotten.0 + 1 + offset as u64);
+    let (entry, held) = (*entry, log.term_at(at));
+    if at > log.base().index && held != Some(entry.term) {
+        checker.violate(time, index, Invariant::LeaderCompleteness, || {
+            format!(
+                "it leads without the committed entry {at}, {entry:?}: its log has {held:?} there"
+            )
+        });
+    }
+}

@@ -1,0 +1,46 @@
+//! The proposals and reads of simulated clients.
+
+use raft_core::{Event, LogPosition, NodeId, ProposalRefusal};
+
+use super::{Observer, World, driver, step};
+use crate::checker::logs;
+
+/// Proposes commands at a node that runs.
+pub(super) fn propose(
+    world: &mut World<impl Observer>,
+    node: NodeId,
+    commands: &[u64],
+) -> Result<LogPosition, ProposalRefusal> {
+    let index = world.index(node);
+    let local = world.local_now(index);
+    if !world.machines[index].can_step() {
+        return Err(ProposalRefusal::NotLeader);
+    }
+    let Some(process) = world.machines[index].process.as_mut() else {
+        return Err(ProposalRefusal::NotLeader);
+    };
+    let batch = commands.iter().copied().map(Some).collect();
+    let proposed = process.node.propose(batch).map_err(|(reason, _)| reason)?;
+    let count = commands.len() as u32;
+    step::stepped(world, index, &Event::Propose { count }, local);
+    driver::serve(world, index);
+    Ok(proposed)
+}
+
+/// Begins a read, and notes the last entry that it must show.
+pub(super) fn read(world: &mut World<impl Observer>, node: NodeId) -> bool {
+    let index = world.index(node);
+    let local = world.local_now(index);
+    let committed = logs::committed(&world.checker);
+    if !world.machines[index].can_step() {
+        return false;
+    }
+    let process = world.machines[index].process.as_mut();
+    let read = process.and_then(|process| {
+        let read = process.node.read(local)?;
+        process.reads.push_back((read, committed));
+        Some(read)
+    });
+    driver::serve(world, index);
+    read.is_some()
+}

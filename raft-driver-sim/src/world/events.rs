@@ -1,0 +1,158 @@
+//! The events of a world: a process starts, or something in the queue is due.
+
+use raft_core::{Event, Node, NodeId, RoleKind};
+
+use super::log::Snapshot;
+use super::machine::Process;
+use super::queue::Due;
+use super::{Observation, Observer, World, clients, driver, replicate};
+use crate::random::{Random, Stream};
+
+pub(super) fn handle(world: &mut World<impl Observer>, due: Due) {
+    match due {
+        Due::Delivery {
+            from,
+            to,
+            message,
+            entries,
+        } => {
+            let accepted = world.machines[to]
+                .process
+                .as_mut()
+                .is_some_and(|process| process.accept(from, message, entries));
+            if accepted {
+                world.stats.count_delivered(&message, world.settings.meter);
+                driver::serve(world, to);
+            } else {
+                driver::lose(world, from, to, &message);
+            }
+        }
+        Due::Propose => clients_propose(world),
+        Due::Snapshot { from, to, starts } => snapshot_arrives(world, from, to, starts),
+        Due::LogSynced { node, starts } => {
+            if world.machines[node].starts == starts && world.machines[node].process.is_some() {
+                replicate::log_synced(world, node);
+                driver::serve(world, node);
+            }
+        }
+        Due::Wake { node } => {
+            if world.machines[node].wake == Some(world.now) {
+                world.machines[node].wake = None;
+                driver::serve(world, node);
+            }
+        }
+        Due::Synced { node, starts } => {
+            if world.machines[node].starts == starts && world.machines[node].process.is_some() {
+                world.machines[node].disk.synced();
+                world.observe(node, Observation::Synced);
+                driver::serve(world, node);
+            }
+        }
+    }
+}
+
+/// Starts a process from its disk.
+pub(super) fn start(world: &mut World<impl Observer>, index: usize) {
+    let machine = &mut world.machines[index];
+    let starts = machine.starts;
+    machine.starts += 1;
+    let stream = if world.settings.same_draws {
+        Stream::Node { index: 0, starts }
+    } else {
+        Stream::Node { index, starts }
+    };
+    let random = Random::new(world.seed, stream);
+    let durable = machine.disk.open();
+    machine.log_syncs = false;
+    let config = machine.config.clone();
+    let restored = match &mut machine.log {
+        Some(log) => Node::restore_with_log(config, durable, log.open(), random),
+        None => {
+            let (members, last_log) = (machine.members.clone(), machine.disk.last_log);
+            let node = Node::restore(config, members, durable, last_log, random);
+            node.map(Node::without_log)
+        }
+    };
+    let local = machine.clock.read(world.now);
+    match restored {
+        Ok(node) => {
+            let state = node.raft().state();
+            if world.settings.check {
+                world
+                    .checker
+                    .restored(world.now, index, local, state, &durable);
+            }
+            let started = Observation::State(state);
+            world
+                .observer
+                .observe(world.now, NodeId(index as u64), started);
+            machine.process = Some(Process::new(node));
+            replicate::load_snapshot(world, index);
+            driver::serve(world, index);
+        }
+        Err(error) => world.checker.refused_restore(world.now, index, &error),
+    }
+}
+
+/// Clients ask every node that leads, or still believes so.
+fn clients_propose(world: &mut World<impl Observer>) {
+    let Some(every) = world.settings.log.and_then(|log| log.propose_every) else {
+        return;
+    };
+    for node in world.node_ids() {
+        if world
+            .role(node)
+            .is_some_and(|role| role.kind() == RoleKind::Leader)
+        {
+            // These clients do not try again.
+            let _ = world.propose_next(node, 1);
+            clients::read(world, node);
+        }
+    }
+    world.queue.push(world.now + every, Due::Propose);
+}
+
+fn snapshot_arrives(world: &mut World<impl Observer>, from: usize, to: usize, starts: u32) {
+    if world.machines[to].starts != starts {
+        return;
+    }
+    let Some(process) = &mut world.machines[to].process else {
+        return;
+    };
+    process.fetching = false;
+    let linked = !world.network.is_cut(from, to) && !world.network.is_cut(to, from);
+    if !linked || world.machines[to].paused || replicate::installs_snapshot(world, to) {
+        return;
+    }
+    let Some(lent) = lend_snapshot(world, from) else {
+        return;
+    };
+    let Some(log) = &mut world.machines[to].log else {
+        return;
+    };
+    let newest = match log.snapshot.take() {
+        Some(own) if own.position >= lent.position => own,
+        _ => lent,
+    };
+    log.snapshot = Some(newest.clone());
+    let Snapshot { position, members } = newest;
+    let members = Box::new(members);
+    driver::tell(world, to, Event::SnapshotReceived { position, members });
+}
+
+/// The newest snapshot of a running node. If it has none, it takes one.
+fn lend_snapshot(world: &mut World<impl Observer>, index: usize) -> Option<Snapshot> {
+    let machine = &world.machines[index];
+    if machine.process.is_none() || machine.paused {
+        return None;
+    }
+    if machine.log.as_ref()?.snapshot.is_none() {
+        replicate::compact(world, NodeId(index as u64), u64::MAX);
+    }
+    // The next round asks for the entries behind the snapshot.
+    let until = world.now + 2 * world.machines[index].config.heartbeat_interval();
+    let log = world.machines[index].log.as_mut()?;
+    let snapshot = log.snapshot.clone()?;
+    log.lent = Some((snapshot.position.index, until));
+    Some(snapshot)
+}
