@@ -9,7 +9,7 @@ use core::time::Duration;
 use arbitrary::Arbitrary;
 use raft_core::{Config, Membership, Message, NodeId, Options, Term, wire};
 use raft_driver_mio::raft_net::{
-    Keyring, MAX_DATAGRAM, Opened, PeerAddress, PeerReport, Piece, TimingDigest, Transport,
+    Keyring, MAX_DATAGRAM, Opened, PeerAddress, PeerReport, Piece, Probe, TimingDigest, Transport,
 };
 use raft_driver_mio::{Identity, MAX_TERM, Status};
 use raft_driver_sim::{Random, Stream};
@@ -78,11 +78,12 @@ enum Content {
     Call(PeerAddress),
     Datagram(Vec<u8>),
     Hello(Piece),
+    Probe(Probe),
 }
 
 impl Content {
     fn new(content: u8, fields: Fields) -> Self {
-        match content % 8 {
+        match content % 12 {
             0 => Content::Empty,
             1 => Content::StatusRequest,
             2 => Content::Status(status(fields.number, fields.kind)),
@@ -95,6 +96,10 @@ impl Content {
                 let hello = vec![fields.kind; fields.number as usize % 4097].into();
                 Content::Hello(Piece::split(&hello).last().expect("a piece"))
             }
+            6 => Content::Probe(Probe {
+                is_long: fields.kind & 1 != 0,
+                is_answer: fields.kind & 2 != 0,
+            }),
             _ => Content::Message(fields.message()),
         }
     }
@@ -217,6 +222,7 @@ impl Link {
             Content::Call(address) => from.seal_call(NODES[to], address),
             Content::Datagram(bytes) => from.seal_datagram(NODES[to], bytes.clone().into()),
             Content::Hello(piece) => from.seal_hello(NODES[to], piece.clone()),
+            Content::Probe(probe) => from.seal_probe(NODES[to], *probe),
         }
         .to_vec();
         assert!(!bytes.is_empty() && bytes.len() <= MAX_DATAGRAM);
@@ -272,6 +278,7 @@ impl Link {
             Opened::Message { from, message } => (from, Content::Message(message)),
             Opened::Datagram { from, bytes } => (from, Content::Datagram(bytes.into())),
             Opened::Hello { from, piece } => (from, Content::Hello(piece)),
+            Opened::Probe { from, probe } => (from, Content::Probe(probe)),
             Opened::Empty { from } => (from, Content::Empty),
             Opened::Question { from } => (from, Content::StatusRequest),
             Opened::Report { from, report } => (from, Content::Status(report)),

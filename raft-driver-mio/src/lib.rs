@@ -109,8 +109,8 @@ pub use keys::{KeyError, Keyring};
 pub use raft_net::{DropReason, MAX_DATAGRAM, TimingDigest};
 pub use raft_replica::files::{Identity, MAX_TERM, StoreError};
 pub use raft_replica::member::{
-    Elections, LogStatus, MemberStatus as Member, TIMING_BOUNDS, Timings, TransferError, Work,
-    kill_budget, takeover_wait,
+    Cause, Elections, LogStatus, MemberStatus as Member, TIMING_BOUNDS, Timings, TransferError,
+    Work, kill_budget, takeover_wait,
 };
 #[cfg(feature = "replication")]
 pub use raft_replica::member::{MemberChange, Step, Survivor};

@@ -164,6 +164,15 @@ impl Default for Status {
 }
 
 impl Status {
+    /// The verdict of `/readyz`: the node knows a leader, and its log [is ready](LogStatus::is_ready) if it has one.
+    pub fn is_ready(&self) -> bool {
+        self.leader.is_some()
+            && self
+                .log
+                .as_ref()
+                .is_none_or(|log| log.is_ready(self.node_id))
+    }
+
     /// Whether a watcher learns nothing new from `other`.
     pub(crate) fn is_like(&self, other: &Status) -> bool {
         let watched = |status: &Status| {

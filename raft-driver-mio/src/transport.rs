@@ -129,9 +129,10 @@ impl Transport {
         use raft_net::Opened as Net;
         match self.0.open(datagram) {
             Net::Message { from, message } => Opened::Message { from, message },
-            Net::Empty { from } | Net::Datagram { from, .. } | Net::Hello { from, .. } => {
-                Opened::Empty { from }
-            }
+            Net::Empty { from }
+            | Net::Probe { from, .. }
+            | Net::Datagram { from, .. }
+            | Net::Hello { from, .. } => Opened::Empty { from },
             Net::Question { from } => Opened::Question { from },
             Net::Report { from, report } => Opened::Report {
                 from,

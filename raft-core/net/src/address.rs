@@ -10,7 +10,7 @@ use std::str::FromStr;
 pub enum PeerAddress {
     /// An address.
     Address(SocketAddr),
-    /// A host name. It is looked up when the node starts, and again while the peer is silent.
+    /// A host name. It is looked up when the node starts, and again while the peer is silent or when it seems to have moved.
     Name {
         /// The name of the host.
         host: String,

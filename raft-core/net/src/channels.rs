@@ -5,15 +5,18 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use raft_core::NodeId;
-use raft_replica::member::{Channel, LinkEvent, Packet};
+use raft_replica::member::{Cause, Channel, LinkEvent, Packet};
+use tracing::{info, warn};
 
 use crate::datagrams::Datagrams;
 use crate::drops::Drops;
 use crate::io::{Event, Sink, Transmit};
 use crate::keys::Keyring;
+use crate::peers::Peer;
 use crate::rate::RateLimit;
 use crate::settings::Settings;
 use crate::streams::{Arrived, Outcome, Pass, Remote, StreamKeys, Streams};
+use crate::watch::{ROUND, Round, Watch};
 
 /// How many bytes one flush sends. More would delay the timers of the host.
 const MAX_PER_FLUSH: usize = 256 << 10;
@@ -23,6 +26,8 @@ const MAX_JOINED: usize = 16;
 const CONNECT_INTERVAL: Duration = Duration::from_millis(50);
 /// How often in an election timeout the member hears of an unfinished frame.
 const PROGRESS_EVENTS: u32 = 4;
+/// How many first packets a second are checked against the passes of all peers. In a flood, only likely senders are checked.
+const MAX_KNOCKS: u32 = 100;
 
 #[derive(Debug)]
 pub(crate) struct Channels {
@@ -32,6 +37,10 @@ pub(crate) struct Channels {
     /// The channels in which the member waits for room.
     wanted: BTreeSet<(NodeId, Channel)>,
     paces: BTreeMap<NodeId, Pace>,
+    knocks: RateLimit,
+    next_round: Duration,
+    /// The verdicts of the latest round that the member has not taken yet.
+    verdicts: BTreeMap<NodeId, Option<Cause>>,
     /// Datagrams to send.
     buffer: Vec<u8>,
     /// The datagrams in `buffer`, if the sink did not take them.
@@ -40,11 +49,12 @@ pub(crate) struct Channels {
     deadline: Duration,
 }
 
-/// The rate limits of one peer.
+/// The rate limits of one peer, and the watch over its streams.
 #[derive(Debug, Default)]
 struct Pace {
     next_attempt: Duration,
     progress: RateLimit,
+    watch: Watch,
 }
 
 impl Channels {
@@ -57,13 +67,16 @@ impl Channels {
             streams: Streams::new(keys, settings.may_fragment, seed),
             wanted: BTreeSet::new(),
             paces: BTreeMap::new(),
+            knocks: RateLimit::default(),
+            next_round: Duration::ZERO,
+            verdicts: BTreeMap::new(),
             buffer: Vec::new(),
             unsent: None,
             deadline: Duration::MAX,
         }
     }
 
-    /// Hands a datagram of QUIC to its connection, if it comes from the address of a peer.
+    /// Hands a datagram of QUIC to its connection. Its source is only a hint, and gets no answer.
     pub(crate) fn receive(
         &mut self,
         now: Duration,
@@ -71,28 +84,22 @@ impl Channels {
         source: SocketAddr,
         datagrams: &mut Datagrams,
     ) {
-        // As it is configured: a source may carry more than an address and a port.
-        let Some(address) = datagrams.peers.at(source).find_map(|peer| peer.address) else {
-            let drops = &mut datagrams.drops;
-            return match datagrams.peers.elsewhere(source) {
-                // The other datagrams of the sender cause a warning, which names the reason.
-                None => drops.count("stream_unknown"),
-                peer => drops.warn(now, "stream_elsewhere", peer, Some(source), None),
-            };
-        };
         let (at, mut answer) = (self.epoch + now, Vec::new());
-        let passes = || passes_at(datagrams, address);
-        match self
-            .streams
-            .receive(at, address, datagram, passes, &mut answer)
-        {
+        let passes = || {
+            let tries_all = self.knocks.allows(MAX_KNOCKS, Duration::from_secs(1), now);
+            passes_of(datagrams, |peer| tries_all || peer.is_likely_at(source))
+        };
+        match self.streams.receive(at, datagram, passes, &mut answer) {
             Outcome::Taken => {}
             Outcome::Unknown => datagrams.drops.count("stream_unknown"),
             Outcome::Refused => datagrams.drops.count("stream_refused"),
             Outcome::Reset(length) => {
                 datagrams.drops.count("stream_unknown");
                 answer.truncate(length);
-                datagrams.queue(address, answer);
+                let sender = datagrams.peers.iter().find(|it| it.is_likely_at(source));
+                if let Some(address) = sender.and_then(|peer| peer.address) {
+                    datagrams.queue(address, answer);
+                }
             }
         }
     }
@@ -167,6 +174,9 @@ impl Channels {
         if let Some(peer) = self.streams.take_lost() {
             return Some(Event::link(peer, LinkEvent::Broken));
         }
+        if let Some((peer, cause)) = self.verdicts.pop_first() {
+            return Some(Event::link(peer, LinkEvent::Blocked(cause)));
+        }
         let (peer, channel, room) = self.wanted.iter().find_map(|&(peer, channel)| {
             let outbox = self.streams.outbox(peer)?;
             let room = match channel {
@@ -186,6 +196,11 @@ impl Channels {
         datagrams: &mut Datagrams,
         sink: &mut dyn Sink,
     ) -> bool {
+        // Rounds follow the maintenance, so they wake no idle host.
+        if self.next_round <= datagrams.next_maintenance {
+            self.next_round = datagrams.next_maintenance + ROUND;
+            self.watch(now, datagrams);
+        }
         let (has_room, at) = (datagrams.flush(sink), self.epoch + now);
         self.deadline = Duration::MAX;
         self.streams.expire(at);
@@ -203,6 +218,41 @@ impl Channels {
 
     pub(crate) fn deadline(&self) -> Duration {
         self.deadline
+    }
+
+    fn watch(&mut self, now: Duration, datagrams: &mut Datagrams) {
+        let (node, quiet) = (datagrams.id.0, datagrams.quiet());
+        for (&id, Pace { watch, .. }) in &mut self.paces {
+            let (before, Some(peer)) = (watch.cause(), datagrams.peers.get_mut(id)) else {
+                continue;
+            };
+            let round = Round {
+                is_wanted: self.wanted.iter().any(|(peer, _)| *peer == id),
+                received: self.streams.received(id),
+                answered: std::mem::take(&mut peer.answered),
+            };
+            let is_heard = peer.is_heard_within(quiet, now);
+            if is_heard {
+                let probes = watch.round(&round);
+                if round.is_wanted && watch.doubts_address() {
+                    peer.follow_source();
+                }
+                for is_long in probes {
+                    datagrams.send_probe(id, *is_long, false);
+                }
+            } else {
+                *watch = Watch::default();
+            }
+            match watch.cause() {
+                None if before.is_none() => continue,
+                None if is_heard => info!(event = "stream_works", node, peer = id.0),
+                Some(cause) if before != Some(cause) => {
+                    warn!(event = "stream_blocked", node, peer = id.0, %cause, remedy = cause.remedy());
+                }
+                _ => {}
+            }
+            self.verdicts.insert(id, watch.cause());
+        }
     }
 
     fn connect(&mut self, now: Duration, datagrams: &Datagrams) {
@@ -266,10 +316,10 @@ fn remote(datagrams: &Datagrams, id: NodeId) -> Option<Remote> {
     })
 }
 
-/// The passes that open a connection from an address.
-fn passes_at(datagrams: &Datagrams, address: SocketAddr) -> Vec<(Remote, Pass)> {
+/// The passes that open a connection for some of the peers.
+fn passes_of(datagrams: &Datagrams, which: impl Fn(&&Peer) -> bool) -> Vec<(Remote, Pass)> {
     let mut passes = Vec::new();
-    for peer in datagrams.peers.at(address) {
+    for peer in datagrams.peers.iter().filter(which) {
         for (run, challenge) in datagrams.transport.freshness().valid(peer.id) {
             let pass = Pass {
                 client: peer.id,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use raft_core::NodeId;
 use raft_replica::member::{LinkEvent, Packet};
-use tracing::{debug, info, warn};
+use tracing::{info, warn};
 
 use crate::address::PeerAddress;
 use crate::calls::Calls;
@@ -18,11 +18,11 @@ use crate::keys::Keyring;
 use crate::peers::Peers;
 use crate::rate::RateLimit;
 use crate::settings::Settings;
-use crate::transport::{DropReason, Opened, PeerReport, Piece, Transport};
+use crate::transport::{DropReason, Opened, PeerReport, Piece, Probe, Transport};
 
 /// An idle peer is heard every third interval of maintenance. After this many, the network was interrupted.
 const QUIET_INTERVALS: u32 = 4;
-/// A peer counts as silent after this many intervals of maintenance without a fresh datagram.
+/// A node warns if it has heard no peer after this many intervals of maintenance.
 const SILENT_INTERVALS: u32 = 12;
 /// How many datagrams may wait. Streams can fill the socket's send buffer, and lost heartbeats would cause elections.
 const MAX_UNSENT: usize = 256;
@@ -38,7 +38,7 @@ pub(crate) struct Datagrams {
     pub(crate) address: Option<PeerAddress>,
     calls: Calls,
     strangers: RateLimit,
-    /// At most one for each peer.
+    /// At most eight for each peer.
     pub(crate) lookups: Vec<Lookup>,
     unsent: VecDeque<(SocketAddr, Vec<u8>)>,
     /// The buffer of the latest sent datagram, for the next one.
@@ -57,6 +57,7 @@ impl Datagrams {
         let (id, interval) = (settings.identity.id(), settings.election_timeout);
         let mut peers = Peers::default();
         peers.set(&settings.peers, settings.listen, now);
+        transport.seed_nonces();
         transport.set_peers(&peers.ids(|_| true));
         Datagrams {
             id,
@@ -176,49 +177,82 @@ impl Datagrams {
         datagram: &[u8],
         source: SocketAddr,
     ) -> Option<Event> {
-        let quiet = self.quiet();
-        match self.transport.open(datagram) {
-            Opened::Message { from, message } => {
-                self.peers.heard(from, source, quiet, now);
-                return Some(Event::packet(from, Packet::Message(message)));
-            }
-            Opened::Datagram { from, bytes } => {
-                self.peers.heard(from, source, quiet, now);
-                return Some(Event::packet(from, Packet::Datagram(bytes)));
-            }
+        let (from, packet) = match self.transport.open(datagram) {
+            Opened::Message { from, message } => (from, Some(Packet::Message(message))),
+            Opened::Datagram { from, bytes } => (from, Some(Packet::Datagram(bytes))),
             Opened::Hello { from, piece } => {
-                self.peers.heard(from, source, quiet, now);
-                let hello = self.peers.get_mut(from)?.hello.add(piece)?;
-                return Some(Event::packet(from, Packet::Hello(hello)));
+                let hello = self.peers.get_mut(from)?.hello.add(piece);
+                (from, hello.map(Packet::Hello))
             }
             Opened::Empty { from } => {
-                // The first frame of a peer answers ours, and was sent before the peer knew our challenge. A second one
+                // The first frame of a contact answers ours, and was sent before the peer knew our challenge. A second one
                 // tells it. Only once, so that answers end.
-                if self.peers.heard(from, source, quiet, now) {
+                if self.heard(now, from, source)? {
                     self.greet(now, from);
                 }
+                return None;
             }
             Opened::Question { from } => {
-                self.peers.heard(from, source, quiet, now);
+                self.heard(now, from, source);
                 return Some(Event::ReportRequest(from));
             }
             Opened::Report { from, report } => {
-                self.peers.heard(from, source, quiet, now);
                 self.peers.get_mut(from)?.report = Some((now, report));
+                (from, None)
+            }
+            Opened::Probe { from, probe } => {
+                let peer = self.peers.get_mut(from)?;
+                if probe.is_answer {
+                    peer.answered[usize::from(probe.is_long)] = true;
+                } else if peer.may_get_report(now) {
+                    self.send_probe(from, probe.is_long, true);
+                }
+                (from, None)
             }
             Opened::Stale { from, .. } => {
-                let (peer, drops) = (self.peers.get_mut(from)?, &mut self.drops);
-                match peer.is_elsewhere(source) {
-                    true => drops.warn(now, "stale_elsewhere", Some(from), Some(source), None),
-                    false => drops.count("stale"),
-                }
-                if peer.address.is_some() && peer.may_get_answer(now) {
-                    self.send_sealed(from);
-                }
+                self.answer_stale(now, from, source);
+                return None;
             }
             Opened::Dropped(reason) => return self.refuse(now, reason, source),
+        };
+        self.heard(now, from, source);
+        Some(Event::packet(from, packet?))
+    }
+
+    /// Records a fresh frame, and returns whether it begins a contact.
+    fn heard(&mut self, now: Duration, from: NodeId, source: SocketAddr) -> Option<bool> {
+        let (quiet, peer) = (self.quiet(), self.peers.get_mut(from)?);
+        // Before the hint: a fresh frame shows that the present address works.
+        let is_new_contact = peer.heard(source, quiet, now);
+        self.lookups.extend(peer.hint(source, quiet, now));
+        Some(is_new_contact)
+    }
+
+    fn answer_stale(&mut self, now: Duration, from: NodeId, source: SocketAddr) {
+        let (quiet, Some(peer)) = (self.quiet(), self.peers.get_mut(from)) else {
+            return;
+        };
+        self.lookups.extend(peer.hint(source, quiet, now));
+        if !peer.is_elsewhere(source) {
+            self.drops.count("stale");
+        } else if peer.keeps_straying(quiet, now) {
+            self.drops
+                .warn(now, "stale_elsewhere", Some(from), Some(source), None);
+        } else {
+            self.drops.count("stale_elsewhere");
         }
-        None
+        // The answer replaces no greeting: if the frame came from a copy of the peer, the peer itself finds the answer stale.
+        if let Some(address) = peer.address
+            && peer.may_get_answer(now)
+        {
+            let answer = self.transport.take_sealed(take(&mut self.spare));
+            self.queue(address, answer);
+        }
+    }
+
+    pub(crate) fn send_probe(&mut self, to: NodeId, is_long: bool, is_answer: bool) {
+        _ = self.transport.seal_probe(to, Probe { is_long, is_answer });
+        self.send_sealed(to);
     }
 
     pub(crate) fn refuse(
@@ -270,7 +304,9 @@ impl Datagrams {
         let late = delay >= self.interval;
         self.next_maintenance = now + self.interval;
         self.renewed = late || !self.renewed;
+        self.search(now);
         if self.renewed {
+            self.transport.seed_nonces();
             self.transport.renew_challenge();
             if late {
                 self.transport.renew_challenge();
@@ -284,7 +320,6 @@ impl Datagrams {
             }
             self.call_silent_peers(now);
         }
-        self.resolve_names(now);
         if self.warn_of_silence.take_if(|at| *at <= now).is_some() {
             self.warn_if_unheard();
         }
@@ -299,56 +334,37 @@ impl Datagrams {
         }
     }
 
-    /// Looks up the names of silent peers, and new names.
-    fn resolve_names(&mut self, now: Duration) {
-        let silence = self.interval * SILENT_INTERVALS;
+    /// Looks up new names and those of silent peers, and greets these peers at their next addresses.
+    fn search(&mut self, now: Duration) {
+        let (quiet, mut moved) = (self.quiet(), Vec::new());
         for peer in self.peers.iter_mut() {
-            if let Some((host, port)) = peer.name_to_resolve(now, silence) {
-                let id = peer.id;
-                self.lookups.push(Lookup { id, host, port });
+            self.lookups.extend(peer.lookup(quiet, now));
+            if !peer.is_heard_within(quiet, now) && peer.tries_next_address(self.interval, now) {
+                moved.push(peer.id);
             }
         }
+        moved.into_iter().for_each(|id| self.greet(now, id));
     }
 
     pub(crate) fn resolved(
         &mut self,
         now: Duration,
-        Lookup { id, host, port }: Lookup,
+        lookup: Lookup,
         result: io::Result<Vec<SocketAddr>>,
     ) {
-        let name = PeerAddress::Name { host, port };
-        let Some(peer) = self.peers.get_mut(id) else {
-            return;
-        };
-        peer.resolver_answered();
-        if peer.name != name {
-            // It got a new name in the meantime.
-            return self.resolve_names(now);
+        if let Some(peer) = self.peers.get_mut(lookup.id)
+            && peer.resolved(now, (self.id, self.listen), lookup, result)
+        {
+            let id = peer.id;
+            self.greet_at_new_address(now, id);
         }
-        let (node, name, listen) = (self.id.0, &name.to_string(), self.listen);
-        match result {
-            Ok(addresses) if peer.resolved(&addresses, listen) => {
-                let address = peer.address.map(|address| address.to_string());
-                info!(event = "resolved", node, peer = id.0, name, address);
-                if peer.address == Some(listen) && !peer.is_former {
-                    warn!(
-                        event = "unresolved",
-                        node,
-                        peer = id.0,
-                        name,
-                        error = "it is the address of this node",
-                        remedy = "correct the name of the peer, or the name service of this host"
-                    );
-                }
-                self.greet(now, id);
-            }
-            Ok(_) if peer.address.is_none() => {
-                warn!(event = "unresolved", node, peer = id.0, name, %listen, error = "no usable address",
-                    remedy = "give the name an address of the family that this node listens on");
-            }
-            Ok(_) => debug!(event = "resolved", node, peer = id.0, name),
-            Err(error) => warn!(event = "unresolved", node, peer = id.0, name, %error,
-                remedy = "correct the name of the peer, or the name service of this host"),
+    }
+
+    fn greet_at_new_address(&mut self, now: Duration, id: NodeId) {
+        // A call gets this one answer, which is shorter.
+        if self.peers.get(id).is_some_and(|peer| peer.is_caller) || self.sends_to(now, id) {
+            _ = self.transport.seal(id, None);
+            self.send_sealed(id);
         }
     }
 
@@ -388,12 +404,8 @@ impl Datagrams {
             };
             let (node, name) = (self.id.0, peer.name.to_string());
             info!(event = "address_replaced", node, peer = id.0, name);
-            // A call gets this one answer, which is shorter.
-            if peer.is_caller || self.sends_to(now, id) {
-                _ = self.transport.seal(id, None);
-                self.send_sealed(id);
-            }
+            self.greet_at_new_address(now, id);
         }
-        self.resolve_names(now);
+        self.search(now);
     }
 }

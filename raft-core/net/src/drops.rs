@@ -101,9 +101,6 @@ fn remedy(reason: &str) -> &'static str {
         "cloned_id" | "stale_elsewhere" => {
             "correct the address of this peer; if it is right, two nodes use its id: start one of them with a new id and state"
         }
-        "stream_elsewhere" => {
-            "log entries are taken from the configured address only: give this node the address from which the peer sends"
-        }
         "implausible_term" => {
             "the state of the sender is damaged: start it with a new id and state"
         }

@@ -1,6 +1,7 @@
 //! The outputs of an endpoint.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use raft_core::NodeId;
 use raft_replica::member::{Input, LinkEvent, Packet};
@@ -32,6 +33,7 @@ impl Event {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lookup {
     pub(crate) id: NodeId,
+    pub(crate) began: Duration,
     /// The name of its host.
     pub host: String,
     /// Its UDP port.

@@ -24,10 +24,13 @@ mod peers;
 mod rate;
 #[doc(hidden)]
 pub mod role;
+mod search;
 mod settings;
 #[cfg(feature = "quic")]
 mod streams;
 mod transport;
+#[cfg(feature = "quic")]
+mod watch;
 
 pub use address::{PeerAddress, PeerAddressError, reachable_as};
 pub use drops::Drops;
@@ -36,4 +39,6 @@ pub use io::{Event, Lookup, Sink, Transmit};
 pub use keys::{KEY_LEN, Keyring};
 pub use peers::Peer;
 pub use settings::Settings;
-pub use transport::{DropReason, MAX_DATAGRAM, Opened, PeerReport, Piece, TimingDigest, Transport};
+pub use transport::{
+    DropReason, MAX_DATAGRAM, Opened, PeerReport, Piece, Probe, TimingDigest, Transport,
+};

@@ -1,20 +1,23 @@
 //! The peers of a node: their addresses, and their latest answers.
 
+use std::io;
+use std::mem::replace;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use raft_core::NodeId;
+use tracing::{info, warn};
 
 use crate::address::{PeerAddress, reachable_as};
+use crate::io::Lookup;
 use crate::rate::RateLimit;
+use crate::search::{Search, is_same};
 use crate::transport::{PeerReport, Pieces};
 
 /// How many answers to stale frames a peer gets a second, so that replayed datagrams cost it next to nothing.
 const MAX_ANSWERS: u32 = 10;
 /// How many reports a peer gets a second, and how often this node asks for reports.
 const MAX_REPORTS: u32 = 20;
-/// The minimum interval between two lookups of a name.
-const RESOLVE_INTERVAL: Duration = Duration::from_secs(5);
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A peer, as an endpoint sees it.
@@ -45,10 +48,13 @@ pub struct Peer {
     pub(crate) hello: Pieces,
     answers: RateLimit,
     reports: RateLimit,
-    resolve_started: Option<Duration>,
-    is_resolving: bool,
-    /// Whether `address` still belongs to an earlier name.
-    is_renamed: bool,
+    search: Search,
+    /// Whether the operator was told that its name leads nowhere.
+    is_unresolved: bool,
+    /// The first and the latest of a row of stale frames from another address.
+    strays: Option<(Duration, Duration)>,
+    /// Whether a short and a long probe were answered since the latest look.
+    pub(crate) answered: [bool; 2],
 }
 
 impl Peer {
@@ -71,16 +77,36 @@ impl Peer {
             hello: Pieces::default(),
             answers: RateLimit::default(),
             reports: RateLimit::default(),
-            resolve_started: None,
-            is_resolving: false,
-            is_renamed: false,
+            search: Search::default(),
+            is_unresolved: false,
+            strays: None,
+            answered: [false; 2],
         }
     }
 
-    /// Whether `source` is not the configured address.
+    /// Whether `source` is none of the configured addresses.
     pub(crate) fn is_elsewhere(&self, source: SocketAddr) -> bool {
         self.address
-            .is_some_and(|address| (address.ip(), address.port()) != (source.ip(), source.port()))
+            .is_some_and(|address| !is_same(address, source))
+            && self.search.find(source).is_none()
+    }
+
+    /// Whether datagrams from `source` are likely to be this peer's. That proves nothing.
+    #[cfg(feature = "quic")]
+    pub(crate) fn is_likely_at(&self, source: SocketAddr) -> bool {
+        [self.address, self.source]
+            .into_iter()
+            .flatten()
+            .any(|it| is_same(it, source))
+    }
+
+    /// Records a stale frame from elsewhere, and returns whether they keep coming. A few are usual after each start of a peer
+    /// that has moved, or whose address is translated.
+    pub(crate) fn keeps_straying(&mut self, quiet: Duration, now: Duration) -> bool {
+        let row = self.strays.filter(|(_, latest)| now < *latest + quiet);
+        let first = row.map_or(now, |(first, _)| first);
+        self.strays = Some((first, now));
+        now >= first + quiet
     }
 
     /// Whether this node sends to it. The address of a former member may belong to another node by now, even to this one. So a
@@ -98,6 +124,14 @@ impl Peer {
             .is_some_and(|at| now.saturating_sub(at) < time)
     }
 
+    /// Records a fresh datagram. True if it is the first one, or ends a silence.
+    pub(crate) fn heard(&mut self, source: SocketAddr, quiet: Duration, now: Duration) -> bool {
+        let is_new_contact = !self.is_heard_within(quiet, now);
+        self.contact = self.contact.wrapping_add(is_new_contact.into());
+        (self.source, self.last_received) = (Some(source), Some(now));
+        is_new_contact
+    }
+
     /// For how long it has not answered.
     pub(crate) fn silence(&self, now: Duration) -> Duration {
         now.saturating_sub(self.last_received.unwrap_or(self.added))
@@ -108,7 +142,7 @@ impl Peer {
         self.answers.allows(MAX_ANSWERS, SECOND, now)
     }
 
-    /// Whether this peer's request for a report is within its rate limit.
+    /// Whether this peer's probe or request for a report is within its rate limit.
     pub(crate) fn may_get_report(&mut self, now: Duration) -> bool {
         self.reports.allows(MAX_REPORTS, SECOND, now)
     }
@@ -120,68 +154,124 @@ impl Peer {
         }
         self.name = name.clone();
         self.is_caller = false;
-        self.resolve_started = None;
-        match name {
-            PeerAddress::Address(address) => {
-                self.is_renamed = false;
-                let before = self.address;
-                self.address = reachable_as(*address, listen);
-                self.address != before
-            }
-            PeerAddress::Name { .. } => {
-                self.is_renamed = true;
-                false
-            }
+        (self.search, self.is_unresolved) = (Search::default(), false);
+        let before = self.address;
+        if let PeerAddress::Address(address) = name {
+            self.address = reachable_as(*address, listen);
         }
+        self.address != before
     }
 
-    /// The host name and port to look up, if a lookup is due: at the start, after a change of the name, and while the
-    /// peer is silent for `silence` or longer.
-    pub(crate) fn name_to_resolve(
+    /// Takes the source of an authentic frame as a hint. It only chooses among the addresses of the name, or causes a lookup:
+    /// the frame may be a recording, or come from a copy of the peer.
+    pub(crate) fn hint(
         &mut self,
+        source: SocketAddr,
+        quiet: Duration,
         now: Duration,
-        silence: Duration,
-    ) -> Option<(String, u16)> {
+    ) -> Option<Lookup> {
+        match self.search.find(source) {
+            Some(address) if !self.is_heard_within(quiet, now) => self.address = Some(address),
+            None if self.search.doubt(source) => return self.lookup(quiet, now),
+            Some(_) | None => {}
+        }
+        None
+    }
+
+    /// Sends to the source of its datagrams from now on, if the name has that address. Release c35adea takes streams only
+    /// from the address to which it sends.
+    #[cfg(feature = "quic")]
+    pub(crate) fn follow_source(&mut self) {
+        self.address = self
+            .source
+            .and_then(|it| self.search.find(it))
+            .or(self.address);
+    }
+
+    /// Gives up the present address if it has had its `time`, and the name has others.
+    pub(crate) fn tries_next_address(&mut self, time: Duration, now: Duration) -> bool {
+        let next = self.search.next_address(now, time);
+        self.address = next.or(self.address);
+        next.is_some()
+    }
+
+    /// The lookup that is due.
+    pub(crate) fn lookup(&mut self, quiet: Duration, now: Duration) -> Option<Lookup> {
         let PeerAddress::Name { host, port } = &self.name else {
             return None;
         };
-        let within =
-            |at: Option<Duration>, time| at.is_some_and(|at| now.saturating_sub(at) < time);
-        if self.is_resolving
-            || within(self.resolve_started, RESOLVE_INTERVAL)
-            || !self.is_renamed && within(self.last_received, silence)
-        {
-            return None;
+        let is_silent = !self.is_heard_within(quiet, now);
+        self.search.begins_lookup(now, is_silent).then(|| Lookup {
+            id: self.id,
+            began: now,
+            host: host.clone(),
+            port: *port,
+        })
+    }
+
+    /// Takes the result of a lookup by `node`. True if the address changed. After a failure the old address stays.
+    pub(crate) fn resolved(
+        &mut self,
+        now: Duration,
+        (node, listen): (NodeId, SocketAddr),
+        Lookup {
+            began, host, port, ..
+        }: Lookup,
+        result: io::Result<Vec<SocketAddr>>,
+    ) -> bool {
+        if self.name != (PeerAddress::Name { host, port }) || !self.search.ends_lookup(began) {
+            return false;
         }
-        self.resolve_started = Some(now);
-        self.is_resolving = true;
-        Some((host.clone(), *port))
-    }
-
-    pub(crate) fn resolver_answered(&mut self) {
-        self.is_resolving = false;
-    }
-
-    /// Takes the addresses of the name. If a silent peer has several, each lookup selects the next one. True if the
-    /// address changed.
-    pub(crate) fn resolved(&mut self, addresses: &[SocketAddr], listen: SocketAddr) -> bool {
-        let usable: Vec<_> = addresses
-            .iter()
-            .filter_map(|address| reachable_as(*address, listen))
-            .collect();
-        let current = self.address.filter(|_| !self.is_renamed);
-        self.is_renamed &= usable.is_empty();
-        let next = match current.and_then(|now| usable.iter().position(|a| *a == now)) {
-            Some(current) => usable.get(current + 1).or(usable.first()),
-            None => usable.first(),
-        };
-        match next {
-            Some(next) if self.address != Some(*next) => {
-                self.address = Some(*next);
-                true
+        let (node, peer, name) = (node.0, self.id.0, self.name.to_string());
+        let result = usable(result, listen);
+        let was_unresolved = replace(&mut self.is_unresolved, result.is_err());
+        let addresses = match result {
+            Ok(addresses) => addresses,
+            Err(error) => {
+                if !was_unresolved && !self.is_former {
+                    warn!(
+                        event = "unresolved",
+                        node,
+                        peer,
+                        name,
+                        error,
+                        remedy = "start the peer; if it runs, correct its name or the name service of this host"
+                    );
+                }
+                return false;
             }
-            Some(_) | None => false,
+        };
+        let preferred = addresses.first().copied();
+        self.search.set_addresses(began, addresses);
+        let has_moved = self.address.is_none_or(|it| self.search.find(it).is_none());
+        if has_moved {
+            self.address = preferred.map(|it| self.search.try_address(now, it));
         }
+        if has_moved || was_unresolved {
+            info!(
+                event = "resolved",
+                node,
+                peer,
+                name,
+                address = self.address.map(display)
+            );
+        }
+        has_moved
+    }
+}
+
+/// The addresses of a lookup that can lead to a peer: at least one.
+fn usable(
+    result: io::Result<Vec<SocketAddr>>,
+    listen: SocketAddr,
+) -> Result<Vec<SocketAddr>, String> {
+    let found = result.map_err(|error| error.to_string())?;
+    let reachable = found.iter().filter_map(|it| reachable_as(*it, listen));
+    let others: Vec<_> = reachable.filter(|it| *it != listen).collect();
+    match others.is_empty() {
+        false => Ok(others),
+        true if found.contains(&listen) => Err("it is the address of this node".to_owned()),
+        true => Err(format!("it has no address of the family of {listen}")),
     }
 }
 
@@ -239,20 +329,6 @@ impl Peers {
         self.list.iter_mut()
     }
 
-    /// The peers that are configured to be at an address. There may be two while one replaces the other.
-    #[cfg(feature = "quic")]
-    pub(crate) fn at(&self, source: SocketAddr) -> impl Iterator<Item = &Peer> {
-        let is_there = move |peer: &&Peer| peer.address.is_some() && !peer.is_elsewhere(source);
-        self.list.iter().filter(is_there)
-    }
-
-    /// The peer whose datagrams come from an address that is not the configured one.
-    #[cfg(feature = "quic")]
-    pub(crate) fn elsewhere(&self, source: SocketAddr) -> Option<NodeId> {
-        let is_it = |peer: &&Peer| peer.source == Some(source) && peer.is_elsewhere(source);
-        self.list.iter().find(is_it).map(|peer| peer.id)
-    }
-
     /// The ids of some peers.
     pub(crate) fn ids(&self, which: impl Fn(&Peer) -> bool) -> Vec<NodeId> {
         let peers = self.list.iter().filter(|peer| which(peer));
@@ -262,25 +338,6 @@ impl Peers {
     /// Whether the peers may be asked for reports, within the rate limit.
     pub(crate) fn may_request_reports(&mut self, now: Duration) -> bool {
         self.report_requests.allows(MAX_REPORTS, SECOND, now)
-    }
-
-    /// Records a fresh datagram of a peer. True if it is the first one. A gap of `silence` begins a new contact.
-    pub(crate) fn heard(
-        &mut self,
-        from: NodeId,
-        source: SocketAddr,
-        silence: Duration,
-        now: Duration,
-    ) -> bool {
-        let Some(peer) = self.get_mut(from) else {
-            return false;
-        };
-        peer.source = Some(source);
-        let before = peer.last_received.replace(now);
-        if before.is_some_and(|before| now.saturating_sub(before) >= silence) {
-            peer.contact += 1;
-        }
-        before.is_none()
     }
 }
 
@@ -302,12 +359,6 @@ mod tests {
         peers.list.remove(0)
     }
 
-    fn addresses(list: &[&str]) -> Vec<SocketAddr> {
-        list.iter()
-            .map(|a| a.parse().expect("an address"))
-            .collect()
-    }
-
     #[test]
     fn stale_frames_get_ten_answers_a_second() {
         let mut peer = peer("127.0.0.1:7401");
@@ -316,60 +367,5 @@ mod tests {
         assert_eq!(answered, 10);
         assert!(!peer.may_get_answer(now + Duration::from_millis(999)));
         assert!(peer.may_get_answer(now + Duration::from_millis(1000)));
-    }
-
-    #[test]
-    fn a_silent_name_is_resolved_again_and_a_heard_one_is_not() {
-        let mut peer = peer("host.example:7401");
-        let silence = Duration::from_secs(1);
-        let now = Duration::ZERO;
-        assert!(peer.name_to_resolve(now, silence).is_some());
-        peer.resolver_answered();
-        assert!(peer.name_to_resolve(now, silence).is_none());
-        let later = now + RESOLVE_INTERVAL;
-        peer.last_received = Some(later);
-        assert!(peer.name_to_resolve(later, silence).is_none());
-        assert!(peer.name_to_resolve(later + silence, silence).is_some());
-    }
-
-    #[test]
-    fn a_name_is_not_asked_for_again_before_there_is_an_answer() {
-        let mut peer = peer("host.example:7401");
-        let now = Duration::ZERO;
-        let ask =
-            |peer: &mut Peer, after| peer.name_to_resolve(now + after, Duration::ZERO).is_some();
-        assert!(ask(&mut peer, Duration::ZERO));
-        assert!(!ask(&mut peer, RESOLVE_INTERVAL * 1000));
-        peer.resolver_answered();
-        assert!(ask(&mut peer, RESOLVE_INTERVAL * 1000));
-    }
-
-    #[test]
-    fn an_address_is_never_resolved() {
-        assert!(
-            peer("127.0.0.1:7401")
-                .name_to_resolve(Duration::ZERO, Duration::ZERO)
-                .is_none()
-        );
-    }
-
-    #[test]
-    fn the_addresses_of_a_silent_name_are_tried_in_turn() {
-        let mut peer = peer("host.example:7401");
-        let listen = ME.parse().expect("an address");
-        let both = addresses(&["[::1]:7401", "127.0.0.2:7401", "127.0.0.3:7401"]);
-        assert!(peer.resolved(&both, listen));
-        assert_eq!(peer.address, Some(both[1]));
-        assert!(peer.resolved(&both, listen));
-        assert_eq!(peer.address, Some(both[2]));
-        assert!(peer.resolved(&both, listen));
-        assert_eq!(peer.address, Some(both[1]));
-        assert!(!peer.resolved(&addresses(&["[::1]:7401"]), listen));
-        assert!(!peer.resolved(&[], listen));
-        assert_eq!(
-            peer.address,
-            Some(both[1]),
-            "an address that worked once is kept"
-        );
     }
 }

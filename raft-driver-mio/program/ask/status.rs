@@ -8,7 +8,7 @@ use raft_core::NodeId;
 use raft_driver_mio::control::Request;
 use raft_driver_mio::control::client::{self, AskError};
 use raft_driver_mio::duration;
-use raft_driver_mio::{LogStatus, ProgramEnd, ProgramStatus, Status};
+use raft_driver_mio::{Cause, LogStatus, ProgramEnd, ProgramStatus, Status};
 
 use super::{Failure, NO, NO_LEADER, Target, describe_flags, describe_leader};
 
@@ -21,8 +21,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
-  0   a leader is known
-  1   a leader is known, but a member does not answer (--all)
+  0   a leader is known, and nothing keeps this node from committing
+  1   a leader is known, but this node cannot commit or still waits for its seat;
+      with --all also: a member does not answer, or takes no entries
   2   no leader is known
   3   the node does not run, or does not answer within --timeout
   78  no state directory is named, or the configuration file is wrong
@@ -73,6 +74,10 @@ fn show(args: &Args) -> Result<u8, Failure> {
         describe(&status, args.all)
     };
     crate::output::print(&text);
+    Ok(exit_status(&status, args.all))
+}
+
+fn exit_status(status: &Status, all: bool) -> u8 {
     let members = status.log.iter().flat_map(|log| &log.members);
     let members: Vec<NodeId> = members.map(|member| member.id).collect();
     // --peer may still name a node that was replaced.
@@ -81,11 +86,15 @@ fn show(args: &Args) -> Result<u8, Failure> {
         .peers
         .iter()
         .any(|peer| peer.reported.is_none() && counts(peer.id));
-    Ok(match status.leader {
+    let is_unwell = status.log.as_ref().is_some_and(|log| {
+        let has_trouble = !log.lost.is_empty() || log.members.iter().any(|it| it.trouble.is_some());
+        log.cannot_commit.is_some() || log.waits_for.is_some() || all && has_trouble
+    });
+    match status.leader {
         None => NO_LEADER,
-        Some(_) if args.all && silent => NO,
+        Some(_) if is_unwell || all && silent => NO,
         Some(_) => 0,
-    })
+    }
 }
 
 /// The status of a node when all its peers have answered it, or after the timeout.
@@ -128,6 +137,12 @@ fn describe(status: &Status, all: bool) -> String {
     }
     if let Some(log) = &status.log {
         text += &format!("  log: {}\n", describe_log(log));
+        if let Some(sentence) = &log.waits_for {
+            text += &format!("  not ready: {sentence}\n");
+        }
+        if let Some(cause) = log.cannot_commit {
+            text += &format!("  cannot commit: {cause}: {}\n", cause.remedy());
+        }
     }
     for peer in &status.peers {
         let report = match &peer.reported {
@@ -153,6 +168,9 @@ fn describe(status: &Status, all: bool) -> String {
 }
 
 fn describe_log(log: &LogStatus) -> String {
+    if log.members.is_empty() && log.waits_for.is_some() {
+        return "none yet".to_owned();
+    }
     if log.members.is_empty() {
         return "none yet: run raft add on a member of the cluster".to_owned();
     }
@@ -182,7 +200,9 @@ fn describe_member(log: &LogStatus, id: NodeId) -> String {
             let joining = if member.votes { "" } else { ", joining" };
             let lacks = member.lacks.filter(|lacks| *lacks > 0);
             let lacks = lacks.map(|lacks| format!(", lacks {lacks} entries"));
-            joining.to_owned() + &lacks.unwrap_or_default()
+            let lost = log.lost.contains(&id).then_some(Cause::EntriesLost);
+            let trouble = lost.or(member.trouble).map(|cause| format!(" ({cause})"));
+            joining.to_owned() + &lacks.unwrap_or_default() + &trouble.unwrap_or_default()
         }
     }
 }
@@ -219,4 +239,52 @@ fn describe_report(reported: &Status) -> String {
         "{}, term {}, {leader}{flags}, up {:.0} s, version {}",
         reported.role, reported.term, reported.uptime_seconds, reported.version
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn text_and_exit_status_show_each_trouble() {
+        let second =
+            |trouble: Option<&str>| json!([{ "id": 2, "votes": true, "trouble": trouble }]);
+        for (log, codes, words) in [
+            (json!({ "members": second(None) }), [0, 0], "committed"),
+            (
+                json!({ "cannot_commit": "small_mtu" }),
+                [NO, NO],
+                "cannot commit: the MTU",
+            ),
+            (
+                json!({ "cannot_commit": "of_a_later_release" }),
+                [NO, NO],
+                "cannot commit",
+            ),
+            (
+                json!({ "waits_for": "node 2" }),
+                [NO, NO],
+                "not ready: node 2",
+            ),
+            (
+                json!({ "members": second(Some("disk_full")) }),
+                [0, NO],
+                "(a disk is full)",
+            ),
+            (
+                json!({ "members": second(None), "lost": [2] }),
+                [0, NO],
+                "lost entries",
+            ),
+        ] {
+            let mut status = Status::default();
+            (status.leader, status.log) = (Some(NodeId(1)), from_value(log).unwrap());
+            status.peers = from_value(json!([{ "id": 2, "name": "b:1" }])).unwrap();
+            status.peers[0].reported = Some(Status::default());
+            assert_eq!([false, true].map(|all| exit_status(&status, all)), codes);
+            assert!(describe(&status, false).contains(words), "{words}");
+        }
+    }
 }

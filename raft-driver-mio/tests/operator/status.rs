@@ -66,10 +66,10 @@ fn assert_log(log: &Value) {
         log,
         &[
             ("number", "last commit applied snapshot bytes refused"),
-            ("bool", "has_room removed"),
+            ("bool", "has_room removed term_committed"),
             ("object", "sync_seconds"),
             ("array", "members lost"),
-            ("null", "waits_for"),
+            ("null", "waits_for cannot_commit"),
         ],
     );
     assert_timings(&log["sync_seconds"]);
@@ -79,6 +79,7 @@ fn assert_log(log: &Value) {
         &[
             ("number", "id lacks"),
             ("bool", "votes"),
+            ("null", "trouble"),
             ("string", "address"),
         ],
     );

@@ -1,6 +1,9 @@
 //! The channels of an endpoint.
 
+mod addresses;
+mod blocked;
 mod calls;
+mod cost;
 mod hellos;
 mod pair;
 
@@ -154,31 +157,6 @@ fn a_peer_that_is_removed_loses_its_connection_and_can_come_back() {
     let datagrams = &mut pair.a.endpoint.datagrams;
     datagrams.set_peers(pair.now, &[(B, address(B).into())], |_| false);
     pair.assert_carries(b"back");
-}
-
-#[test]
-fn the_host_looks_up_the_name_of_a_peer() {
-    let mut named = settings(A, &[]);
-    named.peers = vec![(B, "b.example:7400".parse().unwrap())];
-    let mut pair = Pair::new(&named, &settings(B, &[A]));
-    assert_eq!(pair.room(Channel::Ordered), 0);
-    let [lookup] = &pair.a.lookups[..] else {
-        panic!("{:?}", pair.a.lookups)
-    };
-    assert_eq!((&*lookup.host, lookup.port), ("b.example", 7400));
-    pair.a
-        .endpoint
-        .resolved(pair.now, lookup.clone(), Ok(vec![address(B)]));
-    pair.assert_carries(b"found");
-}
-
-/// Otherwise entries would never arrive, and only heartbeats would, without a word about the reason.
-#[test]
-fn streams_from_another_address_than_the_configured_one_are_refused_and_reported() {
-    let mut pair = Pair::new(&settings(A, &[B]), &settings(B, &[A]));
-    pair.a.source = address(NodeId(9));
-    assert_eq!(pair.room(Channel::Ordered), 0);
-    assert!(pair.b.dropped("stream_elsewhere") > 0);
 }
 
 /// A new node may have the address of a dead one, and not know all that still send there. They run the same version.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quinn_proto::{
-    ClientConfig, ConnectionId, Endpoint, EndpointConfig, HashedConnectionIdGenerator, IdleTimeout,
-    ServerConfig, TransportConfig, VarInt,
+    AckFrequencyConfig, ClientConfig, ConnectionId, Endpoint, EndpointConfig,
+    HashedConnectionIdGenerator, IdleTimeout, ServerConfig, TransportConfig, VarInt,
 };
 use raft_core::NodeId;
 use rustls::Error;
@@ -21,10 +21,34 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A guess, for the first packet of a connection. If it is lost, it is repeated after three times as long.
 const INITIAL_RTT: Duration = Duration::from_millis(100);
 /// Idle connections are kept, so that an entry after a pause waits for no handshake.
-const KEEP_ALIVE: Duration = Duration::from_secs(3);
+pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(3);
+/// An acknowledgment waits for this many further packets, but no longer than the delay. Raft answers each entry itself, so no
+/// commit waits for it. With more packets, a new connection would fill its window before the first acknowledgment.
+const UNACKNOWLEDGED: u32 = 7;
+const ACK_DELAY: Duration = Duration::from_millis(10);
+
+/// The limits of a connection that this node begins.
+fn sender() -> TransportConfig {
+    let (mut limits, mut acks) = (limits(), AckFrequencyConfig::default());
+    // A gap is still reported at once.
+    acks.ack_eliciting_threshold(VarInt::from_u32(UNACKNOWLEDGED))
+        .max_ack_delay(Some(ACK_DELAY))
+        .reordering_threshold(VarInt::from_u32(1));
+    limits
+        .ack_frequency_config(Some(acks))
+        .keep_alive_interval(Some(KEEP_ALIVE));
+    limits
+}
+
+/// A receiver only answers. So its datagrams prove to the sender that both directions work.
+fn receiver() -> TransportConfig {
+    let mut limits = limits();
+    limits.mtu_discovery_config(None);
+    limits
+}
 
 /// The limits of every connection.
-pub(super) fn limits() -> Arc<TransportConfig> {
+fn limits() -> TransportConfig {
     let mut limits = TransportConfig::default();
     limits
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
@@ -34,36 +58,28 @@ pub(super) fn limits() -> Arc<TransportConfig> {
         .receive_window(VarInt::from_u32(WINDOW))
         .send_window(u64::from(WINDOW))
         .initial_rtt(INITIAL_RTT)
-        .max_idle_timeout(IdleTimeout::try_from(IDLE_TIMEOUT).ok())
-        .keep_alive_interval(Some(KEEP_ALIVE));
-    Arc::new(limits)
+        .max_idle_timeout(IdleTimeout::try_from(IDLE_TIMEOUT).ok());
+    limits
 }
 
 /// `may_fragment`: whether the network may split datagrams, which spoils the search for the longest one.
-pub(super) fn endpoint(
-    keys: &StreamKeys,
-    limits: &Arc<TransportConfig>,
-    may_fragment: bool,
-    seed: [u8; 32],
-) -> Endpoint {
+pub(super) fn endpoint(keys: &StreamKeys, may_fragment: bool, seed: [u8; 32]) -> Endpoint {
     let (reset, ids) = keys.reset();
     let mut config = EndpointConfig::new(Arc::new(reset));
     // The first byte tells our datagrams from those of QUIC only while this is off.
     config.grease_quic_bit(false).supported_versions(vec![1]);
     config.cid_generator(move || Box::new(HashedConnectionIdGenerator::from_key(ids)));
     // Each connection that is accepted has a configuration of its own. This one only shows us first packets.
-    let server = server(keys, keys.me, limits).ok();
+    let server = server(keys, keys.me).ok();
     Endpoint::new(Arc::new(config), server, !may_fragment, Some(seed))
 }
 
 /// For a connection that `peer` begins.
-pub(super) fn server(
-    keys: &StreamKeys,
-    peer: NodeId,
-    limits: &Arc<TransportConfig>,
-) -> Result<Arc<ServerConfig>, Error> {
+pub(super) fn server(keys: &StreamKeys, peer: NodeId) -> Result<Arc<ServerConfig>, Error> {
     let mut config = ServerConfig::with_crypto(Arc::new(keys.server(peer)?));
-    config.transport_config(Arc::clone(limits)).migration(false);
+    config
+        .transport_config(Arc::new(receiver()))
+        .migration(false);
     // A first packet is accepted or ignored at once, so none waits.
     config.max_incoming(1).incoming_buffer_size(0);
     Ok(Arc::new(config))
@@ -73,11 +89,10 @@ pub(super) fn server(
 pub(super) fn client(
     keys: &StreamKeys,
     peer: NodeId,
-    limits: &Arc<TransportConfig>,
     id: ConnectionId,
 ) -> Result<ClientConfig, Error> {
     let mut config = ClientConfig::new(Arc::new(keys.client(peer)?));
-    config.transport_config(Arc::clone(limits));
+    config.transport_config(Arc::new(sender()));
     config.initial_dst_cid_provider(Arc::new(move || id));
     Ok(config)
 }

@@ -1,5 +1,7 @@
 //! What one node receives from another.
 
+use std::mem::{replace, take};
+
 use bytes::{Bytes, BytesMut};
 use quinn_proto::{Connection, ReadError, StreamId};
 
@@ -40,6 +42,7 @@ impl Inbox {
             stream,
             part: Part::Kind,
             bytes: BytesMut::new(),
+            spare: BytesMut::new(),
             end: None,
         });
     }
@@ -80,6 +83,8 @@ struct Reader {
     part: Part,
     /// What has arrived of this part.
     bytes: BytesMut,
+    /// The buffer for lengths, while a frame is read.
+    spare: BytesMut,
     /// Whether the peer sent the stream to its end, once there is nothing more to read.
     end: Option<bool>,
 }
@@ -124,7 +129,7 @@ impl Reader {
                     None => Step::Waits,
                 });
             }
-            let bytes = std::mem::take(&mut self.bytes).freeze();
+            let mut bytes = replace(&mut self.bytes, take(&mut self.spare));
             match self.part {
                 Part::Kind => {
                     self.part = Part::Length {
@@ -141,17 +146,27 @@ impl Reader {
                     if length > MAX_FRAME {
                         return Err(Malformed);
                     }
-                    self.part = Part::Frame { bulk, length };
+                    bytes.clear();
+                    (self.part, self.spare) = (Part::Frame { bulk, length }, bytes);
                 }
                 Part::Frame { bulk: false, .. } => {
                     self.part = Part::Length { bulk: false };
-                    return Ok(Step::Arrived(Arrived::Frame(bytes)));
+                    return Ok(Step::Arrived(Arrived::Frame(bytes.freeze())));
                 }
                 Part::Frame { bulk: true, .. } => {
                     self.part = Part::Bulk;
-                    return Ok(Step::Arrived(Arrived::BulkBegan { header: bytes }));
+                    return Ok(Step::Arrived(Arrived::BulkBegan {
+                        header: bytes.freeze(),
+                    }));
                 }
-                Part::Bulk => return Ok(Step::Arrived(Arrived::Bulk(bytes))),
+                // The member limits the pieces that wait by their lengths, so a short one must not hold a whole buffer.
+                Part::Bulk if bytes.len() < PIECE / 2 => {
+                    let piece = Bytes::copy_from_slice(&bytes);
+                    bytes.clear();
+                    self.bytes = bytes;
+                    return Ok(Step::Arrived(Arrived::Bulk(piece)));
+                }
+                Part::Bulk => return Ok(Step::Arrived(Arrived::Bulk(bytes.freeze()))),
             }
         }
     }

@@ -31,6 +31,10 @@ pub(super) struct Link {
     pub(super) connection: Connection,
     pub(super) side: Side,
     pub(super) is_connected: bool,
+    /// Whether anything has happened since the connection had nothing to send. To ask it costs more.
+    pub(super) may_send: bool,
+    /// The connection's next timer at that moment.
+    timer: Option<Instant>,
     began: Instant,
     /// The challenge that the first packet shows.
     shows: Option<Challenge>,
@@ -65,6 +69,8 @@ impl Link {
             connection,
             side,
             is_connected: false,
+            may_send: true,
+            timer: None,
             began: now,
             shows: None,
         }
@@ -98,6 +104,7 @@ impl Link {
 
     /// Takes the events of the connection.
     pub(super) fn settle(&mut self, endpoint: &mut Endpoint) -> Change {
+        self.may_send = true;
         let (mut forgotten, mut lost, was_connected) = (false, false, self.is_connected);
         while let Some(event) = self.connection.poll_endpoint_events() {
             forgotten |= event.is_drained();
@@ -131,6 +138,7 @@ impl Link {
         while let Some(stream) = self.connection.streams().accept(Dir::Uni) {
             inbox.open(stream);
         }
+        self.may_send = true;
         let next = inbox.next(&mut self.connection)?;
         *is_readable = next.is_some();
         Ok(next)
@@ -143,12 +151,33 @@ impl Link {
         max_datagrams: usize,
         buffer: &mut Vec<u8>,
     ) -> Option<Transmit> {
+        if !self.may_send {
+            return None;
+        }
         if let Side::Sends(outbox) = &mut self.side
             && self.is_connected
         {
             outbox.fill(&mut self.connection);
         }
-        self.connection.poll_transmit(now, max_datagrams, buffer)
+        self.poll_transmit(now, max_datagrams, buffer)
+    }
+
+    /// The same, but nothing more leaves the outbox.
+    pub(super) fn poll_transmit(
+        &mut self,
+        now: Instant,
+        max_datagrams: usize,
+        buffer: &mut Vec<u8>,
+    ) -> Option<Transmit> {
+        let transmit = self.connection.poll_transmit(now, max_datagrams, buffer);
+        self.may_send = transmit.is_some();
+        if !self.may_send {
+            self.timer = self.connection.poll_timeout();
+        }
+        Some(Transmit {
+            destination: self.remote.address,
+            ..transmit?
+        })
     }
 
     /// Whether the peer has not answered yet, and has another challenge by now. It ignores the old one, however often it comes.
@@ -164,7 +193,10 @@ impl Link {
 
     pub(super) fn deadline(&mut self) -> Option<Instant> {
         let handshake = (!self.is_connected).then_some(self.began + HANDSHAKE_TIMEOUT);
-        let timer = self.connection.poll_timeout();
+        let timer = match self.may_send {
+            true => self.connection.poll_timeout(),
+            false => self.timer,
+        };
         timer.into_iter().chain(handshake).min()
     }
 }

@@ -14,14 +14,11 @@ mod tests;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::mem::take;
-use std::net::SocketAddr;
-use std::sync::Arc;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
-use quinn_proto::{
-    Connection, DatagramEvent, Endpoint, EndpointEvent, Incoming, Transmit, TransportConfig, VarInt,
-};
+use quinn_proto::{Connection, DatagramEvent, Endpoint, EndpointEvent, Incoming, Transmit, VarInt};
 use raft_core::NodeId;
 
 use crate::transport::BootId;
@@ -29,18 +26,26 @@ use inbox::Inbox;
 use link::{Change, Link, Side};
 use outbox::Outbox;
 
+pub(crate) use config::KEEP_ALIVE;
 pub(crate) use gate::Pass;
 pub(crate) use inbox::{Arrived, Malformed};
 pub(crate) use keys::StreamKeys;
 pub(crate) use link::Remote;
 
+/// The only address that QUIC sees. It finds a connection by its id and trusts its keys, so a packet may come from anywhere. Each
+/// link puts the configured address of its peer in this place.
+const ANYWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
+/// How many last datagrams wait for a full socket. A peer that gets none is reset later.
+const MAX_FAREWELLS: usize = 256;
+
 /// The connections of a node.
 pub(crate) struct Streams {
     keys: StreamKeys,
-    limits: Arc<TransportConfig>,
     may_fragment: bool,
     endpoint: Endpoint,
     links: Vec<Link>,
+    /// Its memory serves the next datagram, once QUIC has let go of the previous one.
+    arrived: BytesMut,
     /// Whose turn it is to send or to be read.
     turn: usize,
     /// How many connections this node began.
@@ -70,13 +75,12 @@ pub(crate) enum Outcome {
 impl Streams {
     /// `may_fragment`: whether the network may split datagrams.
     pub(crate) fn new(keys: StreamKeys, may_fragment: bool, seed: [u8; 32]) -> Streams {
-        let limits = config::limits();
         Streams {
-            endpoint: config::endpoint(&keys, &limits, may_fragment, seed),
+            endpoint: config::endpoint(&keys, may_fragment, seed),
             keys,
-            limits,
             may_fragment,
             links: Vec::new(),
+            arrived: BytesMut::new(),
             turn: 0,
             begun: 0,
             passed: BTreeMap::new(),
@@ -107,18 +111,20 @@ impl Streams {
         };
     }
 
-    /// Takes a datagram from the configured address of a peer. `passes` returns who may open a connection from there, and
-    /// with what.
+    /// Takes a datagram. `passes` returns the peers that may open a connection, and their passes.
     pub(crate) fn receive(
         &mut self,
         now: Instant,
-        source: SocketAddr,
         datagram: &[u8],
-        passes: impl Fn() -> Vec<(Remote, Pass)>,
+        passes: impl FnOnce() -> Vec<(Remote, Pass)>,
         answer: &mut Vec<u8>,
     ) -> Outcome {
-        let data = BytesMut::from(datagram);
-        match self.endpoint.handle(now, source, None, None, data, answer) {
+        self.arrived.extend_from_slice(datagram);
+        let data = self.arrived.split();
+        match self
+            .endpoint
+            .handle(now, ANYWHERE, None, None, data, answer)
+        {
             None => Outcome::Unknown,
             Some(DatagramEvent::ConnectionEvent(handle, event)) => {
                 let is_it = |link: &Link| link.handle == handle;
@@ -164,7 +170,7 @@ impl Streams {
         counter: u32,
         incoming: Incoming,
     ) -> Outcome {
-        let Ok(config) = config::server(&self.keys, remote.id, &self.limits) else {
+        let Ok(config) = config::server(&self.keys, remote.id) else {
             self.endpoint.ignore(incoming);
             return Outcome::Refused;
         };
@@ -197,11 +203,11 @@ impl Streams {
         };
         self.begun = self.begun.wrapping_add(1);
         let id = pass.id(key, self.begun);
-        let Ok(config) = config::client(&self.keys, to.id, &self.limits, id) else {
+        let Ok(config) = config::client(&self.keys, to.id, id) else {
             return;
         };
         // The name is not sent.
-        if let Ok(connection) = self.endpoint.connect(now, config, to.address, "raft") {
+        if let Ok(connection) = self.endpoint.connect(now, config, ANYWHERE, "raft") {
             let side = Side::Sends(Outbox::new());
             let link = Link::new(to, connection, side, now);
             self.links.push(link.showing(pass.challenge));
@@ -222,6 +228,17 @@ impl Streams {
         self.links.iter().any(|link| link.sends_to(peer))
     }
 
+    /// How many datagrams the connection to a peer has received, and the connection from it. `None` without one.
+    pub(crate) fn received(&self, peer: NodeId) -> [Option<u64>; 2] {
+        [Link::sends_to, Link::receives_from].map(|is_it| {
+            let link = self
+                .links
+                .iter()
+                .find(|it| it.is_connected && is_it(it, peer));
+            link.map(|it| it.connection.stats().udp_rx.datagrams)
+        })
+    }
+
     /// The outbox to a connected peer.
     pub(crate) fn outbox(&self, to: NodeId) -> Option<&Outbox> {
         self.links.iter().find_map(|link| match &link.side {
@@ -233,6 +250,7 @@ impl Streams {
     pub(crate) fn outbox_mut(&mut self, to: NodeId) -> Option<(&mut Outbox, &mut Connection)> {
         self.links.iter_mut().find_map(|link| match &mut link.side {
             Side::Sends(outbox) if link.remote.id == to && link.is_connected => {
+                link.may_send = true;
                 Some((outbox, &mut link.connection))
             }
             _ => None,
@@ -266,7 +284,9 @@ impl Streams {
         let mut bytes = Vec::new();
         link.connection
             .close(now, VarInt::from_u32(0), Bytes::new());
-        if let Some(transmit) = link.connection.poll_transmit(now, 1, &mut bytes) {
+        if let Some(transmit) = link.poll_transmit(now, 1, &mut bytes)
+            && self.farewells.len() < MAX_FAREWELLS
+        {
             self.farewells.push((transmit, bytes));
         }
         if link.is_connected && link.sends_to(link.remote.id) {
@@ -365,7 +385,7 @@ impl Streams {
         // From the last one: a lost connection is replaced by the last one, which had its turn.
         for index in (0..self.links.len()).rev() {
             if let Some(link) = self.links.get_mut(index)
-                && link.connection.poll_timeout().is_some_and(|at| at <= now)
+                && link.deadline().is_some_and(|at| at <= now)
             {
                 link.connection.handle_timeout(now);
                 self.settle(now, index);

@@ -89,13 +89,8 @@ impl World {
                 self.deliver(datagram);
             }
             for datagram in &back {
-                self.client.receive(
-                    self.now,
-                    address(SERVER),
-                    datagram,
-                    Vec::new,
-                    &mut Vec::new(),
-                );
+                self.client
+                    .receive(self.now, datagram, Vec::new, &mut Vec::new());
             }
             self.recording.extend(there);
         }
@@ -116,13 +111,10 @@ impl World {
                 .map(|pass| (remote(pass), *pass))
                 .collect()
         };
-        let outcome = self
-            .server
-            .receive(now, address(CLIENT), datagram, passes, &mut answer);
+        let outcome = self.server.receive(now, datagram, passes, &mut answer);
         if let Outcome::Reset(length) = outcome {
             let answer = &answer[..length];
-            self.client
-                .receive(now, address(SERVER), answer, Vec::new, &mut Vec::new());
+            self.client.receive(now, answer, Vec::new, &mut Vec::new());
         }
         outcome
     }

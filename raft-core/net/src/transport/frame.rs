@@ -2,24 +2,18 @@
 
 use std::fmt;
 
-use bytes::Bytes;
+use chacha20::ChaCha20Rng;
 use chacha20poly1305::aead::AeadInOut;
 use chacha20poly1305::aead::inout::InOutBuf;
 use chacha20poly1305::{Tag, XNonce};
-use raft_core::{Message, NodeId, wire};
+use raft_core::NodeId;
+use rand_core::{Rng, SeedableRng};
 use serde::{Deserialize, Serialize};
 
+use super::content::{Content, MAX_DATAGRAM, Probe, read_content};
 use super::digest::TimingDigest;
 use super::drop_reason::DropReason;
-use super::peer_report::{self as report, Talk};
-use super::pieces::Piece;
-use crate::address::PeerAddress;
 use crate::keys::Keyring;
-use raft_replica::files::MAX_TERM;
-use raft_replica::member::Packet;
-
-/// The longest datagram, in bytes. Every IPv6 path carries it in one piece.
-pub const MAX_DATAGRAM: usize = 1200;
 
 /// The first byte of a frame holds the version in its upper half and the cipher suite in its lower half.
 const VERSION: u8 = 0x20;
@@ -27,18 +21,9 @@ const VERSION_MASK: u8 = 0xf0;
 const UNSEALED: u8 = VERSION;
 const SEALED: u8 = VERSION | 1;
 
-/// These bytes precede the frame of a call. A node that knows no calls takes them for another version of QUIC, which it
-/// counts without a warning.
-pub(super) const CALL_PREFIX: &[u8] = b"\xc0call";
-/// The content of a call begins with its kind and its version.
-const CALL: [u8; 2] = [0x82, 1];
-/// These bytes hide a fresh frame from an earlier release in the same way.
-pub(super) const MORE_PREFIX: &[u8] = b"\xc0more";
-const DATAGRAM: u8 = 0x83;
-const HELLO: u8 = 0x84;
-
 const MAX_HEADER: usize = 6 + 10 + 10;
 const NONCE: usize = 24;
+const TAG: usize = 16;
 const CHECKSUM: usize = 4;
 const BODY: usize = 4 + 4 + 4 + 8 + 8;
 
@@ -80,51 +65,6 @@ pub(super) struct Frame {
     pub(super) content: Content,
 }
 
-/// The end of a frame.
-#[derive(Clone, Debug, PartialEq)]
-pub(super) enum Content {
-    Nothing,
-    Message(Message),
-    Talk(Talk),
-    /// The address of the sender.
-    Call(PeerAddress),
-    Datagram(Bytes),
-    Hello(Piece),
-}
-
-impl Content {
-    /// The bytes before the frame.
-    pub(super) fn prefix(&self) -> &'static [u8] {
-        match self {
-            Content::Call(_) => CALL_PREFIX,
-            Content::Hello(_) => MORE_PREFIX,
-            Content::Nothing | Content::Message(_) | Content::Talk(_) | Content::Datagram(_) => &[],
-        }
-    }
-
-    fn write(&self, to: &mut Vec<u8>) {
-        match self {
-            Content::Nothing => {}
-            Content::Message(message) => {
-                to.extend_from_slice(wire::encode(message, &mut [0; wire::MAX_LEN]))
-            }
-            Content::Talk(talk) => report::write(talk, to),
-            Content::Call(address) => {
-                to.extend(CALL);
-                to.extend(address.to_string().bytes());
-            }
-            Content::Datagram(bytes) => {
-                to.push(DATAGRAM);
-                to.extend_from_slice(bytes);
-            }
-            Content::Hello(piece) => {
-                to.push(HELLO);
-                piece.write(to);
-            }
-        }
-    }
-}
-
 /// Writes and reads frames. It reuses its buffers.
 pub(super) struct Codec {
     me: NodeId,
@@ -140,6 +80,8 @@ pub(super) struct Codec {
     read: Vec<u8>,
     /// The sender of the last datagram, if that was authentic.
     sender: Option<NodeId>,
+    /// `None`: the host draws each nonce.
+    nonces: Option<ChaCha20Rng>,
 }
 
 impl Codec {
@@ -155,12 +97,17 @@ impl Codec {
             written: Vec::with_capacity(MAX_DATAGRAM),
             read: Vec::with_capacity(MAX_DATAGRAM),
             sender: None,
+            nonces: None,
         }
     }
 
     /// Takes the last written frame, and writes the next one into `spare`.
     pub(super) fn take_written(&mut self, spare: Vec<u8>) -> Vec<u8> {
         std::mem::replace(&mut self.written, spare)
+    }
+
+    pub(super) fn seed_nonces(&mut self, seed: [u8; 32]) {
+        self.nonces = Some(ChaCha20Rng::from_seed(seed));
     }
 
     pub(super) fn replace_keys(&mut self, keys: Option<Keyring>) {
@@ -191,15 +138,32 @@ impl Codec {
 
         let mut nonce = [0; NONCE];
         if key.is_some() {
-            random(&mut nonce);
             self.written.extend_from_slice(&nonce);
         }
         let start = self.written.len();
         append::<BODY>(&mut self.written, body);
         content.write(&mut self.written);
-        let (_, inner) = self.written.split_at_mut(start);
+        if let Content::Probe(Probe { is_long: true, .. }) = content {
+            self.written
+                .resize(MAX_DATAGRAM - key.map_or(CHECKSUM, |_| TAG), 0);
+        }
+        let (clear, inner) = self.written.split_at_mut(start);
         match key {
             Some(key) => {
+                match &mut self.nonces {
+                    Some(nonces) => {
+                        nonces.fill_bytes(&mut nonce);
+                        // A copy of a running virtual machine draws the same numbers until the next seed. It must not seal other
+                        // bytes under the same nonce.
+                        let sum = checksum(&self.associated, inner);
+                        nonce
+                            .iter_mut()
+                            .zip(sum)
+                            .for_each(|(byte, sum)| *byte ^= sum);
+                    }
+                    None => random(&mut nonce),
+                }
+                clear.split_at_mut(start - NONCE).1.copy_from_slice(&nonce);
                 let tag = key.cipher.encrypt_inout_detached(
                     &XNonce::from(nonce),
                     &self.associated,
@@ -306,37 +270,6 @@ impl fmt::Debug for Codec {
             .field("keys", &self.keys)
             .finish_non_exhaustive()
     }
-}
-
-fn read_content(bytes: &[u8]) -> Result<Content, DropReason> {
-    match bytes {
-        [] => return Ok(Content::Nothing),
-        [DATAGRAM, rest @ ..] if rest.len() <= Packet::MAX_DATAGRAM => {
-            return Ok(Content::Datagram(Bytes::copy_from_slice(rest)));
-        }
-        [HELLO, rest @ ..] => {
-            return Piece::read(rest)
-                .map(Content::Hello)
-                .ok_or(DropReason::Malformed);
-        }
-        _ => {}
-    }
-    if let Some(address) = bytes.strip_prefix(&CALL) {
-        let address = str::from_utf8(address).ok().and_then(|it| it.parse().ok());
-        return address
-            .filter(PeerAddress::is_one_host)
-            .map(Content::Call)
-            .ok_or(DropReason::Malformed);
-    }
-    if let Some(talk) = report::read(bytes) {
-        return talk.map(Content::Talk);
-    }
-    let message = wire::decode(bytes).map_err(|_| DropReason::Malformed)?;
-    // The next campaign needs a higher term that other nodes and the disk still accept.
-    if message.term() >= MAX_TERM {
-        return Err(DropReason::ImplausibleTerm);
-    }
-    Ok(Content::Message(message))
 }
 
 /// Appends a value of at most `N` bytes.

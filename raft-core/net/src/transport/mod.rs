@@ -1,5 +1,6 @@
 //! Datagrams: frames, their seal, and their freshness.
 
+mod content;
 mod digest;
 mod drop_reason;
 mod frame;
@@ -14,14 +15,15 @@ use raft_core::{Message, NodeId};
 
 use crate::address::PeerAddress;
 use crate::keys::Keyring;
-use frame::{Body, CALL_PREFIX, Codec, Content, Frame, MORE_PREFIX};
+use content::{CALL_PREFIX, Content, MORE_PREFIX};
+use frame::{Body, Codec, Frame};
 use freshness::{Freshness, Verdict};
 use peer_report::Talk;
 use raft_replica::files::Identity;
 
+pub use content::{MAX_DATAGRAM, Probe};
 pub use digest::TimingDigest;
 pub use drop_reason::DropReason;
-pub use frame::MAX_DATAGRAM;
 pub(crate) use frame::{BootId, Challenge};
 pub use peer_report::PeerReport;
 pub use pieces::Piece;
@@ -55,6 +57,13 @@ pub enum Opened<'a> {
         from: NodeId,
         /// The piece.
         piece: Piece,
+    },
+    /// A fresh probe, or the answer to one.
+    Probe {
+        /// Its sender, a peer.
+        from: NodeId,
+        /// Its kind.
+        probe: Probe,
     },
     /// A fresh frame without a message. It needs no answer.
     Empty {
@@ -151,6 +160,12 @@ impl Transport {
         self.seal_fresh(to, Content::Hello(piece))
     }
 
+    /// A datagram with a probe. A release without probes counts it, and does not warn.
+    #[must_use = "send it"]
+    pub fn seal_probe(&mut self, to: NodeId, probe: Probe) -> &[u8] {
+        self.seal_fresh(to, Content::Probe(probe))
+    }
+
     /// Whether a datagram is for [`open`](Transport::open), although it begins like a packet of QUIC.
     pub(crate) fn is_disguised(datagram: &[u8]) -> bool {
         datagram.starts_with(MORE_PREFIX)
@@ -193,6 +208,7 @@ impl Transport {
                 Content::Message(message) => Opened::Message { from, message },
                 Content::Datagram(bytes) => Opened::Datagram { from, bytes },
                 Content::Hello(piece) => Opened::Hello { from, piece },
+                Content::Probe(probe) => Opened::Probe { from, probe },
                 Content::Nothing => Opened::Empty { from },
                 Content::Talk(Talk::Question) => Opened::Question { from },
                 Content::Talk(Talk::Answer(report)) => Opened::Report { from, report },
@@ -258,7 +274,12 @@ impl Transport {
         &self.freshness
     }
 
-    #[cfg(feature = "quic")]
+    /// Draws the next nonces from a new seed, because the host's generator may cost a system call for each.
+    pub(crate) fn seed_nonces(&mut self) {
+        let seed = self.draw_seed();
+        self.codec.seed_nonces(seed);
+    }
+
     pub(crate) fn draw_seed(&mut self) -> [u8; 32] {
         let mut seed = [0; 32];
         (self.random)(&mut seed);

@@ -24,7 +24,7 @@ fn weight(input: &Input) -> (usize, usize) {
         }
         Input::Packet { .. }
         | Input::Link {
-            event: LinkEvent::Receiving | LinkEvent::Called(_),
+            event: LinkEvent::Receiving | LinkEvent::Blocked(Some(_)) | LinkEvent::Called(_),
             ..
         } => (1, 0),
         Input::Request(request) => (0, request.len().max(1)),

@@ -18,6 +18,7 @@
 mod admin;
 mod admission;
 mod beginning;
+mod cause;
 mod contacts;
 mod context;
 mod counters;
@@ -54,6 +55,7 @@ mod turn;
 mod view;
 
 pub use admin::{Admin, MemberChange, Reply, Step, Token, TransferError, Work};
+pub use cause::Cause;
 pub use contacts::Contact;
 pub use disk::Disk;
 pub use error::{Failure, OpenError};

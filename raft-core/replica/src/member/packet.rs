@@ -3,6 +3,8 @@
 use bytes::Bytes;
 use raft_core::{Message, NodeId, wire};
 
+use super::cause::Cause;
+
 /// How a packet travels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Channel {
@@ -150,6 +152,9 @@ pub enum LinkEvent {
     /// More bytes of an unfinished frame have arrived from the peer. Without this event, a frame that takes longer than two
     /// election timeouts causes an election.
     Receiving,
+    /// The peer's datagrams arrive, but the other channels do not work, for this reason. `None` ends that state. The event is
+    /// optional, and serves only the [status](super::LogStatus::cannot_commit).
+    Blocked(Option<Cause>),
     /// A node that is none of the peers has called. With an address, it has proved that it belongs to the cluster.
     Called(Option<String>),
 }

@@ -3,6 +3,7 @@
 use raft_core::{LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
+use super::cause::Cause;
 use super::timings::Timings;
 
 /// Counters and sizes of a member.
@@ -67,6 +68,24 @@ pub struct LogStatus {
     pub waits_for: Option<String>,
     /// The members that have lost entries which they had confirmed.
     pub lost: Vec<NodeId>,
+    /// Why commands that are given to this node are not committed.
+    pub cannot_commit: Option<Cause>,
+    /// Whether this node knows that an entry of the present term is committed.
+    pub term_committed: bool,
+}
+
+impl LogStatus {
+    /// Whether the node with this id votes, can commit, and lacks at most 100 entries. A few are always on their way.
+    pub fn is_ready(&self, id: NodeId) -> bool {
+        let is_up_to_date = |it: &MemberStatus| {
+            it.id == id && it.votes && it.lacks.is_some_and(|lacks| lacks <= 100)
+        };
+        self.term_committed
+            && !self.removed
+            && self.cannot_commit.is_none()
+            && self.waits_for.is_none()
+            && self.members.iter().any(is_up_to_date)
+    }
 }
 
 /// A member of a cluster.
@@ -81,4 +100,7 @@ pub struct MemberStatus {
     pub address: Option<String>,
     /// How many entries it lacks. A leader knows this of all, another node only of itself.
     pub lacks: Option<u64>,
+    /// Why it takes no entries, as far as this node knows. The others may commit without it.
+    #[serde(default)]
+    pub trouble: Option<Cause>,
 }

@@ -2,6 +2,7 @@
 
 use std::sync::{Mutex, PoisonError};
 
+use raft_driver_mio::Status;
 use serde_json::{Value, json};
 
 use super::metrics;
@@ -9,9 +10,6 @@ use super::source::Source;
 
 const OK: &str = "200 OK";
 const UNAVAILABLE: &str = "503 Service Unavailable";
-
-/// How many entries a node that is ready may lack. A few are always on their way.
-const MAX_LACKING: u64 = 100;
 
 pub(super) struct Answer {
     status: &'static str,
@@ -76,7 +74,7 @@ pub(super) fn to(method: &str, target: &str, source: &Mutex<Source>) -> Answer {
             let alive = source.status().is_some();
             Answer::json(alive, &json!({ "alive": alive }))
         }
-        "/readyz" => ready(source),
+        "/readyz" => ready(source.status()),
         "/status" => match source.status().map(serde_json::to_value) {
             Some(Ok(status)) => Answer::json(true, &status),
             Some(Err(_)) | None => Answer::json(false, &json!({ "alive": false })),
@@ -94,20 +92,24 @@ pub(super) fn to(method: &str, target: &str, source: &Mutex<Source>) -> Answer {
     answer
 }
 
-/// Whether this node votes, knows the leader and has the log up to what the leader has committed.
-fn ready(source: &mut Source) -> Answer {
-    let Some(status) = source.status() else {
+/// Whether this node is ready, and the facts behind that.
+fn ready(status: Option<&Status>) -> Answer {
+    let Some(status @ Status { log: Some(log), .. }) = status else {
         return Answer::json(false, &json!({ "ready": false }));
     };
-    let members = status.log.iter().flat_map(|log| &log.members);
-    let me = members
-        .into_iter()
-        .find(|member| member.id == status.node_id);
+    let me = log.members.iter().find(|it| it.id == status.node_id);
     let joined = me.is_some_and(|me| me.votes);
     let lacks = me.and_then(|me| me.lacks);
-    let ready =
-        status.leader.is_some() && joined && lacks.is_some_and(|lacks| lacks <= MAX_LACKING);
-    let body = json!({ "ready": ready, "leader": status.leader, "joined": joined, "lacks": lacks });
+    let ready = status.is_ready();
+    let body = json!({
+        "ready": ready,
+        "leader": status.leader,
+        "joined": joined,
+        "lacks": lacks,
+        "term_committed": log.term_committed,
+        "cannot_commit": log.cannot_commit,
+        "waits_for": log.waits_for,
+    });
     Answer::json(ready, &body)
 }
 
@@ -123,4 +125,29 @@ fn leader(source: &Source) -> Answer {
         "lease_remaining_seconds": lease.map_or(0.0, |(_, left)| left.as_secs_f64()),
     });
     Answer::json(active, &body)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_voter_with_the_whole_log_is_ready_only_while_it_can_commit() {
+        for (field, value, expected) in [
+            ("term_committed", json!(true), OK),
+            ("term_committed", json!(false), UNAVAILABLE),
+            ("cannot_commit", json!("disk_full"), UNAVAILABLE),
+            ("waits_for", json!("its seat"), UNAVAILABLE),
+        ] {
+            let me = json!({ "id": 0, "votes": true, "lacks": 0 });
+            let mut log = json!({ "members": [me], "term_committed": true });
+            log[field] = value.clone();
+            let mut status = Status::default();
+            status.leader = Some(status.node_id);
+            status.log = serde_json::from_value(log).unwrap();
+            let answer = ready(Some(&status));
+            assert_eq!(answer.status, expected);
+            assert!(answer.body.contains(&format!("\"{field}\":{value}")));
+        }
+    }
 }

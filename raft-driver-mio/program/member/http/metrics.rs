@@ -93,6 +93,9 @@ pub(super) fn render(source: &mut Source) -> String {
         for (name, label, field, help) in FROM_STATUS {
             text.family(name, help, &samples(&status, label, field));
         }
+        let is_stuck = !status["log"]["cannot_commit"].is_null();
+        let help = "Whether commands that are given to this node cannot be committed.";
+        text.value("log_cannot_commit", help, is_stuck);
         for (name, label, field, help) in FROM_LOG {
             text.family(name, help, &samples(&status["log"], label, field));
         }

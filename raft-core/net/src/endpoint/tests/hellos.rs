@@ -64,7 +64,7 @@ fn a_release_without_hellos_takes_them_for_quic_and_still_gets_challenges() {
     assert_eq!(
         sent()
             .filter(is_quic)
-            .filter(|it| Transport::is_disguised(it))
+            .filter(|it| Transport::is_disguised(it) && (100..200).contains(&it.len()))
             .count(),
         12
     );

@@ -1,4 +1,4 @@
-//! Two endpoints on a perfect network, in simulated time.
+//! Two endpoints and their network, in simulated time.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -39,7 +39,7 @@ pub(super) fn settings(me: NodeId, peers: &[NodeId]) -> Settings {
     }
 }
 
-struct Counter(u64);
+pub(super) struct Counter(pub(super) u64);
 
 impl TryRng for Counter {
     type Error = Infallible;
@@ -58,15 +58,26 @@ impl TryRng for Counter {
     }
 }
 
+type Filter = Box<dyn FnMut(&[u8], SocketAddr) -> bool>;
+
 pub(super) struct Node {
     pub(super) endpoint: Endpoint,
     pub(super) reads: bool,
-    /// The source of its datagrams.
-    pub(super) source: SocketAddr,
+    /// The addresses that reach it, and the source of its datagrams to each family of addresses.
+    pub(super) at: Vec<SocketAddr>,
+    pub(super) sources: Vec<SocketAddr>,
+    /// Whether a datagram from this source reaches it.
+    pub(super) admits: Filter,
+    /// The result of its lookups. `None`: they hang.
+    pub(super) names: Option<Vec<SocketAddr>>,
     pub(super) packets: Vec<Packet>,
     pub(super) events: Vec<LinkEvent>,
     pub(super) lookups: Vec<Lookup>,
     pub(super) sent: Vec<(SocketAddr, Vec<u8>)>,
+}
+
+pub(super) fn is_quic(datagram: &[u8]) -> bool {
+    crate::streams::Streams::is_theirs(datagram) && !crate::Transport::is_disguised(datagram)
 }
 
 impl Node {
@@ -75,12 +86,19 @@ impl Node {
         Node {
             endpoint: Endpoint::new(now, settings, Box::new(Counter(seed))),
             reads: true,
-            source: settings.listen,
+            at: vec![settings.listen],
+            sources: vec![settings.listen],
+            admits: Box::new(|_, _| true),
+            names: None,
             packets: Vec::new(),
             events: Vec::new(),
             lookups: Vec::new(),
             sent: Vec::new(),
         }
+    }
+
+    pub(super) fn move_to(&mut self, addresses: &[SocketAddr]) {
+        (self.at, self.sources) = (addresses.to_vec(), addresses.to_vec());
     }
 
     pub(super) fn receive(&mut self, now: Duration, datagram: &[u8], source: SocketAddr) {
@@ -98,7 +116,7 @@ impl Node {
         }
     }
 
-    fn turn(&mut self, now: Duration, other: &mut Node, is_cut: bool) {
+    pub(super) fn turn(&mut self, now: Duration, other: &mut Node, is_cut: bool) {
         while self.reads
             && let Some(event) = self.endpoint.read(now)
         {
@@ -107,11 +125,20 @@ impl Node {
         let before = self.sent.len();
         assert!(self.endpoint.flush(now, &mut self.sent));
         while let Some(event) = self.endpoint.next_event() {
+            if let (Event::Resolve(lookup), Some(names)) = (&event, &self.names) {
+                self.endpoint
+                    .resolved(now, lookup.clone(), Ok(names.clone()));
+            }
             self.record(event);
         }
         for (to, datagram) in &self.sent[before..] {
-            if !is_cut && *to == address(other.endpoint.datagrams.id) {
-                other.receive(now, datagram, self.source);
+            let is_v4 = |it: &SocketAddr| it.ip().to_canonical().is_ipv4();
+            if let Some(&source) = self.sources.iter().find(|it| is_v4(it) == is_v4(to))
+                && !is_cut
+                && other.at.contains(to)
+                && (other.admits)(datagram, source)
+            {
+                other.receive(now, datagram, source);
             }
         }
     }

@@ -257,6 +257,7 @@ pub(super) fn members(cx: &Context, directory: &Directory) -> Vec<MemberStatus> 
         id,
         votes: members.voters().any(|voter| voter == id),
         address: addresses.remove(&id),
+        trouble: None,
         lacks: cx
             .progress(id)
             .map(|it| last.0.saturating_sub(it.matched.0))

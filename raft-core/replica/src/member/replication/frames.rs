@@ -7,6 +7,7 @@ use raft_core::{AppendEntries, LogIndex, LogPosition, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::member::admin::{MemberChange, Step};
+use crate::member::cause::Cause;
 use crate::member::context::Contents;
 
 /// Up to this size, the parts of a frame are copied into one.
@@ -57,12 +58,23 @@ pub(super) enum Note {
     /// A follower's disk is full.
     #[serde(skip)]
     NoRoom,
+    /// The leader cannot commit the commands of this follower.
+    #[serde(skip)]
+    CannotCommit(Cause),
 }
 
 /// The first release with a log resets its stream at an unknown note, but ignores an answer to a question that it has not asked.
 /// So later notes without content travel as answers to this question, with their place in the list as the index.
 const NEVER_ASKED: u64 = u64::MAX;
-static LATER_NOTES: [Note; 2] = [Note::Removed, Note::NoRoom];
+static LATER_NOTES: [Note; 7] = [
+    Note::Removed,
+    Note::NoRoom,
+    Note::CannotCommit(Cause::NoStream),
+    Note::CannotCommit(Cause::SmallMtu),
+    Note::CannotCommit(Cause::DiskFull),
+    Note::CannotCommit(Cause::EntriesLost),
+    Note::CannotCommit(Cause::Stalled),
+];
 
 impl Note {
     fn wrapped(&self) -> Note {

@@ -9,6 +9,7 @@ mod feeds;
 mod fetch;
 mod frames;
 mod healer;
+mod health;
 mod lend;
 mod links;
 mod log;
@@ -47,6 +48,7 @@ use fetch::Fetch;
 use frames::{Frame, Note};
 use healer::Healer;
 pub(super) use healer::{Claim, Claims};
+use health::Health;
 use lend::Loans;
 use links::Links;
 use log::Log;
@@ -66,6 +68,7 @@ pub(super) struct Replication {
     space: Space,
     pub(super) directory: Directory,
     healer: Healer,
+    health: Health,
     changes: Changes,
     compaction: Compaction,
     retention: Retention,
@@ -101,6 +104,7 @@ impl Replication {
             requests: Requests::new(found.checks, seed),
             reads: Reads::new(seed >> 1),
             space: Space::default(),
+            health: Health::default(),
             directory,
             changes: Changes::default(),
             healer: Healer::default(),
@@ -177,6 +181,7 @@ impl Replication {
         durable: &mut Durable,
         handover: &mut Handover,
     ) -> Result<(), Failure> {
+        self.health.observe(cx, &input);
         match input {
             Input::Packet {
                 from,
@@ -251,6 +256,7 @@ impl Replication {
             Note::ChangeIs(change, step) => self.changes.answered(change, step),
             Note::FindMembers => self.directory.tell_members(cx, links, from),
             Note::Removed => self.directory.removed(cx),
+            Note::CannotCommit(cause) => self.health.told(cx, from, cause),
             Note::NoRoom => self.space.follower_is_full(cx, from),
             Note::MembersAre(addresses) => self.directory.hint(addresses),
         }
@@ -294,7 +300,7 @@ impl Replication {
                 self.fetch.moves(cx);
                 feeds::show_life(cx, peer);
             }
-            LinkEvent::Receiving => {}
+            LinkEvent::Receiving | LinkEvent::Blocked(_) => {}
             LinkEvent::Called(address) => self.directory.called(peer, address),
         }
     }
@@ -443,6 +449,10 @@ impl Replication {
         self.feeds.retain(|id| self.directory.of_peer(id).is_some());
         self.reads.tick();
         self.directory.tick(cx, &mut self.links);
+        if !self.is_removed() {
+            let takes = self.takes(cx);
+            self.health.tick(cx, &mut self.links, &self.space, takes);
+        }
         cx.notify(Notice::Caller(News::Tick));
     }
 
@@ -531,7 +541,7 @@ impl Replication {
     }
 
     pub(super) fn status(&self, cx: &Context) -> LogStatus {
-        LogStatus {
+        let status = LogStatus {
             last: cx.state().last_log().index,
             commit: cx.state().commit(),
             applied: self.applier.applied().through,
@@ -545,8 +555,8 @@ impl Replication {
             refused: self.space.refused(),
             removed: self.is_removed(),
             members: changes::members(cx, &self.directory),
-            waits_for: None,
-            lost: Vec::new(),
-        }
+            ..LogStatus::default()
+        };
+        self.health.complete(cx, &self.space, status)
     }
 }

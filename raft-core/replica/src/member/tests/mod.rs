@@ -1,5 +1,6 @@
 //! Members on a perfect network, whose jobs a test can hold back one lane at a time. Random faults are the simulator's part.
 
+mod health;
 mod opening;
 mod order;
 mod progress;
@@ -57,6 +58,8 @@ struct Hosts {
     now: Duration,
     /// Nothing passes to or from these hosts.
     cut: BTreeSet<u64>,
+    /// Only datagrams reach these hosts.
+    without_streams: BTreeSet<u64>,
 }
 
 impl Hosts {
@@ -217,6 +220,7 @@ impl Hosts {
     fn deliver(&mut self, from: NodeId, to: NodeId, packet: Packet) {
         let knows = |host: &Host, id| host.peers.iter().any(|peer| peer.id == id);
         let leaves = knows(&self.all[&from.0], to)
+            && (packet.channel() == Channel::Datagram || !self.without_streams.contains(&to.0))
             && !self.cut.contains(&from.0)
             && !self.cut.contains(&to.0);
         if let Some(host) = self.all.get_mut(&to.0).filter(|_| leaves) {

@@ -1,0 +1,186 @@
+//! Names with several or changing addresses, and datagrams from other addresses than the configured ones.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use raft_core::NodeId;
+use raft_replica::member::{Channel, LinkEvent, LinkOrder};
+
+use super::pair::{A, B, Node, Pair, T, address, is_quic, settings};
+use crate::Settings;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn v6(host: u16) -> SocketAddr {
+    ([0xfd00, 0, 0, 0, 0, 0, 0, host], 7400).into()
+}
+
+/// As a socket on `[::]` sees it.
+fn v4(host: u8) -> SocketAddr {
+    (Ipv4Addr::new(10, 0, 0, host).to_ipv6_mapped(), 7400).into()
+}
+
+fn named(me: NodeId, peer: NodeId) -> Settings {
+    let mut settings = settings(me, &[]);
+    settings.listen = "[::]:7400".parse().unwrap();
+    settings.peers = vec![(peer, "peer.example:7400".parse().unwrap())];
+    settings
+}
+
+/// Two nodes that know each other by names with these addresses.
+fn at(a: &[SocketAddr], b: &[SocketAddr]) -> Pair {
+    let mut pair = Pair::new(&named(A, B), &named(B, A));
+    place(&mut pair, a, b);
+    pair
+}
+
+fn place(pair: &mut Pair, a: &[SocketAddr], b: &[SocketAddr]) {
+    pair.a.move_to(a);
+    pair.b.move_to(b);
+    (pair.a.names, pair.b.names) = (Some(b.to_vec()), Some(a.to_vec()));
+}
+
+fn hears(node: &Node, time: Duration, now: Duration) -> bool {
+    node.endpoint
+        .peers()
+        .all(|peer| peer.is_heard_within(time, now))
+}
+
+#[test]
+fn streams_may_come_from_any_source_which_gets_no_answer() {
+    let mut pair = Pair::new(&settings(A, &[B]), &settings(B, &[A]));
+    pair.pass(T * 3 / 2);
+    // The translation changes before the handshake, and again during the connection.
+    for host in [10, 20, 30] {
+        pair.a.sources = vec![address(NodeId(host))];
+        pair.b.sources = vec![address(NodeId(host + 1))];
+        pair.assert_carries(&[host as u8]);
+    }
+    assert_eq!(pair.a.events, []);
+    assert_eq!(pair.b.dropped("stream_refused"), 0);
+    assert!(pair.a.sent.iter().all(|(to, _)| *to == address(B)));
+    assert!(pair.b.sent.iter().all(|(to, _)| *to == address(A)));
+    assert_eq!(pair.a.lookups, []);
+}
+
+#[test]
+fn a_flood_of_first_packets_keeps_no_peer_out() {
+    let mut pair = Pair::connected();
+    let (_, first) = pair
+        .a
+        .sent
+        .iter()
+        .find(|(_, it)| is_quic(it))
+        .unwrap()
+        .clone();
+    pair.a.endpoint.obey(pair.now, LinkOrder::Reset(B));
+    pair.a.sources = vec![address(NodeId(8))];
+    pair.pass(SECOND);
+    (0..200).for_each(|_| pair.b.receive(pair.now, &first, address(NodeId(9))));
+    pair.assert_carries(b"admitted");
+    assert_eq!(pair.b.dropped("stream_refused"), 200);
+}
+
+#[test]
+fn the_one_address_that_works_is_found_and_kept() {
+    let (a, b) = ([v6(1), v4(1), v4(11)], [v6(2), v4(2), v4(12)]);
+    for (one, other) in [(0, 0), (1, 1), (1, 2), (2, 1)] {
+        let mut pair = at(&a, &b);
+        pair.a.move_to(&[a[one]]);
+        pair.b.move_to(&[b[other]]);
+        pair.assert_carries(b"found");
+        let lookups = pair.a.lookups.len();
+        pair.pass(T * 20);
+        assert_eq!((pair.a.events.len(), pair.a.lookups.len()), (0, lookups));
+    }
+}
+
+#[test]
+fn the_other_family_takes_over_when_one_fails() {
+    let mut pair = at(&[v6(1), v4(1)], &[v6(2), v4(2)]);
+    for (a, b) in [(v6(1), v6(2)), (v4(1), v4(2)), (v6(1), v6(2))] {
+        pair.a.move_to(&[a]);
+        pair.b.move_to(&[b]);
+        pair.pass(T * 6);
+        pair.assert_carries(a.to_string().as_bytes());
+    }
+}
+
+#[test]
+fn a_release_that_takes_streams_from_one_address_gets_them_from_there() {
+    let mut pair = at(&[v6(1), v4(1)], &[v6(2), v4(2)]);
+    pair.b.names = Some(vec![v4(1)]);
+    pair.b.admits = Box::new(|datagram, source| !is_quic(datagram) || source == v4(1));
+    // Its first greeting would already show the right address.
+    pair.is_cut = true;
+    pair.pass(T / 2);
+    pair.is_cut = false;
+    pair.send(super::HEARTBEAT);
+    assert_eq!(pair.room(Channel::Ordered), 0);
+    pair.pass(SECOND);
+    pair.assert_carries(b"followed");
+}
+
+#[test]
+fn a_peer_that_returns_at_a_new_address_is_found_at_once() {
+    // Its name fails or hangs while it is down.
+    for (down, names) in [
+        (T, None),
+        (SECOND * 30, None),
+        (SECOND * 30, Some(Vec::new())),
+    ] {
+        let mut pair = at(&[v4(1)], &[v4(2)]);
+        pair.assert_carries(b"before");
+        (pair.is_cut, pair.a.names) = (true, names);
+        pair.pass(down);
+        (pair.is_cut, pair.b) = (false, Node::start(pair.now, &named(B, A)));
+        place(&mut pair, &[v4(1)], &[v4(7)]);
+        pair.pass(T * 2);
+        assert!(hears(&pair.b, T * 2, pair.now), "{down:?}");
+        // The answers to the lookups that hung are older.
+        let late = pair.a.lookups[pair.a.lookups.len() - 2].clone();
+        pair.a.endpoint.resolved(pair.now, late, Ok(vec![v4(2)]));
+        pair.assert_carries(b"after");
+        assert_eq!(pair.a.count(&LinkEvent::Broken), 1);
+    }
+}
+
+#[test]
+fn running_peers_that_swap_their_addresses_find_each_other() {
+    let mut pair = at(&[v4(1)], &[v4(2)]);
+    pair.assert_carries(b"before");
+    place(&mut pair, &[v4(2)], &[v4(1)]);
+    pair.pass(T * 5);
+    pair.assert_carries(b"after");
+}
+
+#[test]
+fn lookups_slow_down_to_one_in_two_seconds_and_few_hang() {
+    for (names, expected) in [(Some(Vec::new()), 32), (None, 7)] {
+        let mut pair = at(&[v4(1)], &[v4(2)]);
+        (pair.is_cut, pair.a.names, pair.step) = (true, names, T);
+        pair.pass(SECOND * 60);
+        assert_eq!(pair.a.lookups.len(), expected);
+    }
+}
+
+#[test]
+fn a_twin_never_takes_the_link_of_a_living_peer() {
+    // Not even if the name has the address of the twin too.
+    for names in [vec![v4(1)], vec![v4(9), v4(1)]] {
+        let mut pair = at(&[v4(1)], &[v4(2)]);
+        pair.assert_carries(b"before");
+        let mut twin = Node::start(pair.now, &named(A, B));
+        twin.move_to(&[v4(9)]);
+        (twin.names, pair.b.names) = (Some(vec![v4(2)]), Some(names));
+        for _ in 0..40 {
+            twin.endpoint.send(pair.now, B, super::HEARTBEAT);
+            twin.turn(pair.now, &mut pair.b, false);
+            pair.pass(T / 2);
+            assert!(hears(&pair.a, T * 3, pair.now));
+        }
+        assert!(pair.b.sent.iter().all(|(to, _)| *to == v4(1)));
+        assert_eq!((pair.b.packets.len(), pair.b.lookups.len()), (1, 2));
+        assert_eq!(pair.a.events, []);
+    }
+}

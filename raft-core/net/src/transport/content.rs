@@ -1,0 +1,116 @@
+//! The kinds of frames, and their bytes.
+
+use bytes::Bytes;
+use raft_core::{Message, wire};
+use raft_replica::files::MAX_TERM;
+use raft_replica::member::Packet;
+
+use super::drop_reason::DropReason;
+use super::peer_report::{self as report, Talk};
+use super::pieces::Piece;
+use crate::address::PeerAddress;
+
+/// The longest datagram, in bytes. Every IPv6 path carries it in one piece.
+pub const MAX_DATAGRAM: usize = 1200;
+
+/// These bytes precede the frame of a call. A node that knows no calls takes them for another version of QUIC, which it
+/// counts without a warning.
+pub(super) const CALL_PREFIX: &[u8] = b"\xc0call";
+/// The content of a call begins with its kind and its version.
+const CALL: [u8; 2] = [0x82, 1];
+/// These bytes hide a fresh frame from an earlier release in the same way.
+pub(super) const MORE_PREFIX: &[u8] = b"\xc0more";
+const DATAGRAM: u8 = 0x83;
+const HELLO: u8 = 0x84;
+const PROBE: u8 = 0x85;
+
+/// The end of a frame.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Content {
+    Nothing,
+    Message(Message),
+    Talk(Talk),
+    /// The address of the sender.
+    Call(PeerAddress),
+    Datagram(Bytes),
+    Hello(Piece),
+    Probe(Probe),
+}
+
+/// A test of the path to a peer, or its answer of the same length.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Probe {
+    /// Whether its datagram has [`MAX_DATAGRAM`] bytes, as streams need.
+    pub is_long: bool,
+    /// Whether it answers a probe.
+    pub is_answer: bool,
+}
+
+impl Content {
+    /// The bytes before the frame.
+    pub(super) fn prefix(&self) -> &'static [u8] {
+        match self {
+            Content::Call(_) => CALL_PREFIX,
+            Content::Hello(_) | Content::Probe(_) => MORE_PREFIX,
+            Content::Nothing | Content::Message(_) | Content::Talk(_) | Content::Datagram(_) => &[],
+        }
+    }
+
+    pub(super) fn write(&self, to: &mut Vec<u8>) {
+        match self {
+            Content::Nothing => {}
+            Content::Probe(probe) => to.extend([PROBE, probe.is_answer.into()]),
+            Content::Message(message) => {
+                to.extend_from_slice(wire::encode(message, &mut [0; wire::MAX_LEN]))
+            }
+            Content::Talk(talk) => report::write(talk, to),
+            Content::Call(address) => {
+                to.extend(CALL);
+                to.extend(address.to_string().bytes());
+            }
+            Content::Datagram(bytes) => {
+                to.push(DATAGRAM);
+                to.extend_from_slice(bytes);
+            }
+            Content::Hello(piece) => {
+                to.push(HELLO);
+                piece.write(to);
+            }
+        }
+    }
+}
+
+pub(super) fn read_content(bytes: &[u8]) -> Result<Content, DropReason> {
+    match bytes {
+        [] => return Ok(Content::Nothing),
+        [DATAGRAM, rest @ ..] if rest.len() <= Packet::MAX_DATAGRAM => {
+            return Ok(Content::Datagram(Bytes::copy_from_slice(rest)));
+        }
+        [HELLO, rest @ ..] => {
+            return Piece::read(rest)
+                .map(Content::Hello)
+                .ok_or(DropReason::Malformed);
+        }
+        [PROBE, kind @ 0..=1, padding @ ..] => {
+            let (is_long, is_answer) = (!padding.is_empty(), *kind == 1);
+            return Ok(Content::Probe(Probe { is_long, is_answer }));
+        }
+        _ => {}
+    }
+    if let Some(address) = bytes.strip_prefix(&CALL) {
+        let address = str::from_utf8(address).ok().and_then(|it| it.parse().ok());
+        return address
+            .filter(PeerAddress::is_one_host)
+            .map(Content::Call)
+            .ok_or(DropReason::Malformed);
+    }
+    if let Some(talk) = report::read(bytes) {
+        return talk.map(Content::Talk);
+    }
+    let message = wire::decode(bytes).map_err(|_| DropReason::Malformed)?;
+    // The next campaign needs a higher term that other nodes and the disk still accept.
+    if message.term() >= MAX_TERM {
+        return Err(DropReason::ImplausibleTerm);
+    }
+    Ok(Content::Message(message))
+}
