@@ -15,6 +15,9 @@ pub const IMAGE_CHUNK: usize = 64 * 1024;
 /// The length of a chunk's header.
 const HEADER: usize = 8;
 
+/// Writes an image. It may run on another thread, while the state machine goes on.
+pub type WriteImage = Box<dyn FnOnce(&mut dyn Write) -> io::Result<()> + Send>;
+
 /// Writes chunks.
 pub(crate) struct ChunkWriter<'a> {
     to: &'a mut dyn Write,

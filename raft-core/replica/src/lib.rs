@@ -118,6 +118,7 @@ mod agreed;
 mod caller;
 mod encoding;
 mod error;
+mod fencing;
 pub mod files;
 mod image;
 #[cfg(feature = "kv")]
@@ -135,6 +136,7 @@ mod value;
 
 pub use caller::{Caller, MAX_COMMAND};
 pub use error::{ApplyError, CommandError, Refusal};
+pub use fencing::term_after_loss;
 pub use image::{IMAGE_CHUNK, check_image, checked_length};
 pub use outcome::{Outcome, SessionId, Ticket};
 pub use replica::Replica;

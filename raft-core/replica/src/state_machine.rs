@@ -1,10 +1,13 @@
 //! The trait that a user implements.
 
+use std::io::{self, Read};
 use std::time::Duration;
 
 use raft_core::{LogIndex, Term};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+
+use crate::image::WriteImage;
 
 /// A state that every member keeps, and the commands that change it. See the [crate's documentation](crate).
 pub trait StateMachine {
@@ -42,6 +45,25 @@ pub trait StateMachine {
     fn alarm(&self) -> Option<(Duration, Self::Command)> {
         None
     }
+
+    /// The members raise their term to this one. The store needs it for `raft restore`.
+    #[doc(hidden)]
+    fn least_term(&self) -> Term { Term(0) }
+
+    /// The store has serde's traits, so it cannot implement `Storage` by itself.
+    #[doc(hidden)]
+    fn images() -> Option<Images<Self>> where Self: Sized { None }
+}
+
+/// Handles the images of a state without holding it twice. Only this crate can name it.
+#[derive(Debug)]
+pub struct Images<S> {
+    pub(crate) take: fn(&S) -> WriteImage,
+    /// These two may read beyond the state's end.
+    pub(crate) read: fn(&mut dyn Read) -> io::Result<S>,
+    pub(crate) check: fn(&mut dyn Read) -> io::Result<()>,
+    /// The state while a snapshot is loaded.
+    pub(crate) empty: fn() -> S,
 }
 
 /// The place of a command in the log. It is the same on every member.

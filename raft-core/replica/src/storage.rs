@@ -1,15 +1,13 @@
 //! Where a state machine keeps its state.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::StateMachine;
+pub use crate::image::WriteImage;
 use crate::value::{self, ByteCounts};
-
-/// Writes an image. It may run on another thread, while the state machine goes on.
-pub type WriteImage = Box<dyn FnOnce(&mut dyn Write) -> io::Result<()> + Send>;
 
 /// A state machine that a [`Replica`](crate::Replica) can use.
 ///
@@ -80,7 +78,8 @@ where
     S: StateMachine + Clone + Serialize + DeserializeOwned + Send + 'static,
 {
     fn image(&self) -> io::Result<WriteImage> {
-        let state = self.clone();
+if let Some(images) = S::images() { return Ok((images.take)(self)); }
+let state = self.clone();
         Ok(Box::new(move |to| value::write(to, &state)))
     }
 

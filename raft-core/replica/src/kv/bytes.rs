@@ -8,20 +8,80 @@ use std::sync::Arc;
 use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Bytes of a client, such as a value. Cloning them copies nothing.
-#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Bytes(Arc<[u8]>);
+use super::map::Ranked;
+
+/// So many bytes fit into the room of a pointer to them.
+const INLINE: usize = 22;
+
+/// Bytes of a client, such as a value. A clone allocates nothing.
+#[derive(Clone)]
+pub struct Bytes(Held);
+
+#[derive(Clone)]
+enum Held {
+    /// With their length. Many keys, counters and tokens need no allocation, and cost no cache miss of their own.
+    Inline(u8, [u8; INLINE]),
+    Shared(Arc<[u8]>),
+}
 
 impl Bytes {
     /// This clone's part of the memory.
     pub(crate) fn share(&self) -> usize {
-        self.len() / Arc::strong_count(&self.0)
+        match &self.0 {
+            Held::Inline(..) => self.len(),
+            Held::Shared(bytes) => bytes.len() / Arc::strong_count(bytes),
+        }
+    }
+
+    /// Takes other bytes, in the same memory if it fits and no clone uses it. That leaves no hole in the heap.
+    pub(crate) fn overwrite(&mut self, new: Bytes) {
+        if let Held::Shared(old) = &mut self.0
+            && old.len() == new.len()
+            && let Some(old) = Arc::get_mut(old)
+        {
+            return old.copy_from_slice(&new);
+        }
+        *self = new;
+    }
+}
+
+impl Default for Bytes {
+    fn default() -> Self {
+        Bytes(Held::Inline(0, [0; INLINE]))
+    }
+}
+
+impl PartialEq for Bytes {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        **self == **other
+    }
+}
+
+impl Eq for Bytes {}
+
+impl Ord for Bytes {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        (**self).cmp(other)
+    }
+}
+
+impl PartialOrd for Bytes {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 
 impl From<&[u8]> for Bytes {
+    #[inline]
     fn from(bytes: &[u8]) -> Self {
-        Bytes(bytes.into())
+        if bytes.len() > INLINE {
+            return Bytes(Held::Shared(bytes.into()));
+        }
+        let mut inline = [0; INLINE];
+        inline[..bytes.len()].copy_from_slice(bytes);
+        Bytes(Held::Inline(bytes.len() as u8, inline))
     }
 }
 
@@ -33,15 +93,16 @@ impl From<&str> for Bytes {
 
 impl From<Vec<u8>> for Bytes {
     fn from(bytes: Vec<u8>) -> Self {
-        Bytes(bytes.into())
+bytes[..].into()
     }
 }
 
 impl Deref for Bytes {
     type Target = [u8];
 
-    fn deref(&self) -> &[u8] {
-        &self.0
+#[inline]
+fn deref(&self) -> &[u8] {
+match &self.0 { Held::Inline(length, bytes) => &bytes[..usize::from(*length)], Held::Shared(bytes) => bytes, }
     }
 }
 
@@ -79,8 +140,8 @@ impl<'de> Deserialize<'de> for Bytes {
 ///
 /// Keys are ordered by a hash. So a number is enough for a client to go on with `SCAN` after any key, and most comparisons of keys
 /// read no memory beyond the map's.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "Bytes", into = "Bytes")]
+#[derive(Clone, PartialEq, Eq, Deserialize)]
+#[serde(from = "Bytes")]
 pub struct Key {
     hash: u64,
     name: Bytes,
@@ -124,7 +185,27 @@ impl From<Key> for Bytes {
     }
 }
 
+impl Serialize for Key {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.name.serialize(serializer)
+    }
+}
+
+impl Ranked for Key {
+    fn least() -> Self { Key::first(0) }
+
+    fn rank(&self) -> u64 { self.hash }
+}
+
+/// A key with the time at which it is due.
+impl Ranked for (u64, Key) {
+    fn least() -> Self { (0, Key::least()) }
+
+    fn rank(&self) -> u64 { self.0 }
+}
+
 impl Ord for Key {
+#[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         let by_hash = self.hash.cmp(&other.hash);
         by_hash.then_with(|| self.name.cmp(&other.name))

@@ -2,13 +2,14 @@
 //!
 //! It is a B+ tree. A clone shares all nodes, and a change copies only the shared nodes on its way down.
 
+mod items;
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
 
-/// The largest number of entries in a node. Larger nodes are searched faster, and copied more slowly.
-const FULL: usize = 16;
+pub(crate) use items::Ranked;
+use items::{FULL, Items};
 
 /// A smaller node is merged with its neighbour, if both fit into one.
 const SPARSE: usize = FULL / 4;
@@ -21,12 +22,11 @@ pub(crate) struct Map<K, V> {
 
 #[derive(Clone, Debug)]
 enum Node<K, V> {
-    Leaf(Items<K, V>),
-    /// No key in a child is less than its own one here. The first child also takes lesser keys.
-    Branch(Items<K, Node<K, V>>),
+    Leaf(Arc<Items<K, V>>),
+    /// No key in a child is less than its own one here.
+    Branch(Arc<Items<K, Node<K, V>>>),
 }
 
-type Items<K, T> = Arc<Vec<(K, T)>>;
 
 impl<K, V> Default for Map<K, V> {
     fn default() -> Self {
@@ -37,7 +37,7 @@ impl<K, V> Default for Map<K, V> {
     }
 }
 
-impl<K: Ord + Clone, V: Clone> Map<K, V> {
+impl<K: Ranked, V: Clone> Map<K, V> {
     pub(crate) fn len(&self) -> usize {
         self.len
     }
@@ -46,9 +46,9 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
         let mut node = &self.root;
         loop {
             match node {
-                Node::Branch(children) => node = &children[child_of(children, key)].1,
+                Node::Branch(children) => node = &children[children.floor(key)].1,
                 Node::Leaf(entries) => {
-                    let at = entries.binary_search_by(|(it, _)| it.cmp(key)).ok()?;
+                    let at = entries.search(key).ok()?;
                     return Some(&entries[at].1);
                 }
             }
@@ -56,11 +56,15 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
     }
 
     pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
-        let (old, right) = self.root.insert(key, value);
+        self.insert_or(key, value, std::mem::replace)
+    }
+
+    /// Adds an entry, or calls `replace` with the old and the new value.
+    pub(crate) fn insert_or<R>(&mut self, key: K, value: V, replace: impl FnOnce(&mut V, V) -> R) -> Option<R> {
+        let (old, right) = self.root.insert(key, value, replace);
         if let Some(right) = right {
             let left = std::mem::replace(&mut self.root, Node::Leaf(Arc::default()));
-            // The first child's key is never read.
-            let children = vec![(right.0.clone(), left), right];
+            let children = Items::new(vec![(K::least(), left), right.with_key()]);
             self.root = Node::Branch(Arc::new(children));
         }
         self.len += usize::from(old.is_none());
@@ -72,7 +76,7 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
         self.get(key)?;
         let old = self.root.remove(key);
         while let Node::Branch(children) = &self.root
-            && let [(_, only)] = children.as_slice()
+            && let [(_, only)] = &children[..]
         {
             self.root = only.clone();
         }
@@ -91,6 +95,19 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
         count
     }
 
+    /// Visits the entries in their order, a leaf at a time, and lets go of each leaf at once. So the clone for an image keeps
+    /// only the old values that it has yet to write.
+    pub(crate) fn consume<E>(self, mut visit: impl FnMut(&[(K, V)]) -> Result<(), E>) -> Result<(), E> {
+        let mut rest = vec![self.root];
+        while let Some(node) = rest.pop() {
+            match node {
+                Node::Leaf(entries) => visit(&entries)?,
+                Node::Branch(children) => rest.extend(children.iter().rev().map(|(_, it)| it.clone())),
+            }
+        }
+        Ok(())
+    }
+
     pub(crate) fn iter(&self) -> Iter<'_, K, V> {
         let mut iter = Iter::default();
         iter.descend(&self.root, None);
@@ -105,43 +122,46 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
     }
 }
 
-impl<K: Ord + Clone, V: Clone> Node<K, V> {
-    /// Returns the old value, and the right half if the node was full.
-    fn insert(&mut self, key: K, value: V) -> (Option<V>, Option<(K, Self)>) {
+impl<K: Ranked, V: Clone> Node<K, V> {
+    /// Also returns the right half if the node was full.
+    fn insert<R>(&mut self, key: K, value: V, replace: impl FnOnce(&mut V, V) -> R) -> (Option<R>, Option<Self>) {
         match self {
-            Node::Leaf(entries) => {
-                let entries = Arc::make_mut(entries);
-                match entries.binary_search_by(|(it, _)| it.cmp(&key)) {
-                    Ok(at) => {
-                        let old = std::mem::replace(&mut entries[at].1, value);
-                        (Some(old), None)
-                    }
-                    Err(at) => {
-                        let right = insert_at(entries, at, (key, value));
-                        (None, right.map(|(key, right)| (key, Node::Leaf(right))))
-                    }
+            Node::Leaf(entries) => match (entries.search(&key), Arc::make_mut(entries)) {
+                (Ok(at), entries) => (Some(replace(entries.at_mut(at), value)), None),
+                (Err(at), entries) => {
+                    let right = entries.insert(at, (key, value));
+                    (None, right.map(Arc::new).map(Node::Leaf))
                 }
-            }
+            },
             Node::Branch(children) => {
-                let at = child_of(children, &key);
+                let at = children.floor(&key);
                 let children = Arc::make_mut(children);
-                let (old, right) = children[at].1.insert(key, value);
-                let right = right.and_then(|right| insert_at(children, at + 1, right));
-                (old, right.map(|(key, right)| (key, Node::Branch(right))))
+                let (old, right) = children.at_mut(at).insert(key, value, replace);
+                let right = right.and_then(|right| children.insert(at + 1, right.with_key()).map(Arc::new));
+                (old, right.map(Node::Branch))
             }
         }
+    }
+
+    /// A node that is not empty, as its parent holds it.
+    fn with_key(self) -> (K, Self) {
+        let key = match &self {
+            Node::Leaf(entries) => &entries[0].0,
+            Node::Branch(children) => &children[0].0,
+        };
+        (key.clone(), self)
     }
 
     fn remove(&mut self, key: &K) -> Option<V> {
         match self {
             Node::Leaf(entries) => {
-                let at = entries.binary_search_by(|(it, _)| it.cmp(key)).ok()?;
-                Some(Arc::make_mut(entries).remove(at).1)
+                let at = entries.search(key).ok()?;
+                Some(Arc::make_mut(entries).remove(at))
             }
             Node::Branch(children) => {
-                let at = child_of(children, key);
+                let at = children.floor(key);
                 let children = Arc::make_mut(children);
-                let old = children[at].1.remove(key);
+                let old = children.at_mut(at).remove(key);
                 if children[at].1.len() < SPARSE && children.len() > 1 {
                     merge(children, at.saturating_sub(1));
                 }
@@ -159,8 +179,8 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         let Some(children) = Arc::get_mut(children) else {
             return true;
         };
-        if children.last_mut().is_none_or(|(_, last)| last.free_leaf()) {
-            children.pop();
+        if let Some(last) = children.len().checked_sub(1) && children.at_mut(last).free_leaf() {
+children.remove(last);
         }
         children.is_empty()
     }
@@ -173,41 +193,17 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
     }
 }
 
-fn child_of<K: Ord, T>(children: &[(K, T)], key: &K) -> usize {
-    let greater = children.partition_point(|(it, _)| it <= key);
-    greater.saturating_sub(1)
-}
-
-/// Returns the right half if there are too many items.
-fn insert_at<K: Clone, T>(
-    items: &mut Vec<(K, T)>,
-    at: usize,
-    item: (K, T),
-) -> Option<(K, Items<K, T>)> {
-    if items.len() == items.capacity() {
-        // Otherwise a vector takes twice the memory that it had.
-        items.reserve_exact(FULL + 1 - items.len());
-    }
-    items.insert(at, item);
-    (items.len() > FULL).then(|| {
-        // Keys that arrive in their order leave full nodes behind.
-        let middle = if at == FULL { FULL } else { FULL / 2 };
-        let right = items.split_off(middle);
-        (right[0].0.clone(), Arc::new(right))
-    })
-}
-
 /// Moves the child behind `left` into `left`, if there is room.
-fn merge<K: Ord + Clone, V: Clone>(children: &mut Vec<(K, Node<K, V>)>, left: usize) {
+fn merge<K: Ranked, V: Clone>(children: &mut Items<K, Node<K, V>>, left: usize) {
     if children[left].1.len() + children[left + 1].1.len() > FULL {
         return;
     }
-    match (children.remove(left + 1).1, &mut children[left].1) {
+    match (children.remove(left + 1), children.at_mut(left)) {
         (Node::Leaf(right), Node::Leaf(left)) => {
-            Arc::make_mut(left).extend(Arc::unwrap_or_clone(right));
+            Arc::make_mut(left).append(Arc::unwrap_or_clone(right));
         }
         (Node::Branch(right), Node::Branch(left)) => {
-            Arc::make_mut(left).extend(Arc::unwrap_or_clone(right));
+            Arc::make_mut(left).append(Arc::unwrap_or_clone(right));
         }
         _ => unreachable!("all leaves have the same depth"),
     }
@@ -229,17 +225,17 @@ impl<K, V> Default for Iter<'_, K, V> {
     }
 }
 
-impl<'a, K: Ord, V> Iter<'a, K, V> {
+impl<'a, K: Ranked, V> Iter<'a, K, V> {
     fn descend(&mut self, mut node: &'a Node<K, V>, from: Option<&K>) {
         loop {
             match node {
                 Node::Branch(children) => {
-                    let at = from.map_or(0, |key| child_of(children, key));
+                    let at = from.map_or(0, |key| children.floor(key));
                     node = &children[at].1;
                     self.branches.push(children[at + 1..].iter());
                 }
                 Node::Leaf(entries) => {
-                    let less = |key| entries.partition_point(|(it, _)| it < key);
+                    let less = |key| entries.search(key).unwrap_or_else(|at| at);
                     self.entries = entries[from.map_or(0, less)..].iter();
                     return;
                 }
@@ -248,7 +244,7 @@ impl<'a, K: Ord, V> Iter<'a, K, V> {
     }
 }
 
-impl<'a, K: Ord, V> Iterator for Iter<'a, K, V> {
+impl<'a, K: Ranked, V> Iterator for Iter<'a, K, V> {
     type Item = &'a (K, V);
 
     fn next(&mut self) -> Option<Self::Item> {

@@ -1,7 +1,6 @@
 //! Answers, and how they look on the wire in both versions of the protocol.
 
 use std::borrow::Cow;
-use std::io::Write;
 
 use serde::{Deserialize, Serialize};
 
@@ -45,6 +44,9 @@ pub enum Reply {
     #[serde(rename = "E")]
     Error(Cow<'static, str>),
 }
+
+/// An error instead of an answer. The command did nothing.
+pub(crate) type Refused = Reply;
 
 impl Reply {
     pub(crate) const OK: Reply = Reply::Status(Cow::Borrowed("OK"));
@@ -118,10 +120,17 @@ impl Reply {
     }
 }
 
+/// `write!` takes several times as long.
 fn write_number(output: &mut Vec<u8>, kind: u8, number: i64) {
-    output.push(kind);
-    // Writing to memory cannot fail.
-    let _ = write!(output, "{number}\r\n");
+output.push(kind);
+if number < 0 { output.push(b'-'); }
+let (begin, mut rest) = (output.len(), number.unsigned_abs());
+while rest > 0 || output.len() == begin {
+output.push(b'0' + (rest % 10) as u8);
+rest /= 10;
+}
+output[begin..].reverse();
+output.extend_from_slice(b"\r\n");
 }
 
 fn write_bytes(output: &mut Vec<u8>, kind: u8, prefix: &str, bytes: &[u8]) {

@@ -15,6 +15,9 @@ const LONGEST: i64 = 512 * 1024 * 1024;
 /// The name of no command is longer.
 const NAME: usize = 16;
 
+/// The memory that a parser keeps for the next request, in bytes.
+const REUSED: usize = 768;
+
 /// The arguments of a request. The first one is the command.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Arguments {
@@ -29,7 +32,8 @@ impl Arguments {
     }
 
     /// The argument at this place, or nothing.
-    pub(crate) fn at(&self, place: usize) -> &[u8] {
+#[inline]
+pub(crate) fn at(&self, place: usize) -> &[u8] {
         let end_of = |place| self.ends.get(place).map(|end| *end as usize);
         let begin = place.checked_sub(1).and_then(end_of).unwrap_or(0);
         end_of(place).map_or(&[], |end| &self.bytes[begin..end])
@@ -109,6 +113,15 @@ impl Parser {
     pub(crate) fn memory(&self) -> usize {
         self.line.capacity() + self.arguments.bytes.capacity() + 4 * self.arguments.ends.capacity()
     }
+
+/// Takes back the arguments of the latest request, so that the next one allocates nothing.
+pub(crate) fn reuse(&mut self, mut arguments: Arguments) {
+if arguments.bytes.capacity() + 4 * arguments.ends.capacity() <= REUSED {
+arguments.bytes.clear();
+arguments.ends.clear();
+self.arguments = arguments;
+}
+}
 
     /// Takes bytes from `input` until a request is complete. None if `input` ends before.
     pub(crate) fn next(
@@ -239,15 +252,18 @@ impl Parser {
 }
 
 /// Reads a number as Redis does: without a plus, spaces or leading zeros.
+#[inline]
 pub(crate) fn integer(text: &[u8]) -> Option<i64> {
-    // No number is longer, and a value may have a megabyte.
-    if text.len() > 20 {
-        return None;
-    }
-    let digits = text.strip_prefix(b"-").unwrap_or(text);
-    let is_plain = digits.first() != Some(&b'0') || text == b"0";
-    let number = std::str::from_utf8(text).ok()?.parse().ok()?;
-    (is_plain && digits.first().is_some_and(u8::is_ascii_digit)).then_some(number)
+let (sign, digits) = match text {
+b"0" => return Some(0),
+[b'1'..=b'9', ..] => (1, text),
+[b'-', b'1'..=b'9', ..] => (-1, &text[1..]),
+_ => return None,
+};
+digits.iter().try_fold(0_i64, |number, digit| {
+let digit = i64::from(char::from(*digit).to_digit(10)?);
+number.checked_mul(10)?.checked_add(sign * digit)
+})
 }
 
 /// Splits a line into words, some of them in quotes. None if the quotes do not match.

@@ -96,6 +96,9 @@ impl Shared {
         *lock(&self.load) = load;
     }
 
+/// Whether the service has told that some member knows only version 1.
+pub(crate) fn is_old(&self) -> bool { lock(&self.load).version == 1 }
+
     /// The scripts that were refused since the last call, for the log. Of a flood, only the first few.
     pub fn take_refused_scripts(&self) -> Vec<RefusedScript> {
         std::mem::take(&mut self.scripts().unreported)
@@ -141,7 +144,8 @@ impl Shared {
             ("Server", "uptime_in_seconds", uptime),
             ("Server", "uptime_in_days", uptime / 86_400),
             ("Server", "store_version", load.version.into()),
-            ("Clients", "connected_clients", counters.connected.get()),
+("Server", "fencing_term", store.fencing_term()),
+("Clients", "connected_clients", counters.connected.get()),
             ("Clients", "blocked_clients", counters.blocked.get()),
             ("Clients", "pubsub_clients", counters.subscribed.get()),
             ("Clients", "maxclients", load.most_connections as u64),
@@ -162,7 +166,7 @@ impl Shared {
             ("Stats", "total_error_replies", counters.errors.get()),
             ("Stats", "rejected_connections", load.rejected),
             ("Stats", "evicted_clients", load.evicted),
-            ("Stats", "expired_keys", store.changes.expired),
+            ("Stats", "expired_keys", store.changes().expired),
             // A full store refuses writes instead.
             ("Stats", "evicted_keys", 0),
             ("Stats", "keyspace_hits", counters.hits.get()),

@@ -6,7 +6,6 @@ use std::time::Duration;
 use crate::kv::bytes::Bytes;
 use crate::kv::reply::Reply;
 
-use super::{Connection, Now};
 
 /// When so many bytes wait to be sent, the next commands wait, too.
 const UNSENT: usize = 64 * 1024;
@@ -26,13 +25,13 @@ const STALLED: Duration = Duration::from_millis(50);
 /// After this time it is certain enough to end a connection whose input has no room.
 const STUCK: Duration = Duration::from_secs(5);
 
-/// The next step of a driver for a client that takes no output, and has sent more: see [`Connection::stall`].
+/// The next step of a driver for a client that takes no output, and has sent more: see [`Connection::stall`](super::Connection::stall).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Stall {
     /// Ask again in a few milliseconds.
     Wait,
-    /// [Receive](Connection::receive) more, beyond the limit `pipeline`.
+    /// [Receive](super::Connection::receive) more, beyond the limit `pipeline`.
     Receive,
     /// Close the socket: each side would wait for the other for ever.
     Close,
@@ -45,7 +44,7 @@ pub(super) struct Input {
 }
 
 impl Input {
-    fn push(&mut self, mut bytes: &[u8]) {
+pub(super) fn push(&mut self, mut bytes: &[u8]) {
         self.len += bytes.len();
         if let Some(last) = self.chunks.back_mut() {
             let (fitting, rest) = bytes.split_at(bytes.len().min(CHUNK - last.len()));
@@ -141,52 +140,27 @@ impl Output {
             }
         }
     }
+
+pub(super) fn unsent(&self) -> &[u8] { &self.bytes[self.sent..] }
+
+pub(super) fn sent(&mut self, count: usize) {
+        self.stalled_since.take_if(|_| count > 0);
+        self.sent = self.bytes.len().min(self.sent + count);
+        if self.sent >= self.bytes.len() / 2 {
+            self.bytes.drain(..self.sent);
+            self.sent = 0;
+            self.refill();
+            self.bytes.shrink_to(IDLE);
+        }
+    }
+
+/// The socket takes nothing at this time. `room` is the memory that further input may take.
+pub(super) fn stall(&mut self, time: Duration, room: usize) -> Stall {
+let waited = time.saturating_sub(*self.stalled_since.get_or_insert(time));
+match room >= CHUNK {
+true if waited >= STALLED => Stall::Receive,
+false if waited >= STUCK => Stall::Close,
+_ => Stall::Wait,
 }
-
-impl Connection {
-    /// Whether there is room for more bytes. If not, leave them in the socket: a greedy client then waits, and costs no memory.
-    /// [`stall`](Connection::stall) has the exception.
-    pub fn wants_input(&self) -> bool {
-        self.input.len < self.settings.limits.pipeline && !self.is_closing
-    }
-
-    /// Many libraries send a whole pipeline before they read an answer. So ask this when the socket takes no output and has input.
-    /// `used` is the [memory](Connection::memory) of all clients.
-    pub fn stall(&mut self, used: usize, now: &Now) -> Stall {
-        let time = self.shared.time(now);
-        let waited = time.saturating_sub(*self.output.stalled_since.get_or_insert(time));
-        let has_room = used + CHUNK <= self.settings.limits.clients && self.client.is_trusted;
-        match has_room {
-            true if waited >= STALLED => Stall::Receive,
-            false if waited >= STUCK => Stall::Close,
-            _ => Stall::Wait,
-        }
-    }
-
-    /// Takes bytes from the client.
-    pub fn receive(&mut self, bytes: &[u8]) {
-        self.shared.counters.received.add(bytes.len());
-        if !self.is_closing && !bytes.is_empty() {
-            self.input.push(bytes);
-        }
-    }
-
-    /// The next bytes for the client. More may follow when they are sent.
-    pub fn output(&self) -> &[u8] {
-        &self.output.bytes[self.output.sent..]
-    }
-
-    /// The socket has taken the first `count` bytes of the output.
-    pub fn sent(&mut self, count: usize) {
-        self.shared.counters.sent.add(count);
-        let output = &mut self.output;
-        output.stalled_since.take_if(|_| count > 0);
-        output.sent = output.bytes.len().min(output.sent + count);
-        if output.sent >= output.bytes.len() / 2 {
-            output.bytes.drain(..output.sent);
-            output.sent = 0;
-            output.refill();
-            output.bytes.shrink_to(IDLE);
-        }
-    }
+}
 }

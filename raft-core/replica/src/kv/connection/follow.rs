@@ -104,7 +104,7 @@ impl Follow {
         share: usize,
         version: u8,
     ) -> Poll<Reply> {
-        let last = store.changes.last();
+        let last = store.changes().last();
         let new = || {
             Box::new(Pass {
                 last,
@@ -133,19 +133,19 @@ impl Follow {
         let (mut steps, mut is_full) = (0, false);
         while !is_full && let Some((name, known)) = self.streams.get_mut(pass.stream) {
             let (seen, prefix) = (known.get_or_insert(pass.last), &name[CHANGES.len()..]);
-            let changes = store.changes.after(*seen).ok_or_else(|| {
-                let last = store.changes.last();
+            let changes = store.changes().after(*seen).ok_or_else(|| {
+                let last = store.changes().last();
                 let text = format!("ERR the changes after {seen} are unknown: read all keys, then go on from {last}");
                 Reply::Error(text.into())
             })?;
             steps += VISIT;
-            for (place, change) in changes.take_while(|(place, _)| *place <= pass.last) {
+            for change in changes.take_while(|it| it.place <= pass.last) {
                 if steps > SLICE {
                     return Ok(false);
                 }
                 steps += 4 + prefix.len().min(change.key.len()) as u64 / 64;
-                *seen = *place;
-                let is_wanted = match &change.event {
+                *seen = change.place;
+                let is_wanted = match change.event() {
                     Event::Message(_) => false,
                     Event::Flushed => true,
                     _ => change.key.starts_with(prefix),
@@ -165,7 +165,7 @@ impl Follow {
                 is_full = self.block.is_some() && pass.size > 0 && size > share;
                 if !is_full {
                     pass.size = size;
-                    pass.changes.push((*place, change.clone()));
+                    pass.changes.push((change.place, change.to_change()));
                 }
                 if is_full || pass.changes.len() == self.count {
                     break;

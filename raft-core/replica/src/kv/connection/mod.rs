@@ -1,43 +1,34 @@
 //! The connection of a client, without its socket.
 
 mod buffers;
+mod client;
 mod follow;
 mod own;
 mod reads;
 mod requests;
 mod scan;
 mod sentinel;
+mod steps;
 mod subscriptions;
 mod transaction;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
 
 use crate::{CommandError, Refusal};
 
-use super::bytes::{Bytes, Key};
-use super::command::{Command, Read, Write};
-use super::limits::Limits;
+use super::budget::SLICE;
+use super::command::Command;
 use super::now::Now;
 use super::reply::Reply;
-use super::request::{Arguments, Parser};
-use super::scripts::translate;
 use super::shared::Shared;
+use super::store::Store;
 pub use buffers::Stall;
-use buffers::{Input, Output};
-use follow::Follow;
-use scan::{Copy, Scan, Search};
-use subscriptions::Subscriptions;
-use transaction::{Queue, Watched};
-
-/// What all connections of a member share.
-#[derive(Clone, Debug, Default)]
-pub struct Settings {
-    /// The limits for each client.
-    pub limits: Limits,
-    /// The password of the user `default`. Without one everybody may do everything.
-    pub password: Option<String>,
-}
+use client::Client;
+pub use client::Settings;
+use requests::Requests;
+use steps::{Steps, Work, refusal};
 
 /// What the driver does next for a connection.
 #[derive(Clone, Debug, PartialEq)]
@@ -61,103 +52,15 @@ pub enum Next {
 /// [output](Connection::output). Nothing here waits, so one thread can serve many connections.
 #[derive(Debug)]
 pub struct Connection {
-    id: u64,
-    settings: Arc<Settings>,
+requests: Requests,
+client: Client,
+steps: Steps,
+task: Task,
     shared: Arc<Shared>,
     /// Whether the counters have it as blocked, and as a subscriber.
     counted: (bool, bool),
-    input: Input,
-    parser: Parser,
-    /// A command that changes the connection. It waits until all earlier ones have their answers.
-    held: Option<Arguments>,
-    steps: VecDeque<Step>,
-    /// The memory of the steps.
-    size: usize,
-    task: Task,
-    output: Output,
-    is_closing: bool,
     /// Entries were applied since a client that follows changes was told.
     has_changes: bool,
-    client: Client,
-}
-
-/// What a client has said so far.
-#[derive(Debug)]
-struct Client {
-    is_trusted: bool,
-    /// The version of the protocol, 2 or 3.
-    version: u8,
-    name: Bytes,
-    watched: Watched,
-    /// False after a refused `SELECT`.
-    has_database: bool,
-    /// The commands since `MULTI`.
-    queue: Option<Queue>,
-    subscriptions: Subscriptions,
-    copy: Option<Copy>,
-}
-
-impl Client {
-    fn new(settings: &Settings) -> Self {
-        Client {
-            is_trusted: settings.password.is_none(),
-            version: 2,
-            name: Bytes::default(),
-            watched: Watched::default(),
-            has_database: true,
-            queue: None,
-            subscriptions: Subscriptions::default(),
-            copy: None,
-        }
-    }
-}
-
-/// A command whose answer is not in the output yet.
-#[derive(Debug)]
-struct Step {
-    work: Work,
-    /// Answers of the connection within a transaction, and their places.
-    own: Vec<(usize, Reply)>,
-    size: usize,
-}
-
-#[derive(Debug)]
-enum Work {
-    Done(Reply),
-    Read(Read),
-    Write(Write),
-    Watch(Vec<Key>),
-    Subscribe {
-        names: Vec<Bytes>,
-        are_patterns: bool,
-    },
-    Follow(Follow),
-    Scan(Scan),
-    Search(Box<Search>),
-}
-
-impl Step {
-    fn is_write(&self) -> bool {
-        matches!(self.work, Work::Write(_))
-    }
-
-    fn complete(self, mut answer: Reply) -> Reply {
-        if let Work::Write(write) = &self.work {
-            translate(write, &mut answer);
-        }
-        match answer {
-            Reply::Array(answers) if !self.own.is_empty() => {
-                let (mut all, mut answers) = (Vec::new(), answers.into_iter());
-                for (place, own) in self.own {
-                    all.extend(answers.by_ref().take(place - all.len()));
-                    all.push(own);
-                }
-                all.extend(answers);
-                Reply::Array(all)
-            }
-            answer => answer,
-        }
-    }
 }
 
 /// What the driver is doing.
@@ -180,56 +83,57 @@ impl Connection {
         shared.counters.connections.add(1);
         shared.counters.connected.add(1);
         Connection {
-            id,
-            client: Client::new(&settings),
-            settings,
-            shared,
-            counted: (false, false),
-            input: Input::default(),
-            parser: Parser::default(),
-            held: None,
-            steps: VecDeque::new(),
-            size: 0,
-            task: Task::Nothing,
-            output: Output::default(),
-            is_closing: false,
-            has_changes: false,
-        }
-    }
+requests: Requests::default(), client: Client::new(id, settings), steps: Steps::new(Arc::clone(&shared)), task: Task::Nothing, shared, counted: (false, false), has_changes: false }
+}
 
     /// The memory that the client takes now, in bytes.
     pub fn memory(&self) -> usize {
-        let client = &self.client;
-        let found = match self.first() {
-            Some(Work::Search(search)) => search.memory(),
-            Some(Work::Follow(follow)) => follow.memory(),
-            _ => 0,
-        };
-        found
-            + client.name.len()
-            + self.input.memory()
-            + self.output.memory()
-            + self.parser.memory()
-            + self.held.as_ref().map_or(0, Arguments::size)
-            + self.size
-            + client.queue.as_ref().map_or(0, |queue| queue.size)
-            + client.watched.memory()
-            + client.subscriptions.memory
-    }
+self.requests.memory() + self.client.memory() + self.steps.memory()
+}
 
     /// Drops what the client has left behind. Call it every few seconds.
     pub fn clean(&mut self, now: &Now) {
         self.client
             .copy
             .take_if(|copy| !copy.is_needed(self.shared.time(now)));
-        if self.steps.is_empty() {
-            self.steps.shrink_to(4);
-        }
+        self.steps.clean();
         // No driver can tidy a state that it does not share.
         if Arc::strong_count(&self.shared) == 1 {
             self.shared.tidy();
         }
     }
+
+    /// Whether there is room for more bytes. If not, leave them in the socket: a greedy client then waits, and costs no memory.
+    /// [`stall`](Connection::stall) has the exception.
+    pub fn wants_input(&self) -> bool {
+        self.requests.input.len < self.client.limits().pipeline && !self.client.is_closing
+    }
+
+    /// Many libraries send a whole pipeline before they read an answer. So ask this when the socket takes no output and has input.
+    /// `used` is the [memory](Connection::memory) of all clients.
+    pub fn stall(&mut self, used: usize, now: &Now) -> Stall {
+let room = match self.client.is_trusted { true => self.client.limits().clients.saturating_sub(used), false => 0, };
+self.steps.output.stall(self.shared.time(now), room)
+}
+
+    /// Takes bytes from the client.
+    pub fn receive(&mut self, bytes: &[u8]) {
+        self.shared.counters.received.add(bytes.len());
+        if !self.client.is_closing && !bytes.is_empty() {
+            self.requests.input.push(bytes);
+        }
+    }
+
+    /// The next bytes for the client. More may follow when they are sent.
+    pub fn output(&self) -> &[u8] {
+self.steps.output.unsent()
+}
+
+    /// The socket has taken the first `count` bytes of the output.
+    pub fn sent(&mut self, count: usize) {
+self.shared.counters.sent.add(count);
+self.steps.output.sent(count);
+}
 
     /// What to do for this connection. Repeat it until it returns [`Next::Wait`], after each call of another method.
     ///
@@ -238,15 +142,15 @@ impl Connection {
         if self.task != Task::Nothing {
             return Next::Wait;
         }
-        self.take_requests(now);
+        self.requests.take(&mut self.client, &mut self.steps, &self.shared, now);
         self.count((
             self.waits_until().is_some(),
             self.client.subscriptions.len() > 0,
         ));
-        if self.output.is_full() || (self.has_changes && !self.output.takes_messages()) {
+        if self.steps.output.is_full() || (self.has_changes && !self.steps.output.takes_messages()) {
             return Next::Wait;
         }
-        if self.has_changes || self.has_paused() || (self.input.len > 0 && self.may_take()) {
+        if self.has_changes || self.steps.has_paused() || (self.requests.input.len > 0 && self.requests.may_take(&self.client, &self.steps)) {
             return Next::Peek;
         }
         if let Some(until) = self.waits_until() {
@@ -256,105 +160,118 @@ impl Connection {
                 Next::Peek
             };
         }
-        match self.steps.front() {
-            Some(step) if step.is_write() => Next::Propose(self.propose()),
+        match self.steps.first() {
+            Some(Work::Write(_)) => { let (command, count) = self.steps.command(self.client.limits()); self.task = Task::Propose(count); Next::Propose(command) }
             Some(_) => {
                 self.task = Task::Read;
                 Next::Read
             }
-            None if self.is_closing && self.output().is_empty() => Next::Close,
+            None if self.client.is_closing && self.output().is_empty() => Next::Close,
             None => Next::Wait,
-        }
-    }
-
-    /// The commands up to the last write share a log entry. A read between two writes is among them, because its answer depends on its
-    /// place. No other read enters the log.
-    fn propose(&mut self) -> Command {
-        let last = self.steps.iter().rposition(Step::is_write);
-        let count = last.map_or(0, |last| last + 1);
-        self.task = Task::Propose(count);
-        let steps = self.steps.iter().take(count);
-        let size = steps.clone().map(|step| step.size).sum();
-        Command {
-            size,
-            memory: self.settings.limits.memory,
-            value: self.settings.limits.value as u64,
-            writes: steps
-                .filter_map(|step| match &step.work {
-                    Work::Write(write) => Some(write.clone()),
-                    Work::Read(read) => Some(Write::Read(read.clone())),
-                    _ => None,
-                })
-                .collect(),
         }
     }
 
     /// Takes the answer to the command of [`Next::Propose`].
     pub fn answer(&mut self, answer: Result<Vec<Reply>, CommandError>) {
-        let Task::Propose(count) = self.task else {
+if let Task::Propose(count) = self.task { self.task = Task::Nothing; self.steps.answer(count, answer); }
+}
+
+    /// Reads the state for [`Next::Read`].
+    pub fn read(&mut self, store: &Store, now: &Now) {
+        if self.task != Task::Read {
             return;
-        };
+        }
         self.task = Task::Nothing;
-        if matches!(answer, Err(CommandError::Refused(Refusal::Full))) && self.refuse_growth(count)
+        let mut steps = 0;
+        // If the client does not take the answers, the rest is read later.
+        while !self.steps.output.is_full() && steps < SLICE && self.read_first(store, now, &mut steps) {}
+    }
+
+    /// Returns whether the first command has got its answer.
+    fn read_first(&mut self, store: &Store, now: &Now, steps: &mut u64) -> bool {
+let Some(work) = self.steps.first_mut() else { return false; };
+let Poll::Ready(answer) = reads::read(work, &mut self.client, store, &self.shared, now, steps) else { return false; };
+self.steps.finish_first(answer);
+true
+}
+
+    /// Tells the client that [`Next::Read`] failed, because there was no leader in time.
+    pub fn refuse(&mut self, error: &CommandError) {
+        if self.task == Task::Read {
+            self.task = Task::Nothing;
+            while !matches!(self.steps.first(), None | Some(Work::Write(_))) {
+                self.fail_first(refusal(error));
+            }
+        }
+    }
+
+fn fail_first(&mut self, error: Reply) {
+self.client.watched.is_broken |= matches!(self.steps.first(), Some(Work::Watch(_)));
+self.steps.fail_first(error);
+}
+
+    /// Whether the client waits for changes. Then tell it of [changes](Connection::changed).
+    pub fn follows(&self) -> bool {
+        self.client.subscriptions.len() > 0 || self.waits_until().is_some()
+    }
+
+    /// The time at which the client stops waiting for a change. Ask for what is [next](Connection::next) then.
+    ///
+    /// It is the [uptime](crate::kv::Shared::set_uptime) if the driver tells one, and otherwise the cluster's time.
+    pub fn waits_until(&self) -> Option<Duration> {
+self.steps.waits_until()
+}
+
+    /// This member has applied entries.
+    pub fn changed(&mut self) {
+        self.has_changes = self.follows();
+    }
+
+    /// Looks at the state for [`Next::Peek`].
+    pub fn peek(&mut self, store: &Store, now: &Now) {
+        let client = &mut self.client;
+        match client
+            .subscriptions
+            .send(store, &mut self.steps.output, client.version)
         {
-            return;
+            Ok(is_done) => self.has_changes = !is_done,
+            Err(error) => return self.end(error),
         }
-        let mut answers = answer.map(Vec::into_iter);
-        for _ in 0..count {
-            match (self.first(), &mut answers) {
-                (_, Err(error)) => self.fail_first(refusal(error)),
-                (Some(Work::Done(reply)), _) => self.finish_first(reply.clone()),
-                (_, Ok(answers)) => match answers.next() {
-                    Some(answer) => self.finish_first(answer),
-                    // The entry was too costly to run this one. It is proposed again.
-                    None => return,
-                },
-            }
+        if self.steps.has_paused() || self.waits_until().is_some() {
+            self.read_first(store, now, &mut 0);
         }
     }
 
-    /// Refuses the first steps as far as they need room, so that the deletions and reads among them still run. Returns whether any did.
-    fn refuse_growth(&mut self, count: usize) -> bool {
-        let mut has_refused = false;
-        for step in self.steps.iter_mut().take(count) {
-            if matches!(&step.work, Work::Write(write) if !write.shrinks()) {
-                step.work = Work::Done(refusal(&CommandError::Refused(Refusal::Full)));
-                has_refused = true;
-            }
-        }
-        while has_refused && let Some(Work::Done(reply)) = self.first() {
-            self.finish_first(reply.clone());
-        }
-        has_refused
+    /// Whether the client waits for changes or is about to, and so would take a member without [contact](crate::kv::Contact) for a quiet one.
+    pub fn needs_contact(&self) -> bool {
+        self.follows() || matches!(self.steps.first(), Some(Work::Follow(_) | Work::Subscribe { .. }))
     }
 
-    fn finish_first(&mut self, answer: Reply) {
-        let Some(step) = self.steps.pop_front() else {
-            return;
-        };
-        let values = match (&step.work, &answer) {
-            (Work::Read(Read::Get(_)), Reply::Nil | Reply::Bytes(_)) => {
-                std::slice::from_ref(&answer)
-            }
-            (Work::Read(Read::GetMany(_)), Reply::Array(values)) => values,
-            _ => &[],
-        };
-        let counters = &self.shared.counters;
-        for value in values {
-            match value {
-                Reply::Nil => counters.misses.add(1),
-                _ => counters.hits.add(1),
-            }
+    /// This member no longer learns of changes. A waiting `XREAD` gets an error. A subscriber gets one, too, and its connection ends.
+    ///
+    /// Returns whether the client is affected. Then drop the read or the proposal that it waits for.
+    pub fn cut_off(&mut self, reason: Refusal) -> bool {
+        if !self.needs_contact() {
+            return false;
         }
-        self.size -= step.size;
-        self.write(&step.complete(answer));
+        let text = format!("TRYAGAIN this member learns of no changes, use another one: {reason}");
+        self.answer(Err(CommandError::Unknown(None)));
+        self.task = Task::Nothing;
+        match self.client.subscriptions.len() {
+            0 => self.fail_first(Reply::Error(text.into())),
+            _ => self.end(Reply::Error(text.into())),
+        }
+        true
     }
 
-    fn write(&mut self, reply: &Reply) {
-        if matches!(reply, Reply::Error(_)) {
-            self.shared.counters.errors.add(1);
+    /// Ends the connection of a subscriber. Many libraries ignore an error, and all notice this.
+    fn end(&mut self, error: Reply) {
+        while self.steps.first().is_some() {
+            self.fail_first(error.clone());
         }
-        self.output.write(reply, self.client.version);
+        self.steps.write(&error);
+        self.client.subscriptions = Default::default();
+        (self.client.is_closing, self.has_changes) = (true, false);
     }
 
     fn count(&mut self, new: (bool, bool)) {
@@ -362,6 +279,7 @@ impl Connection {
         self.shared.counters.blocked.change(old.0, new.0);
         self.shared.counters.subscribed.change(old.1, new.1);
     }
+
 }
 
 impl Drop for Connection {
@@ -371,10 +289,3 @@ impl Drop for Connection {
     }
 }
 
-fn refusal(error: &CommandError) -> Reply {
-    let code = match error {
-        CommandError::Refused(Refusal::TooLarge { .. }) | CommandError::Unknown(_) => "ERR",
-        CommandError::Refused(_) => "TRYAGAIN",
-    };
-    Reply::Error(format!("{code} {error}").into())
-}

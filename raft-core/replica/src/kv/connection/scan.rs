@@ -29,7 +29,7 @@ pub(super) struct Copy {
 impl Copy {
     fn new(store: &Store, shared: &Arc<Shared>) -> Self {
         Copy {
-            keys: store.keys.clone(),
+            keys: store.keys().clone(),
             shared: Arc::clone(shared),
             used: Duration::ZERO,
         }

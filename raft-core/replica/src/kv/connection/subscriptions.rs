@@ -8,7 +8,7 @@ use crate::kv::bytes::Bytes;
 use crate::kv::call::Call;
 use crate::kv::limits::{ANSWER, above};
 use crate::kv::reply::Reply;
-use crate::kv::store::{Change, Event, Place, Store, matches};
+use crate::kv::store::{Change, Event, Kept, Place, Store, matches};
 
 use super::buffers::Output;
 
@@ -50,7 +50,7 @@ impl Subscriptions {
         }
         if self.len() == 0 {
             *self = Subscriptions::default();
-            self.seen = store.changes.last();
+            self.seen = store.changes().last();
         }
         let kind = Reply::text(if are_patterns {
             "psubscribe"
@@ -112,11 +112,11 @@ impl Subscriptions {
         if self.len() == 0 {
             return Ok(true);
         }
-        let changes = store.changes.after(self.seen).ok_or(Reply::error(
+        let changes = store.changes().after(self.seen).ok_or(Reply::error(
             "ERR this subscriber lags too far and has missed messages: connect again",
         ))?;
         let mut budget = Budget::default();
-        for (place, change) in changes {
+        for change in changes {
             while let Some((channel, message)) = self.next_message(change) {
                 if budget.steps > SLICE || !output.takes_messages() {
                     return Ok(false);
@@ -137,7 +137,7 @@ impl Subscriptions {
                 }
                 self.done += 1;
             }
-            (self.seen, self.done) = (*place, 0);
+            (self.seen, self.done) = (change.place, 0);
             budget.steps += 1;
             if budget.steps > SLICE {
                 return Ok(false);
@@ -147,13 +147,14 @@ impl Subscriptions {
     }
 
     /// The channel and the text of the next message about a change.
-    fn next_message(&self, Change { event, key }: &Change) -> Option<(Bytes, Bytes)> {
+    fn next_message(&self, change: Kept) -> Option<(Bytes, Bytes)> {
+if !self.wants_events && !matches!(change.event(), Event::Message(_)) { return None; }
+let Change { event, key } = &change.to_change();
         let channel = |kind: &[u8], name: &[u8]| [kind, name].concat().into();
         match (event, self.done) {
             (Event::Message(message), 0) => Some((key.clone(), message.clone())),
             // Redis has no event for a flush.
             (Event::Message(_) | Event::Flushed, _) => None,
-            _ if !self.wants_events => None,
             (_, 0) => Some((channel(b"__keyspace@0__:", key), event.name().into())),
             (_, 1) => Some((
                 channel(b"__keyevent@0__:", event.name().as_bytes()),

@@ -12,7 +12,7 @@ use crate::kv::request::Arguments;
 use crate::kv::store::Store;
 use crate::kv::table::Spec;
 
-use super::{Connection, Work};
+use super::steps::{Step, Work};
 
 /// The bytes of a watched key in a log entry, beside its name.
 const WATCHED: usize = 16;
@@ -48,7 +48,7 @@ impl Watched {
         for key in keys {
             self.keys.entry(key).or_insert_with_key(|key| {
                 self.size += WATCHED + key.name().len();
-                store.keys.version(key)
+                store.keys().version(key)
             });
             if self.size > most {
                 self.clear();
@@ -60,35 +60,21 @@ impl Watched {
     }
 }
 
-impl Connection {
-    pub(super) fn enqueue(&mut self, spec: &'static Spec, arguments: Arguments) {
-        let most = self.settings.limits.request;
-        let Some(queue) = &mut self.client.queue else {
-            return;
-        };
-        queue.size += arguments.size() + size_of::<Arguments>();
-        if queue.size > most {
-            (queue.commands, queue.size) = (Vec::new(), most);
-            return self.reject(above("request", most, "the transaction"));
-        }
-        if !queue.is_broken {
-            queue.commands.push((spec, arguments));
-        }
-        self.push(Work::Done(Reply::Status("QUEUED".into())), 0);
-    }
+impl Queue {
+/// Returns the answer to the command. `most` is the limit of the whole transaction.
+pub(super) fn add(&mut self, spec: &'static Spec, arguments: Arguments, most: usize) -> Reply {
+self.size += arguments.size() + size_of::<Arguments>();
+if self.size > most {
+(self.commands, self.size, self.is_broken) = (Vec::new(), most, true);
+return above("request", most, "the transaction");
+}
+if !self.is_broken { self.commands.push((spec, arguments)); }
+Reply::Status("QUEUED".into())
+}
 
-    /// `EXEC`
-    pub(super) fn execute(&mut self, call: &Call) {
-        if let Err(answer) = self.prepare(call) {
-            self.push(Work::Done(answer), 0);
-        }
-    }
-
-    fn prepare(&mut self, call: &Call) -> Result<(), Reply> {
-        let queue = self.client.queue.take();
-        let queue = queue.ok_or(Reply::error("ERR EXEC without MULTI"))?;
-        let watched = std::mem::take(&mut self.client.watched);
-        if queue.is_broken {
+/// `EXEC`
+pub(super) fn execute(self, watched: Watched, call: &Call, mut parse: impl FnMut(&Spec, &Call) -> Work) -> Result<Step, Reply> {
+        if self.is_broken {
             return Err(Reply::error(
                 "EXECABORT Transaction discarded because of previous errors.",
             ));
@@ -98,9 +84,9 @@ impl Connection {
         }
         let (mut own, mut steps, mut budget) = (Vec::new(), Vec::new(), Budget::default());
         let mut size = watched.memory();
-        for (place, (spec, arguments)) in queue.commands.iter().enumerate() {
+        for (place, (spec, arguments)) in self.commands.iter().enumerate() {
             size += arguments.parsed_size() + size_of::<Write>();
-            match self.parse(spec, &Call { arguments, ..*call }) {
+            match parse(spec, &Call { arguments, ..*call }) {
                 // The other commands may depend on a lock.
                 Work::Done(error) if spec.name.starts_with("eval") => {
                     return Err(discarded(&error));
@@ -129,7 +115,7 @@ impl Connection {
                 script: None,
             }),
         };
-        self.push_with(work, own, size);
-        Ok(())
+        Ok(Step { work, own, size })
     }
+
 }

@@ -3,11 +3,35 @@ use std::sync::Arc;
 
 use quickcheck::{Gen, QuickCheck};
 
-use super::Map;
+use super::{FULL, Map, Ranked};
+
+/// Several keys share each rank, and many the greatest.
+impl Ranked for u16 {
+    fn least() -> u16 { 0 }
+
+    fn rank(&self) -> u64 {
+        u64::from(self / 3).saturating_mul(u64::MAX / 20_000)
+    }
+}
+
+#[test]
+fn a_consumed_map_lets_go_of_the_entries_that_were_visited() {
+    let (value, mut map, mut seen) = (Arc::new(()), Map::<u16, _>::default(), 0);
+    for key in 0..5_000 {
+        map.insert(key, Arc::clone(&value));
+    }
+    let visited = map.consume(|leaf| {
+        assert_eq!(usize::from(leaf[0].0), seen);
+        assert!(Arc::strong_count(&value) <= 5_000 - seen + FULL);
+        seen += leaf.len();
+        Ok::<_, ()>(())
+    });
+    assert_eq!((visited, seen), (Ok(()), 5_000));
+}
 
 /// Changes a map and a `BTreeMap` alike. An insertion of 0 takes a clone instead, which later changes must not reach.
 fn agrees(changes: Vec<(bool, u16, u8)>) -> bool {
-    let (mut map, mut model) = (Map::default(), BTreeMap::new());
+    let (mut map, mut model) = (Map::<u16, _>::default(), BTreeMap::new());
     let mut clones = Vec::new();
     for (inserts, key, value) in changes {
         let (ours, theirs) = match (inserts, value) {
@@ -51,7 +75,7 @@ fn a_map_and_its_clones_behave_like_ordered_maps() {
 #[test]
 fn a_map_frees_its_entries_in_pieces() {
     let value = Arc::new(());
-    let mut map = Map::default();
+    let mut map = Map::<u16, _>::default();
     for key in 0..10_000 {
         map.insert(key, Arc::clone(&value));
     }
@@ -76,7 +100,7 @@ fn a_map_frees_its_entries_in_pieces() {
 /// Ascending keys fill the nodes, and their removal from one end empties them.
 #[test]
 fn a_queue_leaves_nothing_behind() {
-    let mut map = Map::default();
+    let mut map = Map::<u16, _>::default();
     for key in 0..10_000 {
         map.insert(key, ());
         if key >= 1_000 {

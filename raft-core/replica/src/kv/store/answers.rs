@@ -1,20 +1,19 @@
 //! The answers to `RAFT ONCE`, for clients that send a command again.
 
-use serde::{Deserialize, Serialize, Serializer};
+use serde::ser::SerializeSeq;
+use serde::{Serialize, Serializer};
 
 use crate::kv::bytes::Key;
 use crate::kv::map::Map;
 use crate::kv::reply::Reply;
 
-use super::image::Counted;
-use super::{ENTRY, REMOVED_AT_ONCE};
+use super::keys::{ENTRY, REMOVED_AT_ONCE};
 
 /// How long an answer is kept, in microseconds of the cluster's time.
 const KEPT: u64 = 10 * 60 * 1_000_000;
 
 /// The answers by the names of their commands. A clone is cheap.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(from = "Vec<(Key, u64, Reply)>")]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Answers {
     kept: Map<Key, (u64, Reply)>,
     by_time: Map<(u64, Key), ()>,
@@ -34,7 +33,7 @@ impl Answers {
         self.insert(id, now + KEPT, answer);
     }
 
-    fn insert(&mut self, id: Key, due: u64, answer: Reply) {
+    pub(super) fn insert(&mut self, id: Key, due: u64, answer: Reply) {
         self.memory += memory(&id, &answer);
         self.by_time.insert((due, id.clone()), ());
         self.kept.insert(id, (due, answer));
@@ -67,19 +66,10 @@ fn memory(id: &Key, answer: &Reply) -> u64 {
 }
 
 impl Serialize for Answers {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let kept = self.kept.iter();
-        let kept = kept.map(|(id, (due, answer))| (id, due, answer));
-        serializer.collect_seq(Counted(kept, self.kept.len()))
-    }
+fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+let mut list = serializer.serialize_seq(Some(self.kept.len()))?;
+for (id, (due, answer)) in self.kept.iter() { list.serialize_element(&(id, due, answer))?; }
+list.end()
+}
 }
 
-impl From<Vec<(Key, u64, Reply)>> for Answers {
-    fn from(saved: Vec<(Key, u64, Reply)>) -> Self {
-        let mut answers = Answers::default();
-        for (id, due, answer) in saved {
-            answers.insert(id, due, answer);
-        }
-        answers
-    }
-}

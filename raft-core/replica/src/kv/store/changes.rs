@@ -1,12 +1,14 @@
 //! The latest changes, for clients that follow them.
 
 use std::collections::VecDeque;
-use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use crate::kv::bytes::Bytes;
+
+use super::block::{Block, Kept};
+use super::change::{Change, Event, Place};
 
 /// How many changes an image has, and how many bytes of them. A client that lags further reads all keys again.
 const KEPT: usize = 10_000;
@@ -17,99 +19,12 @@ const KEPT_BYTES: usize = 16 * 1024 * 1024;
 const RECENT: u64 = 3_000_000;
 const RECENT_MEMORY: usize = 64 * 1024 * 1024;
 
-/// The memory of a change beside its key and its message.
+/// The most memory of a change beside its key and its message.
 const CHANGE: usize = 80;
 
-/// The changes and bytes at which a block is full.
-const BLOCK: usize = 256;
-const BLOCK_BYTES: usize = 64 * 1024;
-
-/// The place of a change: its log entry, and its number in there. Clients know it as the id in a stream.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Place(pub(crate) u64, pub(crate) u64);
-
-impl fmt::Display for Place {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.0, self.1)
-    }
-}
-
-/// What happened to a key, by the names of Redis.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Event {
-    #[serde(rename = "S")]
-    Set,
-    #[serde(rename = "I")]
-    Increased,
-    #[serde(rename = "A")]
-    Appended,
-    #[serde(rename = "D")]
-    Deleted,
-    #[serde(rename = "E")]
-    Expires,
-    #[serde(rename = "P")]
-    Persists,
-    #[serde(rename = "X")]
-    Expired,
-    /// All keys are deleted. The key is empty.
-    #[serde(rename = "F")]
-    Flushed,
-    /// `PUBLISH`. The key is the channel.
-    #[serde(rename = "M")]
-    Message(Bytes),
-}
-
-impl Event {
-    pub(crate) fn name(&self) -> &'static str {
-        match self {
-            Event::Set => "set",
-            Event::Increased => "incrby",
-            Event::Appended => "append",
-            Event::Deleted => "del",
-            Event::Expires => "expire",
-            Event::Persists => "persist",
-            Event::Expired => "expired",
-            Event::Flushed => "flushall",
-            Event::Message(_) => "message",
-        }
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Change {
-    #[serde(rename = "e")]
-    pub(crate) event: Event,
-    #[serde(rename = "k")]
-    pub(crate) key: Bytes,
-}
-
-impl Change {
-    fn size(&self) -> usize {
-        let message = match &self.event {
-            Event::Message(message) => message.len(),
-            _ => 0,
-        };
-        self.key.len() + message
-    }
-}
-
-/// Changes that are shared with clones, and forgotten, together.
-#[derive(Clone, Debug, Default)]
-struct Block {
-    changes: Vec<(Place, Change)>,
-    size: usize,
-    /// The cluster's time of the last one.
-    time: u64,
-}
-
-impl Block {
-    fn last(&self) -> Place {
-        self.changes.last().map_or(Place::default(), |it| it.0)
-    }
-}
-
 /// The latest changes. A clone is cheap.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(from = "Saved", into = "Saved")]
 pub(crate) struct Changes {
     /// None of them is empty.
     blocks: VecDeque<Arc<Block>>,
@@ -141,22 +56,22 @@ impl Changes {
         self.last = place;
         self.size += change.size();
         self.count += 1;
-        let is_full = |it: &Arc<Block>| it.changes.len() >= BLOCK || it.size >= BLOCK_BYTES;
-        if self.blocks.back().is_none_or(is_full) {
-            self.blocks.push_back(Arc::default());
-        }
-        if let Some(block) = self.blocks.back_mut().map(Arc::make_mut) {
-            block.size += change.size();
-            block.time = self.time;
-            block.changes.push((place, change));
-        }
-    }
+if self.blocks.back().is_none_or(|it| it.is_full()) { self.blocks.push_back(Arc::default()); }
+if let Some(block) = self.blocks.back_mut().map(Arc::make_mut) {
+block.time = self.time;
+block.push(place, change);
+}
+}
 
     /// A command begins at this time. Forgets old changes.
-    pub(super) fn advance(&mut self, time: u64) {
+    pub(super) fn advance(&mut self, index: u64, time: u64) {
+if index < self.last.0 {
+// The state has founded another cluster, whose log began anew.
+*self = Changes::default();
+}
         self.time = time;
         while let Some(first) = self.blocks.front() {
-            let (count, size) = (self.count - first.changes.len(), self.size - first.size);
+            let (count, size) = (self.count - first.len(), self.size - first.size);
             let is_in_image = count < KEPT && size <= KEPT_BYTES;
             let fits = self.size + self.count * CHANGE <= RECENT_MEMORY;
             if is_in_image || (fits && time.saturating_sub(first.time) < RECENT) {
@@ -167,21 +82,20 @@ impl Changes {
         }
     }
 
-    /// Takes back the changes of a transaction.
-    pub(super) fn undo_after(&mut self, last: Place) {
-        self.last = last;
-        while let Some(block) = self.blocks.back_mut().map(Arc::make_mut)
-            && let Some((_, change)) = block.changes.pop_if(|(place, _)| *place > last)
-        {
-            block.size -= change.size();
-            self.size -= change.size();
-            self.count -= 1;
-            self.expired -= u64::from(change.event == Event::Expired);
-            if block.changes.is_empty() {
-                self.blocks.pop_back();
-            }
-        }
-    }
+/// Takes back the changes of a transaction.
+pub(super) fn undo_after(&mut self, last: Place) {
+while self.blocks.back().is_some_and(|it| it.last() > last) && let Some(block) = self.blocks.pop_back() {
+self.count -= block.len();
+self.size -= block.size;
+for kept in block.from(0) {
+match kept.place <= last {
+true => self.insert(kept.place, kept.to_change()),
+false => self.expired -= u64::from(*kept.event() == Event::Expired),
+}
+}
+}
+self.last = last;
+}
 
     /// The place of the last change.
     pub(crate) fn last(&self) -> Place {
@@ -189,12 +103,9 @@ impl Changes {
     }
 
     /// The changes after a place. None if some of them are no longer kept, or if the place belongs to a store that was lost.
-    pub(crate) fn after(&self, place: Place) -> Option<impl Iterator<Item = &(Place, Change)>> {
+    pub(crate) fn after(&self, place: Place) -> Option<impl Iterator<Item = Kept<'_>>> {
         let seen = self.blocks.partition_point(|block| block.last() <= place);
-        let changes = self.blocks.range(seen..).flat_map(move |block| {
-            let seen = block.changes.partition_point(|(it, _)| *it <= place);
-            &block.changes[seen..]
-        });
+let changes = self.blocks.range(seen..).flat_map(move |block| block.from(block.count_through(place)));
         (self.forgotten..=self.last)
             .contains(&place)
             .then_some(changes)
@@ -204,16 +115,17 @@ impl Changes {
 /// Changes in an image.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Saved {
+struct Saved {
     kept: Vec<(Place, Change)>,
     last: Place,
     forgotten: Place,
 }
 
-impl From<&Changes> for Saved {
-    fn from(changes: &Changes) -> Self {
+impl From<Changes> for Saved {
+    fn from(changes: Changes) -> Self {
         let (mut kept, mut size, mut forgotten) = (Vec::new(), 0, changes.forgotten);
-        for (place, change) in changes.blocks.iter().flat_map(|it| &it.changes).rev() {
+        for change in changes.blocks.iter().flat_map(|it| it.from(0)).rev() {
+let (place, change) = (change.place, change.to_change());
             size += change.size();
             let is_flushed = matches!(
                 kept.last(),
@@ -226,10 +138,10 @@ impl From<&Changes> for Saved {
                 ))
             );
             if kept.len() == KEPT || is_flushed && changes.ends_at_flush || size > KEPT_BYTES {
-                forgotten = *place;
+                forgotten = place;
                 break;
             }
-            kept.push((*place, change.clone()));
+            kept.push((place, change));
         }
         kept.reverse();
         let last = changes.last;
@@ -259,6 +171,28 @@ impl From<Saved> for Changes {
 mod tests {
     use super::*;
 
+#[test]
+fn changes_of_all_sizes_read_back_from_any_place_and_after_an_undo() {
+let (mut changes, mut model) = (Changes::default(), Vec::new());
+for number in 0..2_000 {
+let key = Bytes::from(vec![number as u8; number % 150]);
+let event = [Event::Set, Event::Expired, Event::Message(key.clone())][number % 3].clone();
+changes.add(1 + number as u64 / 7, event.clone(), &key);
+model.push((changes.last(), Change { event, key }));
+if number % 700 == 699 {
+model.truncate(model.len() - 300);
+changes.undo_after(model[model.len() - 1].0);
+}
+}
+for (at, (place, _)) in model.iter().enumerate().step_by(17) {
+let read = changes.after(*place).unwrap().map(|it| (it.place, it.to_change()));
+assert!(read.eq(model[at + 1..].iter().cloned()));
+}
+assert_eq!(changes.size, model.iter().map(|(_, it)| it.size()).sum::<usize>());
+changes.advance(1, 0);
+assert_eq!(changes.last(), Place::default(), "a new log has new places");
+}
+
     #[test]
     fn an_image_has_no_change_from_before_a_flush() {
         let mut changes = Changes {
@@ -268,7 +202,7 @@ mod tests {
         for (index, event) in (1..).zip([Event::Set, Event::Flushed, Event::Set]) {
             changes.add(index, event, &Bytes::default());
         }
-        let loaded = Changes::from(Saved::from(&changes));
+        let loaded = Changes::from(Saved::from(changes));
         assert!(loaded.after(Place(0, 0)).is_none());
         assert_eq!(loaded.after(Place(1, 0)).map(Iterator::count), Some(2));
     }

@@ -1,139 +1,163 @@
-//! The state as bytes. Entries are written and read one by one, so an image needs no second copy of them.
+//! The state as bytes. Entries are written, checked and read one by one, so none of that needs a second copy of them.
 
+use std::cell::Cell;
 use std::fmt;
+use std::hint::black_box;
+use std::marker::PhantomData;
 use std::sync::Arc;
 
-use serde::de::{SeqAccess, Visitor};
+use serde::de::{DeserializeOwned, SeqAccess, Visitor};
+use serde::ser::SerializeSeq;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::kv::bytes::{Bytes, Key};
+use crate::kv::reply::Reply;
 
-use super::{Answers, Entry, Keys, MISSING, NEVER, Store, changes};
+use super::answers::Answers;
+use super::changes::Changes;
+use super::data::Data;
+use super::keys::{Entry, Keys, MISSING, NEVER};
+use super::tokens::Tokens;
 
 /// An entry in an image. It names its parts, so that a newer program can add some.
 #[derive(Serialize, Deserialize)]
-struct Saved {
+pub(super) struct Saved<B> {
     #[serde(rename = "k")]
-    key: Key,
+    key: B,
     #[serde(rename = "v")]
-    value: Bytes,
+    value: B,
     #[serde(rename = "i")]
     index: u64,
     #[serde(rename = "d", default, skip_serializing_if = "Option::is_none")]
     expiry: Option<(u64, u64)>,
 }
 
-#[derive(Serialize)]
-struct Image<'a> {
+#[derive(Serialize, Deserialize)]
+pub(super) struct Image<A, E> {
     created: Vec<(usize, u64)>,
-    changes: changes::Saved,
-    answers: &'a Answers,
-    entries: Entries<'a>,
-    /// Not in version 1.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    changes: Changes,
+    #[serde(default)]
+    answers: A,
+    entries: E,
+    /// Neither this nor the tokens are in version 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     horizon: Option<u64>,
+    #[serde(default, skip_serializing_if = "Tokens::is_unused")]
+    tokens: Tokens,
 }
 
-struct Entries<'a>(&'a Keys);
+pub(super) type Loaded = Image<List<Answers>, List<Keys>>;
+pub(super) type Checked = Image<List<Dropped<Answers>>, List<Dropped<Keys>>>;
 
-impl Serialize for Store {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let created = self.keys.created.iter().copied().enumerate();
-        let image = Image {
+impl Image<Answers, Unwritten> {
+    /// An image that can be written once.
+    pub(super) fn new(data: &Data, answers: &Answers, tokens: Tokens) -> Self {
+        let created = data.keys.created.iter().copied().enumerate();
+        Image {
             created: created.filter(|(_, index)| *index > 0).collect(),
-            changes: (&self.changes).into(),
-            answers: &self.answers,
-            entries: Entries(&self.keys),
-            horizon: Some(self.keys.horizon).filter(|it| *it > 0),
-        };
-        image.serialize(serializer)
+            changes: data.changes.clone(),
+            answers: answers.clone(),
+            entries: Unwritten(Cell::new(data.keys.clone())),
+            horizon: Some(data.keys.horizon).filter(|it| *it > 0),
+            tokens,
+        }
     }
 }
 
-impl Serialize for Entries<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let entries = self.0.entries.iter().map(|(key, entry)| Saved {
-            key: key.clone(),
-            value: entry.value.clone(),
-            index: entry.index,
-            expiry: (entry.due != NEVER).then(|| (entry.due, self.0.unix_expiry(key, entry))),
-        });
-        // Its length must be known, or the format keeps all of them first.
-        serializer.collect_seq(Counted(entries, self.0.entries.len()))
-    }
-}
-
-/// An iterator that knows its length.
-pub(super) struct Counted<I>(pub(super) I, pub(super) usize);
-
-impl<I: Iterator> Iterator for Counted<I> {
-    type Item = I::Item;
-
-    fn next(&mut self) -> Option<I::Item> {
-        self.0.next()
-    }
-
-    fn size_hint(&self) -> (usize, Option<usize>) {
-        (self.1, Some(self.1))
-    }
-}
-
-#[derive(Deserialize)]
-struct Restored {
-    created: Vec<(usize, u64)>,
-    changes: changes::Saved,
-    #[serde(default)]
-    answers: Answers,
-    entries: RestoredEntries,
-    #[serde(default)]
-    horizon: Option<u64>,
-}
-
-struct RestoredEntries(Keys);
-
-impl<'de> Deserialize<'de> for Store {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let image = Restored::deserialize(deserializer)?;
+impl Loaded {
+    pub(super) fn into_parts(self) -> (Data, Answers, Tokens) {
         let mut created = vec![0; MISSING];
-        for (place, index) in image.created {
+        for (place, index) in self.created {
             created[place % MISSING] = index;
         }
-        let mut keys = image.entries.0;
+        let mut keys = self.entries.0;
         keys.created = Arc::new(created);
-        keys.advance(image.horizon.unwrap_or(0));
-        Ok(Store {
-            keys,
-            changes: image.changes.into(),
-            answers: image.answers,
-            ..Store::default()
-        })
+        keys.advance(self.horizon.unwrap_or(0));
+        (Data::new(keys, self.changes), self.answers.0, self.tokens)
     }
 }
 
-impl<'de> Deserialize<'de> for RestoredEntries {
+/// Keys that are dropped while they are written.
+pub(super) struct Unwritten(Cell<Keys>);
+
+impl Serialize for Unwritten {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut keys = self.0.take();
+        // Its length must be known, or the format keeps all entries first.
+        let mut list = serializer.serialize_seq(Some(keys.entries.len()))?;
+        std::mem::take(&mut keys.entries).consume(|leaf| {
+            // In a loop this short, the processor fetches all values at the same time.
+            for (_, entry) in leaf {
+                black_box((entry.value.first().copied(), entry.value.last().copied()));
+            }
+            leaf.iter().try_for_each(|(key, entry)| {
+                list.serialize_element(&Saved {
+                    key: key.name(),
+                    value: &entry.value,
+                    index: entry.index,
+                    expiry: (entry.due != NEVER).then(|| (entry.due, keys.unix_expiry(key, entry))),
+                })
+            })
+        })?;
+        list.end()
+    }
+}
+
+/// A part of the state that an image holds as a list.
+pub(super) trait Collect: Default {
+    type Item: DeserializeOwned;
+
+    fn collect(&mut self, item: Self::Item);
+}
+
+impl Collect for Keys {
+    type Item = Saved<Bytes>;
+
+    fn collect(&mut self, saved: Saved<Bytes>) {
+        let (due, unix) = saved.expiry.unwrap_or((NEVER, 0));
+        let (value, index) = (saved.value, saved.index);
+        self.put(saved.key.into(), Entry { value, due, index }, unix);
+    }
+}
+
+impl Collect for Answers {
+    type Item = (Key, u64, Reply);
+
+    fn collect(&mut self, (id, due, answer): Self::Item) {
+        self.insert(id, due, answer);
+    }
+}
+
+/// Reads the items of `C`, and keeps none.
+#[derive(Default)]
+pub(super) struct Dropped<C>(PhantomData<C>);
+
+impl<C: Collect> Collect for Dropped<C> {
+    type Item = C::Item;
+
+    fn collect(&mut self, _: C::Item) {}
+}
+
+#[derive(Default)]
+pub(super) struct List<C>(C);
+
+impl<'de, C: Collect> Deserialize<'de> for List<C> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Reader;
-        impl<'de> Visitor<'de> for Reader {
-            type Value = RestoredEntries;
+        deserializer.deserialize_seq(List::default())
+    }
+}
 
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("entries")
-            }
+impl<'de, C: Collect> Visitor<'de> for List<C> {
+    type Value = Self;
 
-            fn visit_seq<A: SeqAccess<'de>>(self, mut entries: A) -> Result<Self::Value, A::Error> {
-                let mut keys = Keys::default();
-                while let Some(saved) = entries.next_element::<Saved>()? {
-                    let (due, unix) = saved.expiry.unwrap_or((NEVER, 0));
-                    let entry = Entry {
-                        value: saved.value,
-                        due,
-                        index: saved.index,
-                    };
-                    keys.put(saved.key, entry, unix);
-                }
-                Ok(RestoredEntries(keys))
-            }
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<Self, A::Error> {
+        while let Some(item) = items.next_element()? {
+            self.0.collect(item);
         }
-        deserializer.deserialize_seq(Reader)
+        Ok(self)
     }
 }

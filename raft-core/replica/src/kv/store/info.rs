@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use crate::kv::reply::Reply;
 
-use super::Store;
+use super::keys::Keys;
 
 /// The version of Redis whose commands behave alike. Clients choose their commands by it.
 pub(crate) const REDIS_VERSION: &str = "7.0.15";
@@ -23,17 +23,13 @@ pub(crate) const SECTIONS: [&str; 10] = [
     "KEYSPACE",
 ];
 
-impl Store {
-    /// The memory of the keys, and that of the answers of `RAFT ONCE`.
-    pub(crate) fn memory(&self) -> (u64, u64) {
-        (self.keys.memory, self.answers.memory())
-    }
+
+
 
     /// The named sections, or all. `local` has the section, name and value of the fields that differ between members. The other
     /// fields may be the answer to an entry, so they never change.
-    pub(crate) fn info(&self, sections: &[String], local: &[(&str, &str, u64)]) -> Reply {
-        let (keys, expires) = (self.keys.len(), self.keys.with_expiry());
-        let memory = self.keys.memory + self.answers.memory();
+    pub(super) fn info(keys: &Keys, once: u64, sections: &[String], local: &[(&str, &str, u64)]) -> Reply {
+let (keys, expires, memory) = (keys.len(), keys.with_expiry(), keys.memory + once);
         let all = [
             (
                 "Server",
@@ -75,4 +71,3 @@ impl Store {
         }
         Reply::Text(text)
     }
-}

@@ -6,7 +6,19 @@ use crate::kv::bytes::{Bytes, Key};
 use crate::kv::command::Version;
 use crate::kv::map::Map;
 
-use super::{ENTRY, MISSING, NEVER};
+/// How many keys a command removes at most before it runs, because they have expired or were flushed. So no command waits for a million
+/// of them.
+pub(super) const REMOVED_AT_ONCE: usize = 1_000;
+
+/// The memory of a key beside its name and its value.
+pub(super) const ENTRY: u64 = 170;
+
+/// The expiry of keys without one.
+pub(super) const NEVER: u64 = u64::MAX;
+
+/// The keys that are missing share this many numbers: see [`Version`].
+pub(super) const MISSING: usize = 1024;
+
 
 /// All keys. A clone is cheap.
 #[derive(Clone, Debug)]
@@ -28,7 +40,7 @@ pub(super) struct Entry {
     pub(super) value: Bytes,
     /// The cluster's time in microseconds at which the entry expires, or [`NEVER`].
     pub(super) due: u64,
-    /// The last log entry that changed it.
+    /// The token of the last log entry that changed it.
     pub(super) index: u64,
 }
 
@@ -127,12 +139,18 @@ impl Keys {
             self.expiring.insert((entry.due, key.clone()), unix);
         }
         let (due, index, place) = (entry.due, entry.index, place_of(&key));
-        match self.entries.insert(key.clone(), entry) {
-            Some(old) => {
-                self.memory -= old.memory(&key);
-                self.overdue -= usize::from(!self.is_live(&old));
-                if old.due != NEVER && old.due != due {
-                    self.expiring.remove(&(old.due, key));
+        let replace = |old: &mut Entry, new: Entry| {
+            let before = (old.memory(&key), old.due);
+            (old.due, old.index) = (due, index);
+            old.value.overwrite(new.value);
+            before
+        };
+        match self.entries.insert_or(key.clone(), entry, replace) {
+            Some((memory, was_due)) => {
+                self.memory -= memory;
+                self.overdue -= usize::from(was_due < self.horizon);
+                if was_due != NEVER && was_due != due {
+                    self.expiring.remove(&(was_due, key));
                 }
             }
             None => Arc::make_mut(&mut self.created)[place] = index,

@@ -6,69 +6,61 @@
 //! - the work of a command is limited;
 //! - no command sees a key whose time has passed, even if it is not removed yet;
 //! - the answers of `RAFT ONCE` have a limit of their own;
-//! - a key that `MSET` names twice counts once towards the memory.
+//! - a key that `MSET` names twice counts once towards the memory;
+//! - fencing tokens rise with the term after a recovery or a restore.
 
 mod answers;
+mod block;
+mod change;
 mod changes;
+mod data;
 mod image;
 mod info;
 mod keys;
 mod pattern;
 mod read;
 mod run;
-mod write;
+mod tokens;
 
 use answers::Answers;
+pub(crate) use block::Kept;
+pub(crate) use change::{Change, Event, Place};
 use changes::Changes;
-pub(crate) use changes::{Change, Event, Place};
+use data::{Applying, Data};
+use image::{Checked, Image, Loaded};
 pub(crate) use info::{REDIS_VERSION, SECTIONS};
-use keys::Entry;
 pub(crate) use keys::{Garbage, Keys};
 pub(crate) use pattern::matches;
+use read::Reader;
+pub(crate) use tokens::LAST_TERM;
+use tokens::Tokens;
 
+use std::io::{BufReader, BufWriter, Write};
 use std::time::Duration;
 
+use raft_core::Term;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::encoding::{decode, encode_to};
+use crate::state_machine::Images;
 use crate::{At, StateMachine};
 
-use super::bytes::{Bytes, Key};
-use super::command::Command;
+use super::budget::Budget;
+use super::command::{Command, Read};
 use super::reply::Reply;
-
-/// How many keys a command removes at most before it runs, because they have expired or were flushed. So no command waits for a million
-/// of them.
-const REMOVED_AT_ONCE: usize = 1_000;
-
-/// More keys than the largest command can add.
-const FREED_AT_MOST: usize = 400_000;
-
-/// The memory of a key beside its name and its value.
-const ENTRY: u64 = 170;
 
 /// While keys expire, the log has an entry at least this often, in microseconds. A new leader knows the time of the last entry only, so
 /// keys expire later by this, and by the way of an entry that got lost.
 const STAMPED: u64 = 250_000;
 
-/// The expiry of keys without one.
-const NEVER: u64 = u64::MAX;
-
-/// The keys that are missing share this many numbers: see [`Version`].
-const MISSING: usize = 1024;
-
-/// An error instead of an answer. The command did nothing.
-type Refused = Reply;
-
 /// The key/value store that every member keeps. A clone is cheap.
 #[derive(Clone, Debug, Default)]
 pub struct Store {
-    pub(crate) keys: Keys,
-    /// The cluster's time at the last entry, in microseconds.
-    time: u64,
-    pub(crate) changes: Changes,
-    answers: Answers,
-    /// The keys that `FLUSHALL` has removed, and that still take memory.
-    flushed: Vec<Garbage>,
-    /// The memory of the keys that the present command has written.
-    written: usize,
+data: Data,
+answers: Answers,
+tokens: Tokens,
+/// The cluster's time at the last entry, in microseconds.
+time: u64,
 }
 
 impl StateMachine for Store {
@@ -77,25 +69,39 @@ impl StateMachine for Store {
 
     const VERSION: u32 = 2;
 
-    fn apply(&mut self, command: Command, at: &At) -> Vec<Reply> {
-        let is_old = at.version < 2;
-        self.time = micros(at.time);
-        if !is_old {
-            self.keys.advance(self.time.saturating_add(1));
-        }
-        self.changes.advance(self.time);
-        self.changes.ends_at_flush = !is_old;
-        self.expire_some(at.index.0);
-        self.answers.expire(self.time);
-        let answers = self.run(command, at.index.0, is_old);
-        // Garbage must go at least as fast as new keys come, and its leaves may be half empty.
-        let written = std::mem::take(&mut self.written) / ENTRY as usize;
-        Garbage::free(
-            &mut self.flushed,
-            REMOVED_AT_ONCE + 2 * written.min(FREED_AT_MOST),
-        );
-        answers
-    }
+fn apply(&mut self, command: Command, at: &At) -> Vec<Reply> {
+let (index, is_old) = (at.index.0, at.version < 2);
+self.time = micros(at.time);
+if !is_old { self.tokens.advance(at.term.0, index); }
+let turn = Applying { index, token: self.tokens.of(index), now: self.time, memory: command.memory, value: command.value, taken: 0, is_old };
+self.data.begin(&turn);
+self.answers.expire(self.time);
+let answers = self.run(command.writes, &turn);
+self.data.end();
+answers
+}
+
+fn needs(command: &Command) -> u32 {
+command.writes.iter().map(|write| write.needs()).fold(1, u32::max)
+}
+
+fn least_term(&self) -> Term { Term(self.tokens.least_term()) }
+
+fn images() -> Option<Images<Self>> {
+Some(Images {
+take: |store| {
+let image = store.to_image();
+Box::new(move |to| {
+let mut to = BufWriter::new(to);
+encode_to(&mut to, &image)?;
+to.flush()
+})
+},
+read: |image| decode(BufReader::new(image)),
+check: |image| decode::<Checked>(BufReader::new(image)).map(drop),
+empty: Store::default,
+})
+}
 
     fn shrinks(command: &Command) -> bool {
         command.shrinks()
@@ -110,39 +116,59 @@ impl StateMachine for Store {
     }
 
     fn size_hint(&self) -> Option<u64> {
-        Some(self.keys.memory + self.answers.memory())
+        Some(self.keys().memory + self.answers.memory())
     }
+}
+
+impl Serialize for Store {
+fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> { self.to_image().serialize(serializer) }
+}
+
+impl<'de> Deserialize<'de> for Store {
+fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+let (data, answers, tokens) = Loaded::deserialize(deserializer)?.into_parts();
+Ok(Store { data, answers, tokens, time: 0 })
+}
 }
 
 impl Store {
     /// The cluster's time at which the leader proposes [`Command::default`], if nobody proposes anything else: a key expires, or the log
     /// must tell the next leader how much time has passed. A [member](crate::member) does that by itself.
     pub fn next_expiry(&self) -> Option<Duration> {
-        let ((due, _), _) = self.keys.expiring.iter().next()?;
+        let ((due, _), _) = self.keys().expiring.iter().next()?;
         Some(Duration::from_micros(*due.min(&(self.time + STAMPED))))
+}
+
+pub(crate) fn keys(&self) -> &Keys { &self.data.keys }
+
+pub(crate) fn changes(&self) -> &Changes { &self.data.changes }
+
+    /// The memory of the keys, and that of the answers of `RAFT ONCE`.
+    pub(crate) fn memory(&self) -> (u64, u64) {
+        (self.keys().memory, self.answers.memory())
     }
 
-    /// Only the time in the log makes a key expire. So all members agree on it, and no reader looks at a clock.
-    fn expire_some(&mut self, index: u64) {
-        for _ in 0..REMOVED_AT_ONCE {
-            match self.keys.expiring.iter().next() {
-                Some(((due, key), _)) if *due <= self.time => self.expire(&key.clone(), index),
-                _ => return,
-            };
-        }
-    }
+/// A term at which a new cluster would begin with tokens as high as those of this one.
+pub(crate) fn fencing_term(&self) -> u64 { self.tokens.covering_term(self.changes().last().0) }
 
-    fn expire(&mut self, key: &Key, index: u64) {
-        self.keys.remove(key);
-        self.changes.add(index, Event::Expired, key.name());
-    }
+/// Reads as of `now`, in microseconds of the cluster's time.
+pub(crate) fn read(&self, read: &Read, now: u64, budget: &mut Budget) -> Reply {
+let reader = Reader { keys: self.keys(), last: self.changes().last(), once: self.answers.memory() };
+reader.read(read, now, budget)
+}
 
-    fn flush(&mut self, index: u64) {
-        if self.keys.entries.len() > 0 {
-            self.flushed.push(self.keys.clear());
-        }
-        self.changes.add(index, Event::Flushed, &Bytes::default());
-    }
+/// The answer to `INFO`, with the `local` fields of this member.
+pub(crate) fn info(&self, sections: &[String], local: &[(&str, &str, u64)]) -> Reply {
+info::info(self.keys(), self.answers.memory(), sections, local)
+}
+
+fn to_image(&self) -> impl Serialize + Send + use<> { Image::new(&self.data, &self.answers, self.tokens) }
+
+
+
+
+
+
 }
 
 pub(crate) fn micros(time: Duration) -> u64 {

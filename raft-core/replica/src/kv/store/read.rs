@@ -5,10 +5,12 @@ use std::convert::Infallible;
 use crate::kv::budget::{Budget, SLICE, VISIT};
 use crate::kv::bytes::{Bytes, Key};
 use crate::kv::command::Read;
-use crate::kv::reply::Reply;
+use crate::kv::reply::{Refused, Reply};
 
 use super::pattern::matches;
-use super::{Entry, Keys, NEVER, Refused, Store};
+use super::change::Place;
+use super::info::info;
+use super::keys::{Entry, Keys, NEVER};
 
 /// How many keys a `SCAN` looks at, whatever its client asks for. Others wait for it.
 const SCANNED_AT_ONCE: u64 = 10_000;
@@ -16,9 +18,18 @@ const SCANNED_AT_ONCE: u64 = 10_000;
 /// How many bytes of keys and values a `RAFT SCAN` answers at least, unless it looks at too many keys.
 const PART: usize = 256 * 1024;
 
-impl Store {
+/// The parts of the state that a read sees.
+pub(super) struct Reader<'a> {
+pub(super) keys: &'a Keys,
+/// The last change.
+pub(super) last: Place,
+/// The memory of the answers of `RAFT ONCE`.
+pub(super) once: u64,
+}
+
+impl Reader<'_> {
     /// Reads as of `now`, in microseconds of the cluster's time.
-    pub(crate) fn read(&self, read: &Read, now: u64, budget: &mut Budget) -> Reply {
+    pub(super) fn read(&self, read: &Read, now: u64, budget: &mut Budget) -> Reply {
         match read {
             Read::Get(key) => self.value(key, budget).unwrap_or_else(|refused| refused),
             Read::GetMany(keys) => {
@@ -67,12 +78,12 @@ impl Store {
                 array(end.map(|_| found))
             }
             Read::Size => Reply::count(self.keys.len()),
-            Read::Info(sections) => self.info(sections, &[]),
+            Read::Info(sections) => info(self.keys, self.once, sections, &[]),
             Read::Index(key) => match self.keys.get(key) {
                 Some(entry) => Reply::Integer(entry.index as i64),
                 None => Reply::Nil,
             },
-            Read::Last => Reply::text(&self.changes.last().to_string()),
+            Read::Last => Reply::text(&self.last.to_string()),
             Read::Transaction(watched, _) if !self.keys.is_unchanged(watched) => Reply::Aborted,
             Read::Transaction(_, reads) if budget.is_limited() => {
                 let answer = budget.all(reads, |read, budget| self.read(read, now, budget));

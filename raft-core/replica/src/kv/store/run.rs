@@ -2,11 +2,14 @@
 
 use crate::kv::budget::{Budget, SLICE, WORK, too_large};
 use crate::kv::bytes::{Bytes, Key};
-use crate::kv::command::{Command, Read, Set, Write};
+use crate::kv::command::{Read, Set, Write};
 use crate::kv::limits::{ANSWER, once_memory};
-use crate::kv::reply::Reply;
+use crate::kv::reply::{Refused, Reply};
 
-use super::{ENTRY, Refused, Store};
+use super::Store;
+use super::change::Event;
+use super::data::Applying;
+use super::keys::ENTRY;
 
 /// The members keep the answers to an entry until they have arrived. So when they have this size, the entry's other commands do not run,
 /// and their client proposes them again.
@@ -15,42 +18,82 @@ const ANSWERS: usize = 1024 * 1024;
 /// The same for the steps of work, so that the entries of other clients get their turn.
 const STEPS: u64 = 10 * SLICE;
 
-/// Where and when a write runs, and the limits of the member that proposed it.
-pub(super) struct Applying {
-    pub(super) index: u64,
-    pub(super) now: u64,
-    pub(super) memory: u64,
-    pub(super) value: u64,
-    /// Whether the entry has the rules of version 1.
-    pub(super) is_old: bool,
-}
-
 impl Store {
     /// Returns the answers of the commands that have run.
-    pub(super) fn run(&mut self, command: Command, index: u64, is_old: bool) -> Vec<Reply> {
-        let turn = Applying {
-            index,
-            now: self.time,
-            memory: command.memory,
-            value: command.value,
-            is_old,
-        };
-        let mut answers = Vec::new();
+pub(super) fn run(&mut self, writes: Vec<Write>, turn: &Applying) -> Vec<Reply> {
+let mut answers = Vec::with_capacity(writes.len());
         let (mut size, mut steps) = (0, 0);
-        for write in command.writes {
-            if size > ANSWERS || (steps > STEPS && !is_old) {
+        for write in writes {
+            if size > ANSWERS || (steps > STEPS && !turn.is_old) {
                 break;
             }
-            let mut budget = Budget::new((!is_old).then_some(WORK));
-            answers.push(self.write(write, &turn, &mut budget));
+            let mut budget = Budget::new((!turn.is_old).then_some(WORK));
+            answers.push(self.write(write, turn, &mut budget));
             size += ANSWER - budget.room;
             steps += budget.steps;
         }
         answers
     }
 
+    fn write(&mut self, write: Write, turn: &Applying, budget: &mut Budget) -> Reply {
+let (turn, data) = (&self.with_taken(turn), &mut self.data);
+let reply = match write {
+            Write::Set(set) => data.set(set, turn, budget),
+            Write::SetMany {
+                pairs,
+                expiry,
+                when,
+                counts,
+            } => data.set_many(pairs, expiry, &when, counts, turn, budget),
+            Write::Add { key, by } => data.add(key, by, turn, budget),
+            Write::Append { key, value } => data.append(key, &value, turn, budget),
+            Write::Delete { keys, when } => {
+                let removes =
+                    |key: &&Key| data.allows(key, &when) && data.delete(key, turn).is_some();
+                Ok(Reply::count(keys.iter().filter(removes).count()))
+            }
+            Write::Take { key } => Ok(Reply::value(data.delete(&key, turn))),
+            Write::Expire {
+                key,
+                expiry,
+                when,
+                only,
+                get,
+            } => match data.allows(&key, &when) {
+                true => Ok(data.set_expiry(key, expiry, only, get, turn)),
+                false => Ok(Reply::Integer(0)),
+            },
+            Write::Flush => {
+                data.flush(turn.index);
+                Ok(Reply::OK)
+            }
+            Write::Publish { channel, message } => {
+                let event = Event::Message(message);
+                data.changes.add(turn.index, event, &channel);
+                // Nobody counts the subscribers of all members.
+                Ok(Reply::Integer(0))
+            }
+Write::Raise(term) => Ok(Reply::Integer(self.tokens.raise(term) as i64)),
+Write::Transaction { watched, steps, .. } if data.keys.is_unchanged(&watched) => {
+                return self.transact(steps, turn, budget);
+            }
+            Write::Transaction { .. } => Ok(Reply::Aborted),
+            Write::Once { id, write } => return self.once(id, *write, turn, budget),
+            Write::Read(read) => return self.read(&read, turn.now, budget),
+        };
+        let reply = reply.unwrap_or_else(|refused| refused);
+        budget.room = budget.room.saturating_sub(reply.size());
+        reply
+    }
+
+/// In version 1, the answers of `RAFT ONCE` take room from the keys.
+fn with_taken(&self, turn: &Applying) -> Applying {
+let taken = if turn.is_old { self.answers.memory() } else { 0 };
+Applying { taken, ..*turn }
+}
+
     /// Runs all steps, or undoes them if one reaches a limit.
-    pub(super) fn transact(
+    fn transact(
         &mut self,
         steps: Vec<Write>,
         turn: &Applying,
@@ -63,19 +106,17 @@ impl Store {
             };
             return Reply::Array(steps.into_iter().map(run).collect());
         }
-        let before = (self.keys.clone(), self.answers.clone());
-        let (last, flushed) = (self.changes.last(), self.flushed.len());
+let (data, others) = (self.data.before(), (self.answers.clone(), self.tokens));
         let answer = budget.all(steps, |step, budget| self.write(step, turn, budget));
         answer.unwrap_or_else(|refusal| {
-            (self.keys, self.answers) = before;
-            self.changes.undo_after(last);
-            self.flushed.truncate(flushed);
+self.data.undo(data);
+(self.answers, self.tokens) = others;
             refusal
         })
     }
 
     /// An error is not kept: the command did nothing, so a repeat may run.
-    pub(super) fn once(
+    fn once(
         &mut self,
         id: Key,
         write: Write,
@@ -87,7 +128,7 @@ impl Store {
             return answer.clone();
         }
         let room = match turn.is_old {
-            true => self.check_memory([(&id, &Bytes::default())], turn, budget),
+            true => self.data.check_memory([(&id, &Bytes::default())], turn, budget),
             false => self.check_answers(&id, &write, turn),
         };
         if let Err(refused) = room {
@@ -117,7 +158,7 @@ impl Store {
             Write::Set(Set { key, get: true, .. })
             | Write::Expire { key, get: true, .. }
             | Write::Take { key }
-            | Write::Read(Read::Get(key)) => self.keys.get(key).map_or(0, |it| it.value.len()),
+            | Write::Read(Read::Get(key)) => self.data.keys.get(key).map_or(0, |it| it.value.len()),
             Write::Transaction { steps, .. } => {
                 steps.iter().map(|it| self.largest_answer(it)).sum()
             }
@@ -126,40 +167,5 @@ impl Store {
         content + Reply::OK.size()
     }
 
-    /// At the limit only writes that make the state larger are refused.
-    pub(super) fn check_memory<'a>(
-        &self,
-        new: impl IntoIterator<Item = (&'a Key, &'a Bytes), IntoIter: Clone>,
-        turn: &Applying,
-        budget: &mut Budget,
-    ) -> Result<(), Refused> {
-        let size = |(key, value): (&Key, &Bytes)| ENTRY + (key.name().len() + value.len()) as u64;
-        let used = self.keys.memory
-            + if turn.is_old {
-                self.answers.memory()
-            } else {
-                0
-            };
-        let new = new.into_iter();
-        if used + new.clone().map(size).sum::<u64>() <= turn.memory {
-            return Ok(());
-        }
-        let mut new: Vec<_> = new.collect();
-        if !turn.is_old {
-            // A key that is named twice frees its old value once, and keeps the last one.
-            new.reverse();
-            new.sort_by_key(|(key, _)| *key);
-            new.dedup_by_key(|(key, _)| *key);
-        }
-        let grows: u64 = new.iter().copied().map(size).sum();
-        let shrinks: u64 = new.iter().map(|(key, _)| self.keys.memory_of(key)).sum();
-        if grows > shrinks && used + grows - shrinks > turn.memory {
-            let limit = turn.memory;
-            let text = format!(
-                "OOM command not allowed when used memory > 'maxmemory': the limit `memory` is {limit} bytes. Delete keys"
-            );
-            return Err(budget.refuse(Reply::Error(text.into())));
-        }
-        Ok(())
-    }
+
 }

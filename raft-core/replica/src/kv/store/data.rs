@@ -1,69 +1,135 @@
-//! Commands that change the state.
+//! The keys with their latest changes, and the commands that change both.
 
 use crate::kv::budget::Budget;
 use crate::kv::bytes::{Bytes, Key};
-use crate::kv::command::{Expiry, Only, Set, When, Write};
+use crate::kv::command::{Expiry, Only, Set, When};
 use crate::kv::limits::above;
-use crate::kv::reply::Reply;
+use crate::kv::reply::{Refused, Reply};
 use crate::kv::request::integer;
 
-use super::run::Applying;
-use super::{ENTRY, Entry, Event, NEVER, Refused, Store};
+use super::change::{Event, Place};
+use super::changes::Changes;
+use super::keys::{ENTRY, Entry, Garbage, Keys, NEVER, REMOVED_AT_ONCE};
 
 /// How many bytes are copied in one step of work.
 const COPIED: usize = 16;
 
-impl Store {
-    pub(super) fn write(&mut self, write: Write, turn: &Applying, budget: &mut Budget) -> Reply {
-        let reply = match write {
-            Write::Set(set) => self.set(set, turn, budget),
-            Write::SetMany {
-                pairs,
-                expiry,
-                when,
-                counts,
-            } => self.set_many(pairs, expiry, &when, counts, turn, budget),
-            Write::Add { key, by } => self.add(key, by, turn, budget),
-            Write::Append { key, value } => self.append(key, &value, turn, budget),
-            Write::Delete { keys, when } => {
-                let removes =
-                    |key: &&Key| self.allows(key, &when) && self.delete(key, turn).is_some();
-                Ok(Reply::count(keys.iter().filter(removes).count()))
-            }
-            Write::Take { key } => Ok(Reply::value(self.delete(&key, turn))),
-            Write::Expire {
-                key,
-                expiry,
-                when,
-                only,
-                get,
-            } => match self.allows(&key, &when) {
-                true => Ok(self.set_expiry(key, expiry, only, get, turn)),
-                false => Ok(Reply::Integer(0)),
-            },
-            Write::Flush => {
-                self.flush(turn.index);
-                Ok(Reply::OK)
-            }
-            Write::Publish { channel, message } => {
-                let event = Event::Message(message);
-                self.changes.add(turn.index, event, &channel);
-                // Nobody counts the subscribers of all members.
-                Ok(Reply::Integer(0))
-            }
-            Write::Transaction { watched, steps, .. } if self.keys.is_unchanged(&watched) => {
-                return self.transact(steps, turn, budget);
-            }
-            Write::Transaction { .. } => Ok(Reply::Aborted),
-            Write::Once { id, write } => return self.once(id, *write, turn, budget),
-            Write::Read(read) => return self.read(&read, turn.now, budget),
-        };
-        let reply = reply.unwrap_or_else(|refused| refused);
-        budget.room = budget.room.saturating_sub(reply.size());
-        reply
+/// More keys than the largest command can add.
+const FREED_AT_MOST: usize = 400_000;
+
+/// Where and when a write runs, and the limits of the member that proposed it.
+#[derive(Clone, Copy)]
+pub(super) struct Applying {
+    pub(super) index: u64,
+pub(super) token: u64,
+pub(super) now: u64,
+    pub(super) memory: u64,
+    pub(super) value: u64,
+/// The memory beside the keys that counts towards the limit.
+pub(super) taken: u64,
+/// Whether the entry has the rules of version 1.
+    pub(super) is_old: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Data {
+pub(super) keys: Keys,
+pub(super) changes: Changes,
+    /// The keys that `FLUSHALL` has removed, and that still take memory.
+    flushed: Vec<Garbage>,
+    /// The memory of the keys that the present command has written.
+    written: usize,
+}
+
+/// The data before a transaction.
+pub(super) struct Before { keys: Keys, last: Place, flushed: usize }
+
+impl Data {
+pub(super) fn new(keys: Keys, changes: Changes) -> Data {
+Data { keys, changes, flushed: Vec::new(), written: 0 }
+}
+
+/// An entry begins. Only its time makes a key expire, so all members agree on that, and no reader looks at a clock.
+pub(super) fn begin(&mut self, turn: &Applying) {
+if !turn.is_old { self.keys.advance(turn.now.saturating_add(1)); }
+self.changes.advance(turn.index, turn.now);
+self.changes.ends_at_flush = !turn.is_old;
+for _ in 0..REMOVED_AT_ONCE {
+match self.keys.expiring.iter().next() {
+Some(((due, key), _)) if *due <= turn.now => self.expire(&key.clone(), turn.index),
+_ => return,
+};
+}
+}
+
+/// An entry has run.
+pub(super) fn end(&mut self) {
+        // Garbage must go at least as fast as new keys come, and its leaves may be half empty.
+        let written = std::mem::take(&mut self.written) / ENTRY as usize;
+        Garbage::free(
+            &mut self.flushed,
+            REMOVED_AT_ONCE + 2 * written.min(FREED_AT_MOST),
+        );
+}
+
+pub(super) fn before(&self) -> Before {
+Before { keys: self.keys.clone(), last: self.changes.last(), flushed: self.flushed.len() }
+}
+
+pub(super) fn undo(&mut self, before: Before) {
+self.keys = before.keys;
+self.changes.undo_after(before.last);
+self.flushed.truncate(before.flushed);
+}
+
+    fn expire(&mut self, key: &Key, index: u64) {
+        self.keys.remove(key);
+        self.changes.add(index, Event::Expired, key.name());
     }
 
-    fn delete(&mut self, key: &Key, turn: &Applying) -> Option<Bytes> {
+    pub(super) fn flush(&mut self, index: u64) {
+        if self.keys.entries.len() > 0 {
+            self.flushed.push(self.keys.clear());
+        }
+        self.changes.add(index, Event::Flushed, &Bytes::default());
+    }
+
+    /// At the limit only writes that make the state larger are refused.
+    pub(super) fn check_memory<'a>(
+        &self,
+        new: impl IntoIterator<Item = (&'a Key, &'a Bytes), IntoIter: Clone>,
+        turn: &Applying,
+        budget: &mut Budget,
+    ) -> Result<(), Refused> {
+        let size = |(key, value): (&Key, &Bytes)| ENTRY + (key.name().len() + value.len()) as u64;
+        let used = self.keys.memory
+            + turn.taken;
+        let new = new.into_iter();
+        if used + new.clone().map(size).sum::<u64>() <= turn.memory {
+            return Ok(());
+        }
+        let mut new: Vec<_> = new.collect();
+        if !turn.is_old {
+            // A key that is named twice frees its old value once, and keeps the last one.
+            new.reverse();
+            new.sort_by_key(|(key, _)| *key);
+            new.dedup_by_key(|(key, _)| *key);
+        }
+        let grows: u64 = new.iter().copied().map(size).sum();
+        let shrinks: u64 = new.iter().map(|(key, _)| self.keys.memory_of(key)).sum();
+        if grows > shrinks && used + grows - shrinks > turn.memory {
+            let limit = turn.memory;
+            let text = format!(
+                "OOM command not allowed when used memory > 'maxmemory': the limit `memory` is {limit} bytes. Delete keys"
+            );
+            return Err(budget.refuse(Reply::Error(text.into())));
+        }
+        Ok(())
+    }
+
+
+
+    pub(super) fn delete(&mut self, key: &Key, turn: &Applying) -> Option<Bytes> {
         if self.keys.is_overdue(key) {
             return None;
         }
@@ -72,7 +138,7 @@ impl Store {
         Some(entry.value)
     }
 
-    fn set(&mut self, set: Set, turn: &Applying, budget: &mut Budget) -> Result<Reply, Refused> {
+    pub(super) fn set(&mut self, set: Set, turn: &Applying, budget: &mut Budget) -> Result<Reply, Refused> {
         let old = set.get.then(|| self.keys.get(&set.key)).flatten();
         let old_value = old.map(|old| old.value.clone());
         let is_allowed = self.allows(&set.key, &set.when);
@@ -87,7 +153,7 @@ impl Store {
         })
     }
 
-    fn set_many(
+    pub(super) fn set_many(
         &mut self,
         pairs: Vec<(Key, Bytes)>,
         expiry: Expiry,
@@ -110,7 +176,7 @@ impl Store {
         })
     }
 
-    fn add(
+    pub(super) fn add(
         &mut self,
         key: Key,
         by: i64,
@@ -126,7 +192,7 @@ impl Store {
         Ok(Reply::Integer(new))
     }
 
-    fn append(
+    pub(super) fn append(
         &mut self,
         key: Key,
         more: &[u8],
@@ -182,7 +248,7 @@ impl Store {
         let entry = Entry {
             value,
             due,
-            index: turn.index,
+            index: turn.token,
         };
         self.keys.put(key.clone(), entry, unix);
         if due <= turn.now {
@@ -197,7 +263,7 @@ impl Store {
         }
     }
 
-    fn set_expiry(
+    pub(super) fn set_expiry(
         &mut self,
         key: Key,
         expiry: Expiry,
@@ -239,7 +305,7 @@ impl Store {
         }
     }
 
-    fn allows(&self, key: &Key, when: &When) -> bool {
+    pub(super) fn allows(&self, key: &Key, when: &When) -> bool {
         let value = || self.keys.get(key).map(|entry| &entry.value);
         match when {
             When::Always => true,

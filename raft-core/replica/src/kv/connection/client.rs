@@ -1,0 +1,295 @@
+//! Everything that a client has said about itself, and the commands that change it.
+
+use std::sync::Arc;
+
+use crate::kv::bytes::Bytes;
+use crate::kv::call::Call;
+use crate::kv::command::Write;
+use crate::kv::limits::Limits;
+use crate::kv::reply::Reply;
+use crate::kv::request::integer;
+use crate::kv::shared::Shared;
+use crate::kv::store::REDIS_VERSION;
+use crate::kv::table::{Kind, Own, Spec};
+
+use super::own::{commands, configuration, script};
+use super::scan::Copy;
+use super::sentinel;
+use super::steps::{Step, Work};
+use super::subscriptions::Subscriptions;
+use super::transaction::{Queue, Watched};
+
+const TOO_OLD: Reply = Reply::error("ERR RAFT RAISE needs store_version 2: start or upgrade all members");
+
+/// What all connections of a member share.
+#[derive(Clone, Debug, Default)]
+pub struct Settings {
+    /// The limits for each client.
+    pub limits: Limits,
+    /// The password of the user `default`. Without one everybody may do everything.
+    pub password: Option<String>,
+}
+
+#[derive(Debug)]
+pub(super) struct Client {
+id: u64,
+settings: Arc<Settings>,
+/// The connection ends after the answers to its commands so far.
+pub(super) is_closing: bool,
+pub(super) is_trusted: bool,
+    /// The version of the protocol, 2 or 3.
+pub(super) version: u8,
+    name: Bytes,
+pub(super) watched: Watched,
+    /// False after a refused `SELECT`.
+pub(super) has_database: bool,
+    /// The commands since `MULTI`.
+pub(super) queue: Option<Queue>,
+pub(super) subscriptions: Subscriptions,
+pub(super) copy: Option<Copy>,
+}
+
+impl Client {
+pub(super) fn new(id: u64, settings: Arc<Settings>) -> Self {
+Client { id, is_closing: false,
+            is_trusted: settings.password.is_none(),
+            version: 2,
+            name: Bytes::default(),
+            watched: Watched::default(),
+            has_database: true,
+            queue: None,
+            subscriptions: Subscriptions::default(),
+            copy: None,
+settings }
+}
+
+pub(super) fn limits(&self) -> &Limits { &self.settings.limits }
+
+pub(super) fn memory(&self) -> usize {
+self.name.len() + self.queue.as_ref().map_or(0, |queue| queue.size) + self.watched.memory() + self.subscriptions.memory
+}
+
+/// `EXEC`
+pub(super) fn execute(&mut self, call: &Call, shared: &Shared) -> Result<Step, Reply> {
+let queue = self.queue.take().ok_or(Reply::error("ERR EXEC without MULTI"))?;
+let watched = std::mem::take(&mut self.watched);
+queue.execute(watched, call, |spec, call| self.parse(spec, call, shared))
+}
+
+    /// Refuses a command before it runs. Then the transaction around it does not run, either.
+    pub(super) fn reject(&mut self, error: Reply) -> Step {
+        if let Some(queue) = &mut self.queue {
+            queue.is_broken = true;
+        }
+        Step::done(error)
+    }
+
+    /// Many clients go on after an error. Their next commands must not run as if the refused one had never been sent.
+    pub(super) fn miss(&mut self, command: &[u8]) {
+        self.has_database &= !command.eq_ignore_ascii_case(b"select");
+        self.watched.is_broken |= command.eq_ignore_ascii_case(b"watch");
+    }
+
+    pub(super) fn parse(&mut self, spec: &Spec, call: &Call, shared: &Shared) -> Work {
+        let work = match spec.kind {
+            Kind::Write(parse) => parse(call).map(|write| match write {
+                Write::Read(read) => Work::Read(read),
+// The refusal of its proposal would also hit the commands of other clients.
+Write::Raise(_) if shared.is_old() => Work::Done(TOO_OLD),
+write => Work::Write(write),
+            }),
+            Kind::Read(parse) => parse(call).map(Work::Read),
+            Kind::Own(own) => Ok(Work::Done(self.run_own(own, call, shared))),
+        };
+        work.unwrap_or_else(Work::Done)
+    }
+
+    fn run_own(&mut self, own: Own, call: &Call, shared: &Shared) -> Reply {
+        match own {
+            Own::Auth => self.authenticate(call),
+            Own::Client => self.describe(call),
+            Own::Command => commands(call),
+            Own::Config => configuration(call, self.limits()),
+            Own::Discard => match self.queue.take() {
+                Some(_) => {
+                    self.watched.clear();
+                    Reply::OK
+                }
+                None => Reply::error("ERR DISCARD without MULTI"),
+            },
+            Own::Echo => Reply::Bytes(call.bytes(1)),
+            // The caller runs them.
+            Own::Exec | Own::Follow | Own::Subscribe => Reply::Nil,
+            Own::Hello => self.greet(call).unwrap_or_else(|error| error),
+            Own::Multi if self.queue.is_some() => {
+                Reply::error("ERR MULTI calls can not be nested")
+            }
+            Own::Multi => {
+                self.queue = Some(Queue::default());
+                Reply::OK
+            }
+            Own::Ping => match call.arguments.len() {
+                1 | 2 if self.subscriptions.len() > 0 && self.version == 2 => {
+                    Reply::Array(vec![Reply::text("pong"), Reply::Bytes(call.bytes(1))])
+                }
+                1 => Reply::Status("PONG".into()),
+                2 => Reply::Bytes(call.bytes(1)),
+                _ => Reply::error("ERR wrong number of arguments for 'ping' command"),
+            },
+            Own::Quit => {
+                self.is_closing = true;
+                Reply::OK
+            }
+            Own::Reset => {
+                *self = Client::new(self.id, Arc::clone(&self.settings));
+                Reply::Status("RESET".into())
+            }
+            Own::Role => Reply::Array(vec![
+                Reply::text("master"),
+                Reply::Integer(0),
+                Reply::Array(Vec::new()),
+            ]),
+            Own::Sentinel => sentinel::answer(call),
+            Own::Script => script(call, &mut shared.scripts()),
+            // Any other database was refused before.
+            Own::Select => {
+                self.has_database = true;
+                Reply::OK
+            }
+            Own::Time => {
+                let seconds = call.unix.as_secs().to_string();
+                let micros = call.unix.subsec_micros().to_string();
+                Reply::Array(vec![Reply::text(&seconds), Reply::text(&micros)])
+            }
+            Own::Unsubscribe => {
+                let are_patterns = call.word(0).starts_with('P');
+                self.subscriptions.remove(call, are_patterns)
+            }
+            Own::Unwatch => {
+                self.watched.clear();
+                Reply::OK
+            }
+            Own::Watch => Reply::error("ERR WATCH inside MULTI is not allowed"),
+        }
+    }
+
+    fn authenticate(&mut self, call: &Call) -> Reply {
+        let arguments = call.arguments;
+        match (arguments.len(), &self.settings.password) {
+            (2, None) => Reply::error(
+                "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?",
+            ),
+            (2, _) => self.log_in(b"default", arguments.at(1)),
+            (3, _) => self.log_in(arguments.at(1), arguments.at(2)),
+            _ => Reply::error("ERR syntax error"),
+        }
+    }
+
+    fn log_in(&mut self, user: &[u8], password: &[u8]) -> Reply {
+        let is_right = match &self.settings.password {
+            Some(expected) => is_same(expected.as_bytes(), password),
+            None => true,
+        };
+        if user != b"default" || !is_right {
+            return Reply::error("WRONGPASS invalid username-password pair or user is disabled.");
+        }
+        self.is_trusted = true;
+        Reply::OK
+    }
+
+    /// `HELLO`
+    fn greet(&mut self, call: &Call) -> Result<Reply, Reply> {
+        let arguments = call.arguments;
+        let mut version = self.version;
+        if arguments.len() > 1 {
+            let wanted = integer(arguments.at(1)).ok_or(Reply::error(
+                "ERR Protocol version is not an integer or out of range",
+            ))?;
+            let known = u8::try_from(wanted).ok().filter(|it| matches!(it, 2 | 3));
+            version = known.ok_or(Reply::error("NOPROTO unsupported protocol version"))?;
+        }
+        let mut place = 2;
+        while place < arguments.len() {
+            let option = arguments.at(place);
+            let following = arguments.len() - place - 1;
+            match option.to_ascii_uppercase().as_slice() {
+                b"AUTH" if following >= 2 => {
+                    let reply = self.log_in(arguments.at(place + 1), arguments.at(place + 2));
+                    if reply != Reply::OK {
+                        return Err(reply);
+                    }
+                    place += 3;
+                }
+                b"SETNAME" if following >= 1 => {
+                    self.set_name(arguments.at(place + 1))?;
+                    place += 2;
+                }
+                _ => {
+                    let option = String::from_utf8_lossy(option);
+                    let text = format!("ERR Syntax error in HELLO option '{option}'");
+                    return Err(Reply::Error(text.into()));
+                }
+            }
+        }
+        if !self.is_trusted {
+            return Err(Reply::error(
+                "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time",
+            ));
+        }
+        self.version = version;
+        let facts = [
+            ("server", Reply::text("redis")),
+            ("version", Reply::text(REDIS_VERSION)),
+            ("proto", Reply::Integer(version.into())),
+            ("id", Reply::Integer(self.id as i64)),
+            ("mode", Reply::text("standalone")),
+            ("role", Reply::text("master")),
+            ("modules", Reply::Array(Vec::new())),
+        ];
+        let facts = facts.into_iter();
+        Ok(Reply::Map(
+            facts.map(|(name, it)| (Reply::text(name), it)).collect(),
+        ))
+    }
+
+    fn set_name(&mut self, name: &[u8]) -> Result<Reply, Reply> {
+        if !name.iter().all(|byte| (b'!'..=b'~').contains(byte)) {
+            return Err(Reply::error(
+                "ERR Client names cannot contain spaces, newlines or special characters.",
+            ));
+        }
+        self.name = name.into();
+        Ok(Reply::OK)
+    }
+
+    /// `CLIENT`
+    fn describe(&mut self, call: &Call) -> Reply {
+        let arguments = call.arguments;
+        let subcommand = arguments.at(1).to_ascii_lowercase();
+        match (subcommand.as_slice(), arguments.len()) {
+            (b"id", 2) => Reply::Integer(self.id as i64),
+            (b"getname", 2) if self.name.is_empty() => Reply::Nil,
+            (b"getname", 2) => Reply::Bytes(self.name.clone()),
+            (b"setname", 3) => self.set_name(arguments.at(2)).unwrap_or_else(|error| error),
+            // Clients name their library and its version.
+            (b"setinfo", 4) => Reply::OK,
+            (b"info", 2) | (b"list", _) => {
+                let (id, version) = (self.id, self.version);
+                let name = String::from_utf8_lossy(&self.name);
+                Reply::Text(format!(
+                    "id={id} name={name} db=0 resp={version} user=default\n"
+                ))
+            }
+            _ => call.unknown_subcommand(),
+        }
+    }
+
+}
+
+/// Compares in a time that tells nothing about the password but its length.
+fn is_same(expected: &[u8], given: &[u8]) -> bool {
+    let pairs = expected.iter().zip(given);
+    let difference = pairs.fold(0, |difference, (a, b)| difference | (a ^ b));
+    expected.len() == given.len() && difference == 0
+}
+

@@ -1,0 +1,244 @@
+//! The commands of a client that wait for their answers, and the answers that wait for its socket.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::kv::bytes::{Bytes, Key};
+use crate::kv::command::{Command, Read, Write};
+use crate::kv::limits::{Limits, above};
+use crate::kv::reply::Reply;
+use crate::kv::scripts::translate;
+use crate::kv::shared::Shared;
+use crate::{CommandError, Refusal};
+
+use super::buffers::Output;
+use super::follow::Follow;
+use super::scan::{Scan, Search};
+
+/// The commands that share a log entry with the largest request must still fit into it, whatever the limit `pipeline` is.
+const SHARED_ENTRY: usize = 512 * 1024;
+
+/// A command whose answer is not in the output yet.
+#[derive(Debug)]
+pub(super) struct Step {
+pub(super) work: Work,
+    /// Answers of the connection within a transaction, and their places.
+pub(super) own: Vec<(usize, Reply)>,
+pub(super) size: usize,
+}
+
+#[derive(Debug)]
+pub(super) enum Work {
+    Done(Reply),
+    Read(Read),
+    Write(Write),
+    Watch(Vec<Key>),
+    Subscribe {
+        names: Vec<Bytes>,
+        are_patterns: bool,
+    },
+    Follow(Follow),
+    Scan(Scan),
+    Search(Box<Search>),
+}
+
+impl Step {
+pub(super) fn new(work: Work, size: usize) -> Step { let own = Vec::new(); Step { work, own, size } }
+
+pub(super) fn done(reply: Reply) -> Step { Step::new(Work::Done(reply), 0) }
+
+    fn is_write(&self) -> bool {
+        matches!(self.work, Work::Write(_))
+    }
+
+    fn complete(self, mut answer: Reply) -> Reply {
+        if let Work::Write(write) = &self.work {
+            translate(write, &mut answer);
+        }
+        match answer {
+            Reply::Array(answers) if !self.own.is_empty() => {
+                let (mut all, mut answers) = (Vec::new(), answers.into_iter());
+                for (place, own) in self.own {
+                    all.extend(answers.by_ref().take(place - all.len()));
+                    all.push(own);
+                }
+                all.extend(answers);
+                Reply::Array(all)
+            }
+            answer => answer,
+        }
+    }
+}
+
+/// Answers leave in the order of their commands.
+#[derive(Debug)]
+pub(super) struct Steps {
+waiting: VecDeque<Step>,
+/// The memory of the waiting steps.
+size: usize,
+pub(super) output: Output,
+/// The version of the protocol in which answers are written.
+pub(super) version: u8,
+shared: Arc<Shared>,
+}
+
+impl Steps {
+pub(super) fn new(shared: Arc<Shared>) -> Steps {
+Steps { waiting: VecDeque::new(), size: 0, output: Output::default(), version: 2, shared }
+}
+
+pub(super) fn memory(&self) -> usize {
+        let found = match self.first() {
+            Some(Work::Search(search)) => search.memory(),
+            Some(Work::Follow(follow)) => follow.memory(),
+            _ => 0,
+        };
+found + self.size + self.output.memory()
+}
+
+pub(super) fn clean(&mut self) { if self.waiting.is_empty() { self.waiting.shrink_to(4); } }
+
+pub(super) fn first_mut(&mut self) -> Option<&mut Work> { self.waiting.front_mut().map(|step| &mut step.work) }
+
+    pub(super) fn first(&self) -> Option<&Work> {
+        self.waiting.front().map(|step| &step.work)
+    }
+
+    /// Whether the first command has paused, and can go on at once.
+    pub(super) fn has_paused(&self) -> bool {
+        match self.first() {
+            Some(Work::Search(_)) => true,
+            Some(Work::Follow(follow)) => follow.has_paused(),
+            _ => false,
+        }
+    }
+
+/// When the first command stops waiting for a change.
+pub(super) fn waits_until(&self) -> Option<Duration> {
+match self.first()? { Work::Follow(follow) => follow.until, _ => None, }
+}
+
+pub(super) fn takes_more(&self, limits: &Limits) -> bool {
+let is_last = self.waiting.back().is_some_and(|step| match &step.work {
+Work::Done(_) | Work::Write(_) => false,
+Work::Read(read) => read.is_local(),
+            // `EXEC` needs the versions of the watched keys, and some commands are not allowed beside subscriptions. None of these enters
+            // the log, so no write may share an entry with them.
+_ => true,
+});
+!is_last && self.size < limits.pipeline.min(SHARED_ENTRY) && !self.output.is_full()
+}
+
+pub(super) fn push(&mut self, mut step: Step, limits: &Limits) {
+step.size = size_of::<Step>() + match &step.work {
+Work::Done(reply) if self.waiting.is_empty() => return self.write(reply),
+Work::Done(reply) => step.size + reply.size(),
+Work::Write(write) if write.values() > limits.request => {
+let error = above("request", limits.request, "the command");
+return self.push(Step::done(error), limits);
+}
+Work::Write(write) => step.size.max(write.values()),
+_ => step.size,
+};
+self.size += step.size;
+self.waiting.push_back(step);
+}
+
+    /// The commands up to the last write share a log entry. A read between two writes is among them, because its answer depends on its
+    /// place. No other read enters the log.
+/// Also returns the number of its steps.
+pub(super) fn command(&self, limits: &Limits) -> (Command, usize) {
+let last = self.waiting.iter().rposition(Step::is_write);
+let count = last.map_or(0, |last| last + 1);
+let mut command = Command { size: 0, memory: limits.memory, value: limits.value as u64, writes: Vec::with_capacity(count) };
+for step in self.waiting.range(..count) {
+command.size += step.size;
+match &step.work {
+Work::Write(write) => command.writes.push(write.clone()),
+Work::Read(read) => command.writes.push(Write::Read(read.clone())),
+_ => {}
+}
+}
+(command, count)
+}
+
+/// Takes the answer to the command of the first `count` steps.
+pub(super) fn answer(&mut self, count: usize, answer: Result<Vec<Reply>, CommandError>) {
+        if matches!(answer, Err(CommandError::Refused(Refusal::Full))) && self.refuse_growth(count)
+        {
+            return;
+        }
+        let mut answers = answer.map(Vec::into_iter);
+        for _ in 0..count {
+            match (self.first(), &mut answers) {
+                (_, Err(error)) => self.fail_first(refusal(error)),
+                (Some(Work::Done(reply)), _) => self.finish_first(reply.clone()),
+                (_, Ok(answers)) => match answers.next() {
+                    Some(answer) => self.finish_first(answer),
+                    // The entry was too costly to run this one. It is proposed again.
+                    None => return,
+                },
+            }
+        }
+    }
+
+    /// Refuses the first steps as far as they need room, so that the deletions and reads among them still run. Returns whether any did.
+    fn refuse_growth(&mut self, count: usize) -> bool {
+        let mut has_refused = false;
+        for step in self.waiting.iter_mut().take(count) {
+            if matches!(&step.work, Work::Write(write) if !write.shrinks()) {
+                step.work = Work::Done(refusal(&CommandError::Refused(Refusal::Full)));
+                has_refused = true;
+            }
+        }
+        while has_refused && let Some(Work::Done(reply)) = self.first() {
+            self.finish_first(reply.clone());
+        }
+        has_refused
+    }
+
+pub(super) fn fail_first(&mut self, mut error: Reply) {
+if let Some(Work::Done(reply)) = self.first_mut() { std::mem::swap(reply, &mut error); }
+self.finish_first(error);
+}
+
+    pub(super) fn finish_first(&mut self, answer: Reply) {
+        let Some(step) = self.waiting.pop_front() else {
+            return;
+        };
+        let values = match (&step.work, &answer) {
+            (Work::Read(Read::Get(_)), Reply::Nil | Reply::Bytes(_)) => {
+                std::slice::from_ref(&answer)
+            }
+            (Work::Read(Read::GetMany(_)), Reply::Array(values)) => values,
+            _ => &[],
+        };
+        let counters = &self.shared.counters;
+        for value in values {
+            match value {
+                Reply::Nil => counters.misses.add(1),
+                _ => counters.hits.add(1),
+            }
+        }
+        self.size -= step.size;
+        self.write(&step.complete(answer));
+    }
+
+    pub(super) fn write(&mut self, reply: &Reply) {
+        if matches!(reply, Reply::Error(_)) {
+            self.shared.counters.errors.add(1);
+        }
+        self.output.write(reply, self.version);
+    }
+
+}
+
+pub(super) fn refusal(error: &CommandError) -> Reply {
+    let code = match error {
+        CommandError::Refused(Refusal::TooLarge { .. }) | CommandError::Unknown(_) => "ERR",
+        CommandError::Refused(_) => "TRYAGAIN",
+    };
+    Reply::Error(format!("{code} {error}").into())
+}
+
