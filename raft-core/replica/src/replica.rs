@@ -136,7 +136,7 @@ impl<S: Storage> Replica<S> {
     pub fn check_image(image: impl Read) -> io::Result<()> {
         let mut chunks = ChunkReader::new(image)?;
         Agreed::<S::Answer>::read::<S>(&mut chunks)?;
-S::images().map_or(S::check as fn(&mut dyn Read) -> _, |it| it.check)(&mut chunks)
+        S::images().map_or(S::check as fn(&mut dyn Read) -> _, |it| it.check)(&mut chunks)
     }
 
     /// The version that all of these members know, for the [`Stamp`] of a leader.
@@ -299,20 +299,22 @@ S::images().map_or(S::check as fn(&mut dyn Read) -> _, |it| it.check)(&mut chunk
     pub fn restore(&mut self, image: impl Read) -> io::Result<()> {
         let mut chunks = ChunkReader::new(image)?;
         let progress = Agreed::read::<S>(&mut chunks)?;
-match S::images() {
-Some(images) => self.state = (images.read)(&mut chunks)?,
-None => self.state.restore(&mut chunks)?,
-}
+        match S::images() {
+            Some(images) => self.state = (images.read)(&mut chunks)?,
+            None => self.state.restore(&mut chunks)?,
+        }
         self.progress = progress;
         self.stopped = None;
         self.save()?;
         Ok(())
     }
 
-/// Drops a state that an image is about to replace, if the state machine allows it. Returns whether it has.
-pub(crate) fn drop_state(&mut self) -> bool {
-S::images().map(|images| self.state = (images.empty)()).is_some()
-}
+    /// Drops a state that an image is about to replace, if the state machine allows it. Returns whether it has.
+    pub(crate) fn drop_state(&mut self) -> bool {
+        S::images()
+            .map(|images| self.state = (images.empty)())
+            .is_some()
+    }
 
     /// Lets a state machine on disk make everything durable that was applied. Returns whether it has done so. The log up to
     /// [`applied`](Replica::applied) is then needed only by other members. For a state machine in memory, write an image instead.

@@ -48,11 +48,18 @@ pub trait StateMachine {
 
     /// The members raise their term to this one. The store needs it for `raft restore`.
     #[doc(hidden)]
-    fn least_term(&self) -> Term { Term(0) }
+    fn least_term(&self) -> Term {
+        Term(0)
+    }
 
     /// The store has serde's traits, so it cannot implement `Storage` by itself.
     #[doc(hidden)]
-    fn images() -> Option<Images<Self>> where Self: Sized { None }
+    fn images() -> Option<Images<Self>>
+    where
+        Self: Sized,
+    {
+        None
+    }
 }
 
 /// Handles the images of a state without holding it twice. Only this crate can name it.

@@ -78,8 +78,10 @@ where
     S: StateMachine + Clone + Serialize + DeserializeOwned + Send + 'static,
 {
     fn image(&self) -> io::Result<WriteImage> {
-if let Some(images) = S::images() { return Ok((images.take)(self)); }
-let state = self.clone();
+        if let Some(images) = S::images() {
+            return Ok((images.take)(self));
+        }
+        let state = self.clone();
         Ok(Box::new(move |to| value::write(to, &state)))
     }
 

@@ -9,9 +9,10 @@ use mio::{Events, Interest, Poll, Token};
 
 use crate::Result;
 
-const KEYS: usize = 100_000;
-/// Has no divisor in common with `KEYS`, so its multiples reach each key once, in a scattered order.
-const STRIDE: usize = 61_803;
+/// A prime above any number of keys, so its multiples reach each key once, in a scattered order.
+const STRIDE: usize = 2_654_435_761;
+
+pub(crate) type Span = std::ops::Range<Instant>;
 
 #[derive(Clone, Copy)]
 pub(crate) enum Operation {
@@ -26,21 +27,23 @@ pub(crate) trait Protocol {
 
     fn request(&mut self, key: &str, output: &mut Vec<u8>);
 
+    fn end_batch(&mut self, _batch: usize, _output: &mut Vec<u8>) {}
+
     /// Removes whole answers from `input` and counts them. A refusal or a wrong value is an error.
     fn answers(&mut self, input: &mut Vec<u8>, output: &mut Vec<u8>) -> Result<usize>;
 }
 
 #[derive(Clone, Copy)]
 pub(crate) enum Until {
-    EachKeyOnce,
+    Sent(usize),
     Elapsed(Duration),
 }
 
-/// Answers a second, and the time that a batch takes.
+/// The answers, how many came in a second, and the wait for each batch.
 pub(crate) struct Measured {
-    pub(crate) rate: u64,
-    pub(crate) median: Duration,
-    pub(crate) p99: Duration,
+    pub(crate) count: usize,
+    pub(crate) rate: f64,
+    pub(crate) waits: Vec<Span>,
 }
 
 pub(crate) struct Load {
@@ -51,6 +54,8 @@ pub(crate) struct Load {
 }
 
 impl Load {
+    pub(crate) const FILL: Load = Load::new(Operation::Set, 50, 16, 256);
+
     pub(crate) const fn new(
         operation: Operation,
         clients: usize,
@@ -65,12 +70,17 @@ impl Load {
         }
     }
 
-    pub(crate) fn run<P: Protocol>(&self, address: SocketAddr, until: Until) -> Result<Measured> {
+    pub(crate) fn run<P: Protocol>(
+        &self,
+        address: SocketAddr,
+        keys: usize,
+        until: Until,
+    ) -> Result<Measured> {
         let mut poll = Poll::new()?;
         let mut clients = Vec::new();
         for index in 0..self.clients {
             let protocol = P::new(self.operation, vec![b'v'; self.value_bytes]);
-            let mut client = Connection::open(address, protocol)?;
+            let mut client = Connection::open(address, protocol, keys)?;
             poll.registry()
                 .register(&mut client.socket, Token(index), Interest::READABLE)?;
             clients.push(client);
@@ -100,9 +110,9 @@ impl Load {
             for event in &events {
                 let client = &mut clients[event.token().0];
                 if client.receive(&mut buffer)? {
-                    times.push(client.asked.elapsed());
+                    times.push(client.asked..Instant::now());
                     let goes_on = match until {
-                        Until::EachKeyOnce => sent < KEYS,
+                        Until::Sent(count) => sent < count,
                         Until::Elapsed(time) => began.elapsed() < time,
                     };
                     if goes_on {
@@ -112,16 +122,19 @@ impl Load {
                 client.flush()?;
             }
         }
-        let rate = (sent as f64 / began.elapsed().as_secs_f64()) as u64;
-        times.sort_unstable();
-        let [median, p99] = [50, 99].map(|percent| times[times.len() * percent / 100]);
-        Ok(Measured { rate, median, p99 })
+        let rate = sent as f64 / began.elapsed().as_secs_f64();
+        Ok(Measured {
+            count: sent,
+            rate,
+            waits: times,
+        })
     }
 }
 
 struct Connection<P> {
     socket: TcpStream,
     protocol: P,
+    keys: usize,
     input: Vec<u8>,
     output: Vec<u8>,
     unanswered: usize,
@@ -129,13 +142,14 @@ struct Connection<P> {
 }
 
 impl<P: Protocol> Connection<P> {
-    fn open(address: SocketAddr, protocol: P) -> Result<Self> {
+    fn open(address: SocketAddr, protocol: P, keys: usize) -> Result<Self> {
         let socket = std::net::TcpStream::connect(address)?;
         socket.set_nodelay(true)?;
         socket.set_nonblocking(true)?;
         Ok(Connection {
             socket: TcpStream::from_std(socket),
             protocol,
+            keys,
             input: Vec::new(),
             output: Vec::new(),
             unanswered: 0,
@@ -145,10 +159,11 @@ impl<P: Protocol> Connection<P> {
 
     fn request(&mut self, sent: &mut usize, batch: usize) {
         for _ in 0..batch {
-            let key = format!("key:{:012}", *sent * STRIDE % KEYS);
+            let key = format!("key:{:012}", *sent * STRIDE % self.keys);
             self.protocol.request(&key, &mut self.output);
             *sent += 1;
         }
+        self.protocol.end_batch(batch, &mut self.output);
         (self.unanswered, self.asked) = (batch, Instant::now());
     }
 

@@ -1,99 +1,78 @@
-//! The store beside Redis and etcd: one client program, the same keys, the same turns. `../compare` runs it.
+//! The store beside Redis, Valkey and etcd: one client program, the same keys, the same turns. `../compare` runs it.
 
 mod etcd;
 mod load;
 mod redis;
 mod servers;
+mod sizes;
+mod speed;
+mod table;
+mod usage;
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use load::{Load, Measured, Operation, Protocol, Until};
-use servers::Servers;
+use rustix::process::{Resource, getrlimit, setrlimit};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 /// A figure is the median of so many turns.
 const TURNS: usize = 3;
 
-const FILL: Load = Load::new(Operation::Set, 50, 16, 256);
-/// The larger values come last, so that all reads find the small ones.
-const ROWS: [(&str, Load); 7] = [
-    ("SET/s, 1 client", Load::new(Operation::Set, 1, 1, 256)),
-    ("SET/s, 50 clients", Load::new(Operation::Set, 50, 1, 256)),
-    ("SET/s, 50 clients, 16 at a time", FILL),
-    ("GET/s, 1 client", Load::new(Operation::Get, 1, 1, 256)),
-    ("GET/s, 50 clients", Load::new(Operation::Get, 50, 1, 256)),
-    (
-        "GET/s, 50 clients, 16 at a time",
-        Load::new(Operation::Get, 50, 16, 256),
-    ),
-    (
-        "SET/s of 1 KiB, 1,000 clients",
-        Load::new(Operation::Set, 1000, 1, 1024),
-    ),
-];
-/// The row whose latency is shown.
-const TIMED: usize = 1;
-const LAST_ROWS: [&str; 2] = [
-    "SET, 50 clients: median / p99, ms",
-    "MB of the largest member, each key written once",
+/// The name of each part with a size, its keys, and whether it also measures times. A key counts 442 bytes.
+const SIZES: [(&str, usize, bool); 4] = [
+    ("100k", 100_000, true),
+    ("50MB", 113_000, false),
+    ("1M", 1_000_000, true),
+    ("1GiB", 2_425_000, false),
 ];
 
 fn main() -> Result<()> {
     // Cargo passes `--bench`.
-    let program = std::env::args().skip(1).find(|word| word != "--bench");
-    let program = program.as_deref().unwrap_or(env!("CARGO_BIN_EXE_raft"));
-    let turn = std::env::var("TURN").map_or(Some(1.25), |text| text.parse().ok());
-    let turn = turn.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-    let turn = turn.ok_or("TURN is no number of seconds: give one such as 0.5")?;
-    eprintln!(
-        "load before: {}",
-        std::fs::read_to_string("/proc/loadavg")?.trim()
-    );
-    let columns = [
-        column::<redis::Client>(Servers::redis()?, turn)?,
-        column::<redis::Client>(Servers::raft(program, true)?, turn)?,
-        column::<redis::Client>(Servers::raft(program, false)?, turn)?,
-        column::<etcd::Client>(Servers::etcd()?, turn)?,
-    ];
-    println!(
-        "| | Redis, alone | `raft`, at the leader | `raft`, at a follower | etcd, at the leader |"
-    );
-    println!("|---|--:|--:|--:|--:|");
-    let names = ROWS.iter().map(|(name, _)| name).chain(&LAST_ROWS);
-    for (row, name) in names.enumerate() {
-        let cells = columns.each_ref().map(|column| column[row].as_str());
-        println!("| {name} | {} |", cells.join(" | "));
+    let parts: Vec<_> = std::env::args()
+        .skip(1)
+        .filter(|word| word != "--bench")
+        .collect();
+    let known = [&["speed", "idle"][..], &SIZES.map(|(name, ..)| name)].concat();
+    if let Some(part) = parts.iter().find(|part| !known.contains(&part.as_str())) {
+        return Err(format!(
+            "{part} is no part: choose from {}, and name a program in RAFT",
+            known.join(", ")
+        )
+        .into());
     }
+    let wants = |name: &str| parts.is_empty() || parts.iter().any(|part| part == name);
+    let program = std::env::var("RAFT").unwrap_or(env!("CARGO_BIN_EXE_raft").to_owned());
+    let program = std::path::absolute(program)?.display().to_string();
+    let turn = Duration::try_from_secs_f64(number("TURN", 0.8)?)?;
+    let fewer = number("FEWER", 1.0)?;
+    let scaled = |keys: usize| (keys as f64 / fewer).ceil() as usize;
+    // For 1,000 clients.
+    let mut files = getrlimit(Resource::Nofile);
+    files.current = files.current.max(Some(4096));
+    setrlimit(Resource::Nofile, files)?;
+    let load = std::fs::read_to_string("/proc/loadavg")?;
+    println!("{program}, turns of {turn:?}, load before: {load}");
+    if wants("idle") {
+        speed::idle(&program, 4 * turn)?;
+    }
+    if wants("speed") {
+        speed::rates(&program, scaled(100_000), turn)?;
+    }
+    let mut table = table::Table::default();
+    for (name, keys, is_timed) in SIZES.into_iter().filter(|(name, ..)| wants(name)) {
+        eprintln!("{name}");
+        let column = format!("{} keys", table::with_commas(scaled(keys) as u64));
+        let cell = &mut |row: &str, text| table.add(row, &column, text);
+        sizes::measure(&program, scaled(keys), is_timed.then_some(turn), cell)?;
+    }
+    table.print("the largest of three members");
     Ok(())
 }
 
-/// Measures all rows, and ends the servers.
-fn column<P: Protocol>(
-    (servers, address): (Servers, SocketAddr),
-    turn: Duration,
-) -> Result<Vec<String>> {
-    FILL.run::<P>(address, Until::EachKeyOnce)?;
-    // Now all servers have taken the same writes. Later the faster ones have taken more.
-    let megabytes = servers.largest_memory()? / 1_000_000;
-    let mut rows = Vec::new();
-    for (name, load) in ROWS {
-        let turns = (0..TURNS).map(|_| load.run::<P>(address, Until::Elapsed(turn)));
-        let mut turns: Vec<Measured> = turns.collect::<Result<_>>()?;
-        turns.sort_by_key(|turn| turn.rate);
-        eprintln!("{name}: {} to {}", turns[0].rate, turns[TURNS - 1].rate);
-        rows.push(turns.swap_remove(TURNS / 2));
-    }
-    let mut cells: Vec<String> = rows.iter().map(|row| with_commas(row.rate)).collect();
-    let [median, p99] = [rows[TIMED].median, rows[TIMED].p99].map(|time| time.as_secs_f64() * 1e3);
-    cells.extend([format!("{median:.1} / {p99:.1}"), megabytes.to_string()]);
-    Ok(cells)
-}
-
-fn with_commas(number: u64) -> String {
-    match number {
-        ..1000 => number.to_string(),
-        _ => format!("{},{:03}", with_commas(number / 1000), number % 1000),
-    }
+fn number(variable: &str, default: f64) -> Result<f64> {
+    let number = std::env::var(variable).map_or(Some(default), |text| text.parse().ok());
+    let error = || format!("{variable} is no positive number: give one such as {default}").into();
+    number
+        .filter(|it| *it > 0.0 && it.is_finite())
+        .ok_or_else(error)
 }

@@ -1,5 +1,9 @@
 //! SET and GET in the protocol of Redis.
 
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
+
 use crate::Result;
 use crate::load::{Operation, Protocol};
 
@@ -43,5 +47,57 @@ impl Protocol for Client {
         let count = input.len() / length;
         input.drain(..count * length);
         Ok(count)
+    }
+}
+
+/// Ends each batch of writes with `WAIT 1`. A replica syncs before it answers, so two disks then have the batch.
+pub(crate) struct Waiting {
+    client: Client,
+    waits: bool,
+    batch: usize,
+}
+
+impl Protocol for Waiting {
+    fn new(operation: Operation, value: Vec<u8>) -> Waiting {
+        Waiting {
+            client: Client::new(operation, value),
+            waits: matches!(operation, Operation::Set),
+            batch: 0,
+        }
+    }
+
+    fn request(&mut self, key: &str, output: &mut Vec<u8>) {
+        self.client.request(key, output);
+    }
+
+    fn end_batch(&mut self, batch: usize, output: &mut Vec<u8>) {
+        if self.waits {
+            self.batch = batch;
+            output.extend(b"*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n");
+        }
+    }
+
+    fn answers(&mut self, input: &mut Vec<u8>, output: &mut Vec<u8>) -> Result<usize> {
+        let length = self.batch * self.client.answer.len();
+        match input.get(length..).unwrap_or_default() {
+            _ if !self.waits => {}
+            b":1\r\n" | b":2\r\n" => input.truncate(length),
+            part if part.len() < 4 => return Ok(0),
+            _ => return Err(format!("a wrong answer: {}", input.escape_ascii()).into()),
+        }
+        self.client.answers(input, output)
+    }
+}
+
+/// A section of `INFO`. For the store this is a linearizable read.
+pub(crate) fn info(address: SocketAddr, section: &str) -> Result<String> {
+    let (mut socket, mut answer) = (TcpStream::connect(address)?, String::new());
+    socket.set_read_timeout(Some(Duration::from_secs(60)))?;
+    socket.write_all(format!("INFO {section}\r\nQUIT\r\n").as_bytes())?;
+    socket.read_to_string(&mut answer)?;
+    if answer.starts_with('$') {
+        Ok(answer)
+    } else {
+        Err(answer.into())
     }
 }

@@ -3,18 +3,23 @@
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
+use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-use crate::Result;
+use crate::redis::info;
+use crate::{Result, usage};
 
-const MEMBERS: [u8; 3] = [1, 2, 3];
+pub(crate) const MEMBERS: [u8; 3] = [1, 2, 3];
 
 /// Processes that are killed when this is dropped.
 pub(crate) struct Servers {
     processes: Vec<Child>,
+    /// The program and the arguments of each.
+    commands: Vec<(String, String)>,
+    pub(crate) leader: u8,
     directory: TempDir,
     /// The number of an ephemeral port. As part of all addresses, it keeps two runs apart.
     subnet: [u8; 2],
@@ -22,18 +27,38 @@ pub(crate) struct Servers {
 }
 
 impl Servers {
-    pub(crate) fn redis() -> Result<(Servers, SocketAddr)> {
-        let mut servers = Servers::new()?;
-        let (ip, port) = (servers.for_clients(1).ip(), servers.for_clients(1).port());
-        // The last word is empty: no dumps beside the log.
-        let options =
-            format!("--bind {ip} --port {port} --appendonly yes --appendfsync always --save ");
-        servers.start("redis-server", &options)?;
-        let address = servers.find(|id| id == 1 && TcpStream::connect((ip, port)).is_ok())?;
-        Ok((servers, address))
+    pub(crate) fn redis() -> Result<Servers> {
+        Servers::like_redis("redis-server", 1)
     }
 
-    pub(crate) fn raft(program: &str, at_leader: bool) -> Result<(Servers, SocketAddr)> {
+    pub(crate) fn valkey() -> Result<Servers> {
+        Servers::like_redis("valkey-server", 3)
+    }
+
+    fn like_redis(program: &str, count: u8) -> Result<Servers> {
+        let mut servers = Servers::new()?;
+        let first = servers.for_clients(1);
+        for id in 1..=count {
+            fs::create_dir(servers.folder(id))?;
+            let (ip, port) = (servers.for_clients(id).ip(), first.port());
+            let mut options = format!(
+                "--bind {ip} --port {port} --dir {id} --appendonly yes --appendfsync always"
+            );
+            if id > 1 {
+                options += &format!(" --replicaof {} {port}", first.ip());
+            }
+            // The last word is empty: no dumps beside the log.
+            servers.start(
+                program,
+                &(options + " --repl-diskless-sync-delay 0 --save "),
+            )?;
+        }
+        let is_whole = |text: String| text.matches("state=online").count() + 1 == count.into();
+        servers.find(|_| info(first, "replication").is_ok_and(is_whole))?;
+        Ok(servers)
+    }
+
+    pub(crate) fn raft(program: &str) -> Result<Servers> {
         let mut servers = Servers::new()?;
         servers
             .command(program, "keygen key")?
@@ -56,12 +81,14 @@ impl Servers {
                 .is_ok_and(|status| status.success())
         };
         let leader = servers.find(|id| succeeds("is-leader -q", id))?;
-        let follower =
-            servers.find(|id| servers.for_clients(id) != leader && succeeds("status", id))?;
-        Ok((servers, if at_leader { leader } else { follower }))
+        servers.leader = leader;
+        for id in MEMBERS {
+            servers.await_read(id)?;
+        }
+        Ok(servers)
     }
 
-    pub(crate) fn etcd() -> Result<(Servers, SocketAddr)> {
+    pub(crate) fn etcd() -> Result<Servers> {
         let mut servers = Servers::new()?;
         let cluster = MEMBERS
             .map(|id| format!("{id}=http://{}", servers.for_peers(id)))
@@ -75,26 +102,69 @@ impl Servers {
             );
             servers.start("etcd", &options)?;
         }
-        let leader = servers.find(|id| etcd_leads(servers.for_clients(id)).unwrap_or(false))?;
-        Ok((servers, leader))
+        servers.leader = servers.find(|id| etcd_leads(servers.for_clients(id)).unwrap_or(false))?;
+        Ok(servers)
     }
 
-    /// The resident bytes of the largest process.
-    pub(crate) fn largest_memory(&self) -> Result<u64> {
-        self.processes.iter().try_fold(0, |largest: u64, process| {
-            let status = fs::read_to_string(format!("/proc/{}/status", process.id()))?;
-            let mut words = status
-                .split_whitespace()
-                .skip_while(|word| *word != "VmRSS:");
-            let kibibytes: u64 = words.nth(1).ok_or("a server has ended")?.parse()?;
-            Ok(largest.max(kibibytes * 1024))
-        })
+    pub(crate) fn follower(&self) -> u8 {
+        self.leader % 3 + 1
+    }
+
+    pub(crate) fn process(&self, id: u8) -> u32 {
+        self.processes[usize::from(id) - 1].id()
+    }
+
+    pub(crate) fn folder(&self, id: u8) -> PathBuf {
+        self.directory.path().join(id.to_string())
+    }
+
+    /// The [memory](usage::memory) of the largest process.
+    pub(crate) fn largest(&self, field: &str) -> Result<u64> {
+        self.processes
+            .iter()
+            .try_fold(0, |most, it| Ok(usage::memory(it.id(), field)?.max(most)))
+    }
+
+    pub(crate) fn cpu(&self) -> f64 {
+        let ids: Vec<u64> = self.processes.iter().map(|it| it.id().into()).collect();
+        usage::cpu(&ids)
+    }
+
+    /// Lets a snapshot or a rewrite end, so that it does not slow the next turn.
+    pub(crate) fn settle(&self) {
+        for _ in 0..200 {
+            let before = self.cpu();
+            std::thread::sleep(Duration::from_millis(30));
+            if self.cpu() - before < 0.003 {
+                return;
+            }
+        }
+    }
+
+    /// Kills a member of the store and starts it again. Returns the time until it answers a read.
+    pub(crate) fn restart(&mut self, id: u8) -> Result<Duration> {
+        let (began, place) = (Instant::now(), usize::from(id) - 1);
+        self.processes[place].kill()?;
+        self.processes[place].wait()?;
+        let (program, arguments) = &self.commands[place];
+        self.processes[place] = self
+            .command(program, &arguments.replace(" --init", ""))?
+            .spawn()?;
+        self.await_read(id)?;
+        Ok(began.elapsed())
+    }
+
+    fn await_read(&self, id: u8) -> Result<()> {
+        self.find(|_| info(self.for_clients(id), "server").is_ok())
+            .map(drop)
     }
 
     fn new() -> Result<Servers> {
         let port = UdpSocket::bind("127.0.0.1:0")?;
         Ok(Servers {
             processes: Vec::new(),
+            commands: Vec::new(),
+            leader: 1,
             directory: tempfile::tempdir()?,
             subnet: port.local_addr()?.port().to_be_bytes(),
             _port: port,
@@ -105,7 +175,7 @@ impl Servers {
         ([127, self.subnet[0], self.subnet[1], id], 17_400).into()
     }
 
-    fn for_clients(&self, id: u8) -> SocketAddr {
+    pub(crate) fn for_clients(&self, id: u8) -> SocketAddr {
         (self.for_peers(id).ip(), 17_401).into()
     }
 
@@ -123,21 +193,22 @@ impl Servers {
     }
 
     fn start(&mut self, program: &str, arguments: &str) -> Result<()> {
-        eprintln!("{program} {arguments}");
+        self.commands
+            .push((program.to_owned(), arguments.to_owned()));
         let process = self.command(program, arguments)?.spawn();
         self.processes
             .push(process.map_err(|error| format!("{program}: {error}"))?);
         Ok(())
     }
 
-    /// Waits for a member that meets the condition, and returns its address for clients.
-    fn find(&self, condition: impl Fn(u8) -> bool) -> Result<SocketAddr> {
+    /// Waits for a member that meets the condition.
+    fn find(&self, condition: impl Fn(u8) -> bool) -> Result<u8> {
         let began = Instant::now();
         while began.elapsed() < Duration::from_secs(30) {
             if let Some(id) = MEMBERS.into_iter().find(|id| condition(*id)) {
-                return Ok(self.for_clients(id));
+                return Ok(id);
             }
-            std::thread::sleep(Duration::from_millis(100));
+            std::thread::sleep(Duration::from_millis(10));
         }
         eprint!("{}", fs::read_to_string(self.directory.path().join("log"))?);
         Err("no server is ready after 30 s: see the log above".into())

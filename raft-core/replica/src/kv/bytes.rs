@@ -93,16 +93,19 @@ impl From<&str> for Bytes {
 
 impl From<Vec<u8>> for Bytes {
     fn from(bytes: Vec<u8>) -> Self {
-bytes[..].into()
+        bytes[..].into()
     }
 }
 
 impl Deref for Bytes {
     type Target = [u8];
 
-#[inline]
-fn deref(&self) -> &[u8] {
-match &self.0 { Held::Inline(length, bytes) => &bytes[..usize::from(*length)], Held::Shared(bytes) => bytes, }
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        match &self.0 {
+            Held::Inline(length, bytes) => &bytes[..usize::from(*length)],
+            Held::Shared(bytes) => bytes,
+        }
     }
 }
 
@@ -192,20 +195,28 @@ impl Serialize for Key {
 }
 
 impl Ranked for Key {
-    fn least() -> Self { Key::first(0) }
+    fn least() -> Self {
+        Key::first(0)
+    }
 
-    fn rank(&self) -> u64 { self.hash }
+    fn rank(&self) -> u64 {
+        self.hash
+    }
 }
 
 /// A key with the time at which it is due.
 impl Ranked for (u64, Key) {
-    fn least() -> Self { (0, Key::least()) }
+    fn least() -> Self {
+        (0, Key::least())
+    }
 
-    fn rank(&self) -> u64 { self.0 }
+    fn rank(&self) -> u64 {
+        self.0
+    }
 }
 
 impl Ord for Key {
-#[inline]
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         let by_hash = self.hash.cmp(&other.hash);
         by_hash.then_with(|| self.name.cmp(&other.name))

@@ -301,14 +301,14 @@ pub(crate) enum Read {
 }
 
 impl Write {
-/// The version that all members must know.
-pub(crate) fn needs(&self) -> u32 {
-match self {
-Write::Raise(_) => 2,
-Write::Transaction { steps, .. } => steps.iter().map(Write::needs).fold(1, u32::max),
-_ => 1,
-}
-}
+    /// The version that all members must know.
+    pub(crate) fn needs(&self) -> u32 {
+        match self {
+            Write::Raise(_) => 2,
+            Write::Transaction { steps, .. } => steps.iter().map(Write::needs).fold(1, u32::max),
+            _ => 1,
+        }
+    }
 
     /// Whether it at most deletes keys. `RAFT ONCE` keeps an answer, and `PUBLISH` a message.
     pub(crate) fn shrinks(&self) -> bool {

@@ -27,7 +27,6 @@ enum Node<K, V> {
     Branch(Arc<Items<K, Node<K, V>>>),
 }
 
-
 impl<K, V> Default for Map<K, V> {
     fn default() -> Self {
         Map {
@@ -60,7 +59,12 @@ impl<K: Ranked, V: Clone> Map<K, V> {
     }
 
     /// Adds an entry, or calls `replace` with the old and the new value.
-    pub(crate) fn insert_or<R>(&mut self, key: K, value: V, replace: impl FnOnce(&mut V, V) -> R) -> Option<R> {
+    pub(crate) fn insert_or<R>(
+        &mut self,
+        key: K,
+        value: V,
+        replace: impl FnOnce(&mut V, V) -> R,
+    ) -> Option<R> {
         let (old, right) = self.root.insert(key, value, replace);
         if let Some(right) = right {
             let left = std::mem::replace(&mut self.root, Node::Leaf(Arc::default()));
@@ -97,12 +101,17 @@ impl<K: Ranked, V: Clone> Map<K, V> {
 
     /// Visits the entries in their order, a leaf at a time, and lets go of each leaf at once. So the clone for an image keeps
     /// only the old values that it has yet to write.
-    pub(crate) fn consume<E>(self, mut visit: impl FnMut(&[(K, V)]) -> Result<(), E>) -> Result<(), E> {
+    pub(crate) fn consume<E>(
+        self,
+        mut visit: impl FnMut(&[(K, V)]) -> Result<(), E>,
+    ) -> Result<(), E> {
         let mut rest = vec![self.root];
         while let Some(node) = rest.pop() {
             match node {
                 Node::Leaf(entries) => visit(&entries)?,
-                Node::Branch(children) => rest.extend(children.iter().rev().map(|(_, it)| it.clone())),
+                Node::Branch(children) => {
+                    rest.extend(children.iter().rev().map(|(_, it)| it.clone()))
+                }
             }
         }
         Ok(())
@@ -124,7 +133,12 @@ impl<K: Ranked, V: Clone> Map<K, V> {
 
 impl<K: Ranked, V: Clone> Node<K, V> {
     /// Also returns the right half if the node was full.
-    fn insert<R>(&mut self, key: K, value: V, replace: impl FnOnce(&mut V, V) -> R) -> (Option<R>, Option<Self>) {
+    fn insert<R>(
+        &mut self,
+        key: K,
+        value: V,
+        replace: impl FnOnce(&mut V, V) -> R,
+    ) -> (Option<R>, Option<Self>) {
         match self {
             Node::Leaf(entries) => match (entries.search(&key), Arc::make_mut(entries)) {
                 (Ok(at), entries) => (Some(replace(entries.at_mut(at), value)), None),
@@ -137,7 +151,8 @@ impl<K: Ranked, V: Clone> Node<K, V> {
                 let at = children.floor(&key);
                 let children = Arc::make_mut(children);
                 let (old, right) = children.at_mut(at).insert(key, value, replace);
-                let right = right.and_then(|right| children.insert(at + 1, right.with_key()).map(Arc::new));
+                let right =
+                    right.and_then(|right| children.insert(at + 1, right.with_key()).map(Arc::new));
                 (old, right.map(Node::Branch))
             }
         }
@@ -179,8 +194,10 @@ impl<K: Ranked, V: Clone> Node<K, V> {
         let Some(children) = Arc::get_mut(children) else {
             return true;
         };
-        if let Some(last) = children.len().checked_sub(1) && children.at_mut(last).free_leaf() {
-children.remove(last);
+        if let Some(last) = children.len().checked_sub(1)
+            && children.at_mut(last).free_leaf()
+        {
+            children.remove(last);
         }
         children.is_empty()
     }

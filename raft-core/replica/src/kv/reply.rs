@@ -122,15 +122,17 @@ impl Reply {
 
 /// `write!` takes several times as long.
 fn write_number(output: &mut Vec<u8>, kind: u8, number: i64) {
-output.push(kind);
-if number < 0 { output.push(b'-'); }
-let (begin, mut rest) = (output.len(), number.unsigned_abs());
-while rest > 0 || output.len() == begin {
-output.push(b'0' + (rest % 10) as u8);
-rest /= 10;
-}
-output[begin..].reverse();
-output.extend_from_slice(b"\r\n");
+    output.push(kind);
+    if number < 0 {
+        output.push(b'-');
+    }
+    let (begin, mut rest) = (output.len(), number.unsigned_abs());
+    while rest > 0 || output.len() == begin {
+        output.push(b'0' + (rest % 10) as u8);
+        rest /= 10;
+    }
+    output[begin..].reverse();
+    output.extend_from_slice(b"\r\n");
 }
 
 fn write_bytes(output: &mut Vec<u8>, kind: u8, prefix: &str, bytes: &[u8]) {

@@ -32,8 +32,8 @@ impl Arguments {
     }
 
     /// The argument at this place, or nothing.
-#[inline]
-pub(crate) fn at(&self, place: usize) -> &[u8] {
+    #[inline]
+    pub(crate) fn at(&self, place: usize) -> &[u8] {
         let end_of = |place| self.ends.get(place).map(|end| *end as usize);
         let begin = place.checked_sub(1).and_then(end_of).unwrap_or(0);
         end_of(place).map_or(&[], |end| &self.bytes[begin..end])
@@ -114,14 +114,14 @@ impl Parser {
         self.line.capacity() + self.arguments.bytes.capacity() + 4 * self.arguments.ends.capacity()
     }
 
-/// Takes back the arguments of the latest request, so that the next one allocates nothing.
-pub(crate) fn reuse(&mut self, mut arguments: Arguments) {
-if arguments.bytes.capacity() + 4 * arguments.ends.capacity() <= REUSED {
-arguments.bytes.clear();
-arguments.ends.clear();
-self.arguments = arguments;
-}
-}
+    /// Takes back the arguments of the latest request, so that the next one allocates nothing.
+    pub(crate) fn reuse(&mut self, mut arguments: Arguments) {
+        if arguments.bytes.capacity() + 4 * arguments.ends.capacity() <= REUSED {
+            arguments.bytes.clear();
+            arguments.ends.clear();
+            self.arguments = arguments;
+        }
+    }
 
     /// Takes bytes from `input` until a request is complete. None if `input` ends before.
     pub(crate) fn next(
@@ -254,16 +254,16 @@ self.arguments = arguments;
 /// Reads a number as Redis does: without a plus, spaces or leading zeros.
 #[inline]
 pub(crate) fn integer(text: &[u8]) -> Option<i64> {
-let (sign, digits) = match text {
-b"0" => return Some(0),
-[b'1'..=b'9', ..] => (1, text),
-[b'-', b'1'..=b'9', ..] => (-1, &text[1..]),
-_ => return None,
-};
-digits.iter().try_fold(0_i64, |number, digit| {
-let digit = i64::from(char::from(*digit).to_digit(10)?);
-number.checked_mul(10)?.checked_add(sign * digit)
-})
+    let (sign, digits) = match text {
+        b"0" => return Some(0),
+        [b'1'..=b'9', ..] => (1, text),
+        [b'-', b'1'..=b'9', ..] => (-1, &text[1..]),
+        _ => return None,
+    };
+    digits.iter().try_fold(0_i64, |number, digit| {
+        let digit = i64::from(char::from(*digit).to_digit(10)?);
+        number.checked_mul(10)?.checked_add(sign * digit)
+    })
 }
 
 /// Splits a line into words, some of them in quotes. None if the quotes do not match.

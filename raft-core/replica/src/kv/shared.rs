@@ -96,8 +96,10 @@ impl Shared {
         *lock(&self.load) = load;
     }
 
-/// Whether the service has told that some member knows only version 1.
-pub(crate) fn is_old(&self) -> bool { lock(&self.load).version == 1 }
+    /// Whether the service has told that some member knows only version 1.
+    pub(crate) fn is_old(&self) -> bool {
+        lock(&self.load).version == 1
+    }
 
     /// The scripts that were refused since the last call, for the log. Of a flood, only the first few.
     pub fn take_refused_scripts(&self) -> Vec<RefusedScript> {
@@ -144,8 +146,8 @@ pub(crate) fn is_old(&self) -> bool { lock(&self.load).version == 1 }
             ("Server", "uptime_in_seconds", uptime),
             ("Server", "uptime_in_days", uptime / 86_400),
             ("Server", "store_version", load.version.into()),
-("Server", "fencing_term", store.fencing_term()),
-("Clients", "connected_clients", counters.connected.get()),
+            ("Server", "fencing_term", store.fencing_term()),
+            ("Clients", "connected_clients", counters.connected.get()),
             ("Clients", "blocked_clients", counters.blocked.get()),
             ("Clients", "pubsub_clients", counters.subscribed.get()),
             ("Clients", "maxclients", load.most_connections as u64),

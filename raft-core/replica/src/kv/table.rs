@@ -11,7 +11,7 @@ use super::store::LAST_TERM;
 #[derive(Debug)]
 pub(crate) struct Spec {
     pub(crate) name: &'static str,
-code: u128,
+    code: u128,
     /// The number of arguments with the name. A negative one is the least number.
     pub(crate) arity: i8,
     /// The places of the first and the last key, and the step between them. A negative place counts from the end.
@@ -88,7 +88,7 @@ const fn write(
     let kind = Kind::Write(parse);
     Spec {
         name,
-code: code(name.as_bytes()),
+        code: code(name.as_bytes()),
         arity,
         keys,
         kind,
@@ -104,7 +104,7 @@ const fn read(
     let kind = Kind::Read(parse);
     Spec {
         name,
-code: code(name.as_bytes()),
+        code: code(name.as_bytes()),
         arity,
         keys,
         kind,
@@ -115,7 +115,7 @@ const fn own(name: &'static str, arity: i8, keys: (i8, i8, i8), own: Own) -> Spe
     let kind = Kind::Own(own);
     Spec {
         name,
-code: code(name.as_bytes()),
+        code: code(name.as_bytes()),
         arity,
         keys,
         kind,
@@ -194,18 +194,20 @@ pub(crate) static COMMANDS: &[Spec] = &[
 
 /// Finds a command by its name in any case.
 pub(crate) fn find(name: &[u8]) -> Option<&'static Spec> {
-let at = COMMANDS.binary_search_by_key(&code(name), |spec| spec.code).ok()?;
-Some(&COMMANDS[at]).filter(|spec| spec.name.len() == name.len())
+    let at = COMMANDS
+        .binary_search_by_key(&code(name), |spec| spec.code)
+        .ok()?;
+    Some(&COMMANDS[at]).filter(|spec| spec.name.len() == name.len())
 }
 
 /// The first letters of a name in lower case, as a number with the same order.
 const fn code(name: &[u8]) -> u128 {
-let (mut code, mut at) = (0, 0);
-while at < name.len() && at < 16 {
-code |= (name[at].to_ascii_lowercase() as u128) << (120 - 8 * at);
-at += 1;
-}
-code
+    let (mut code, mut at) = (0, 0);
+    while at < name.len() && at < 16 {
+        code |= (name[at].to_ascii_lowercase() as u128) << (120 - 8 * at);
+        at += 1;
+    }
+    code
 }
 
 /// Commands of Redis that programs often use and this store lacks, with what does their work.
@@ -299,10 +301,12 @@ fn raft(call: &Call) -> Parsed<Write> {
     match (call.len(), call.word(1).as_str()) {
         (3, "INDEX") => Ok(Write::Read(Read::Index(call.key(2)))),
         (2, "LAST") => Ok(Write::Read(Read::Last)),
-(3, "RAISE") => match u64::try_from(call.integer(2)?) {
-Ok(term @ ..=LAST_TERM) => Ok(Write::Raise(term)),
-_ => Err(Reply::Error(format!("ERR the term must be from 0 to {LAST_TERM}").into())),
-},
+        (3, "RAISE") => match u64::try_from(call.integer(2)?) {
+            Ok(term @ ..=LAST_TERM) => Ok(Write::Raise(term)),
+            _ => Err(Reply::Error(
+                format!("ERR the term must be from 0 to {LAST_TERM}").into(),
+            )),
+        },
         (4.., "ONCE") => {
             let (parse, arguments) = once(call.arguments)?;
             let arguments = &arguments;

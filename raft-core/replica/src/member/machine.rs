@@ -128,10 +128,11 @@ impl<S: Storage> Machine<S> {
                 })
             }
             ApplyTask::Load(snapshot) => {
-// Two states may not fit into the memory. If the load fails, nobody may read the empty one.
-self.has_panicked = self.replica.applied() < snapshot.position && self.replica.drop_state();
-self.load(&snapshot).map_err(Failure::State)?;
-self.has_panicked = false;
+                // Two states may not fit into the memory. If the load fails, nobody may read the empty one.
+                self.has_panicked =
+                    self.replica.applied() < snapshot.position && self.replica.drop_state();
+                self.load(&snapshot).map_err(Failure::State)?;
+                self.has_panicked = false;
                 outcomes.is_reloaded = true;
                 Finished::Applied(self.progress())
             }

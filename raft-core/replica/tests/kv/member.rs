@@ -20,6 +20,8 @@ pub(crate) struct Member<'a> {
     pub(crate) shared: Arc<Shared>,
     session: Session<Store>,
     pub(crate) now: Now<'a>,
+    pub(crate) term: Term,
+    pub(crate) version: u32,
     /// How many commands were proposed, and how many times the state was read.
     pub(crate) proposals: usize,
     pub(crate) reads: usize,
@@ -36,6 +38,8 @@ impl Member<'_> {
                 members: None,
             },
             shared: Arc::default(),
+            term: Term(1),
+            version: Store::VERSION,
             proposals: 0,
             reads: 0,
         }
@@ -85,11 +89,11 @@ impl Member<'_> {
         while let Some(request) = self.session.request() {
             let stamp = Stamp {
                 time: self.now.cluster,
-                version: Store::VERSION,
+                version: self.version,
                 ..Stamp::default()
             };
             let position = LogPosition {
-                term: Term(1),
+                term: self.term,
                 index: LogIndex(self.replica.applied().index.0 + 1),
             };
             let outcomes = self.replica.apply(position, &stamp.entry(&request));
@@ -102,9 +106,10 @@ impl Member<'_> {
     pub(crate) fn pass(&mut self, time: Duration) {
         self.now.unix += time;
         self.now.cluster += time;
-        let next = self.replica.state().next_expiry();
-        if next.is_some_and(|next| next <= self.now.cluster) {
-            self.propose(Command::default());
+        if let Some((due, command)) = self.replica.state().alarm()
+            && due <= self.now.cluster
+        {
+            self.propose(command);
         }
     }
 

@@ -250,3 +250,11 @@ fn watchers_hear_of_changes_and_timeouts_without_a_tick() {
     server.pass(Duration::from_millis(10));
     assert!(server.output(0).ends_with("hello\r\n"));
 }
+
+#[test]
+fn a_raise_is_not_proposed_while_a_member_is_old() {
+    let mut server = Server::new(true);
+    server.host.member.version = 1;
+    server.send(&["RAFT RAISE 9", "SET a 1"]);
+    assert_eq!(server.host.proposed, [1]);
+}

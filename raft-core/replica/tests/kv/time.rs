@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use raft_replica::StateMachine;
+
 use super::member::Member;
 
 /// Members have different clocks. They would disagree on what exists if a reader looked at his.
@@ -118,4 +120,33 @@ fn a_key_is_gone_in_time_however_many_others_expire() {
             expected
         );
     }
+}
+
+/// They may have filled the disks, and then no client can write the entry that would remove them.
+#[test]
+fn the_answers_of_once_expire_without_any_client() {
+    let mut member = Member::new();
+    let mut connection = member.connect();
+    assert_eq!(member.replica.state().alarm(), None);
+    for part in 0..15 {
+        let lines: String = (0..100)
+            .map(|name| format!("RAFT ONCE {part}-{name} DEL a\n"))
+            .collect();
+        member.pass(Duration::from_millis(10));
+        member.run(&mut connection, &lines);
+    }
+    member.restart();
+    let (proposals, size) = (member.proposals, member.replica.state().size_hint());
+    member.pass(Duration::from_secs(599));
+    assert_eq!(member.replica.state().size_hint(), size, "none goes early");
+    for _ in 0..300 {
+        member.pass(Duration::from_millis(10));
+    }
+    assert_eq!(member.replica.state().size_hint(), Some(0));
+    assert_eq!(
+        member.proposals - proposals,
+        2,
+        "an entry removes 1,000 answers of a second"
+    );
+    assert_eq!(member.replica.state().alarm(), None);
 }

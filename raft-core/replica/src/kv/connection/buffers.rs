@@ -6,7 +6,6 @@ use std::time::Duration;
 use crate::kv::bytes::Bytes;
 use crate::kv::reply::Reply;
 
-
 /// When so many bytes wait to be sent, the next commands wait, too.
 const UNSENT: usize = 64 * 1024;
 
@@ -44,7 +43,7 @@ pub(super) struct Input {
 }
 
 impl Input {
-pub(super) fn push(&mut self, mut bytes: &[u8]) {
+    pub(super) fn push(&mut self, mut bytes: &[u8]) {
         self.len += bytes.len();
         if let Some(last) = self.chunks.back_mut() {
             let (fitting, rest) = bytes.split_at(bytes.len().min(CHUNK - last.len()));
@@ -141,9 +140,11 @@ impl Output {
         }
     }
 
-pub(super) fn unsent(&self) -> &[u8] { &self.bytes[self.sent..] }
+    pub(super) fn unsent(&self) -> &[u8] {
+        &self.bytes[self.sent..]
+    }
 
-pub(super) fn sent(&mut self, count: usize) {
+    pub(super) fn sent(&mut self, count: usize) {
         self.stalled_since.take_if(|_| count > 0);
         self.sent = self.bytes.len().min(self.sent + count);
         if self.sent >= self.bytes.len() / 2 {
@@ -154,13 +155,13 @@ pub(super) fn sent(&mut self, count: usize) {
         }
     }
 
-/// The socket takes nothing at this time. `room` is the memory that further input may take.
-pub(super) fn stall(&mut self, time: Duration, room: usize) -> Stall {
-let waited = time.saturating_sub(*self.stalled_since.get_or_insert(time));
-match room >= CHUNK {
-true if waited >= STALLED => Stall::Receive,
-false if waited >= STUCK => Stall::Close,
-_ => Stall::Wait,
-}
-}
+    /// The socket takes nothing at this time. `room` is the memory that further input may take.
+    pub(super) fn stall(&mut self, time: Duration, room: usize) -> Stall {
+        let waited = time.saturating_sub(*self.stalled_since.get_or_insert(time));
+        match room >= CHUNK {
+            true if waited >= STALLED => Stall::Receive,
+            false if waited >= STUCK => Stall::Close,
+            _ => Stall::Wait,
+        }
+    }
 }

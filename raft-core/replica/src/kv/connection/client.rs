@@ -19,7 +19,8 @@ use super::steps::{Step, Work};
 use super::subscriptions::Subscriptions;
 use super::transaction::{Queue, Watched};
 
-const TOO_OLD: Reply = Reply::error("ERR RAFT RAISE needs store_version 2: start or upgrade all members");
+const TOO_OLD: Reply =
+    Reply::error("ERR RAFT RAISE needs store_version 2: start or upgrade all members");
 
 /// What all connections of a member share.
 #[derive(Clone, Debug, Default)]
@@ -32,26 +33,28 @@ pub struct Settings {
 
 #[derive(Debug)]
 pub(super) struct Client {
-id: u64,
-settings: Arc<Settings>,
-/// The connection ends after the answers to its commands so far.
-pub(super) is_closing: bool,
-pub(super) is_trusted: bool,
+    id: u64,
+    settings: Arc<Settings>,
+    /// The connection ends after the answers to its commands so far.
+    pub(super) is_closing: bool,
+    pub(super) is_trusted: bool,
     /// The version of the protocol, 2 or 3.
-pub(super) version: u8,
+    pub(super) version: u8,
     name: Bytes,
-pub(super) watched: Watched,
+    pub(super) watched: Watched,
     /// False after a refused `SELECT`.
-pub(super) has_database: bool,
+    pub(super) has_database: bool,
     /// The commands since `MULTI`.
-pub(super) queue: Option<Queue>,
-pub(super) subscriptions: Subscriptions,
-pub(super) copy: Option<Copy>,
+    pub(super) queue: Option<Queue>,
+    pub(super) subscriptions: Subscriptions,
+    pub(super) copy: Option<Copy>,
 }
 
 impl Client {
-pub(super) fn new(id: u64, settings: Arc<Settings>) -> Self {
-Client { id, is_closing: false,
+    pub(super) fn new(id: u64, settings: Arc<Settings>) -> Self {
+        Client {
+            id,
+            is_closing: false,
             is_trusted: settings.password.is_none(),
             version: 2,
             name: Bytes::default(),
@@ -60,21 +63,30 @@ Client { id, is_closing: false,
             queue: None,
             subscriptions: Subscriptions::default(),
             copy: None,
-settings }
-}
+            settings,
+        }
+    }
 
-pub(super) fn limits(&self) -> &Limits { &self.settings.limits }
+    pub(super) fn limits(&self) -> &Limits {
+        &self.settings.limits
+    }
 
-pub(super) fn memory(&self) -> usize {
-self.name.len() + self.queue.as_ref().map_or(0, |queue| queue.size) + self.watched.memory() + self.subscriptions.memory
-}
+    pub(super) fn memory(&self) -> usize {
+        self.name.len()
+            + self.queue.as_ref().map_or(0, |queue| queue.size)
+            + self.watched.memory()
+            + self.subscriptions.memory
+    }
 
-/// `EXEC`
-pub(super) fn execute(&mut self, call: &Call, shared: &Shared) -> Result<Step, Reply> {
-let queue = self.queue.take().ok_or(Reply::error("ERR EXEC without MULTI"))?;
-let watched = std::mem::take(&mut self.watched);
-queue.execute(watched, call, |spec, call| self.parse(spec, call, shared))
-}
+    /// `EXEC`
+    pub(super) fn execute(&mut self, call: &Call, shared: &Shared) -> Result<Step, Reply> {
+        let queue = self
+            .queue
+            .take()
+            .ok_or(Reply::error("ERR EXEC without MULTI"))?;
+        let watched = std::mem::take(&mut self.watched);
+        queue.execute(watched, call, |spec, call| self.parse(spec, call, shared))
+    }
 
     /// Refuses a command before it runs. Then the transaction around it does not run, either.
     pub(super) fn reject(&mut self, error: Reply) -> Step {
@@ -94,9 +106,9 @@ queue.execute(watched, call, |spec, call| self.parse(spec, call, shared))
         let work = match spec.kind {
             Kind::Write(parse) => parse(call).map(|write| match write {
                 Write::Read(read) => Work::Read(read),
-// The refusal of its proposal would also hit the commands of other clients.
-Write::Raise(_) if shared.is_old() => Work::Done(TOO_OLD),
-write => Work::Write(write),
+                // The refusal of its proposal would also hit the commands of other clients.
+                Write::Raise(_) if shared.is_old() => Work::Done(TOO_OLD),
+                write => Work::Write(write),
             }),
             Kind::Read(parse) => parse(call).map(Work::Read),
             Kind::Own(own) => Ok(Work::Done(self.run_own(own, call, shared))),
@@ -121,9 +133,7 @@ write => Work::Write(write),
             // The caller runs them.
             Own::Exec | Own::Follow | Own::Subscribe => Reply::Nil,
             Own::Hello => self.greet(call).unwrap_or_else(|error| error),
-            Own::Multi if self.queue.is_some() => {
-                Reply::error("ERR MULTI calls can not be nested")
-            }
+            Own::Multi if self.queue.is_some() => Reply::error("ERR MULTI calls can not be nested"),
             Own::Multi => {
                 self.queue = Some(Queue::default());
                 Reply::OK
@@ -283,7 +293,6 @@ write => Work::Write(write),
             _ => call.unknown_subcommand(),
         }
     }
-
 }
 
 /// Compares in a time that tells nothing about the password but its length.
@@ -292,4 +301,3 @@ fn is_same(expected: &[u8], given: &[u8]) -> bool {
     let difference = pairs.fold(0, |difference, (a, b)| difference | (a ^ b));
     expected.len() == given.len() && difference == 0
 }
-

@@ -52,10 +52,10 @@ pub enum Next {
 /// [output](Connection::output). Nothing here waits, so one thread can serve many connections.
 #[derive(Debug)]
 pub struct Connection {
-requests: Requests,
-client: Client,
-steps: Steps,
-task: Task,
+    requests: Requests,
+    client: Client,
+    steps: Steps,
+    task: Task,
     shared: Arc<Shared>,
     /// Whether the counters have it as blocked, and as a subscriber.
     counted: (bool, bool),
@@ -83,13 +83,20 @@ impl Connection {
         shared.counters.connections.add(1);
         shared.counters.connected.add(1);
         Connection {
-requests: Requests::default(), client: Client::new(id, settings), steps: Steps::new(Arc::clone(&shared)), task: Task::Nothing, shared, counted: (false, false), has_changes: false }
-}
+            requests: Requests::default(),
+            client: Client::new(id, settings),
+            steps: Steps::new(Arc::clone(&shared)),
+            task: Task::Nothing,
+            shared,
+            counted: (false, false),
+            has_changes: false,
+        }
+    }
 
     /// The memory that the client takes now, in bytes.
     pub fn memory(&self) -> usize {
-self.requests.memory() + self.client.memory() + self.steps.memory()
-}
+        self.requests.memory() + self.client.memory() + self.steps.memory()
+    }
 
     /// Drops what the client has left behind. Call it every few seconds.
     pub fn clean(&mut self, now: &Now) {
@@ -112,9 +119,12 @@ self.requests.memory() + self.client.memory() + self.steps.memory()
     /// Many libraries send a whole pipeline before they read an answer. So ask this when the socket takes no output and has input.
     /// `used` is the [memory](Connection::memory) of all clients.
     pub fn stall(&mut self, used: usize, now: &Now) -> Stall {
-let room = match self.client.is_trusted { true => self.client.limits().clients.saturating_sub(used), false => 0, };
-self.steps.output.stall(self.shared.time(now), room)
-}
+        let room = match self.client.is_trusted {
+            true => self.client.limits().clients.saturating_sub(used),
+            false => 0,
+        };
+        self.steps.output.stall(self.shared.time(now), room)
+    }
 
     /// Takes bytes from the client.
     pub fn receive(&mut self, bytes: &[u8]) {
@@ -126,14 +136,14 @@ self.steps.output.stall(self.shared.time(now), room)
 
     /// The next bytes for the client. More may follow when they are sent.
     pub fn output(&self) -> &[u8] {
-self.steps.output.unsent()
-}
+        self.steps.output.unsent()
+    }
 
     /// The socket has taken the first `count` bytes of the output.
     pub fn sent(&mut self, count: usize) {
-self.shared.counters.sent.add(count);
-self.steps.output.sent(count);
-}
+        self.shared.counters.sent.add(count);
+        self.steps.output.sent(count);
+    }
 
     /// What to do for this connection. Repeat it until it returns [`Next::Wait`], after each call of another method.
     ///
@@ -142,15 +152,20 @@ self.steps.output.sent(count);
         if self.task != Task::Nothing {
             return Next::Wait;
         }
-        self.requests.take(&mut self.client, &mut self.steps, &self.shared, now);
+        self.requests
+            .take(&mut self.client, &mut self.steps, &self.shared, now);
         self.count((
             self.waits_until().is_some(),
             self.client.subscriptions.len() > 0,
         ));
-        if self.steps.output.is_full() || (self.has_changes && !self.steps.output.takes_messages()) {
+        if self.steps.output.is_full() || (self.has_changes && !self.steps.output.takes_messages())
+        {
             return Next::Wait;
         }
-        if self.has_changes || self.steps.has_paused() || (self.requests.input.len > 0 && self.requests.may_take(&self.client, &self.steps)) {
+        if self.has_changes
+            || self.steps.has_paused()
+            || (self.requests.input.len > 0 && self.requests.may_take(&self.client, &self.steps))
+        {
             return Next::Peek;
         }
         if let Some(until) = self.waits_until() {
@@ -161,7 +176,11 @@ self.steps.output.sent(count);
             };
         }
         match self.steps.first() {
-            Some(Work::Write(_)) => { let (command, count) = self.steps.command(self.client.limits()); self.task = Task::Propose(count); Next::Propose(command) }
+            Some(Work::Write(_)) => {
+                let (command, count) = self.steps.command(self.client.limits());
+                self.task = Task::Propose(count);
+                Next::Propose(command)
+            }
             Some(_) => {
                 self.task = Task::Read;
                 Next::Read
@@ -173,8 +192,11 @@ self.steps.output.sent(count);
 
     /// Takes the answer to the command of [`Next::Propose`].
     pub fn answer(&mut self, answer: Result<Vec<Reply>, CommandError>) {
-if let Task::Propose(count) = self.task { self.task = Task::Nothing; self.steps.answer(count, answer); }
-}
+        if let Task::Propose(count) = self.task {
+            self.task = Task::Nothing;
+            self.steps.answer(count, answer);
+        }
+    }
 
     /// Reads the state for [`Next::Read`].
     pub fn read(&mut self, store: &Store, now: &Now) {
@@ -184,16 +206,25 @@ if let Task::Propose(count) = self.task { self.task = Task::Nothing; self.steps.
         self.task = Task::Nothing;
         let mut steps = 0;
         // If the client does not take the answers, the rest is read later.
-        while !self.steps.output.is_full() && steps < SLICE && self.read_first(store, now, &mut steps) {}
+        while !self.steps.output.is_full()
+            && steps < SLICE
+            && self.read_first(store, now, &mut steps)
+        {}
     }
 
     /// Returns whether the first command has got its answer.
     fn read_first(&mut self, store: &Store, now: &Now, steps: &mut u64) -> bool {
-let Some(work) = self.steps.first_mut() else { return false; };
-let Poll::Ready(answer) = reads::read(work, &mut self.client, store, &self.shared, now, steps) else { return false; };
-self.steps.finish_first(answer);
-true
-}
+        let Some(work) = self.steps.first_mut() else {
+            return false;
+        };
+        let Poll::Ready(answer) =
+            reads::read(work, &mut self.client, store, &self.shared, now, steps)
+        else {
+            return false;
+        };
+        self.steps.finish_first(answer);
+        true
+    }
 
     /// Tells the client that [`Next::Read`] failed, because there was no leader in time.
     pub fn refuse(&mut self, error: &CommandError) {
@@ -205,10 +236,10 @@ true
         }
     }
 
-fn fail_first(&mut self, error: Reply) {
-self.client.watched.is_broken |= matches!(self.steps.first(), Some(Work::Watch(_)));
-self.steps.fail_first(error);
-}
+    fn fail_first(&mut self, error: Reply) {
+        self.client.watched.is_broken |= matches!(self.steps.first(), Some(Work::Watch(_)));
+        self.steps.fail_first(error);
+    }
 
     /// Whether the client waits for changes. Then tell it of [changes](Connection::changed).
     pub fn follows(&self) -> bool {
@@ -219,8 +250,8 @@ self.steps.fail_first(error);
     ///
     /// It is the [uptime](crate::kv::Shared::set_uptime) if the driver tells one, and otherwise the cluster's time.
     pub fn waits_until(&self) -> Option<Duration> {
-self.steps.waits_until()
-}
+        self.steps.waits_until()
+    }
 
     /// This member has applied entries.
     pub fn changed(&mut self) {
@@ -244,7 +275,11 @@ self.steps.waits_until()
 
     /// Whether the client waits for changes or is about to, and so would take a member without [contact](crate::kv::Contact) for a quiet one.
     pub fn needs_contact(&self) -> bool {
-        self.follows() || matches!(self.steps.first(), Some(Work::Follow(_) | Work::Subscribe { .. }))
+        self.follows()
+            || matches!(
+                self.steps.first(),
+                Some(Work::Follow(_) | Work::Subscribe { .. })
+            )
     }
 
     /// This member no longer learns of changes. A waiting `XREAD` gets an error. A subscriber gets one, too, and its connection ends.
@@ -279,7 +314,6 @@ self.steps.waits_until()
         self.shared.counters.blocked.change(old.0, new.0);
         self.shared.counters.subscribed.change(old.1, new.1);
     }
-
 }
 
 impl Drop for Connection {
@@ -288,4 +322,3 @@ impl Drop for Connection {
         self.shared.counters.connected.change(true, false);
     }
 }
-

@@ -8,47 +8,46 @@ use crate::kv::scripts::Scripts;
 use crate::kv::store::matches;
 use crate::kv::table::{COMMANDS, Kind, Spec, find};
 
-
 /// The most bytes of a `CONFIG GET`. Each pattern is compared with each option.
 const CONFIG_PATTERNS: usize = 8 * 1024;
 
-    /// `CONFIG`
-    pub(super) fn configuration(call: &Call, limits: &Limits) -> Reply {
-        match (call.word(1).as_str(), call.word(2).as_str()) {
-            ("GET", _) => {}
-            // All events are on, and some frameworks do not begin without this.
-            ("SET", "NOTIFY-KEYSPACE-EVENTS") => return Reply::OK,
-            ("SET", _) => {
-                return Reply::error(
-                    "ERR the limits are fixed while a member runs: change its options, and restart it",
-                );
-            }
-            _ => return call.unknown_subcommand(),
+/// `CONFIG`
+pub(super) fn configuration(call: &Call, limits: &Limits) -> Reply {
+    match (call.word(1).as_str(), call.word(2).as_str()) {
+        ("GET", _) => {}
+        // All events are on, and some frameworks do not begin without this.
+        ("SET", "NOTIFY-KEYSPACE-EVENTS") => return Reply::OK,
+        ("SET", _) => {
+            return Reply::error(
+                "ERR the limits are fixed while a member runs: change its options, and restart it",
+            );
         }
-        let options = [
-            ("appendonly", "yes".into()),
-            ("databases", "1".into()),
-            ("maxmemory", limits.memory.to_string()),
-            ("maxmemory-policy", "noeviction".into()),
-            ("proto-max-bulk-len", limits.value.to_string()),
-            ("save", String::new()),
-        ];
-        if call.arguments.size() > CONFIG_PATTERNS {
-            return Reply::error("ERR the patterns have more than 8 KiB: use CONFIG GET *");
-        }
-        let patterns = call.arguments.iter().skip(2);
-        let patterns: Vec<_> = patterns.map(<[u8]>::to_ascii_lowercase).collect();
-        let is_wanted = |name: &str| {
-            let mut patterns = patterns.iter();
-            patterns.any(|it| matches(it, name.as_bytes(), &mut Budget::default()) == Ok(true))
-        };
-        let wanted = options.into_iter().filter(|(name, _)| is_wanted(name));
-        Reply::Map(
-            wanted
-                .map(|(name, value)| (Reply::text(name), Reply::text(&value)))
-                .collect(),
-        )
+        _ => return call.unknown_subcommand(),
     }
+    let options = [
+        ("appendonly", "yes".into()),
+        ("databases", "1".into()),
+        ("maxmemory", limits.memory.to_string()),
+        ("maxmemory-policy", "noeviction".into()),
+        ("proto-max-bulk-len", limits.value.to_string()),
+        ("save", String::new()),
+    ];
+    if call.arguments.size() > CONFIG_PATTERNS {
+        return Reply::error("ERR the patterns have more than 8 KiB: use CONFIG GET *");
+    }
+    let patterns = call.arguments.iter().skip(2);
+    let patterns: Vec<_> = patterns.map(<[u8]>::to_ascii_lowercase).collect();
+    let is_wanted = |name: &str| {
+        let mut patterns = patterns.iter();
+        patterns.any(|it| matches(it, name.as_bytes(), &mut Budget::default()) == Ok(true))
+    };
+    let wanted = options.into_iter().filter(|(name, _)| is_wanted(name));
+    Reply::Map(
+        wanted
+            .map(|(name, value)| (Reply::text(name), Reply::text(&value)))
+            .collect(),
+    )
+}
 
 /// `SCRIPT`
 pub(super) fn script(call: &Call, scripts: &mut Scripts) -> Reply {

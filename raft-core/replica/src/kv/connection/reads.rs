@@ -16,39 +16,44 @@ use super::scan::Search;
 use super::steps::Work;
 
 /// Pending for a write, and for a command that pauses or waits. Its work is added to `steps`.
-pub(super) fn read(work: &mut Work, client: &mut Client, store: &Store, shared: &Arc<Shared>, now: &Now, steps: &mut u64) -> Poll<Reply> {
-let limits = *client.limits();
-Poll::Ready(match work {
-            Work::Write(_) => return Poll::Pending,
-            Work::Done(reply) => std::mem::replace(reply, Reply::Nil),
-            Work::Read(Read::Info(sections)) => {
-                store.info(sections, &shared.info(store, &limits, now))
-            }
-            Work::Read(Read::Keys(pattern)) => {
-                *work = Work::Search(Box::new(Search::new(pattern.clone(), store, shared)));
-                return read(work, client, store, shared, now, steps);
-            }
-            Work::Read(read) => {
-                let mut budget = Budget::default();
-                let answer = store.read(read, micros(now.cluster), &mut budget);
-                *steps += budget.steps;
-                answer
-            }
-            Work::Watch(keys) => client
-                .watched
-                .add(std::mem::take(keys), store, limits.request),
-            Work::Subscribe {
-                names,
-                are_patterns,
-            } => client
-                .subscriptions
-                .add(std::mem::take(names), *are_patterns, store),
-            Work::Scan(scan) => scan.read(&mut client.copy, store, shared, shared.time(now)),
-Work::Search(search) => return search.go_on(),
-            Work::Follow(follow) => {
-                // One change may wake all clients, and their answers must fit together.
-                let share = limits.clients / 4 / shared.counters.connected.get().max(1) as usize;
-return follow.go_on(store, shared.time(now), share.min(ANSWER), client.version);
-}
-})
+pub(super) fn read(
+    work: &mut Work,
+    client: &mut Client,
+    store: &Store,
+    shared: &Arc<Shared>,
+    now: &Now,
+    steps: &mut u64,
+) -> Poll<Reply> {
+    let limits = *client.limits();
+    Poll::Ready(match work {
+        Work::Write(_) => return Poll::Pending,
+        Work::Done(reply) => std::mem::replace(reply, Reply::Nil),
+        Work::Read(Read::Info(sections)) => store.info(sections, &shared.info(store, &limits, now)),
+        Work::Read(Read::Keys(pattern)) => {
+            *work = Work::Search(Box::new(Search::new(pattern.clone(), store, shared)));
+            return read(work, client, store, shared, now, steps);
+        }
+        Work::Read(read) => {
+            let mut budget = Budget::default();
+            let answer = store.read(read, micros(now.cluster), &mut budget);
+            *steps += budget.steps;
+            answer
+        }
+        Work::Watch(keys) => client
+            .watched
+            .add(std::mem::take(keys), store, limits.request),
+        Work::Subscribe {
+            names,
+            are_patterns,
+        } => client
+            .subscriptions
+            .add(std::mem::take(names), *are_patterns, store),
+        Work::Scan(scan) => scan.read(&mut client.copy, store, shared, shared.time(now)),
+        Work::Search(search) => return search.go_on(),
+        Work::Follow(follow) => {
+            // One change may wake all clients, and their answers must fit together.
+            let share = limits.clients / 4 / shared.counters.connected.get().max(1) as usize;
+            return follow.go_on(store, shared.time(now), share.min(ANSWER), client.version);
+        }
+    })
 }

@@ -22,10 +22,10 @@ const SHARED_ENTRY: usize = 512 * 1024;
 /// A command whose answer is not in the output yet.
 #[derive(Debug)]
 pub(super) struct Step {
-pub(super) work: Work,
+    pub(super) work: Work,
     /// Answers of the connection within a transaction, and their places.
-pub(super) own: Vec<(usize, Reply)>,
-pub(super) size: usize,
+    pub(super) own: Vec<(usize, Reply)>,
+    pub(super) size: usize,
 }
 
 #[derive(Debug)]
@@ -44,9 +44,14 @@ pub(super) enum Work {
 }
 
 impl Step {
-pub(super) fn new(work: Work, size: usize) -> Step { let own = Vec::new(); Step { work, own, size } }
+    pub(super) fn new(work: Work, size: usize) -> Step {
+        let own = Vec::new();
+        Step { work, own, size }
+    }
 
-pub(super) fn done(reply: Reply) -> Step { Step::new(Work::Done(reply), 0) }
+    pub(super) fn done(reply: Reply) -> Step {
+        Step::new(Work::Done(reply), 0)
+    }
 
     fn is_write(&self) -> bool {
         matches!(self.work, Work::Write(_))
@@ -74,32 +79,44 @@ pub(super) fn done(reply: Reply) -> Step { Step::new(Work::Done(reply), 0) }
 /// Answers leave in the order of their commands.
 #[derive(Debug)]
 pub(super) struct Steps {
-waiting: VecDeque<Step>,
-/// The memory of the waiting steps.
-size: usize,
-pub(super) output: Output,
-/// The version of the protocol in which answers are written.
-pub(super) version: u8,
-shared: Arc<Shared>,
+    waiting: VecDeque<Step>,
+    /// The memory of the waiting steps.
+    size: usize,
+    pub(super) output: Output,
+    /// The version of the protocol in which answers are written.
+    pub(super) version: u8,
+    shared: Arc<Shared>,
 }
 
 impl Steps {
-pub(super) fn new(shared: Arc<Shared>) -> Steps {
-Steps { waiting: VecDeque::new(), size: 0, output: Output::default(), version: 2, shared }
-}
+    pub(super) fn new(shared: Arc<Shared>) -> Steps {
+        Steps {
+            waiting: VecDeque::new(),
+            size: 0,
+            output: Output::default(),
+            version: 2,
+            shared,
+        }
+    }
 
-pub(super) fn memory(&self) -> usize {
+    pub(super) fn memory(&self) -> usize {
         let found = match self.first() {
             Some(Work::Search(search)) => search.memory(),
             Some(Work::Follow(follow)) => follow.memory(),
             _ => 0,
         };
-found + self.size + self.output.memory()
-}
+        found + self.size + self.output.memory()
+    }
 
-pub(super) fn clean(&mut self) { if self.waiting.is_empty() { self.waiting.shrink_to(4); } }
+    pub(super) fn clean(&mut self) {
+        if self.waiting.is_empty() {
+            self.waiting.shrink_to(4);
+        }
+    }
 
-pub(super) fn first_mut(&mut self) -> Option<&mut Work> { self.waiting.front_mut().map(|step| &mut step.work) }
+    pub(super) fn first_mut(&mut self) -> Option<&mut Work> {
+        self.waiting.front_mut().map(|step| &mut step.work)
+    }
 
     pub(super) fn first(&self) -> Option<&Work> {
         self.waiting.front().map(|step| &step.work)
@@ -114,57 +131,66 @@ pub(super) fn first_mut(&mut self) -> Option<&mut Work> { self.waiting.front_mut
         }
     }
 
-/// When the first command stops waiting for a change.
-pub(super) fn waits_until(&self) -> Option<Duration> {
-match self.first()? { Work::Follow(follow) => follow.until, _ => None, }
-}
+    /// When the first command stops waiting for a change.
+    pub(super) fn waits_until(&self) -> Option<Duration> {
+        match self.first()? {
+            Work::Follow(follow) => follow.until,
+            _ => None,
+        }
+    }
 
-pub(super) fn takes_more(&self, limits: &Limits) -> bool {
-let is_last = self.waiting.back().is_some_and(|step| match &step.work {
-Work::Done(_) | Work::Write(_) => false,
-Work::Read(read) => read.is_local(),
+    pub(super) fn takes_more(&self, limits: &Limits) -> bool {
+        let is_last = self.waiting.back().is_some_and(|step| match &step.work {
+            Work::Done(_) | Work::Write(_) => false,
+            Work::Read(read) => read.is_local(),
             // `EXEC` needs the versions of the watched keys, and some commands are not allowed beside subscriptions. None of these enters
             // the log, so no write may share an entry with them.
-_ => true,
-});
-!is_last && self.size < limits.pipeline.min(SHARED_ENTRY) && !self.output.is_full()
-}
+            _ => true,
+        });
+        !is_last && self.size < limits.pipeline.min(SHARED_ENTRY) && !self.output.is_full()
+    }
 
-pub(super) fn push(&mut self, mut step: Step, limits: &Limits) {
-step.size = size_of::<Step>() + match &step.work {
-Work::Done(reply) if self.waiting.is_empty() => return self.write(reply),
-Work::Done(reply) => step.size + reply.size(),
-Work::Write(write) if write.values() > limits.request => {
-let error = above("request", limits.request, "the command");
-return self.push(Step::done(error), limits);
-}
-Work::Write(write) => step.size.max(write.values()),
-_ => step.size,
-};
-self.size += step.size;
-self.waiting.push_back(step);
-}
+    pub(super) fn push(&mut self, mut step: Step, limits: &Limits) {
+        step.size = size_of::<Step>()
+            + match &step.work {
+                Work::Done(reply) if self.waiting.is_empty() => return self.write(reply),
+                Work::Done(reply) => step.size + reply.size(),
+                Work::Write(write) if write.values() > limits.request => {
+                    let error = above("request", limits.request, "the command");
+                    return self.push(Step::done(error), limits);
+                }
+                Work::Write(write) => step.size.max(write.values()),
+                _ => step.size,
+            };
+        self.size += step.size;
+        self.waiting.push_back(step);
+    }
 
     /// The commands up to the last write share a log entry. A read between two writes is among them, because its answer depends on its
     /// place. No other read enters the log.
-/// Also returns the number of its steps.
-pub(super) fn command(&self, limits: &Limits) -> (Command, usize) {
-let last = self.waiting.iter().rposition(Step::is_write);
-let count = last.map_or(0, |last| last + 1);
-let mut command = Command { size: 0, memory: limits.memory, value: limits.value as u64, writes: Vec::with_capacity(count) };
-for step in self.waiting.range(..count) {
-command.size += step.size;
-match &step.work {
-Work::Write(write) => command.writes.push(write.clone()),
-Work::Read(read) => command.writes.push(Write::Read(read.clone())),
-_ => {}
-}
-}
-(command, count)
-}
+    /// Also returns the number of its steps.
+    pub(super) fn command(&self, limits: &Limits) -> (Command, usize) {
+        let last = self.waiting.iter().rposition(Step::is_write);
+        let count = last.map_or(0, |last| last + 1);
+        let mut command = Command {
+            size: 0,
+            memory: limits.memory,
+            value: limits.value as u64,
+            writes: Vec::with_capacity(count),
+        };
+        for step in self.waiting.range(..count) {
+            command.size += step.size;
+            match &step.work {
+                Work::Write(write) => command.writes.push(write.clone()),
+                Work::Read(read) => command.writes.push(Write::Read(read.clone())),
+                _ => {}
+            }
+        }
+        (command, count)
+    }
 
-/// Takes the answer to the command of the first `count` steps.
-pub(super) fn answer(&mut self, count: usize, answer: Result<Vec<Reply>, CommandError>) {
+    /// Takes the answer to the command of the first `count` steps.
+    pub(super) fn answer(&mut self, count: usize, answer: Result<Vec<Reply>, CommandError>) {
         if matches!(answer, Err(CommandError::Refused(Refusal::Full))) && self.refuse_growth(count)
         {
             return;
@@ -198,10 +224,12 @@ pub(super) fn answer(&mut self, count: usize, answer: Result<Vec<Reply>, Command
         has_refused
     }
 
-pub(super) fn fail_first(&mut self, mut error: Reply) {
-if let Some(Work::Done(reply)) = self.first_mut() { std::mem::swap(reply, &mut error); }
-self.finish_first(error);
-}
+    pub(super) fn fail_first(&mut self, mut error: Reply) {
+        if let Some(Work::Done(reply)) = self.first_mut() {
+            std::mem::swap(reply, &mut error);
+        }
+        self.finish_first(error);
+    }
 
     pub(super) fn finish_first(&mut self, answer: Reply) {
         let Some(step) = self.waiting.pop_front() else {
@@ -231,7 +259,6 @@ self.finish_first(error);
         }
         self.output.write(reply, self.version);
     }
-
 }
 
 pub(super) fn refusal(error: &CommandError) -> Reply {
@@ -241,4 +268,3 @@ pub(super) fn refusal(error: &CommandError) -> Reply {
     };
     Reply::Error(format!("{code} {error}").into())
 }
-

@@ -148,8 +148,10 @@ impl Subscriptions {
 
     /// The channel and the text of the next message about a change.
     fn next_message(&self, change: Kept) -> Option<(Bytes, Bytes)> {
-if !self.wants_events && !matches!(change.event(), Event::Message(_)) { return None; }
-let Change { event, key } = &change.to_change();
+        if !self.wants_events && !matches!(change.event(), Event::Message(_)) {
+            return None;
+        }
+        let Change { event, key } = &change.to_change();
         let channel = |kind: &[u8], name: &[u8]| [kind, name].concat().into();
         match (event, self.done) {
             (Event::Message(message), 0) => Some((key.clone(), message.clone())),

@@ -61,19 +61,26 @@ impl Watched {
 }
 
 impl Queue {
-/// Returns the answer to the command. `most` is the limit of the whole transaction.
-pub(super) fn add(&mut self, spec: &'static Spec, arguments: Arguments, most: usize) -> Reply {
-self.size += arguments.size() + size_of::<Arguments>();
-if self.size > most {
-(self.commands, self.size, self.is_broken) = (Vec::new(), most, true);
-return above("request", most, "the transaction");
-}
-if !self.is_broken { self.commands.push((spec, arguments)); }
-Reply::Status("QUEUED".into())
-}
+    /// Returns the answer to the command. `most` is the limit of the whole transaction.
+    pub(super) fn add(&mut self, spec: &'static Spec, arguments: Arguments, most: usize) -> Reply {
+        self.size += arguments.size() + size_of::<Arguments>();
+        if self.size > most {
+            (self.commands, self.size, self.is_broken) = (Vec::new(), most, true);
+            return above("request", most, "the transaction");
+        }
+        if !self.is_broken {
+            self.commands.push((spec, arguments));
+        }
+        Reply::Status("QUEUED".into())
+    }
 
-/// `EXEC`
-pub(super) fn execute(self, watched: Watched, call: &Call, mut parse: impl FnMut(&Spec, &Call) -> Work) -> Result<Step, Reply> {
+    /// `EXEC`
+    pub(super) fn execute(
+        self,
+        watched: Watched,
+        call: &Call,
+        mut parse: impl FnMut(&Spec, &Call) -> Work,
+    ) -> Result<Step, Reply> {
         if self.is_broken {
             return Err(Reply::error(
                 "EXECABORT Transaction discarded because of previous errors.",
@@ -117,5 +124,4 @@ pub(super) fn execute(self, watched: Watched, call: &Call, mut parse: impl FnMut
         };
         Ok(Step { work, own, size })
     }
-
 }

@@ -32,7 +32,10 @@ pub(super) struct Items<K, T> {
 
 impl<K, T> Default for Items<K, T> {
     fn default() -> Self {
-        Items { list: Vec::new(), ranks: [u64::MAX; FULL] }
+        Items {
+            list: Vec::new(),
+            ranks: [u64::MAX; FULL],
+        }
     }
 }
 
@@ -56,9 +59,14 @@ impl<K: Ranked, T> Items<K, T> {
         let rank = key.rank();
         // Unlike the steps of a binary search, these reads do not wait for each other.
         let is_less = |at: usize| usize::from(self.ranks[at] < rank);
-        let line = LINE * (1..FULL / LINE).map(|line| is_less(line * LINE)).sum::<usize>();
+        let line = LINE
+            * (1..FULL / LINE)
+                .map(|line| is_less(line * LINE))
+                .sum::<usize>();
         let first = line + (0..LINE).map(|at| is_less(line + at)).sum::<usize>();
-        let equal = self.ranks[first..self.len()].iter().take_while(|it| **it == rank);
+        let equal = self.ranks[first..self.len()]
+            .iter()
+            .take_while(|it| **it == rank);
         match self[first..][..equal.count()].binary_search_by(|(it, _)| it.cmp(key)) {
             Ok(at) => Ok(first + at),
             Err(at) => Err(first + at),

@@ -7,7 +7,9 @@ use super::{FULL, Map, Ranked};
 
 /// Several keys share each rank, and many the greatest.
 impl Ranked for u16 {
-    fn least() -> u16 { 0 }
+    fn least() -> u16 {
+        0
+    }
 
     fn rank(&self) -> u64 {
         u64::from(self / 3).saturating_mul(u64::MAX / 20_000)

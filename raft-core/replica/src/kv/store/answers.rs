@@ -66,10 +66,11 @@ fn memory(id: &Key, answer: &Reply) -> u64 {
 }
 
 impl Serialize for Answers {
-fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-let mut list = serializer.serialize_seq(Some(self.kept.len()))?;
-for (id, (due, answer)) in self.kept.iter() { list.serialize_element(&(id, due, answer))?; }
-list.end()
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut list = serializer.serialize_seq(Some(self.kept.len()))?;
+        for (id, (due, answer)) in self.kept.iter() {
+            list.serialize_element(&(id, due, answer))?;
+        }
+        list.end()
+    }
 }
-}
-

@@ -72,7 +72,8 @@ impl Block {
         }
         let mut known = None;
         if change.key.len() <= COPIED && !matches!(change.event, Event::Message(_)) {
-            self.keys.extend_from_slice(&std::mem::take(&mut change.key));
+            self.keys
+                .extend_from_slice(&std::mem::take(&mut change.key));
             let is_same = |it: &Change| it.key.is_empty() && it.event == change.event;
             known = self.patterns.iter().position(is_same);
         }
@@ -80,7 +81,11 @@ impl Block {
             self.patterns.push(change);
             self.patterns.len() - 1
         });
-        self.marks.push(Mark { key_end: self.keys.len() as u16, run: (self.runs.len() - 1) as u8, pattern: pattern as u8 });
+        self.marks.push(Mark {
+            key_end: self.keys.len() as u16,
+            run: (self.runs.len() - 1) as u8,
+            pattern: pattern as u8,
+        });
         if self.is_full() {
             self.keys.shrink_to_fit();
         }
@@ -92,7 +97,9 @@ impl Block {
     }
 
     pub(super) fn last(&self) -> Place {
-        self.len().checked_sub(1).map_or(Place::default(), |at| self.place(at))
+        self.len()
+            .checked_sub(1)
+            .map_or(Place::default(), |at| self.place(at))
     }
 
     /// How many changes are not after this place.
@@ -117,7 +124,11 @@ impl Block {
                 [] => &self.keys[at.checked_sub(1).map_or(0, end)..end(at)],
                 whole => whole,
             };
-            Kept { place: self.place(at), key, pattern }
+            Kept {
+                place: self.place(at),
+                key,
+                pattern,
+            }
         })
     }
 }

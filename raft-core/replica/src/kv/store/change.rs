@@ -66,7 +66,7 @@ pub(crate) struct Change {
 }
 
 impl Change {
-pub(super) fn size(&self) -> usize {
+    pub(super) fn size(&self) -> usize {
         let message = match &self.event {
             Event::Message(message) => message.len(),
             _ => 0,
@@ -74,4 +74,3 @@ pub(super) fn size(&self) -> usize {
         self.key.len() + message
     }
 }
-

@@ -56,19 +56,21 @@ impl Changes {
         self.last = place;
         self.size += change.size();
         self.count += 1;
-if self.blocks.back().is_none_or(|it| it.is_full()) { self.blocks.push_back(Arc::default()); }
-if let Some(block) = self.blocks.back_mut().map(Arc::make_mut) {
-block.time = self.time;
-block.push(place, change);
-}
-}
+        if self.blocks.back().is_none_or(|it| it.is_full()) {
+            self.blocks.push_back(Arc::default());
+        }
+        if let Some(block) = self.blocks.back_mut().map(Arc::make_mut) {
+            block.time = self.time;
+            block.push(place, change);
+        }
+    }
 
     /// A command begins at this time. Forgets old changes.
     pub(super) fn advance(&mut self, index: u64, time: u64) {
-if index < self.last.0 {
-// The state has founded another cluster, whose log began anew.
-*self = Changes::default();
-}
+        if index < self.last.0 {
+            // The state has founded another cluster, whose log began anew.
+            *self = Changes::default();
+        }
         self.time = time;
         while let Some(first) = self.blocks.front() {
             let (count, size) = (self.count - first.len(), self.size - first.size);
@@ -82,20 +84,22 @@ if index < self.last.0 {
         }
     }
 
-/// Takes back the changes of a transaction.
-pub(super) fn undo_after(&mut self, last: Place) {
-while self.blocks.back().is_some_and(|it| it.last() > last) && let Some(block) = self.blocks.pop_back() {
-self.count -= block.len();
-self.size -= block.size;
-for kept in block.from(0) {
-match kept.place <= last {
-true => self.insert(kept.place, kept.to_change()),
-false => self.expired -= u64::from(*kept.event() == Event::Expired),
-}
-}
-}
-self.last = last;
-}
+    /// Takes back the changes of a transaction.
+    pub(super) fn undo_after(&mut self, last: Place) {
+        while self.blocks.back().is_some_and(|it| it.last() > last)
+            && let Some(block) = self.blocks.pop_back()
+        {
+            self.count -= block.len();
+            self.size -= block.size;
+            for kept in block.from(0) {
+                match kept.place <= last {
+                    true => self.insert(kept.place, kept.to_change()),
+                    false => self.expired -= u64::from(*kept.event() == Event::Expired),
+                }
+            }
+        }
+        self.last = last;
+    }
 
     /// The place of the last change.
     pub(crate) fn last(&self) -> Place {
@@ -105,7 +109,10 @@ self.last = last;
     /// The changes after a place. None if some of them are no longer kept, or if the place belongs to a store that was lost.
     pub(crate) fn after(&self, place: Place) -> Option<impl Iterator<Item = Kept<'_>>> {
         let seen = self.blocks.partition_point(|block| block.last() <= place);
-let changes = self.blocks.range(seen..).flat_map(move |block| block.from(block.count_through(place)));
+        let changes = self
+            .blocks
+            .range(seen..)
+            .flat_map(move |block| block.from(block.count_through(place)));
         (self.forgotten..=self.last)
             .contains(&place)
             .then_some(changes)
@@ -125,7 +132,7 @@ impl From<Changes> for Saved {
     fn from(changes: Changes) -> Self {
         let (mut kept, mut size, mut forgotten) = (Vec::new(), 0, changes.forgotten);
         for change in changes.blocks.iter().flat_map(|it| it.from(0)).rev() {
-let (place, change) = (change.place, change.to_change());
+            let (place, change) = (change.place, change.to_change());
             size += change.size();
             let is_flushed = matches!(
                 kept.last(),
@@ -171,27 +178,34 @@ impl From<Saved> for Changes {
 mod tests {
     use super::*;
 
-#[test]
-fn changes_of_all_sizes_read_back_from_any_place_and_after_an_undo() {
-let (mut changes, mut model) = (Changes::default(), Vec::new());
-for number in 0..2_000 {
-let key = Bytes::from(vec![number as u8; number % 150]);
-let event = [Event::Set, Event::Expired, Event::Message(key.clone())][number % 3].clone();
-changes.add(1 + number as u64 / 7, event.clone(), &key);
-model.push((changes.last(), Change { event, key }));
-if number % 700 == 699 {
-model.truncate(model.len() - 300);
-changes.undo_after(model[model.len() - 1].0);
-}
-}
-for (at, (place, _)) in model.iter().enumerate().step_by(17) {
-let read = changes.after(*place).unwrap().map(|it| (it.place, it.to_change()));
-assert!(read.eq(model[at + 1..].iter().cloned()));
-}
-assert_eq!(changes.size, model.iter().map(|(_, it)| it.size()).sum::<usize>());
-changes.advance(1, 0);
-assert_eq!(changes.last(), Place::default(), "a new log has new places");
-}
+    #[test]
+    fn changes_of_all_sizes_read_back_from_any_place_and_after_an_undo() {
+        let (mut changes, mut model) = (Changes::default(), Vec::new());
+        for number in 0..2_000 {
+            let key = Bytes::from(vec![number as u8; number % 150]);
+            let event =
+                [Event::Set, Event::Expired, Event::Message(key.clone())][number % 3].clone();
+            changes.add(1 + number as u64 / 7, event.clone(), &key);
+            model.push((changes.last(), Change { event, key }));
+            if number % 700 == 699 {
+                model.truncate(model.len() - 300);
+                changes.undo_after(model[model.len() - 1].0);
+            }
+        }
+        for (at, (place, _)) in model.iter().enumerate().step_by(17) {
+            let read = changes
+                .after(*place)
+                .unwrap()
+                .map(|it| (it.place, it.to_change()));
+            assert!(read.eq(model[at + 1..].iter().cloned()));
+        }
+        assert_eq!(
+            changes.size,
+            model.iter().map(|(_, it)| it.size()).sum::<usize>()
+        );
+        changes.advance(1, 0);
+        assert_eq!(changes.last(), Place::default(), "a new log has new places");
+    }
 
     #[test]
     fn an_image_has_no_change_from_before_a_flush() {

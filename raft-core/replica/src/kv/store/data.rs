@@ -21,20 +21,20 @@ const FREED_AT_MOST: usize = 400_000;
 #[derive(Clone, Copy)]
 pub(super) struct Applying {
     pub(super) index: u64,
-pub(super) token: u64,
-pub(super) now: u64,
+    pub(super) token: u64,
+    pub(super) now: u64,
     pub(super) memory: u64,
     pub(super) value: u64,
-/// The memory beside the keys that counts towards the limit.
-pub(super) taken: u64,
-/// Whether the entry has the rules of version 1.
+    /// The memory beside the keys that counts towards the limit.
+    pub(super) taken: u64,
+    /// Whether the entry has the rules of version 1.
     pub(super) is_old: bool,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Data {
-pub(super) keys: Keys,
-pub(super) changes: Changes,
+    pub(super) keys: Keys,
+    pub(super) changes: Changes,
     /// The keys that `FLUSHALL` has removed, and that still take memory.
     flushed: Vec<Garbage>,
     /// The memory of the keys that the present command has written.
@@ -42,45 +42,60 @@ pub(super) changes: Changes,
 }
 
 /// The data before a transaction.
-pub(super) struct Before { keys: Keys, last: Place, flushed: usize }
+pub(super) struct Before {
+    keys: Keys,
+    last: Place,
+    flushed: usize,
+}
 
 impl Data {
-pub(super) fn new(keys: Keys, changes: Changes) -> Data {
-Data { keys, changes, flushed: Vec::new(), written: 0 }
-}
+    pub(super) fn new(keys: Keys, changes: Changes) -> Data {
+        Data {
+            keys,
+            changes,
+            flushed: Vec::new(),
+            written: 0,
+        }
+    }
 
-/// An entry begins. Only its time makes a key expire, so all members agree on that, and no reader looks at a clock.
-pub(super) fn begin(&mut self, turn: &Applying) {
-if !turn.is_old { self.keys.advance(turn.now.saturating_add(1)); }
-self.changes.advance(turn.index, turn.now);
-self.changes.ends_at_flush = !turn.is_old;
-for _ in 0..REMOVED_AT_ONCE {
-match self.keys.expiring.iter().next() {
-Some(((due, key), _)) if *due <= turn.now => self.expire(&key.clone(), turn.index),
-_ => return,
-};
-}
-}
+    /// An entry begins. Only its time makes a key expire, so all members agree on that, and no reader looks at a clock.
+    pub(super) fn begin(&mut self, turn: &Applying) {
+        if !turn.is_old {
+            self.keys.advance(turn.now.saturating_add(1));
+        }
+        self.changes.advance(turn.index, turn.now);
+        self.changes.ends_at_flush = !turn.is_old;
+        for _ in 0..REMOVED_AT_ONCE {
+            match self.keys.expiring.iter().next() {
+                Some(((due, key), _)) if *due <= turn.now => self.expire(&key.clone(), turn.index),
+                _ => return,
+            };
+        }
+    }
 
-/// An entry has run.
-pub(super) fn end(&mut self) {
+    /// An entry has run.
+    pub(super) fn end(&mut self) {
         // Garbage must go at least as fast as new keys come, and its leaves may be half empty.
         let written = std::mem::take(&mut self.written) / ENTRY as usize;
         Garbage::free(
             &mut self.flushed,
             REMOVED_AT_ONCE + 2 * written.min(FREED_AT_MOST),
         );
-}
+    }
 
-pub(super) fn before(&self) -> Before {
-Before { keys: self.keys.clone(), last: self.changes.last(), flushed: self.flushed.len() }
-}
+    pub(super) fn before(&self) -> Before {
+        Before {
+            keys: self.keys.clone(),
+            last: self.changes.last(),
+            flushed: self.flushed.len(),
+        }
+    }
 
-pub(super) fn undo(&mut self, before: Before) {
-self.keys = before.keys;
-self.changes.undo_after(before.last);
-self.flushed.truncate(before.flushed);
-}
+    pub(super) fn undo(&mut self, before: Before) {
+        self.keys = before.keys;
+        self.changes.undo_after(before.last);
+        self.flushed.truncate(before.flushed);
+    }
 
     fn expire(&mut self, key: &Key, index: u64) {
         self.keys.remove(key);
@@ -102,8 +117,7 @@ self.flushed.truncate(before.flushed);
         budget: &mut Budget,
     ) -> Result<(), Refused> {
         let size = |(key, value): (&Key, &Bytes)| ENTRY + (key.name().len() + value.len()) as u64;
-        let used = self.keys.memory
-            + turn.taken;
+        let used = self.keys.memory + turn.taken;
         let new = new.into_iter();
         if used + new.clone().map(size).sum::<u64>() <= turn.memory {
             return Ok(());
@@ -127,8 +141,6 @@ self.flushed.truncate(before.flushed);
         Ok(())
     }
 
-
-
     pub(super) fn delete(&mut self, key: &Key, turn: &Applying) -> Option<Bytes> {
         if self.keys.is_overdue(key) {
             return None;
@@ -138,7 +150,12 @@ self.flushed.truncate(before.flushed);
         Some(entry.value)
     }
 
-    pub(super) fn set(&mut self, set: Set, turn: &Applying, budget: &mut Budget) -> Result<Reply, Refused> {
+    pub(super) fn set(
+        &mut self,
+        set: Set,
+        turn: &Applying,
+        budget: &mut Budget,
+    ) -> Result<Reply, Refused> {
         let old = set.get.then(|| self.keys.get(&set.key)).flatten();
         let old_value = old.map(|old| old.value.clone());
         let is_allowed = self.allows(&set.key, &set.when);

@@ -19,7 +19,6 @@ pub(super) const NEVER: u64 = u64::MAX;
 /// The keys that are missing share this many numbers: see [`Version`].
 pub(super) const MISSING: usize = 1024;
 
-
 /// All keys. A clone is cheap.
 #[derive(Clone, Debug)]
 pub(crate) struct Keys {

@@ -56,11 +56,11 @@ const STAMPED: u64 = 250_000;
 /// The key/value store that every member keeps. A clone is cheap.
 #[derive(Clone, Debug, Default)]
 pub struct Store {
-data: Data,
-answers: Answers,
-tokens: Tokens,
-/// The cluster's time at the last entry, in microseconds.
-time: u64,
+    data: Data,
+    answers: Answers,
+    tokens: Tokens,
+    /// The cluster's time at the last entry, in microseconds.
+    time: u64,
 }
 
 impl StateMachine for Store {
@@ -69,39 +69,55 @@ impl StateMachine for Store {
 
     const VERSION: u32 = 2;
 
-fn apply(&mut self, command: Command, at: &At) -> Vec<Reply> {
-let (index, is_old) = (at.index.0, at.version < 2);
-self.time = micros(at.time);
-if !is_old { self.tokens.advance(at.term.0, index); }
-let turn = Applying { index, token: self.tokens.of(index), now: self.time, memory: command.memory, value: command.value, taken: 0, is_old };
-self.data.begin(&turn);
-self.answers.expire(self.time);
-let answers = self.run(command.writes, &turn);
-self.data.end();
-answers
-}
+    fn apply(&mut self, command: Command, at: &At) -> Vec<Reply> {
+        let (index, is_old) = (at.index.0, at.version < 2);
+        self.time = micros(at.time);
+        if !is_old {
+            self.tokens.advance(at.term.0, index);
+        }
+        let turn = Applying {
+            index,
+            token: self.tokens.of(index),
+            now: self.time,
+            memory: command.memory,
+            value: command.value,
+            taken: 0,
+            is_old,
+        };
+        self.data.begin(&turn);
+        self.answers.expire(self.time);
+        let answers = self.run(command.writes, &turn);
+        self.data.end();
+        answers
+    }
 
-fn needs(command: &Command) -> u32 {
-command.writes.iter().map(|write| write.needs()).fold(1, u32::max)
-}
+    fn needs(command: &Command) -> u32 {
+        command
+            .writes
+            .iter()
+            .map(|write| write.needs())
+            .fold(1, u32::max)
+    }
 
-fn least_term(&self) -> Term { Term(self.tokens.least_term()) }
+    fn least_term(&self) -> Term {
+        Term(self.tokens.least_term())
+    }
 
-fn images() -> Option<Images<Self>> {
-Some(Images {
-take: |store| {
-let image = store.to_image();
-Box::new(move |to| {
-let mut to = BufWriter::new(to);
-encode_to(&mut to, &image)?;
-to.flush()
-})
-},
-read: |image| decode(BufReader::new(image)),
-check: |image| decode::<Checked>(BufReader::new(image)).map(drop),
-empty: Store::default,
-})
-}
+    fn images() -> Option<Images<Self>> {
+        Some(Images {
+            take: |store| {
+                let image = store.to_image();
+                Box::new(move |to| {
+                    let mut to = BufWriter::new(to);
+                    encode_to(&mut to, &image)?;
+                    to.flush()
+                })
+            },
+            read: |image| decode(BufReader::new(image)),
+            check: |image| decode::<Checked>(BufReader::new(image)).map(drop),
+            empty: Store::default,
+        })
+    }
 
     fn shrinks(command: &Command) -> bool {
         command.shrinks()
@@ -121,14 +137,21 @@ empty: Store::default,
 }
 
 impl Serialize for Store {
-fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> { self.to_image().serialize(serializer) }
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.to_image().serialize(serializer)
+    }
 }
 
 impl<'de> Deserialize<'de> for Store {
-fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-let (data, answers, tokens) = Loaded::deserialize(deserializer)?.into_parts();
-Ok(Store { data, answers, tokens, time: 0 })
-}
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (data, answers, tokens) = Loaded::deserialize(deserializer)?.into_parts();
+        Ok(Store {
+            data,
+            answers,
+            tokens,
+            time: 0,
+        })
+    }
 }
 
 impl Store {
@@ -137,38 +160,44 @@ impl Store {
     pub fn next_expiry(&self) -> Option<Duration> {
         let ((due, _), _) = self.keys().expiring.iter().next()?;
         Some(Duration::from_micros(*due.min(&(self.time + STAMPED))))
-}
+    }
 
-pub(crate) fn keys(&self) -> &Keys { &self.data.keys }
+    pub(crate) fn keys(&self) -> &Keys {
+        &self.data.keys
+    }
 
-pub(crate) fn changes(&self) -> &Changes { &self.data.changes }
+    pub(crate) fn changes(&self) -> &Changes {
+        &self.data.changes
+    }
 
     /// The memory of the keys, and that of the answers of `RAFT ONCE`.
     pub(crate) fn memory(&self) -> (u64, u64) {
         (self.keys().memory, self.answers.memory())
     }
 
-/// A term at which a new cluster would begin with tokens as high as those of this one.
-pub(crate) fn fencing_term(&self) -> u64 { self.tokens.covering_term(self.changes().last().0) }
+    /// A term at which a new cluster would begin with tokens as high as those of this one.
+    pub(crate) fn fencing_term(&self) -> u64 {
+        self.tokens.covering_term(self.changes().last().0)
+    }
 
-/// Reads as of `now`, in microseconds of the cluster's time.
-pub(crate) fn read(&self, read: &Read, now: u64, budget: &mut Budget) -> Reply {
-let reader = Reader { keys: self.keys(), last: self.changes().last(), once: self.answers.memory() };
-reader.read(read, now, budget)
-}
+    /// Reads as of `now`, in microseconds of the cluster's time.
+    pub(crate) fn read(&self, read: &Read, now: u64, budget: &mut Budget) -> Reply {
+        let reader = Reader {
+            keys: self.keys(),
+            last: self.changes().last(),
+            once: self.answers.memory(),
+        };
+        reader.read(read, now, budget)
+    }
 
-/// The answer to `INFO`, with the `local` fields of this member.
-pub(crate) fn info(&self, sections: &[String], local: &[(&str, &str, u64)]) -> Reply {
-info::info(self.keys(), self.answers.memory(), sections, local)
-}
+    /// The answer to `INFO`, with the `local` fields of this member.
+    pub(crate) fn info(&self, sections: &[String], local: &[(&str, &str, u64)]) -> Reply {
+        info::info(self.keys(), self.answers.memory(), sections, local)
+    }
 
-fn to_image(&self) -> impl Serialize + Send + use<> { Image::new(&self.data, &self.answers, self.tokens) }
-
-
-
-
-
-
+    fn to_image(&self) -> impl Serialize + Send + use<> {
+        Image::new(&self.data, &self.answers, self.tokens)
+    }
 }
 
 pub(crate) fn micros(time: Duration) -> u64 {

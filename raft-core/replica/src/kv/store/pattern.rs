@@ -1,8 +1,7 @@
 //! Patterns for keys, such as `user:[0-9]*`.
 
 use crate::kv::budget::{Budget, TOO_MUCH_WORK};
-
-use super::Refused;
+use crate::kv::reply::Refused;
 
 /// Whether a pattern matches a text. The work can grow with the product of their lengths, so it is limited: enough for any pattern
 /// and text of a kilobyte each.

@@ -7,10 +7,10 @@ use crate::kv::bytes::{Bytes, Key};
 use crate::kv::command::Read;
 use crate::kv::reply::{Refused, Reply};
 
-use super::pattern::matches;
 use super::change::Place;
 use super::info::info;
 use super::keys::{Entry, Keys, NEVER};
+use super::pattern::matches;
 
 /// How many keys a `SCAN` looks at, whatever its client asks for. Others wait for it.
 const SCANNED_AT_ONCE: u64 = 10_000;
@@ -20,11 +20,11 @@ const PART: usize = 256 * 1024;
 
 /// The parts of the state that a read sees.
 pub(super) struct Reader<'a> {
-pub(super) keys: &'a Keys,
-/// The last change.
-pub(super) last: Place,
-/// The memory of the answers of `RAFT ONCE`.
-pub(super) once: u64,
+    pub(super) keys: &'a Keys,
+    /// The last change.
+    pub(super) last: Place,
+    /// The memory of the answers of `RAFT ONCE`.
+    pub(super) once: u64,
 }
 
 impl Reader<'_> {

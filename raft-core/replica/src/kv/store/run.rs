@@ -20,8 +20,8 @@ const STEPS: u64 = 10 * SLICE;
 
 impl Store {
     /// Returns the answers of the commands that have run.
-pub(super) fn run(&mut self, writes: Vec<Write>, turn: &Applying) -> Vec<Reply> {
-let mut answers = Vec::with_capacity(writes.len());
+    pub(super) fn run(&mut self, writes: Vec<Write>, turn: &Applying) -> Vec<Reply> {
+        let mut answers = Vec::with_capacity(writes.len());
         let (mut size, mut steps) = (0, 0);
         for write in writes {
             if size > ANSWERS || (steps > STEPS && !turn.is_old) {
@@ -36,8 +36,8 @@ let mut answers = Vec::with_capacity(writes.len());
     }
 
     fn write(&mut self, write: Write, turn: &Applying, budget: &mut Budget) -> Reply {
-let (turn, data) = (&self.with_taken(turn), &mut self.data);
-let reply = match write {
+        let (turn, data) = (&self.with_taken(turn), &mut self.data);
+        let reply = match write {
             Write::Set(set) => data.set(set, turn, budget),
             Write::SetMany {
                 pairs,
@@ -73,8 +73,8 @@ let reply = match write {
                 // Nobody counts the subscribers of all members.
                 Ok(Reply::Integer(0))
             }
-Write::Raise(term) => Ok(Reply::Integer(self.tokens.raise(term) as i64)),
-Write::Transaction { watched, steps, .. } if data.keys.is_unchanged(&watched) => {
+            Write::Raise(term) => Ok(Reply::Integer(self.tokens.raise(term) as i64)),
+            Write::Transaction { watched, steps, .. } if data.keys.is_unchanged(&watched) => {
                 return self.transact(steps, turn, budget);
             }
             Write::Transaction { .. } => Ok(Reply::Aborted),
@@ -86,19 +86,18 @@ Write::Transaction { watched, steps, .. } if data.keys.is_unchanged(&watched) =>
         reply
     }
 
-/// In version 1, the answers of `RAFT ONCE` take room from the keys.
-fn with_taken(&self, turn: &Applying) -> Applying {
-let taken = if turn.is_old { self.answers.memory() } else { 0 };
-Applying { taken, ..*turn }
-}
+    /// In version 1, the answers of `RAFT ONCE` take room from the keys.
+    fn with_taken(&self, turn: &Applying) -> Applying {
+        let taken = if turn.is_old {
+            self.answers.memory()
+        } else {
+            0
+        };
+        Applying { taken, ..*turn }
+    }
 
     /// Runs all steps, or undoes them if one reaches a limit.
-    fn transact(
-        &mut self,
-        steps: Vec<Write>,
-        turn: &Applying,
-        budget: &mut Budget,
-    ) -> Reply {
+    fn transact(&mut self, steps: Vec<Write>, turn: &Applying, budget: &mut Budget) -> Reply {
         if turn.is_old {
             let run = |step| match budget.room {
                 0 => too_large(),
@@ -106,29 +105,25 @@ Applying { taken, ..*turn }
             };
             return Reply::Array(steps.into_iter().map(run).collect());
         }
-let (data, others) = (self.data.before(), (self.answers.clone(), self.tokens));
+        let (data, others) = (self.data.before(), (self.answers.clone(), self.tokens));
         let answer = budget.all(steps, |step, budget| self.write(step, turn, budget));
         answer.unwrap_or_else(|refusal| {
-self.data.undo(data);
-(self.answers, self.tokens) = others;
+            self.data.undo(data);
+            (self.answers, self.tokens) = others;
             refusal
         })
     }
 
     /// An error is not kept: the command did nothing, so a repeat may run.
-    fn once(
-        &mut self,
-        id: Key,
-        write: Write,
-        turn: &Applying,
-        budget: &mut Budget,
-    ) -> Reply {
+    fn once(&mut self, id: Key, write: Write, turn: &Applying, budget: &mut Budget) -> Reply {
         if let Some(answer) = self.answers.get(&id) {
             budget.room = budget.room.saturating_sub(answer.size());
             return answer.clone();
         }
         let room = match turn.is_old {
-            true => self.data.check_memory([(&id, &Bytes::default())], turn, budget),
+            true => self
+                .data
+                .check_memory([(&id, &Bytes::default())], turn, budget),
             false => self.check_answers(&id, &write, turn),
         };
         if let Err(refused) = room {
@@ -166,6 +161,4 @@ self.data.undo(data);
         };
         content + Reply::OK.size()
     }
-
-
 }
