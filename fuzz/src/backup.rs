@@ -55,6 +55,8 @@ fn write(entries: &[Entry]) -> Vec<u8> {
     for entry in entries {
         summary.write(entry, &mut file).unwrap();
     }
-    assert_eq!(summary.finish(&mut file).unwrap(), entries.len() as u64);
+    let term = entries.first().and_then(|entry| entry.expires);
+    let keys = summary.finish(term, &mut file).unwrap();
+    assert_eq!(keys, entries.len() as u64);
     file
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::time::Duration;
 
-use raft_core::{LogPosition, NodeId};
+use raft_core::{LogPosition, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
 use crate::error::ApplyError;
@@ -28,6 +28,9 @@ pub(crate) struct Agreed<A> {
     /// The fingerprint of the founding state from which this state descends. Images of older releases have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) founded: Option<u64>,
+    /// After a restore: a term above those of the lost cluster. Each founder has its own, and no entry depends on it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) least_term: Option<Term>,
 }
 
 /// The answers that the owner of a session may still ask for.

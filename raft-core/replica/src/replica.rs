@@ -7,11 +7,12 @@ use std::io::{self, Read, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use raft_core::{LogPosition, NodeId};
+use raft_core::{LogPosition, NodeId, Term};
 
 use crate::agreed::Agreed;
 use crate::encoding::{decode, encode};
 use crate::error::ApplyError;
+use crate::fencing::term_after_loss;
 use crate::image::{ChunkReader, ChunkWriter};
 use crate::outcome::{Outcome, SessionId};
 use crate::request::{Request, Sender};
@@ -46,6 +47,7 @@ impl<S: Storage> Replica<S> {
                 known: BTreeMap::new(),
                 sessions: BTreeMap::new(),
                 founded: None,
+                least_term: None,
             },
         };
         Ok(Replica {
@@ -75,7 +77,7 @@ impl<S: Storage> Replica<S> {
     }
 
     /// The same with the state of an image of another cluster. Its time and version go on, because the state may depend on them.
-    pub(crate) fn found_from(&mut self, image: &mut dyn Read) -> io::Result<()> {
+    pub(crate) fn found_from(&mut self, image: &mut dyn Read, unix: Duration) -> io::Result<()> {
         // First, so that a state machine on disk keeps the data of another log.
         self.found()?;
         let mut chunks = ChunkReader::new(image)?;
@@ -83,10 +85,19 @@ impl<S: Storage> Replica<S> {
         self.state.restore(&mut chunks)?;
         io::copy(&mut chunks, &mut io::sink())?;
         (self.progress.time, self.progress.version) = (old.time, old.version);
+        self.progress.least_term = Some(term_after_loss(old.applied.term, unix));
         // Founders with equal states from different times would differ later.
         let origin = crc32fast::hash(&encode(&(old.applied, old.time, old.version)));
         self.progress.founded = Some(self.state.fingerprint()?.unwrap_or(0) ^ u64::from(origin));
         Ok(())
+    }
+
+    /// The term that a restore asks for.
+    pub(crate) fn least_term(&self) -> Term {
+        self.progress
+            .least_term
+            .unwrap_or_default()
+            .max(self.state.least_term())
     }
 
     pub(crate) fn founded(&self) -> Option<u64> {

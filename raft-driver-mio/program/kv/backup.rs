@@ -9,6 +9,7 @@ use std::process::ExitCode;
 use tempfile::{NamedTempFile, TempPath};
 
 use super::client::{Client, Target};
+use super::fencing;
 use super::format::{Entry, Reader, Summary};
 use crate::ask::{self, Failure, NO};
 use crate::fence::is_at;
@@ -25,8 +26,8 @@ const BATCH: usize = 64 << 10;
 #[command(after_help = "\
 Each line is a JSON object with a key and its value. If the key expires,
 `expires` is that time in milliseconds since 1970. A key or a value that is not
-UTF-8 is an array of its bytes. The last line has the number of keys and the
-CRC-32 of all lines before it.
+UTF-8 is an array of its bytes. The last line has the number of keys, the
+CRC-32 of all lines before it, and the cluster's term with a CRC-32 of its own.
 
 Exit status:
   0   done
@@ -53,6 +54,10 @@ pub(crate) struct BackupArgs {
 A key expires at the same time as before the backup. If that has passed, the
 key is removed.
 
+First the term and the fencing tokens rise above those of the lost cluster, by
+this host's clock. That takes an election, which restarts the program of
+raft exec.
+
 Exit status:
   0   done
   1   the file cannot be read, or is damaged: nothing has changed
@@ -64,6 +69,9 @@ Example:
 pub(crate) struct RestoreArgs {
     #[command(flatten)]
     target: Target,
+    /// The backup is of this very cluster, which was never founded anew: keep the term and the leader
+    #[arg(long)]
+    same_cluster: bool,
     /// File or pipe to read, or `-` for standard input. A pipe is copied to a file in TMPDIR
     #[arg(value_parser = path::parser())]
     file: PathBuf,
@@ -107,8 +115,9 @@ fn save(client: &mut Client, path: &Path) -> Result<u64, Failure> {
         };
         summary.write(&entry, &mut file).map_err(failed)
     })?;
+    let term = fencing::term(client)?;
     let finish = || {
-        let keys = summary.finish(&mut file)?;
+        let keys = summary.finish(term, &mut file)?;
         let file = file.into_inner()?;
         file.as_file().sync_all()?;
         file.persist(path)?;
@@ -145,8 +154,15 @@ fn load(args: &RestoreArgs) -> Result<u64, Failure> {
         );
         Failure(format!("{file}: {error}: {remedy}"), NO)
     };
-    let file = checked(&args.file).map_err(unusable)?;
+    let (file, term) = checked(&args.file).map_err(unusable)?;
     let mut client = args.target.connect()?;
+    if !args.same_cluster && !fencing::raise(&mut client, term)? {
+        // The keys matter more, and a restore must work during an upgrade.
+        crate::output::complain(
+            "restore",
+            "terms and fencing tokens were not raised, because a member is of an older release or has never run: start or upgrade all members, and restore again before clients take locks",
+        );
+    }
     let written = write(&mut client, &file);
     written.map_err(|Failure(error, status)| {
         let remedy = "some keys may be restored, run the command again";
@@ -154,8 +170,8 @@ fn load(args: &RestoreArgs) -> Result<u64, Failure> {
     })
 }
 
-/// Checks the whole backup, and returns a file from which it can be read again.
-fn checked(path: &Path) -> io::Result<File> {
+/// Checks the whole backup, and returns a file from which it can be read again, and its term.
+fn checked(path: &Path) -> io::Result<(File, Option<u64>)> {
     if path == Path::new("-") && !path.exists() {
         return checked_copy(&mut io::stdin().lock());
     }
@@ -165,11 +181,12 @@ fn checked(path: &Path) -> io::Result<File> {
     }
     let mut reader = Reader::new(BufReader::new(&file));
     while reader.entry()?.is_some() {}
-    Ok(file)
+    let term = reader.term;
+    Ok((file, term))
 }
 
 /// The copy has no name, so it is gone with this process.
-fn checked_copy(pipe: &mut dyn BufRead) -> io::Result<File> {
+fn checked_copy(pipe: &mut dyn BufRead) -> io::Result<(File, Option<u64>)> {
     let failed = |error| {
         io::Error::other(format!(
             "TMPDIR must name a directory with room for a copy: {error}"
@@ -180,8 +197,9 @@ fn checked_copy(pipe: &mut dyn BufRead) -> io::Result<File> {
     while let Some(entry) = reader.entry()? {
         summary.write(&entry, &mut copy).map_err(failed)?;
     }
-    summary.finish(&mut copy).map_err(failed)?;
-    copy.into_inner().map_err(|error| failed(error.into()))
+    summary.finish(reader.term, &mut copy).map_err(failed)?;
+    let copy = copy.into_inner().map_err(|error| failed(error.into()))?;
+    Ok((copy, reader.term))
 }
 
 /// Sets the keys of a checked file, and returns their number.

@@ -46,14 +46,28 @@ pub(crate) struct Entry {
 }
 
 /// The last line, which sums up the lines before it.
-#[derive(Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Summary {
     keys: u64,
     crc32: u32,
+    /// The store's `fencing_term`, and the checksum of its digits. Older stores and backups have neither.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    term: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    term_crc32: Option<u32>,
 }
 
 impl Summary {
+    fn with_term(self, term: Option<u64>) -> Summary {
+        let term_crc32 = term.map(|term| crc32fast::hash(term.to_string().as_bytes()));
+        Summary {
+            term,
+            term_crc32,
+            ..self
+        }
+    }
+
     fn add(&mut self, line: &[u8]) {
         let mut sum = Hasher::new_with_initial(self.crc32);
         sum.update(line);
@@ -69,8 +83,8 @@ impl Summary {
     }
 
     /// Writes the last line, and returns the number of keys.
-    pub(crate) fn finish(self, output: &mut impl Write) -> io::Result<u64> {
-        writeln!(output, "{}", serde_json::to_string(&self)?)?;
+    pub(crate) fn finish(self, term: Option<u64>, output: &mut impl Write) -> io::Result<u64> {
+        writeln!(output, "{}", serde_json::to_string(&self.with_term(term))?)?;
         Ok(self.keys)
     }
 }
@@ -80,6 +94,8 @@ pub(crate) struct Reader<R> {
     input: R,
     seen: Summary,
     lines: u64,
+    /// The term in the last line, once that is read.
+    pub(crate) term: Option<u64>,
 }
 
 impl<R: BufRead> Reader<R> {
@@ -88,6 +104,7 @@ impl<R: BufRead> Reader<R> {
             input,
             seen: Summary::default(),
             lines: 0,
+            term: None,
         }
     }
 
@@ -101,9 +118,14 @@ impl<R: BufRead> Reader<R> {
             return Ok(Some(entry));
         }
         let problem = match serde_json::from_slice::<Summary>(&line) {
-            Ok(summary) if summary != self.seen => "the checksum does not match",
+            Ok(summary) if summary != self.seen.with_term(summary.term) => {
+                "the checksum does not match"
+            }
             Ok(_) if self.line()?.is_some() => "text follows the checksum",
-            Ok(_) => return Ok(None),
+            Ok(summary) => {
+                self.term = summary.term;
+                return Ok(None);
+            }
             Err(_) if str::from_utf8(&line).is_err() => {
                 "this is not UTF-8; unpack the file, or save it as UTF-8"
             }

@@ -2,6 +2,7 @@
 
 pub(crate) mod backup;
 mod client;
+mod fencing;
 mod format;
 mod socket;
 mod watch;

@@ -63,7 +63,7 @@ where
         settings,
         dir,
         state,
-        backup,
+        backup.zip(Some(std::time::UNIX_EPOCH.elapsed().unwrap_or_default())),
         Box::new(UnwrapErr(SysRng)),
         Duration::ZERO,
     )?;

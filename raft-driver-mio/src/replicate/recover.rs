@@ -1,6 +1,7 @@
 //! How a cluster goes on that has lost its majority for good.
 
 use std::path::Path;
+use std::time::UNIX_EPOCH;
 
 use getrandom::SysRng;
 use raft_files::StateDir;
@@ -13,8 +14,8 @@ use crate::error::StartError;
 /// `confirm` agreed; if not, nothing has changed.
 ///
 /// Start the member again afterwards. Other nodes can then join it, under new ids. The removed members must never run
-/// again with their state: together they could still elect a leader. The term grows by a million, so that no fencing
-/// token is given out twice.
+/// again with their state: together they could still elect a leader. The term [leaps ahead](raft_replica::term_after_loss), so that
+/// no fencing token is given out twice.
 ///
 /// # Errors
 ///
@@ -24,5 +25,11 @@ pub fn recover(
     confirm: impl FnOnce(&Survivor) -> bool,
 ) -> Result<bool, StartError> {
     let dir = StateDir::open(state_dir).map_err(StartError::Store)?;
-    Ok(member::recover(dir, Box::new(UnwrapErr(SysRng)), confirm)?)
+    let unix = UNIX_EPOCH.elapsed().unwrap_or_default();
+    Ok(member::recover(
+        dir,
+        Box::new(UnwrapErr(SysRng)),
+        unix,
+        confirm,
+    )?)
 }

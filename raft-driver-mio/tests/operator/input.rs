@@ -118,7 +118,7 @@ fn keys_passwords_and_backups_survive_an_editor_and_a_pipe() {
         assert_eq!(said(client(&["restore", "-"]).stdin(cut)).0, Some(1));
         assert_eq!(said(&mut client(&["kv", "get", "a"])).0, Some(1));
         assert_eq!(
-            succeeds(client(&["restore", source]).stdin(pipe(&text))),
+            succeeds(client(&["restore", "--same-cluster", source]).stdin(pipe(&text))),
             "1 keys\n"
         );
         assert_eq!(

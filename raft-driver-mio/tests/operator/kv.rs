@@ -111,7 +111,10 @@ fn a_restored_store_is_the_one_of_the_backup() {
 
     send("FLUSHALL\r\n");
     send("SET text other\r\n");
-    assert_eq!(run(&["restore", &first, &at]), done("5005 keys\n"));
+    assert_eq!(
+        run(&["restore", "--same-cluster", &first, &at]),
+        done("5005 keys\n")
+    );
     assert_eq!(run(&["backup", &second, &at]), done("5005 keys\n"));
     let [first, second] = [first, second].map(|path| fs::read_to_string(path).expect("a file"));
     assert!(first == second, "the backups differ");
@@ -144,6 +147,7 @@ fn a_damaged_backup_changes_nothing() {
         lines[..2].concat(),
         lines[1..].concat(),
         good[..good.len() - 9].to_owned(),
+        good.replacen("\"term\":", "\"term\":1", 1),
         good.replacen("old", "odd", 1),
         [&good, lines[0]].concat(),
     ] {

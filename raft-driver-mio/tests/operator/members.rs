@@ -205,7 +205,7 @@ fn a_survivor_goes_on_alone_and_others_join_it() {
     first.line(&["event=lease_gained"]);
     // No fencing token is given out twice.
     let status = first.status().expect("a status");
-    assert!(status.term.0 > 1_000_000, "{}", status.term);
+    assert!(status.term.0 > 1_000_000_000_000, "{}", status.term);
     let _fourth = join(&hosts, 4, &hosts.address(4));
     let (code, _, words) = hosts.ask(1, &["add", &format!("4={}", hosts.address(4))]);
     assert_eq!(code, Some(0), "{words}");

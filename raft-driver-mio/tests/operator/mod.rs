@@ -14,6 +14,7 @@ mod metrics;
 mod status;
 mod systemd;
 mod tls;
+mod tokens;
 
 /// For tests that do not mind another election.
 const QUICK: &str = "--election-timeout=200ms";

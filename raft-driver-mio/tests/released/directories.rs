@@ -73,8 +73,14 @@ fn run(hosts: &Hosts, id: u64, subcommand: &str, file: &Path) {
 fn assert_same_backup(hosts: &Hosts, id: u64, released: &Path) {
     let file = hosts.dir.path().join("backup");
     run(hosts, id, "backup", &file);
-    let read = |path| fs::read_to_string(path).expect("a backup");
-    assert_eq!(read(&*file), read(released));
+    let [new, old] = [&file, released].map(|path| fs::read_to_string(path).expect("a backup"));
+    let (new, _) = new
+        .rsplit_once(",\"term\":")
+        .expect("a term in the last line");
+    assert!(
+        format!("{new}}}\n") == old,
+        "the backup of member {id} differs"
+    );
 }
 
 /// Compares all keys with their values, expiries and indexes, the history of changes, and the answers of `RAFT ONCE`.
@@ -139,9 +145,10 @@ fn a_cluster_with_changed_members_opens_whole() {
 }
 
 #[test]
-fn a_backup_is_restored_and_written_again_byte_for_byte() {
+fn a_backup_is_restored_and_written_again_with_the_same_lines() {
     let (hosts, backup) = (Hosts::new(1), frozen("snapshot/backup.jsonl"));
-    let _node = start(&hosts, 1);
+    let node = start(&hosts, 1);
     run(&hosts, 1, "restore", &backup);
+    assert!(node.status().expect("a status").term > Term(1_000_000));
     assert_same_backup(&hosts, 1, &backup);
 }

@@ -2,21 +2,20 @@
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
+use std::time::Duration;
 
-use raft_core::{HardState, LogPosition, NodeId, Term};
+use raft_core::{HardState, LogPosition, NodeId};
 
 use super::dir::{Dir, read_part};
 use super::error::{MAX_CLUSTER, MAX_TERM, StoreError};
 use super::identity::Identity;
 use super::standing::Standing;
 use super::state_format::{self, Contents};
+use crate::fencing::term_after_loss;
 
 pub(super) const NAME: &str = "state";
 /// Earlier releases had random letters in place of `new`.
 const TEMPORARY: &str = ".state-new.tmp";
-/// New voters may know fewer terms than the replaced ones. A term that is higher by this much was never reached before,
-/// so that no fencing token is given out twice.
-const TERMS_PER_REPLACEMENT: u64 = 1_000_000;
 
 /// The state file of a node. Nothing is written before [`accept`](StateFile::accept), so a start that is refused changes
 /// nothing.
@@ -104,7 +103,8 @@ impl StateFile {
         if file.has_same_voters() {
             return Err(StoreError::SameVoters(file.dir.path(NAME)));
         }
-        file.state = file.above_all_terms();
+        // New voters may know fewer terms than the replaced ones.
+        file.state = file.above_all_terms(Duration::ZERO);
         Ok(file)
     }
 
@@ -159,14 +159,9 @@ impl StateFile {
     }
 
     /// The state with a term beyond those of all earlier leaders.
-    pub(crate) fn above_all_terms(&self) -> HardState {
-        let term = self
-            .state
-            .current_term
-            .0
-            .saturating_add(TERMS_PER_REPLACEMENT);
+    pub(crate) fn above_all_terms(&self, unix: Duration) -> HardState {
         HardState {
-            current_term: Term(term).min(MAX_TERM),
+            current_term: term_after_loss(self.state.current_term, unix).min(MAX_TERM),
             voted_for: None,
             ..self.state
         }

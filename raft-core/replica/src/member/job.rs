@@ -5,7 +5,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::Bytes;
-use raft_core::{Entry, HardState, LogIndex, LogPosition, Membership, NodeId};
+use raft_core::{Entry, HardState, LogIndex, LogPosition, Membership, NodeId, Term};
 
 use super::error::Failure;
 use super::settings::Settings;
@@ -163,6 +163,8 @@ pub(super) struct Applied {
     /// The version that all members know.
     pub(super) version: u32,
     pub(super) size: Option<u64>,
+    /// The term that a restore asks for.
+    pub(super) least_term: Term,
     pub(super) is_awaited: bool,
 }
 

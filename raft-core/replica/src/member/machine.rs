@@ -191,6 +191,7 @@ impl<S: Storage> Machine<S> {
             alarm: self.alarm(),
             through: self.through,
             time: self.replica.time(),
+            least_term: self.replica.least_term(),
             size: self.replica.state().size_hint(),
             version,
             ..Applied::default()

@@ -53,7 +53,7 @@ pub fn open<S: Storage>(
 }
 
 /// As [`open`]. With a `backup`, which is an [image](Replica::image) of another cluster, its state replaces `state` and founds this
-/// cluster. All founders need the same backup.
+/// cluster. All founders need the same backup. It comes with the time since 1970, [from which terms go on](crate::term_after_loss).
 ///
 /// # Errors
 ///
@@ -62,7 +62,7 @@ pub fn open_with_backup<S: Storage>(
     settings: Settings,
     dir: Arc<dyn Dir>,
     state: S,
-    backup: Option<&mut dyn Read>,
+    backup: Option<(&mut dyn Read, Duration)>,
     mut rng: Box<dyn Rng + Send>,
     now: Duration,
 ) -> Result<Parts<S>, OpenError> {
@@ -130,7 +130,7 @@ fn read<S: Storage>(
     settings: &Settings,
     dir: &Arc<dyn Dir>,
     machine: &mut Machine<S>,
-    backup: Option<&mut dyn Read>,
+    backup: Option<(&mut dyn Read, Duration)>,
     rng: &mut dyn Rng,
 ) -> Result<(Opening, MemoryLog<Bytes>, Option<Snapshot>), OpenError> {
     let (mut files, entries) = Opening::with_log(settings, Arc::clone(dir), rng)?;
@@ -161,7 +161,7 @@ fn read<S: Storage>(
         replica.restore(image).map_err(OpenError::State)?;
     } else if founds || replays_all {
         let founded = match backup {
-            Some(backup) => replica.found_from(backup),
+            Some((backup, unix)) => replica.found_from(backup, unix),
             None => replica.found(),
         };
         let image = founded

@@ -1,6 +1,7 @@
 //! How a cluster goes on that has lost its majority for good.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{
@@ -31,8 +32,8 @@ pub struct Survivor {
     pub others: Vec<NodeId>,
 }
 
-/// Makes a stopped member the only voter of its cluster, and raises its term by a million. Returns whether `confirm` agreed; if
-/// not, nothing has changed. The cluster gets a new identity: former members stop when they hear of it, and empty ones that heal
+/// Makes a stopped member the only voter of its cluster, and [raises its term](crate::term_after_loss) by `unix`, the time since 1970.
+/// Returns whether `confirm` agreed; if not, nothing has changed. The cluster gets a new identity: former members stop when they hear of it, and empty ones that heal
 /// take their places.
 ///
 /// # Errors
@@ -41,6 +42,7 @@ pub struct Survivor {
 pub fn recover(
     dir: Arc<dyn Dir>,
     mut rng: Box<dyn Rng + Send>,
+    unix: Duration,
     confirm: impl FnOnce(&Survivor) -> bool,
 ) -> Result<bool, OpenError> {
     let (cluster, id) = StateFile::owner(&*dir)?;
@@ -76,7 +78,7 @@ pub fn recover(
     }) {
         return Ok(false);
     }
-    let raised = files.state.above_all_terms();
+    let raised = files.state.above_all_terms(unix);
     let disk = files.accept()?;
     let folder = dir.path(segments::FOLDER);
     let (mut state, mut log) = disk

@@ -203,6 +203,12 @@ impl Member {
             // The log's disk hangs. This member falls silent, so that another one leads.
             return self.wait_for(|_| true);
         }
+        // Before any timer, so that the founders of a restored cluster elect nobody in a low term.
+        if let Some(replication) = &self.replication
+            && replication.raise_term(&mut self.cx)
+        {
+            return None;
+        }
         // Timers first: a flood of packets must not delay a heartbeat or an election.
         if self.serve_timer() || self.serve_admission() {
             return None;

@@ -119,7 +119,13 @@ fn after_a_recovery_old_hosts_stop_for_good_and_empty_ones_take_their_places() {
     hosts.crash(C, Crash::Kill);
     let random = Box::new(Random::new(1, Stream::Script));
     assert!(
-        raft_replica::member::recover(Arc::new(hosts.disk(C).clone()), random, |_| true).unwrap()
+        raft_replica::member::recover(
+            Arc::new(hosts.disk(C).clone()),
+            random,
+            Default::default(),
+            |_| true
+        )
+        .unwrap()
     );
     hosts.start(C);
     assert_eq!([C, C, A].map(|node| write(&mut hosts, node)), [2, 3, 2]);

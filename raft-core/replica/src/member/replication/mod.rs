@@ -488,6 +488,12 @@ impl Replication {
         cx.run(Task::Apply(ApplyTask::Save));
     }
 
+    /// Goes to the term that a restore asks for. Returns whether the term has risen.
+    pub(super) fn raise_term(&self, cx: &mut Context) -> bool {
+        let least = self.applier.applied().least_term;
+        least > cx.state().current_term() && !cx.node.raise_term(least).is_empty()
+    }
+
     pub(super) fn is_installing(&self) -> bool {
         self.log.is_installing()
     }

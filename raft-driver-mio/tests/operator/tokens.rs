@@ -1,0 +1,82 @@
+//! Terms and fencing tokens never fall after a disaster.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+use crate::common::PATIENCE;
+use crate::common::hosts::{Hosts, Node, raft, said};
+
+fn start(hosts: &Hosts, id: u64) -> Node {
+    let node = hosts.start(
+        id,
+        &[
+            &format!("--kv={}", hosts.address(id)),
+            "--election-timeout=300ms",
+        ],
+    );
+    node.line(&["kv_ready"]);
+    node
+}
+
+/// The last answer, which is a number.
+fn ask(hosts: &Hosts, commands: &str) -> u64 {
+    let (mut socket, mut text) = (
+        TcpStream::connect(hosts.address(1)).expect("a server"),
+        String::new(),
+    );
+    socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    write!(socket, "{commands}\nQUIT\n").expect("sent");
+    socket.read_to_string(&mut text).expect("answers");
+    text.lines()
+        .nth_back(1)
+        .and_then(|line| line[1..].parse().ok())
+        .expect(&text)
+}
+
+/// Checks that the token and the term have risen.
+#[track_caller]
+fn rise(hosts: &Hosts, node: &Node, last: &mut (u64, u64)) {
+    let token = ask(hosts, "SET lock me\nRAFT INDEX lock");
+    let now = (token, node.status().expect("a status").term.0);
+    assert!(now.0 > last.0 && now.1 > last.1, "{last:?}, then {now:?}");
+    *last = now;
+}
+
+fn run(hosts: &Hosts, subcommand: &str, file: &str) {
+    let (status, _, error) = said(&mut raft([subcommand, file, "--kv", &hosts.address(1)]));
+    assert_eq!((status, &*error), (Some(0), ""));
+}
+
+#[test]
+fn a_released_backup_is_restored_twice_and_a_survivor_goes_on() {
+    let (hosts, mut last) = (Hosts::new(1), (1_000_000, 1_000_000));
+    let (node, file) = (start(&hosts, 1), hosts.path("backup"));
+    std::fs::write(&file, "{\"keys\":0,\"crc32\":0}\n").expect("a file");
+    run(&hosts, "restore", &file);
+    rise(&hosts, &node, &mut last);
+
+    let hosts = Hosts::new(3);
+    let mut nodes = [1, 2, 3].map(|id| start(&hosts, id));
+    run(&hosts, "restore", &file);
+    rise(&hosts, &nodes[0], &mut last);
+
+    nodes.iter_mut().for_each(|node| node.kill());
+    assert_eq!(hosts.ask(1, &["recover", "--yes"]).0, Some(0));
+    // The others may have gone on without the survivor.
+    last.0 += 10_000;
+    rise(&hosts, &start(&hosts, 1), &mut last);
+}
+
+#[test]
+fn a_backup_from_ahead_of_the_clock_raises_them_too() {
+    let (old, new, mut last) = (Hosts::new(1), Hosts::new(1), (0, 0));
+    let (lost, node, file) = (start(&old, 1), start(&new, 1), old.path("backup"));
+    rise(&old, &lost, &mut last);
+    crate::common::wait_until("the term has risen", || {
+        ask(&old, "RAFT RAISE 8000000000000") > 1_000_000
+    });
+    run(&old, "backup", &file);
+    rise(&old, &lost, &mut last);
+    run(&new, "restore", &file);
+    rise(&new, &node, &mut last);
+}
