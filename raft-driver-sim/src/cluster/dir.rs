@@ -126,6 +126,23 @@ impl Volume {
         Ok(())
     }
 
+    fn restore_snapshots(&mut self) {
+        for (name, number) in self.names.clone() {
+            if let Some(file) = name.strip_prefix("aside/damaged/snapshots.")
+                && let former = format!("snapshots/{}", file.split('.').next().unwrap_or(file))
+                && self.contents[&number].is_damaged()
+                && !self.names.contains_key(&former)
+            {
+                let renaming = Renaming {
+                    removed: Some(name),
+                    added: Some((former, number)),
+                };
+                renaming.apply(&mut self.names);
+                self.unsynced.push(renaming);
+            }
+        }
+    }
+
     /// Frees the contents that not even a power cut brings back.
     fn sweep(&mut self) {
         let added = self
@@ -223,8 +240,9 @@ impl SimDir {
         self.volume().contents.values().any(Content::is_damaged)
     }
 
-    /// Flips those bits back.
+    /// Flips those bits back. A snapshot that was set aside returns, if a crash has left no other in its place.
     pub fn undo_damage(&self) {
+        self.volume().restore_snapshots();
         self.volume()
             .contents
             .values_mut()

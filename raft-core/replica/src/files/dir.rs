@@ -86,6 +86,10 @@ pub(super) struct Writer {
     pub(super) length: u64,
     synced: u64,
     floor: Option<(Arc<dyn Dir>, u64)>,
+    /// The length up to which the disk had ample room.
+    allowed: u64,
+    /// The first error. An encoder may hide it in an error of its own.
+    pub(super) error: Option<io::Error>,
 }
 
 impl Writer {
@@ -95,6 +99,8 @@ impl Writer {
             length,
             synced: length,
             floor: None,
+            allowed: 0,
+            error: None,
         }
     }
 
@@ -105,15 +111,13 @@ impl Writer {
             ..self
         }
     }
-}
 
-impl Write for Writer {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        // The log grows meanwhile.
-        if let Some((dir, floor)) = &self.floor
-            && dir.free()? < floor + bytes.len() as u64
-        {
-            return Err(ErrorKind::StorageFull.into());
+    fn append(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let end = self.length + bytes.len() as u64;
+        if let Some((dir, floor)) = self.floor.as_ref().filter(|_| end > self.allowed) {
+            let left = dir.free()?.checked_sub(floor + bytes.len() as u64);
+            // The log grows meanwhile.
+            self.allowed = end + SYNC_EVERY.min(left.ok_or(ErrorKind::StorageFull)? / 256);
         }
         self.file.write_at(self.length, bytes)?;
         self.length += bytes.len() as u64;
@@ -122,6 +126,15 @@ impl Write for Writer {
             self.synced = self.length;
         }
         Ok(bytes.len())
+    }
+}
+
+impl Write for Writer {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.append(bytes).inspect_err(|error| {
+            self.error
+                .get_or_insert(io::Error::new(error.kind(), error.to_string()));
+        })
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -5,15 +5,18 @@
 //! | `state` | the term, the vote, and the identities of the disk and its cluster ([`StateFile`]) |
 //! | `founding` | the state with which the cluster began |
 //! | `log/` | the segments of the [log](crate::log) |
+//! | `log-end` | how long the log is at least |
 //! | `snapshots/` | a file for each snapshot |
 //! | `aside/` | files that were damaged or replaced. No member reads or deletes them |
 //!
 //! The host supplies the file calls as a [`Dir`]. The crate `raft-files` has those of Unix.
 
+mod damaged;
 mod dir;
 mod error;
 pub(crate) mod founding;
 mod identity;
+pub(crate) mod log_end;
 pub(crate) mod renewal;
 pub(crate) mod segments;
 pub(crate) mod snapshots;

@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind};
 
 use super::dir::{Dir, Reader, Writer};
-use super::{founding, segments, snapshots, state_file};
+use super::{founding, log_end, segments, snapshots, state_file};
 
 const ASIDE: &str = "aside";
 const FOLDERS: [&str; 2] = [segments::FOLDER, snapshots::FOLDER];
@@ -11,7 +11,7 @@ const FOLDERS: [&str; 2] = [segments::FOLDER, snapshots::FOLDER];
 /// The files of the log and of the snapshots.
 fn data(dir: &dyn Dir) -> io::Result<Vec<String>> {
     let mut names = dir.list("")?;
-    names.retain(|name| name == "log-end");
+    names.retain(|name| name == log_end::NAME);
     for folder in FOLDERS {
         names.extend(
             dir.list(folder)?
@@ -52,10 +52,13 @@ pub(crate) fn set_aside(dir: &dyn Dir, may_found: bool) -> io::Result<Option<Str
     let sync = || all().chain([""]).try_for_each(|folder| dir.sync(folder));
     all().try_for_each(|folder| dir.create_folder(folder))?;
     sync()?;
-    for name in &names {
-        dir.rename(name, &format!("{target}/{name}"))?;
+    // Without the record of its end, a log that is too short would open again after a crash.
+    for is_end in [false, true] {
+        for name in names.iter().filter(|it| (*it == log_end::NAME) == is_end) {
+            dir.rename(name, &format!("{target}/{name}"))?;
+        }
+        sync()?;
     }
-    sync()?;
     let mut copy = Writer::new(dir.create(&format!("{target}/{}", state_file::NAME))?, 0);
     match dir.open(state_file::NAME) {
         Ok(file) => _ = io::copy(&mut Reader { file, offset: 0 }, &mut copy)?,

@@ -3,8 +3,11 @@
 use std::io;
 use std::sync::Arc;
 
+use super::damaged::set_aside;
 use super::dir::{Dir, File, is_full, read_part};
-use crate::log::Files;
+use super::error::StoreError;
+use super::log_end::{self, LogEnd};
+use crate::log::{Files, OpenError};
 
 pub(crate) const FOLDER: &str = "log";
 const TEMPORARY: &str = "log/new.tmp";
@@ -25,6 +28,7 @@ pub(crate) struct SegmentFiles {
     newest: u64,
     /// The usual length of a file. No zeros are written beyond it.
     limit: u64,
+    end: LogEnd,
     /// The source of salts, which clients must not be able to guess.
     seed: u64,
 }
@@ -63,12 +67,32 @@ pub(crate) fn name(number: u64) -> String {
     format!("{FOLDER}/{number:010}")
 }
 
+/// Adds the path and the remedy.
+pub(crate) fn explain(dir: &dyn Dir, error: OpenError) -> StoreError {
+    match error {
+        OpenError::Absent => StoreError::NoLog(dir.path(FOLDER)),
+        OpenError::Io(error) => StoreError::Io(dir.path(FOLDER), "read", error),
+        OpenError::Damaged(it) => {
+            StoreError::LogDamaged(dir.path(&name(it.segment)), it.offset, it.reason)
+        }
+    }
+}
+
+/// A removal is repeated if its sync has found no room.
+fn unless_gone(error: io::Error) -> io::Result<()> {
+    match error.kind() {
+        io::ErrorKind::NotFound => Ok(()),
+        _ => Err(error),
+    }
+}
+
 impl SegmentFiles {
     pub(crate) fn new(dir: Arc<dyn Dir>, seed: u64) -> Self {
         SegmentFiles {
             dir,
             file: None,
             newest: 0,
+            end: LogEnd::default(),
             limit: 0,
             seed,
         }
@@ -82,6 +106,11 @@ impl SegmentFiles {
     /// How many zeros follow the last frame.
     pub(crate) fn zeros(&self) -> u64 {
         self.file.as_ref().map_or(0, |written| written.zeros)
+    }
+
+    /// Later starts refuse a log that ends before this segment and length.
+    pub(crate) fn record_end(&mut self, end: (u64, u64)) -> io::Result<()> {
+        self.end.record(&*self.dir, end)
     }
 
     /// Gives the room of the zeros back.
@@ -160,6 +189,9 @@ impl Files for SegmentFiles {
     }
 
     fn create(&mut self, number: u64, content: &[u8]) -> io::Result<()> {
+        if number == 1 {
+            log_end::reset(&*self.dir)?;
+        }
         self.trim()?;
         let file = self.dir.create(TEMPORARY)?;
         file.write_at(0, content)?;
@@ -183,8 +215,13 @@ impl Files for SegmentFiles {
     }
 
     fn remove(&mut self, number: u64) -> io::Result<()> {
-        self.dir.remove(&name(number))?;
+        self.dir.remove(&name(number)).or_else(unless_gone)?;
         self.dir.sync(FOLDER)
+    }
+
+    fn set_aside(&mut self, number: u64) -> io::Result<()> {
+        set_aside(&*self.dir, &name(number))
+            .or_else(|error| unless_gone(error).and_then(|()| self.dir.sync(FOLDER)))
     }
 
     fn has_room(&self) -> io::Result<bool> {

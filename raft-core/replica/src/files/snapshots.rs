@@ -6,6 +6,7 @@ use std::sync::Arc;
 use raft_core::{LogIndex, LogPosition, Membership, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
+use super::damaged::set_aside;
 use super::dir::{Dir, Reader, Writer, read_part};
 use super::error::StoreError;
 use crate::image::{check_image, checked_length};
@@ -83,7 +84,7 @@ impl Snapshots {
             file.write_all(&(header.len() as u32).to_le_bytes())?;
             file.write_all(&crc32fast::hash(&header).to_le_bytes())?;
             file.write_all(&header)?;
-            image(&mut file)?;
+            image(&mut file).map_err(|error| file.get_mut().error.take().unwrap_or(error))?;
             let file = file.into_inner().map_err(io::IntoInnerError::into_error)?;
             // Before the file gets its name: the next start would rest on it.
             check(&mut self.open(&temporary).map_err(io::Error::other)?.1)?;
@@ -128,19 +129,37 @@ impl Snapshots {
         others.try_for_each(|other| self.0.remove(&name(other, RECEIVED)))
     }
 
-    /// Removes the snapshots before `newest`, except those in use.
+    /// Removes the snapshots before `newest`, except those in use. The `damaged` ones are set aside.
     pub(crate) fn remove_before(
         &self,
         newest: LogPosition,
         used: &[LogPosition],
+        damaged: &[LogPosition],
     ) -> io::Result<()> {
         let is_old = |it: &LogPosition| it.index < newest.index && !used.contains(it);
+        for position in damaged.iter().copied().filter(is_old) {
+            self.set_aside_if_damaged(position)?;
+        }
         for suffix in ["", RECEIVED] {
             for position in self.positions(suffix)?.into_iter().filter(is_old) {
                 self.0.remove(&name(position, suffix))?;
             }
         }
         Ok(())
+    }
+
+    /// Call this when another snapshot takes its place.
+    fn set_aside_if_damaged(&self, position: LogPosition) -> io::Result<()> {
+        match self.check(position) {
+            Err(StoreError::SnapshotDamaged(..)) => set_aside(&*self.0, &name(position, "")),
+            _ => Ok(()),
+        }
+    }
+
+    /// The last entry and the members of the newest snapshot, if its file is whole.
+    pub(crate) fn newest_if_whole(&self) -> Option<(LogPosition, Membership)> {
+        let newest = *self.reaching(LogPosition::default()).ok()?.first()?;
+        self.check(newest).ok().map(|it| (it.position, it.members))
     }
 
     /// A part of a snapshot's file.
@@ -172,6 +191,9 @@ impl Snapshots {
     fn complete(&self, writer: &Writer, from: &str, position: LogPosition) -> io::Result<()> {
         writer.file.sync()?;
         let is_new = !self.positions("")?.contains(&position);
+        if !is_new {
+            self.set_aside_if_damaged(position)?;
+        }
         self.0.rename(from, &name(position, ""))?;
         self.0.sync(FOLDER).inspect_err(|_| {
             // The member does not know this file, which would take the room of its next snapshot.

@@ -21,10 +21,7 @@ impl Batch {
     /// Adds the next append with the contents of its entries. It may replace entries of earlier ones.
     pub fn add(&mut self, append: &Append, contents: &[Option<impl AsRef<[u8]>>]) {
         if self.is_empty() || append.after < self.after {
-            self.after = append.after;
-            self.entries.clear();
-            self.frame.begin(kind::ENTRIES);
-            self.frame.number(append.after.0);
+            self.begin(append.after);
         }
         let kept = (append.after.0 - self.after.0) as usize;
         if let Some(cut) = self.entries.get(kept) {
@@ -32,6 +29,18 @@ impl Batch {
             self.entries.truncate(kept);
         }
         self.push(append, contents);
+    }
+
+    /// Begins anew, with no entries after this one.
+    pub(super) fn begin(&mut self, after: LogIndex) {
+        self.after = after;
+        self.entries.clear();
+        self.frame.begin(kind::ENTRIES);
+        self.frame.number(after.0);
+    }
+
+    pub(super) fn last(&self) -> LogIndex {
+        LogIndex(self.after.0.saturating_add(self.entries.len() as u64))
     }
 
     fn push(&mut self, append: &Append, contents: &[Option<impl AsRef<[u8]>>]) {

@@ -2,13 +2,15 @@
 
 use std::io;
 
+use bytes::Bytes;
 use raft_core::{Entry, LogIndex, LogPosition, Membership, MemoryLog, NodeId};
 
 use super::batch::Batch;
 use super::error::OpenError;
-use super::frame::{End, Frame};
+use super::frame::{Damage, End, Frame};
+use super::outline::Outline;
 use super::places::{Place, Places};
-use super::recovery::{Recovery, read_place};
+use super::recovery::{Cut, Recovery, Repairs};
 use super::segments::Segments;
 
 /// A segment that is longer gets a successor.
@@ -73,6 +75,15 @@ pub trait Files {
     /// An error of the disk.
     fn remove(&mut self, number: u64) -> io::Result<()>;
 
+    /// Takes a damaged file out of the log, and keeps it if there is a place for it.
+    ///
+    /// # Errors
+    ///
+    /// An error of the disk.
+    fn set_aside(&mut self, number: u64) -> io::Result<()> {
+        self.remove(number)
+    }
+
     /// Whether the disk has room for more than a few writes.
     ///
     /// # Errors
@@ -98,23 +109,14 @@ pub struct DiskLog<F> {
     cluster: String,
     node: NodeId,
     end: End,
+    /// The last entry, or the base.
+    last: LogIndex,
     segments: Segments,
     places: Places,
     /// A segment that is longer gets a successor.
     limit: u64,
     /// Whether the next segment may exist already. No more frames may go to the last one then.
     has_successor: bool,
-}
-
-/// The end of a log that a crash has torn. It was cut off, and had never been acknowledged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cut {
-    /// The number of the segment.
-    pub segment: u64,
-    /// Where the segment ends now.
-    pub offset: u64,
-    /// The number of bytes that were cut off.
-    pub bytes: u64,
 }
 
 impl<F: Files> DiskLog<F> {
@@ -144,6 +146,7 @@ impl<F: Files> DiskLog<F> {
             cluster: cluster.to_owned(),
             node,
             end,
+            last: LogIndex(0),
             segments,
             places: Places::default(),
             limit: SEGMENT,
@@ -162,42 +165,52 @@ impl<F: Files> DiskLog<F> {
         node: NodeId,
         command: fn(&[u8]) -> T,
     ) -> Result<(Self, MemoryLog<T>, Option<Cut>), OpenError> {
-        let (mut log, entries, cut) = Self::inspect(files, cluster, node, command)?;
-        if let Some(cut) = cut {
-            log.files.truncate(cut.segment, cut.offset)?;
+        let command = |bytes: &[u8]| Some(command(bytes));
+        let (mut log, entries, repairs) = Self::inspect(files, cluster, node, &command, || None)?;
+        if let Some(damage) = repairs.skipped {
+            return Err(damage.into());
         }
-        Ok((log, entries, cut))
+        log.repair(&repairs)?;
+        Ok((log, entries.into_memory(), repairs.cut))
     }
 
-    /// The same without a change of the files. Carry out the cut before the first write.
+    /// The same without a change of the files. `snapshot` looks for a whole snapshot that can stand in for damaged entries.
     pub(crate) fn inspect<T>(
         mut files: F,
         cluster: &str,
         node: NodeId,
-        command: fn(&[u8]) -> T,
-    ) -> Result<(Self, MemoryLog<T>, Option<Cut>), OpenError> {
+        command: &dyn Fn(&[u8]) -> Option<T>,
+        snapshot: impl FnOnce() -> Option<(LogPosition, Membership)>,
+    ) -> Result<(Self, Outline<T>, Repairs), OpenError> {
         let mut recovery = Recovery::new(cluster, node, command);
         for number in files.numbers()? {
             recovery.read(number, &files.read(number)?)?;
         }
-        let found = recovery.finish()?;
-        let (end, segment) = (found.end, found.segments.last());
-        let cut = (end.length < found.length).then(|| Cut {
-            segment,
-            offset: end.length,
-            bytes: found.length - end.length,
-        });
+        let found = recovery.finish(snapshot)?;
         let log = DiskLog {
             files,
             cluster: cluster.to_owned(),
             node,
-            end,
+            end: found.end,
+            last: found.log.last().index,
             segments: found.segments,
             places: found.places,
             limit: SEGMENT,
             has_successor: false,
         };
-        Ok((log, found.log, cut))
+        Ok((log, found.log, found.repairs))
+    }
+
+    /// Makes the files hold the log that [`inspect`](Self::inspect) has returned. The snapshot must be on stable storage.
+    pub(crate) fn repair(&mut self, repairs: &Repairs) -> io::Result<()> {
+        if let Some(cut) = repairs.cut {
+            self.files.truncate(cut.segment, cut.offset)?;
+        }
+        match &repairs.base {
+            Some((base, members)) if base.index == self.last => self.install(*base, members),
+            Some((base, members)) => self.delete(*base, members),
+            None => Ok(()),
+        }
     }
 
     /// The same log with shorter segments.
@@ -220,6 +233,7 @@ impl<F: Files> DiskLog<F> {
             end: self.end.length,
         });
         self.segments.wrote(batch.after());
+        self.last = batch.last();
         Ok(())
     }
 
@@ -231,6 +245,7 @@ impl<F: Files> DiskLog<F> {
     pub fn install(&mut self, position: LogPosition, members: &Membership) -> io::Result<()> {
         self.write_frame(&mut Frame::installed(position, Some(members)))?;
         self.segments.installed();
+        self.last = position.index;
         self.places = Places::default();
         self.remove_segments(position.index)
     }
@@ -253,29 +268,58 @@ impl<F: Files> DiskLog<F> {
         Ok(())
     }
 
-    /// Reads some entries from `first` on. None if the files do not hold it, or are damaged.
-    pub(crate) fn read<T>(
+    /// Reads entries from `first` on, up to `last` or until `bytes` were read.
+    pub(crate) fn read(
         &mut self,
         first: LogIndex,
-        command: fn(&[u8]) -> T,
-    ) -> Option<Vec<Entry<T>>> {
-        let (place, last) = self.places.find(first)?;
-        let bytes = self
-            .files
-            .read_part(
-                place.segment,
-                place.begin.length,
-                place.end - place.begin.length,
-            )
-            .ok()?;
-        let entries = read_place(place, &bytes, command)?
-            .into_iter()
-            .zip(place.after.0 + 1..);
-        let wanted: Vec<_> = entries
-            .filter(|(_, index)| (first.0..=last.0).contains(index))
-            .map(|(entry, _)| entry)
-            .collect();
-        (!wanted.is_empty()).then_some(wanted)
+        last: LogIndex,
+        mut bytes: u64,
+    ) -> Result<Vec<Entry<Bytes>>, OpenError> {
+        let (mut entries, mut next) = (Vec::new(), first);
+        while next <= last && (bytes > 0 || next == first) {
+            let (place, counts) = self.places.find(next).ok_or(OpenError::Absent)?;
+            let read = match self.read_place(place) {
+                Ok(read) => read.into_iter().zip(place.after.0 + 1..),
+                Err(error) if next == first => return Err(error),
+                // The reader learns of it when it gets there.
+                Err(_) => break,
+            };
+            let (wanted, count) = (next.0..=last.min(counts).0, entries.len());
+            entries
+                .extend(read.filter_map(|(entry, index)| wanted.contains(&index).then_some(entry)));
+            if entries.len() == count {
+                return Err(OpenError::Absent);
+            }
+            next = LogIndex(first.0 + entries.len() as u64);
+            bytes = bytes.saturating_sub(place.end - place.begin.length);
+        }
+        Ok(entries)
+    }
+
+    fn read_place(&mut self, place: Place) -> Result<Vec<Entry<Bytes>>, OpenError> {
+        let (segment, offset) = (place.segment, place.begin.length);
+        let bytes = self.files.read_part(segment, offset, place.end - offset)?;
+        place.read(&bytes.into()).ok_or_else(|| {
+            self.segments.damaged(segment);
+            let reason = "entries have changed since they were written";
+            OpenError::Damaged(Damage {
+                segment,
+                offset,
+                reason,
+            })
+        })
+    }
+
+    /// A [`mark`](Self::mark) that names the last entry. So a start knows whether a snapshot covers a damaged frame before it.
+    pub(crate) fn seal(&mut self) -> io::Result<()> {
+        let mut batch = Batch::default();
+        batch.begin(self.last);
+        self.write(&mut batch)
+    }
+
+    /// The number of the last segment, and where its frames end. This only rises, also when entries are replaced.
+    pub(crate) fn end(&self) -> (u64, u64) {
+        (self.segments.last(), self.end.length)
     }
 
     /// Writes an empty frame. Damage to the last entries does not look like a torn write any more. Do this when no write has come for a
@@ -333,8 +377,11 @@ impl<F: Files> DiskLog<F> {
 
     fn remove_segments(&mut self, through: LogIndex) -> io::Result<()> {
         // One after another: a gap between segments is damage.
-        while let Some(number) = self.segments.unneeded(through) {
-            self.files.remove(number)?;
+        while let Some((number, is_damaged)) = self.segments.unneeded(through) {
+            match is_damaged {
+                true => self.files.set_aside(number)?,
+                false => self.files.remove(number)?,
+            }
             self.segments.remove_first();
             self.places.segment_removed(number);
         }

@@ -143,6 +143,37 @@ impl End {
         })
     }
 
+    /// The place of a later frame. The salt stands twice at the beginning of a segment.
+    pub(super) fn after_damaged_beginning(segment: &[u8]) -> Option<End> {
+        let first = MAGIC.len() + 4;
+        [MAGIC.len(), first].into_iter().find_map(|at| {
+            let salt = u32::from_le_bytes(*segment.get(at..)?.first_chunk()?);
+            // Damage leaves zeros, and a client can guess them.
+            let begin = End {
+                salt,
+                last: 0,
+                length: 0,
+            };
+            begin.search(segment, first + 1).filter(|_| salt != 0)
+        })
+    }
+
+    /// The first whole header in the part of a segment that begins at this place, from byte `from` on.
+    fn search(&self, rest: &[u8], from: usize) -> Option<End> {
+        if is_zeros(rest.get(from..)?) {
+            return None;
+        }
+        (from..rest.len()).find_map(|skipped| {
+            let length = self.length + skipped as u64;
+            let last = Header::read(self.salt, length, &rest[skipped..])?.before;
+            Some(End {
+                last,
+                length,
+                ..*self
+            })
+        })
+    }
+
     /// Completes the frame for this place. Returns its bytes and the end behind it, which counts when they are written.
     pub(super) fn place<'a>(&self, frame: &'a mut Frame) -> (&'a [u8], End) {
         let (header, record) = frame.0.split_at_mut(HEADER);
@@ -170,25 +201,23 @@ impl End {
     pub(super) fn read_first<'a>(&self, rest: &'a [u8]) -> Result<(&'a [u8], End), Broken> {
         let Some(header) = Header::read(self.salt, self.length, rest) else {
             // A frame behind this one was written after this one was synced.
-            let at =
-                |skipped| Header::read(self.salt, self.length + skipped, &rest[skipped as usize..]);
-            let is_last =
-                is_zeros(rest) || (1..rest.len() as u64).all(|skipped| at(skipped).is_none());
+            let next = self.search(rest, 1);
             return Err(Broken {
-                is_last,
+                is_last: next.is_none(),
+                next,
                 reason: "a frame is damaged",
             });
         };
         if header.before != self.last {
             return Err(Broken {
                 is_last: false,
+                next: None,
                 reason: "a frame is missing",
             });
         }
-        let rest = &rest[HEADER..];
         let record = usize::try_from(header.length)
             .ok()
-            .and_then(|length| rest.get(..length));
+            .and_then(|length| rest[HEADER..].get(..length));
         match record {
             Some(record) if crc32fast::hash(record) == header.record => {
                 let end = End {
@@ -199,7 +228,8 @@ impl End {
                 Ok((record, end))
             }
             _ => Err(Broken {
-                is_last: record.is_none_or(|record| is_zeros(&rest[record.len()..])),
+                is_last: record.is_none_or(|record| is_zeros(&rest[HEADER + record.len()..])),
+                next: record.and_then(|record| self.search(rest, HEADER + record.len())),
                 reason: "entries are damaged",
             }),
         }
@@ -216,6 +246,8 @@ pub(crate) fn is_zeros(bytes: &[u8]) -> bool {
 pub(super) struct Broken {
     /// Whether nothing was written behind it, so that a crash may have torn it.
     pub(super) is_last: bool,
+    /// The place of the next frame that has a whole header.
+    pub(super) next: Option<End>,
     pub(super) reason: &'static str,
 }
 

@@ -2,7 +2,8 @@
 //!
 //! The log is a row of *segments*. Each segment is a file, a row of *frames*. A driver writes one frame at a time and syncs it before the
 //! next one, so a crash can tear only the last frame. Opening the log cuts it off. Anything else that is missing or has changed is
-//! [`Damage`], and refused: a node that forgets an entry it acknowledged may take a committed entry away from its cluster.
+//! [`Damage`], and refused: a node that forgets an entry it acknowledged may take a committed entry away from its cluster. Only a
+//! [member](crate::member) gets over damage, in frames whose entries are all in its snapshot.
 //!
 //! Numbers are little-endian.
 //!
@@ -24,7 +25,7 @@
 //! | kind | content |
 //! |---|---|
 //! | 0: segment, the first record in each | number of the segment (8), id of the node (8), the cluster's name |
-//! | 1: entries | index after which they follow (8), entries |
+//! | 1: entries | index after which they follow (8), entries. Without entries it is a mark that names the last index. |
 //! | 2: deleted | term (8) and index (8) of the last deleted entry, members as of it |
 //! | 3: installed | term (8) and index (8) of the snapshot's last entry, members as of it. All entries are gone. |
 //! | 4: mark | nothing. Damage to the frame before it does not look like a torn write any more. |
@@ -43,8 +44,10 @@
 mod batch;
 mod disk_log;
 mod error;
+mod fields;
 mod frame;
 mod memory;
+mod outline;
 mod places;
 mod recovery;
 mod segments;
@@ -52,8 +55,11 @@ mod segments;
 mod tests;
 
 pub use batch::Batch;
-pub use disk_log::{Cut, DiskLog, Files};
+pub use disk_log::{DiskLog, Files};
 pub use error::OpenError;
 pub use frame::Damage;
 pub(crate) use frame::is_zeros;
 pub use memory::MemoryFiles;
+pub(crate) use outline::Outline;
+pub use recovery::Cut;
+pub(crate) use recovery::Repairs;

@@ -2,8 +2,10 @@
 
 use std::collections::VecDeque;
 
-use raft_core::LogIndex;
+use bytes::Bytes;
+use raft_core::{Entry, LogIndex};
 
+use super::fields::entries_in;
 use super::frame::End;
 
 /// Frames share a place until it has this many bytes, so that the list stays short.
@@ -21,6 +23,25 @@ pub(super) struct Place {
     pub(super) segment: u64,
     pub(super) begin: End,
     pub(super) end: u64,
+}
+
+impl Place {
+    /// The entries in the bytes of this place. `None` if they are damaged.
+    pub(super) fn read(&self, bytes: &Bytes) -> Option<Vec<Entry<Bytes>>> {
+        let (mut at, mut entries) = (self.begin, Vec::new());
+        while at.length < self.end {
+            let rest = bytes.get((at.length - self.begin.length) as usize..)?;
+            let (record, next) = at.read_first(rest).ok()?;
+            at = next;
+            if let Some((after, mut fields)) = entries_in(record) {
+                entries.truncate(after.0.checked_sub(self.after.0)? as usize);
+                while !fields.0.is_empty() {
+                    entries.push(fields.entry(|command| Some(bytes.slice_ref(command)))?);
+                }
+            }
+        }
+        Some(entries)
+    }
 }
 
 impl Places {

@@ -1,13 +1,14 @@
 //! Reading a log after a restart.
+//!
+//! A damaged frame may have replaced any entry before it. So all of them are forgotten, and reading goes on at the next whole frame.
+//! The log is usable if later frames name every entry behind a snapshot.
 
-use std::collections::VecDeque;
-
-use raft_core::{
-    Append, Change, Entries, Entry, LogIndex, LogPosition, Membership, MemoryLog, NodeId, Term,
-};
+use raft_core::{LogIndex, LogPosition, Membership, NodeId, Term};
 
 use super::error::OpenError;
+use super::fields::{Fields, entries_in};
 use super::frame::{Damage, End, kind};
+use super::outline::{Outline, Runs};
 use super::places::{Place, Places};
 use super::segments::Segments;
 use crate::encoding::decode;
@@ -15,95 +16,165 @@ use crate::encoding::decode;
 const NONSENSE: &str = "a record makes no sense";
 
 /// Reads the segments of a log in order. `T` is a command.
-#[derive(Debug)]
-pub(super) struct Recovery<T> {
-    cluster: String,
+pub(super) struct Recovery<'a, T> {
+    cluster: &'a str,
     node: NodeId,
-    /// Makes a command of its bytes.
-    command: fn(&[u8]) -> T,
+    /// Makes a command of its bytes, if it is wanted.
+    command: &'a dyn Fn(&[u8]) -> Option<T>,
     /// The latest base, and the members as of it.
     base: Option<(LogPosition, Option<Membership>)>,
-    /// The index of the first entry.
-    first: LogIndex,
-    entries: VecDeque<Entry<T>>,
+    /// `None` until a frame tells where the entries end.
+    entries: Option<Runs<T>>,
     segments: Segments,
     places: Places,
-    /// Where the readable part of the latest segment ends, and its length.
+    /// Where the readable part of the latest segment ends, if it has any, and its length.
     end: Option<End>,
     length: u64,
     /// Why the end of the latest segment is unreadable, and whether a crash may have torn it.
     broken: Option<(Damage, bool)>,
+    /// The latest damage before that.
+    skipped: Option<Damage>,
     /// Whether another segment must follow.
     continues: bool,
 }
 
 /// A log as it was found.
-#[derive(Debug)]
 pub(super) struct Recovered<T> {
-    pub(super) log: MemoryLog<T>,
+    pub(super) log: Outline<T>,
     pub(super) segments: Segments,
     pub(super) places: Places,
-    /// The end of the last segment, and the length of its file. A crash has torn what is between them.
+    /// The end of the last segment.
     pub(super) end: End,
-    pub(super) length: u64,
+    pub(super) repairs: Repairs,
 }
 
-impl<T> Recovery<T> {
+/// The end of a log that a crash has torn, or zeros that were written ahead. It was cut off, and had never been acknowledged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Cut {
+    /// The number of the segment.
+    pub segment: u64,
+    /// Where the segment ends now.
+    pub offset: u64,
+    /// The number of bytes that were cut off.
+    pub bytes: u64,
+}
+
+/// The changes that the files need before the first write.
+#[derive(Debug)]
+pub(crate) struct Repairs {
+    pub(crate) cut: Option<Cut>,
+    /// Damage to entries that are not needed any more.
+    pub(crate) skipped: Option<Damage>,
+    /// The snapshot that stands in for them, unless the files say so already.
+    pub(super) base: Option<(LogPosition, Membership)>,
+}
+
+impl<'a, T> Recovery<'a, T> {
     /// Reads the log of this node.
-    pub(super) fn new(cluster: &str, node: NodeId, command: fn(&[u8]) -> T) -> Self {
+    pub(super) fn new(
+        cluster: &'a str,
+        node: NodeId,
+        command: &'a dyn Fn(&[u8]) -> Option<T>,
+    ) -> Self {
         Recovery {
-            cluster: cluster.to_owned(),
+            cluster,
             node,
             command,
             base: None,
-            first: LogIndex(0),
-            entries: VecDeque::new(),
+            entries: None,
             segments: Segments::default(),
             places: Places::default(),
             end: None,
             length: 0,
             broken: None,
+            skipped: None,
             continues: false,
         }
     }
 
-    /// Reads the next segment.
-    ///
-    /// # Errors
-    ///
-    /// [`Damage`].
-    pub(super) fn read(&mut self, number: u64, segment: &[u8]) -> Result<(), Damage> {
-        let damage = |end: &End, reason| Damage {
-            segment: number,
-            offset: end.length,
+    /// Damage in the latest segment.
+    fn damage(&self, offset: u64, reason: &'static str) -> Damage {
+        Damage {
+            segment: self.segments.last(),
+            offset,
             reason,
-        };
-        let Some(begin) = End::first(segment) else {
-            return Err(Damage {
-                segment: number,
-                offset: 0,
-                reason: "this is no segment of a log",
-            });
-        };
-        if self.end.is_some_and(|end| end.last != begin.last) {
-            let broken = self.broken.take().map(|(damage, _)| damage);
-            return Err(broken.unwrap_or(damage(&begin, "the segment before this one is missing")));
+        }
+    }
+
+    fn skip(&mut self, damage: Damage) {
+        self.segments.damaged(damage.segment);
+        (self.base, self.entries, self.places) = (None, None, Places::default());
+        self.skipped = Some(damage);
+    }
+
+    /// Reads the next segment.
+    pub(super) fn read(&mut self, number: u64, segment: &[u8]) -> Result<(), Damage> {
+        let first = End::first(segment).and_then(|begin| Some((begin, begin.read(segment).ok()?)));
+        if let Some((begin, _)) = first {
+            self.follow(number, begin)?;
         }
         self.segments.end(self.length);
         self.segments.begin(number);
-        self.length = segment.len() as u64;
-        self.broken = None;
-        self.continues = false;
-        let mut end = begin;
-        while end == begin || end.length < self.length {
+        (self.length, self.broken, self.continues) = (segment.len() as u64, None, false);
+        let second = match first {
+            Some((begin, (record, next))) => {
+                self.check_names(record)
+                    .map_err(|reason| self.damage(begin.length, reason))?;
+                Some(next)
+            }
+            None => {
+                self.skip(self.damage(0, "the file does not begin like a segment of a log"));
+                End::after_damaged_beginning(segment)
+            }
+        };
+        self.end = second.map(|at| self.read_frames(at, segment)).transpose()?;
+        Ok(())
+    }
+
+    /// Checks that the latest segment leads to the next one.
+    fn follow(&mut self, number: u64, begin: End) -> Result<(), Damage> {
+        let Some(end) = self.end.filter(|end| end.last != begin.last) else {
+            return Ok(());
+        };
+        let missing = Damage {
+            segment: number,
+            offset: begin.length,
+            reason: "the segment before this one is missing",
+        };
+        let damage = match self.broken.take() {
+            Some((damage, _)) => damage,
+            None if self.segments.last() + 1 < number => missing,
+            None if !self.continues => self.damage(end.length, "the segment ends too early"),
+            // Both are whole, so they belong to different logs.
+            None => return Err(missing),
+        };
+        self.skip(damage);
+        Ok(())
+    }
+
+    fn check_names(&self, record: &[u8]) -> Result<(), &'static str> {
+        let mut fields = Fields(record.strip_prefix(&[kind::SEGMENT]).ok_or(NONSENSE)?);
+        let (segment, node) = fields.number().zip(fields.number()).ok_or(NONSENSE)?;
+        if fields.0 != self.cluster.as_bytes() || node != self.node.0 {
+            return Err("the log belongs to another node or cluster");
+        }
+        if segment != self.segments.last() {
+            return Err("the segment has the name of another one");
+        }
+        Ok(())
+    }
+
+    /// Returns the end of the last whole frame.
+    fn read_frames(&mut self, mut end: End, segment: &[u8]) -> Result<End, Damage> {
+        while end.length < self.length {
             match end.read(segment) {
                 Ok((record, next)) => {
-                    self.take(record, number, end == begin)
-                        .map_err(|reason| damage(&end, reason))?;
+                    self.take(record)
+                        .ok_or_else(|| self.damage(end.length, NONSENSE))?;
                     if let Some((after, _)) = entries_in(record) {
                         self.places.wrote(Place {
                             after,
-                            segment: number,
+                            segment: self.segments.last(),
                             begin: end,
                             end: next.length,
                         });
@@ -112,57 +183,43 @@ impl<T> Recovery<T> {
                     let last = if self.continues { end.last } else { next.last };
                     end = End { last, ..next };
                 }
-                Err(broken) if end == begin => return Err(damage(&end, broken.reason)),
                 Err(broken) => {
-                    self.broken = Some((damage(&end, broken.reason), broken.is_last));
-                    break;
+                    let damage = self.damage(end.length, broken.reason);
+                    let Some(next) = broken.next else {
+                        self.broken = Some((damage, broken.is_last));
+                        break;
+                    };
+                    self.skip(damage);
+                    end = next;
                 }
             }
         }
-        self.end = Some(end);
-        Ok(())
+        Ok(end)
     }
 
-    fn take(&mut self, record: &[u8], number: u64, is_first: bool) -> Result<(), &'static str> {
+    fn take(&mut self, record: &[u8]) -> Option<()> {
         let mut fields = Fields(record);
-        let kind = fields.byte().ok_or(NONSENSE)?;
-        if is_first != (kind == kind::SEGMENT) || self.continues {
-            return Err(NONSENSE);
-        }
-        if is_first {
-            let names = fields.number().zip(fields.number());
-            let (segment, node) = names.ok_or(NONSENSE)?;
-            if fields.0 != self.cluster.as_bytes() || node != self.node.0 {
-                return Err("the log belongs to another node or cluster");
-            }
-            if segment != number {
-                return Err("the segment has the name of another one");
-            }
-            return Ok(());
-        }
-        self.take_change(kind, fields).ok_or(NONSENSE)
-    }
-
-    fn take_change(&mut self, kind: u8, mut fields: Fields<'_>) -> Option<()> {
-        match kind {
+        match fields.byte().filter(|_| !self.continues)? {
             kind::ENTRIES => {
                 let after = LogIndex(fields.number()?);
-                self.cut(after)?;
+                let entries = self.entries.get_or_insert_with(|| Runs::after(after));
+                entries.cut(after)?;
                 while !fields.0.is_empty() {
-                    self.entries.push_back(fields.entry(self.command)?);
+                    entries.push(fields.entry(self.command)?)?;
                 }
                 self.segments.wrote(after);
             }
-            kind::DELETED | kind::INSTALLED => {
+            kind @ (kind::DELETED | kind::INSTALLED) => {
                 let term = Term(fields.number()?);
                 let index = LogIndex(fields.number()?);
                 let members: Option<Membership> = decode(fields.0).ok()?;
                 if kind == kind::INSTALLED {
-                    self.entries.clear();
+                    self.entries = Some(Runs::after(index));
                     self.segments.installed();
                     self.places = Places::default();
+                } else if let Some(entries) = &mut self.entries {
+                    entries.delete(index);
                 }
-                self.delete(index);
                 self.base = Some((LogPosition { term, index }, members));
             }
             kind::MARK => {}
@@ -172,159 +229,81 @@ impl<T> Recovery<T> {
         Some(())
     }
 
-    /// Deletes the entries behind `after`.
-    fn cut(&mut self, after: LogIndex) -> Option<()> {
-        let begin = next(after);
-        match begin.0.checked_sub(self.first.0) {
-            Some(kept) if !self.entries.is_empty() => {
-                let kept = usize::try_from(kept).ok()?;
-                if kept > self.entries.len() {
-                    return None;
-                }
-                self.entries.truncate(kept);
-            }
-            _ => self.entries.clear(),
-        }
-        if self.entries.is_empty() {
-            self.first = begin;
-        }
-        Some(())
-    }
-
-    /// Deletes the entries up to `through`.
-    fn delete(&mut self, through: LogIndex) {
-        let count = next(through).0.saturating_sub(self.first.0);
-        let count = usize::try_from(count)
-            .map_or(self.entries.len(), |count| count.min(self.entries.len()));
-        self.entries.drain(..count);
-        self.first = LogIndex(self.first.0 + count as u64);
-    }
-
-    /// The whole log.
-    pub(super) fn finish(self) -> Result<Recovered<T>, OpenError> {
+    /// The whole log. `snapshot` looks for a whole snapshot, if the first entries are lost.
+    pub(super) fn finish(
+        mut self,
+        snapshot: impl FnOnce() -> Option<(LogPosition, Membership)>,
+    ) -> Result<Recovered<T>, OpenError> {
         let Some(end) = self.end else {
-            return Err(OpenError::Absent);
+            return Err(self.skipped.map_or(OpenError::Absent, OpenError::Damaged));
         };
-        let damage = |reason| Damage {
+        let torn = match self.broken.take() {
+            Some((damage, false)) => return Err(damage.into()),
+            broken => broken.map(|(damage, _)| damage),
+        };
+        if self.continues {
+            return Err(self
+                .damage(end.length, "the segment after this one is missing")
+                .into());
+        }
+        let mut base = None;
+        let log = match self.take_whole() {
+            Some(log) => log,
+            None => {
+                // The first frames of the first segment were written together with it, so no crash has torn them.
+                let cause = self.skipped.take().or(torn.filter(|it| it.segment == 1));
+                let damage =
+                    cause.unwrap_or(self.damage(end.length, "the first segments are missing"));
+                (base, self.skipped) = (snapshot(), Some(damage.clone()));
+                base.clone()
+                    .and_then(|(position, members)| self.take_behind(position, members))
+                    .ok_or(damage)?
+            }
+        };
+        let cut = (end.length < self.length).then(|| Cut {
             segment: self.segments.last(),
             offset: end.length,
-            reason,
-        };
-        match self.broken {
-            Some((damage, false)) => return Err(damage.into()),
-            // The first frames of the first segment were written together with it.
-            Some((damage, true)) if self.base.is_none() => return Err(damage.into()),
-            _ => {}
-        }
-        if self.continues {
-            return Err(damage("the segment after this one is missing").into());
-        }
-        let missing = damage("the first segments are missing");
-        let Some((base, members)) = self.base else {
-            return Err(missing.into());
-        };
-        let follows = self.entries.is_empty() || self.first == next(base.index);
-        let mut log = match members {
-            Some(members) if follows => MemoryLog::behind(base, members),
-            None if self.entries.is_empty() => MemoryLog::joining(),
-            _ => return Err(missing.into()),
-        };
-        let mut after = base.index;
-        for entry in self.entries {
-            let Entry {
-                term,
-                change,
-                command,
-            } = entry;
-            let entries = Entries { term, count: 1 };
-            log.write(
-                &Append {
-                    after,
-                    entries,
-                    change,
-                },
-                vec![command],
-            );
-            after = next(after);
-        }
+            bytes: self.length - end.length,
+        });
+        let skipped = self.skipped;
         Ok(Recovered {
             log,
             segments: self.segments,
             places: self.places,
             end,
-            length: self.length,
+            repairs: Repairs { cut, skipped, base },
         })
     }
-}
 
-/// The entry before those of a record, and their bytes. `None` for other records.
-fn entries_in(record: &[u8]) -> Option<(LogIndex, Fields<'_>)> {
-    let mut fields = Fields(record.strip_prefix(&[kind::ENTRIES])?);
-    Some((LogIndex(fields.number()?), fields))
-}
-
-/// The entries in the bytes of a place. `None` if they are damaged.
-pub(super) fn read_place<T>(
-    place: Place,
-    bytes: &[u8],
-    command: fn(&[u8]) -> T,
-) -> Option<Vec<Entry<T>>> {
-    let (mut at, mut entries) = (place.begin, Vec::new());
-    while at.length < place.end {
-        let (record, next) = at
-            .read_first(bytes.get((at.length - place.begin.length) as usize..)?)
-            .ok()?;
-        at = next;
-        if let Some((after, mut fields)) = entries_in(record) {
-            entries.truncate(after.0.checked_sub(place.after.0)? as usize);
-            while !fields.0.is_empty() {
-                entries.push(fields.entry(command)?);
-            }
+    /// The log, if it has all entries behind its base.
+    fn take_whole(&mut self) -> Option<Outline<T>> {
+        let (base, members) = self.base.clone()?;
+        if self.skipped.is_none() {
+            // The deletion of all entries leaves only the base.
+            self.entries.get_or_insert(Runs::after(base.index));
         }
-    }
-    Some(entries)
-}
-
-fn next(index: LogIndex) -> LogIndex {
-    LogIndex(index.0.saturating_add(1))
-}
-
-/// The bytes of a record that are still to be read.
-struct Fields<'a>(&'a [u8]);
-
-impl Fields<'_> {
-    fn byte(&mut self) -> Option<u8> {
-        let (byte, rest) = self.0.split_first()?;
-        self.0 = rest;
-        Some(*byte)
+        let follows = |it: &mut Runs<T>| {
+            it.after == base.index && (members.is_some() || it.last() == it.after)
+        };
+        let entries = self.entries.take_if(follows)?;
+        Some(Outline {
+            base,
+            members,
+            entries,
+        })
     }
 
-    fn number(&mut self) -> Option<u64> {
-        let (number, rest) = self.0.split_first_chunk()?;
-        self.0 = rest;
-        Some(u64::from_le_bytes(*number))
-    }
-
-    fn entry<T>(&mut self, to_command: fn(&[u8]) -> T) -> Option<Entry<T>> {
-        let (term, kind) = (Term(self.number()?), self.byte()?);
-        let (mut change, mut command) = (None, None);
-        match kind {
-            kind::BLANK => {}
-            kind::COMMAND => {
-                let length = usize::try_from(self.number()?).ok()?;
-                let (bytes, rest) = self.0.split_at_checked(length)?;
-                self.0 = rest;
-                command = Some(to_command(bytes));
-            }
-            kind::ADD_LEARNER => change = Some(Change::AddLearner(NodeId(self.number()?))),
-            kind::PROMOTE => change = Some(Change::Promote(NodeId(self.number()?))),
-            kind::REMOVE => change = Some(Change::Remove(NodeId(self.number()?))),
-            _ => return None,
+    /// The log behind a snapshot, if it has all of those entries.
+    fn take_behind(&mut self, base: LogPosition, members: Membership) -> Option<Outline<T>> {
+        let mut entries = self.entries.take_if(|it| it.after <= base.index)?;
+        match entries.continue_after(base) {
+            true => entries.delete(base.index),
+            false => entries = Runs::after(base.index),
         }
-        Some(Entry {
-            term,
-            change,
-            command,
+        Some(Outline {
+            base,
+            members: Some(members),
+            entries,
         })
     }
 }

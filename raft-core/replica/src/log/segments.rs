@@ -15,6 +15,7 @@ struct Segment {
     length: u64,
     /// The entries from here on are in this segment and later ones.
     first: LogIndex,
+    is_damaged: bool,
 }
 
 impl Segments {
@@ -23,6 +24,7 @@ impl Segments {
             number,
             length: 0,
             first: LogIndex(u64::MAX),
+            is_damaged: false,
         });
     }
 
@@ -37,6 +39,12 @@ impl Segments {
     pub(super) fn wrote(&mut self, after: LogIndex) {
         if let Some(last) = self.0.back_mut() {
             last.first = last.first.min(LogIndex(after.0.saturating_add(1)));
+        }
+    }
+
+    pub(super) fn damaged(&mut self, number: u64) {
+        for segment in &mut self.0 {
+            segment.is_damaged |= segment.number == number;
         }
     }
 
@@ -55,12 +63,12 @@ impl Segments {
         self.0.iter().map(|segment| segment.length).sum()
     }
 
-    /// The number of the first segment, if no entry behind `through` needs it.
-    pub(super) fn unneeded(&self, through: LogIndex) -> Option<u64> {
+    /// The number of the first segment and whether it is damaged, if no entry behind `through` needs it.
+    pub(super) fn unneeded(&self, through: LogIndex) -> Option<(u64, bool)> {
         let mut later = self.0.iter().skip(1);
         let suffices = later.any(|segment| segment.first.0 <= through.0.saturating_add(1));
         let first = self.0.front().filter(|_| suffices)?;
-        Some(first.number)
+        Some((first.number, first.is_damaged))
     }
 
     pub(super) fn remove_first(&mut self) {

@@ -11,7 +11,7 @@ use super::job::{
     Done, Fetched, Finished, ImageTask, Job, Lane, LogResult, LogTask, Renew, Task, TransferTask,
 };
 use super::log_files::UnopenedLog;
-use crate::files::segments::SegmentFiles;
+use crate::files::segments::{SegmentFiles, explain};
 use crate::files::snapshots::{self, Incoming, Snapshots};
 use crate::files::{StateFile, StoreError, is_full, renewal};
 use crate::log::DiskLog;
@@ -26,6 +26,13 @@ pub struct Disk {
     pub(super) incoming: Option<Incoming>,
     /// How much of the disk snapshots and entries leave free.
     pub(super) floor: u64,
+}
+
+/// From now on, neither the loss of the last entries nor damage to them looks like a torn write.
+pub(super) fn mark(log: &mut DiskLog<SegmentFiles>) -> io::Result<()> {
+    let end = log.end();
+    log.files_mut().record_end(end)?;
+    log.seal()
 }
 
 impl Disk {
@@ -111,16 +118,15 @@ impl Disk {
             // The deletion itself may still fit into the last file.
             LogTask::EndSegment(_) if self.snapshots.0.free()? <= self.floor => Ok(()),
             LogTask::EndSegment(last) => log.end_segment(*last),
-            LogTask::Read(to, first) => {
-                read = Some((
-                    *to,
-                    *first,
-                    log.read(*first, bytes::Bytes::copy_from_slice)
-                        .unwrap_or_default(),
-                ));
+            LogTask::Read(wanted) => {
+                let entries = log.read(wanted.first, wanted.last, wanted.bytes);
+                let entries = entries.map_err(|error| explain(&*self.snapshots.0, error));
+                read = Some(Box::new((*wanted, entries)));
                 Ok(())
             }
-            LogTask::Mark => log.mark(),
+            LogTask::Mark => mark(log),
+            LogTask::Close(true) => mark(log).and_then(|()| log.files_mut().trim()),
+            LogTask::Close(false) => log.files_mut().trim(),
             LogTask::Measure => Ok(()),
         };
         let (is_done, free) = match changed {
@@ -155,8 +161,12 @@ impl Disk {
                 return Finished::SnapshotWritten(written.unwrap_or_else(panicked));
             }
             // After an error, the files take room until the next snapshot.
-            ImageTask::Prune(newest, used) => {
-                let _ = self.snapshots.remove_before(newest, &used);
+            ImageTask::Prune {
+                newest,
+                used,
+                damaged,
+            } => {
+                let _ = self.snapshots.remove_before(newest, &used, &damaged);
                 return Finished::Pruned;
             }
             ImageTask::Free(entries) => drop(entries),

@@ -44,7 +44,7 @@ pub enum Failure {
     /// The state machine could not be loaded or saved.
     #[error("the state cannot be saved: {0}")]
     State(io::Error),
-    /// The node has joined under the id of a voter whose files are lost.
+    /// The node has joined under the id of a voter whose files are lost, or entries were damaged before it applied them.
     #[error(transparent)]
     Lost(StoreError),
     /// A committed entry cannot be applied.

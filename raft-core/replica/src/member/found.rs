@@ -3,11 +3,12 @@
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use raft_core::{HardState, LogError, LogIndex, LogPosition, Membership, MemoryLog, StoredLog};
+use raft_core::{HardState, LogError, LogIndex, LogPosition, Membership, StoredLog};
 
 use super::job::Applied;
 use crate::files::snapshots::Snapshot;
 use crate::files::standing::Standing;
+use crate::log::Outline;
 
 pub(super) struct Found {
     pub(super) state: HardState,
@@ -21,7 +22,7 @@ pub(super) struct Found {
 }
 
 pub(super) struct FoundLog {
-    pub(super) entries: MemoryLog<Bytes>,
+    pub(super) entries: Outline<Bytes>,
     /// The snapshot from which the state machine has started.
     pub(super) snapshot: Option<Snapshot>,
     pub(super) applied: Applied,
@@ -33,7 +34,7 @@ impl FoundLog {
     /// The same disk and state machine with a new log: that of these founders, or of a node that joins.
     pub(super) fn emptied(&self, founders: Option<Membership>) -> FoundLog {
         FoundLog {
-            entries: founders.map_or_else(MemoryLog::joining, MemoryLog::new),
+            entries: Outline::new(founders),
             snapshot: None,
             applied: Applied {
                 through: LogIndex(0),
@@ -53,7 +54,7 @@ pub(super) struct RequestChecks {
 
 /// The log as the core sees it.
 pub(super) fn stored(
-    entries: &MemoryLog<Bytes>,
+    entries: &Outline<Bytes>,
     snapshot: Option<&Snapshot>,
 ) -> Result<StoredLog, LogError> {
     match snapshot {

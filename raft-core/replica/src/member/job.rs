@@ -60,11 +60,26 @@ pub(super) enum LogTask {
     Delete(LogPosition, Membership),
     /// With the last entry, if all entries are about to be deleted.
     EndSegment(Option<LogIndex>),
-    /// Reads old entries for a follower.
-    Read(NodeId, LogIndex),
+    Read(Wanted),
+    /// Records the end of the log.
     Mark,
+    /// With `true`, it marks too.
+    Close(bool),
     Measure,
 }
+
+/// Entries that only the disk has.
+#[derive(Clone, Copy)]
+pub(super) struct Wanted {
+    /// `None` for this member's state machine.
+    pub(super) follower: Option<NodeId>,
+    pub(super) first: LogIndex,
+    pub(super) last: LogIndex,
+    /// Reading ends with the frame that reaches this size.
+    pub(super) bytes: u64,
+}
+
+pub(super) type OldEntries = Result<Vec<Entry<Bytes>>, StoreError>;
 
 pub(super) enum ApplyTask {
     Entries(Committed),
@@ -86,8 +101,12 @@ pub(super) struct Committed {
 
 pub(super) enum ImageTask {
     Write(Snapshot, WriteImage, CheckImage),
-    /// Removes the snapshots before this one, except those in the list.
-    Prune(LogPosition, Vec<LogPosition>),
+    /// Removes the snapshots before the newest one, except those in use.
+    Prune {
+        newest: LogPosition,
+        used: Vec<LogPosition>,
+        damaged: Vec<LogPosition>,
+    },
     /// Freeing millions of entries takes longer than a heartbeat may.
     Free(VecDeque<Entry<Bytes>>),
 }
@@ -146,8 +165,7 @@ pub(super) struct LogResult {
     /// The length of the log's files.
     pub(super) bytes: u64,
     pub(super) free: Option<u64>,
-    /// The follower, the first entry, and the entries unless they are unreadable.
-    pub(super) read: Option<(NodeId, LogIndex, Vec<Entry<Bytes>>)>,
+    pub(super) read: Option<Box<(Wanted, OldEntries)>>,
 }
 
 /// How far the state machine is.

@@ -3,17 +3,17 @@
 use std::io;
 
 use raft_core::Membership;
-use tracing::warn;
 
+use super::read_log::ReadLog;
 use super::settings::Settings;
 use crate::files::segments::{self, SegmentFiles};
-use crate::files::{Dir, founding, snapshots};
-use crate::log::{self, Cut, DiskLog, Files};
+use crate::files::{Dir, founding, log_end, snapshots};
+use crate::log::DiskLog;
 
 pub(super) enum UnopenedLog {
     /// With the founders, unless the node joins.
     New(SegmentFiles, Option<Membership>),
-    Read(DiskLog<SegmentFiles>, Option<Cut>),
+    Read(Box<ReadLog>),
 }
 
 impl UnopenedLog {
@@ -40,7 +40,7 @@ impl UnopenedLog {
             .into_iter()
             .map(|name| format!("{}/{name}", snapshots::FOLDER));
         for file in images
-            .chain([founding::NAME.to_owned()])
+            .chain([founding::NAME, log_end::NAME].map(str::to_owned))
             .filter_map(|name| dir.open(&name).ok())
         {
             file.sync()?;
@@ -51,30 +51,7 @@ impl UnopenedLog {
             UnopenedLog::New(files, founders) => {
                 DiskLog::create(files, &settings.cluster, id, founders.as_ref())?
             }
-            UnopenedLog::Read(log, None) => log,
-            UnopenedLog::Read(
-                mut log,
-                Some(Cut {
-                    segment,
-                    offset,
-                    bytes,
-                }),
-            ) => {
-                let is_torn = !log::is_zeros(&log.files_mut().read_part(segment, offset, bytes)?);
-                log.files_mut().truncate(segment, offset)?;
-                let reason = "a crash tore the last write";
-                if is_torn {
-                    warn!(
-                        event = "log_cut",
-                        node = id.0,
-                        segment,
-                        offset,
-                        bytes,
-                        reason
-                    );
-                }
-                log
-            }
+            UnopenedLog::Read(log) => log.repair(id)?,
         };
         log.files_mut().zero_up_to(settings.limits.segment());
         Ok(log.with_segments_of(settings.limits.segment()))

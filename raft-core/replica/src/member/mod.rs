@@ -40,6 +40,7 @@ mod open;
 mod opening;
 mod packet;
 mod random;
+mod read_log;
 mod recover;
 mod replication;
 mod seats;

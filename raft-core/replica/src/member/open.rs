@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{LogIndex, Membership, MemoryLog};
+use raft_core::{LogIndex, Membership};
 use rand_core::Rng;
 
 use super::admission::warn_of_loss;
@@ -18,6 +18,7 @@ use super::settings::{Settings, Start};
 use super::turn::Member;
 use crate::files::snapshots::{Snapshot, Snapshots};
 use crate::files::{Dir, StoreError, founding};
+use crate::log::Outline;
 use crate::{Caller, Replica, StateMachine, Storage};
 
 /// After this many election timeouts without an answer, a caller repeats its requests.
@@ -81,7 +82,7 @@ pub fn open_with_backup<S: Storage>(
         {
             let files = Opening::lost(&settings, Arc::clone(&dir), rng.next_u64())?;
             warn_of_loss(id, &error);
-            (files, MemoryLog::joining(), None)
+            (files, Outline::new(None), None)
         }
         read => read?,
     };
@@ -132,7 +133,7 @@ fn read<S: Storage>(
     machine: &mut Machine<S>,
     backup: Option<(&mut dyn Read, Duration)>,
     rng: &mut dyn Rng,
-) -> Result<(Opening, MemoryLog<Bytes>, Option<Snapshot>), OpenError> {
+) -> Result<(Opening, Outline<Bytes>, Option<Snapshot>), OpenError> {
     let (mut files, entries) = Opening::with_log(settings, Arc::clone(dir), rng)?;
     check_mark(settings, &**dir, &files.state)?;
     let founds = files.beginning.may_found();
@@ -153,7 +154,7 @@ fn read<S: Storage>(
     files.check_end(installed.unwrap_or_default().max(entries.last()))?;
     let replica = &mut machine.replica;
     // A node that joins will get a snapshot.
-    let replays_all = snapshot.is_none() && entries != MemoryLog::joining() && !replica.has_begun();
+    let replays_all = snapshot.is_none() && !entries.is_joining() && !replica.has_begun();
     if !founds
         && replays_all
         && let Some(image) = founding::read(&**dir)?
@@ -201,7 +202,7 @@ fn found(files: &Opening, voters: Membership, log: Option<FoundLog>) -> Found {
 fn load<S: Storage>(
     machine: &mut Machine<S>,
     snapshots: &Snapshots,
-    entries: &MemoryLog<Bytes>,
+    entries: &Outline<Bytes>,
 ) -> Result<Option<Snapshot>, OpenError> {
     let mut unreadable = None;
     for position in snapshots.reaching(entries.base())? {

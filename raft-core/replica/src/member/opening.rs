@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use bytes::Bytes;
-use raft_core::{HardState, LogPosition, Membership, MemoryLog, NodeId};
+use raft_core::{HardState, LogPosition, Membership, NodeId};
 use rand_core::Rng;
 use tracing::warn;
 
@@ -13,12 +13,13 @@ use super::beginning::{Beginning, examine, lost_state};
 use super::disk::Disk;
 use super::error::OpenError;
 use super::log_files::UnopenedLog;
+use super::read_log::ReadLog;
 use super::settings::{Settings, Start};
 use crate::files::segments::{self, SegmentFiles};
 use crate::files::snapshots::{CheckImage, Snapshots};
 use crate::files::standing::Standing;
 use crate::files::{Dir, Identity, StateFile, StoreError, founding};
-use crate::log::{self, DiskLog};
+use crate::log::Outline;
 use crate::storage::WriteImage;
 
 /// Files that were read, and not changed. So a start that is refused, by the member or by its host, leaves them to the program that
@@ -80,7 +81,7 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
         settings: &Settings,
         dir: Arc<dyn Dir>,
         rng: &mut dyn Rng,
-    ) -> Result<(Opening, MemoryLog<Bytes>), OpenError> {
+    ) -> Result<(Opening, Outline<Bytes>), OpenError> {
         let (seed, (state, beginning)) = (rng.next_u64(), examine(settings, &dir, rng.next_u64())?);
         let (files, folder) = (
             || SegmentFiles::new(Arc::clone(&dir), seed),
@@ -88,41 +89,29 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
         );
         let new = |founders: Option<Membership>| {
             (
-                founders
-                    .clone()
-                    .map_or_else(MemoryLog::joining, MemoryLog::new),
+                Outline::new(founders.clone()),
                 Some(UnopenedLog::New(files(), founders)),
             )
         };
         let (entries, log) = match beginning {
             Beginning::Found => new(Some(voters(settings)?)),
             Beginning::Join => new(None),
-            Beginning::Blank | Beginning::Lost => (MemoryLog::joining(), None),
-            Beginning::Restart => match DiskLog::inspect(
-                files(),
-                &settings.cluster,
-                settings.config.id(),
-                Bytes::copy_from_slice,
-            ) {
-                Ok((log, entries, cut)) => (entries, Some(UnopenedLog::Read(log, cut))),
-                Err(log::OpenError::Absent) => match state
-                    .standing()
-                    .filter(|it| it.identity.is_some() && state.state() == HardState::first_boot())
-                {
-                    // A crash came between the admission and the new log.
-                    Some(standing) => new(standing.founders(settings.config.id())),
-                    None => new(Some(
-                        former_voters(settings, &state)?.ok_or(StoreError::NoLog(folder))?,
-                    )),
-                },
-                Err(log::OpenError::Io(error)) => {
-                    return Err(StoreError::Io(folder, "read", error).into());
+            Beginning::Blank | Beginning::Lost => (Outline::new(None), None),
+            Beginning::Restart => {
+                match ReadLog::read(&dir, files(), &settings.cluster, settings.config.id()) {
+                    Ok((log, entries)) => (entries, Some(UnopenedLog::Read(log))),
+                    Err(StoreError::NoLog(_)) => match state.standing().filter(|it| {
+                        it.identity.is_some() && state.state() == HardState::first_boot()
+                    }) {
+                        // A crash came between the admission and the new log.
+                        Some(standing) => new(standing.founders(settings.config.id())),
+                        None => new(Some(
+                            former_voters(settings, &state)?.ok_or(StoreError::NoLog(folder))?,
+                        )),
+                    },
+                    Err(error) => return Err(error.into()),
                 }
-                Err(log::OpenError::Damaged(damage)) => {
-                    let path = dir.path(&segments::name(damage.segment));
-                    return Err(StoreError::LogDamaged(path, damage.offset, damage.reason).into());
-                }
-            },
+            }
         };
         Ok((
             Opening {

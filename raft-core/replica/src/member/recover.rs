@@ -10,6 +10,7 @@ use raft_core::{
 };
 use rand_core::Rng;
 
+use super::disk::mark;
 use super::error::OpenError;
 use super::found::stored;
 use super::opening::Opening;
@@ -105,7 +106,7 @@ pub fn recover(
     let mut batch = leave_alone(id, members, last.index, raised.current_term);
     if !batch.is_empty() {
         log.write(&mut batch)
-            .and_then(|()| log.mark())
+            .and_then(|()| mark(&mut log))
             .map_err(&failed)?;
     }
     Ok(true)

@@ -1,11 +1,11 @@
 //! The files of the log.
 
 use bytes::Bytes;
-use raft_core::{Append, Entries, LogIndex, MemoryLog, NodeId, Term};
+use raft_core::{Append, Entries, LogIndex, LogPosition, MemoryLog, NodeId, Term};
 
 use super::{Memory, at, members, with_folder};
-use crate::files::is_full;
 use crate::files::segments::{FOLDER, SegmentFiles, name};
+use crate::files::{is_full, log_end};
 use crate::log::{Batch, Cut, DiskLog, Files};
 
 fn one_empty_segment() -> (Memory, SegmentFiles) {
@@ -24,7 +24,13 @@ fn every_change_of_a_segment_is_durable_when_it_returns() {
     assert!(is_durable(files.append(2, 4, b"entry")));
     assert!(is_durable(files.truncate(2, 6)));
     assert!(is_durable(files.remove(1)));
-    assert_eq!(memory.files()[&name(2)], b"headen");
+    assert!(is_durable(files.record_end((2, 6))));
+    assert!(is_durable(files.set_aside(2)));
+    assert!(is_durable(files.create(2, b"other")) && is_durable(files.set_aside(2)));
+    assert_eq!(memory.files()["aside/damaged/log.0000000002.1"], b"headen");
+    // A new log has no recorded end.
+    assert!(is_durable(files.create(1, b"")));
+    assert_eq!(log_end::read(&memory).unwrap(), None);
 }
 
 /// The first process failed to sync. The next one must not acknowledge bytes that only the cache has.
@@ -139,7 +145,9 @@ fn old_entries_are_read_again_and_replaced_ones_are_not() {
     }
     for mut disk in [disk, open(&memory).0] {
         for first in 1..=log.last().index.0 {
-            let read = disk.read(LogIndex(first), Bytes::copy_from_slice).unwrap();
+            let read = disk
+                .read(LogIndex(first), log.last().index, first * 2_000)
+                .unwrap();
             assert!(
                 read.iter()
                     .zip(first..)
@@ -147,10 +155,8 @@ fn old_entries_are_read_again_and_replaced_ones_are_not() {
                 "{first}"
             );
         }
-        assert_eq!(
-            disk.read(LogIndex(log.last().index.0 + 1), Bytes::copy_from_slice),
-            None
-        );
+        let next = LogIndex(log.last().index.0 + 1);
+        assert!(disk.read(next, next, 1).is_err());
     }
 }
 
@@ -189,5 +195,129 @@ fn a_frame_that_replaces_zeros_may_lack_any_sectors() {
         let byte = |at: usize| [&old, &new][arrived >> (at / 512) & 1][at];
         memory.put(&name(1), &(0..old.len()).map(byte).collect::<Vec<_>>());
         assert_eq!(&open(&memory).1, if arrived == 31 { &log } else { &kept });
+    }
+}
+
+#[test]
+fn a_record_of_the_end_that_is_torn_or_finds_no_room_shows_no_other_end() {
+    for room in 0..=20 {
+        let (memory, mut files) = one_empty_segment();
+        files.record_end((1, 900)).unwrap();
+        memory.content().room = Some(room);
+        files.record_end((2, 50)).unwrap();
+        let expected = match room {
+            0 => Some((1, 900)),
+            20 => Some((2, 50)),
+            _ => None,
+        };
+        assert_eq!(log_end::read(&memory).unwrap(), expected);
+    }
+}
+
+/// Opens the log as a member with this snapshot does. Returns its last entry, after a check that the log goes on.
+fn last_with(memory: &Memory, snapshot: LogPosition) -> Option<LogPosition> {
+    let inspect = |snapshot| {
+        let files = SegmentFiles::new(memory.dir(), 2);
+        DiskLog::inspect(files, "test", NodeId(1), &|_| None::<()>, || snapshot)
+    };
+    let (mut disk, found, repairs) = inspect(Some((snapshot, members()))).ok()?;
+    disk.repair(&repairs).unwrap();
+    let last = found.last().index.0;
+    disk.write(&mut batch(&mut MemoryLog::joining(), last, 9, 1, 1))
+        .unwrap();
+    let (mut disk, again, _) = inspect(None).unwrap();
+    assert_eq!(
+        (again.base(), again.last()),
+        (found.base(), at(9, last + 1))
+    );
+    let read = disk.read(LogIndex(snapshot.index.0 + 1), LogIndex(last + 1), u64::MAX);
+    assert_eq!(read.unwrap().len() as u64, last + 1 - snapshot.index.0);
+    Some(found.last())
+}
+
+/// Entries 1 to 10 of term 2 in five frames and several segments, and the end of each frame.
+fn five_frames() -> (Memory, Vec<(u64, u64)>) {
+    let (memory, disk, mut log) = create();
+    let (mut disk, mut ends) = (disk.with_segments_of(190), Vec::new());
+    for after in [0, 2, 4, 6, 8] {
+        disk.write(&mut batch(&mut log, after, 2, 2, 1)).unwrap();
+        ends.push(disk.end());
+    }
+    disk.seal().unwrap();
+    (memory, ends)
+}
+
+fn flipped(memory: &Memory, segment: u64, offset: u64) -> Memory {
+    let mut files = memory.files();
+    files.get_mut(&name(segment)).unwrap()[offset as usize] ^= 1;
+    Memory::with(files)
+}
+
+#[test]
+fn a_snapshot_stands_in_for_any_byte_of_its_frames_and_no_later_entry_is_lost() {
+    let (memory, ends) = five_frames();
+    for segment in 1..=ends[4].0 {
+        for offset in 0..memory.files()[&name(segment)].len() as u64 {
+            for snapshot in [4, 7, 10] {
+                let is_covered = (segment, offset) < ends[snapshot as usize / 2 - 1];
+                let last = last_with(&flipped(&memory, segment, offset), at(2, snapshot));
+                assert!(
+                    last == Some(at(2, 10)) || last.is_none() && !is_covered,
+                    "{segment} {offset} {snapshot}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn a_snapshot_stands_in_for_a_segment_that_is_missing_short_or_zeroed() {
+    let (memory, ends) = five_frames();
+    for segment in 1..ends[3].0 {
+        let whole = &memory.files()[&name(segment)];
+        for content in [None, Some(&whole[..100]), Some(&[0; 200][..])] {
+            let damaged = Memory::with(memory.files());
+            match content {
+                Some(content) => damaged.put(&name(segment), content),
+                None => damaged.dir().remove(&name(segment)).unwrap(),
+            }
+            assert_eq!(last_with(&damaged, at(2, 8)), Some(at(2, 10)), "{segment}");
+        }
+    }
+}
+
+/// The snapshot has come from a leader, and a crash has prevented its install.
+#[test]
+fn damage_keeps_no_entries_that_the_snapshot_replaces() {
+    let (memory, ends) = five_frames();
+    for snapshot in [at(3, 2), at(1, 5), at(3, 10), at(2, 15)] {
+        assert_eq!(
+            last_with(&flipped(&memory, ends[0].0, ends[0].1 - 1), snapshot),
+            Some(snapshot)
+        );
+    }
+}
+
+#[test]
+fn a_lost_segment_is_noticed_although_the_next_one_has_a_base_and_no_entries() {
+    let (memory, mut disk, mut log) = create();
+    disk.write(&mut batch(&mut log, 0, 1, 9, 1)).unwrap();
+    disk.end_segment(None).unwrap();
+    disk.delete(at(1, 5), &members()).unwrap();
+    disk.seal().unwrap();
+    memory.dir().remove(&name(1)).unwrap();
+    assert_eq!(last_with(&memory, at(1, 5)), None);
+}
+
+#[test]
+fn the_record_of_the_end_is_set_aside_only_when_the_log_is_durably_gone() {
+    for syncs in 0..25 {
+        let (memory, mut files) = one_empty_segment();
+        files.record_end((1, 900)).unwrap();
+        memory.content().syncs_left = Some(syncs);
+        let _ = crate::files::renewal::set_aside(&memory, false);
+        assert!(
+            memory.files().contains_key(log_end::NAME) || !memory.durable().contains_key(&name(1))
+        );
     }
 }

@@ -59,7 +59,9 @@ fn the_newest_whole_snapshot_counts() {
     }
     memory.put("snapshots/11-2.tmp", b"raft");
     assert_eq!(snapshots.reaching(at(2, 9)).unwrap(), [at(2, 10), at(2, 9)]);
-    snapshots.remove_before(at(2, 10), &[at(2, 8)]).unwrap();
+    snapshots
+        .remove_before(at(2, 10), &[at(2, 8)], &[])
+        .unwrap();
     assert_eq!(snapshots.reaching(at(0, 0)).unwrap(), [at(2, 10), at(2, 8)]);
 }
 
@@ -200,4 +202,12 @@ fn the_founding_state_is_durable_before_it_has_its_name() {
     crate::files::founding::write(&*memory.dir(), image("text"), |_| Ok(())).unwrap();
     memory.dir().sync("").unwrap();
     assert_eq!(memory.durable()["founding"], memory.files()["founding"]);
+}
+
+#[test]
+fn a_full_disk_is_named_although_the_encoder_has_met_it() {
+    let (memory, snapshots) = folder();
+    memory.content().room = Some(1_000);
+    let written = snapshots.write(header(9), image(&"text".repeat(50_000)), |_| Ok(()), 0);
+    assert_eq!(written.unwrap_err().kind(), io::ErrorKind::StorageFull);
 }

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use raft_core::LogPosition;
+use raft_core::{LogIndex, LogPosition};
 use tracing::{info, warn};
 
 use super::directory::Directory;
@@ -15,11 +15,17 @@ use crate::storage::WriteImage;
 
 /// How long a snapshot waits after the state has shrunk, because more deletions may follow, and at least after a failure.
 const PAUSE: Duration = Duration::from_secs(1);
+/// Each member uses at most one snapshot.
+const MAX_DAMAGED: usize = raft_core::Membership::MAX_MEMBERS;
 
 #[derive(Default)]
 pub(super) struct Compaction {
     newest: Option<Snapshot>,
     is_damaged: bool,
+    /// The latest snapshots that were found damaged.
+    damaged: Vec<LogPosition>,
+    /// An entry that the log has lost, and that a snapshot must hold.
+    needed: LogIndex,
     /// The size of the committed entries after the newest snapshot.
     grown: u64,
     is_wanted: bool,
@@ -45,6 +51,16 @@ pub(super) struct Attempt {
     /// Whether the state has shrunk, so that the log before it should go at once.
     pub(super) frees_space: bool,
     began: Duration,
+}
+
+/// The text of damage names a remedy that a running member does not need.
+fn cause(error: &StoreError) -> String {
+    match error {
+        StoreError::SnapshotDamaged(path, _) | StoreError::LogDamaged(path, ..) => {
+            format!("{} has changed", path.display())
+        }
+        other => other.to_string(),
+    }
 }
 
 impl Compaction {
@@ -108,17 +124,28 @@ impl Compaction {
         self.is_wanted = true;
     }
 
+    /// The log cannot be read at this entry, which was applied.
+    pub(super) fn must_cover(&mut self, cx: &Context, index: LogIndex, error: &StoreError) {
+        if index > self.needed {
+            self.needed = index;
+            let (error, remedy) = (
+                cause(error),
+                "check the disk: a snapshot replaces these entries",
+            );
+            warn!(event = "log_damaged", node = cx.id.0, error, remedy);
+        }
+    }
+
     /// The state in memory is whole, so a new snapshot repairs the damage.
     pub(super) fn damaged(&mut self, cx: &Context, position: LogPosition, error: &StoreError) {
+        self.damaged.insert(0, position);
+        self.damaged.truncate(MAX_DAMAGED);
         if self
             .newest()
             .is_some_and(|newest| newest.position == position)
         {
             self.is_damaged = true;
-            let error = match error {
-                StoreError::SnapshotDamaged(path, _) => format!("{} has changed", path.display()),
-                other => other.to_string(),
-            };
+            let error = cause(error);
             warn!(
                 event = "snapshot_damaged",
                 node = cx.id.0,
@@ -146,6 +173,7 @@ impl Compaction {
         let has_shrunk = self.shrunk.is_some_and(|at| cx.since(at) >= PAUSE);
         if (std::mem::take(&mut self.is_wanted)
             || self.is_damaged
+            || self.needed > self.newest().map_or(LogIndex(0), |it| it.position.index)
             || has_shrunk
             || self.grown >= due_at)
             && !self.is_busy()
@@ -249,7 +277,12 @@ impl Compaction {
                 .collect::<Vec<_>>(),
         );
         if kept != self.pruned && !self.is_pruning {
-            cx.run(Task::Image(ImageTask::Prune(newest, kept.1.clone())));
+            let (used, damaged) = (kept.1.clone(), self.damaged.clone());
+            cx.run(Task::Image(ImageTask::Prune {
+                newest,
+                used,
+                damaged,
+            }));
             (self.pruned, self.is_pruning) = (kept, true);
         }
     }

@@ -10,7 +10,8 @@ use raft_core::{
 
 use super::frames::{Frame, MAX_ENTRIES};
 use super::links::Links;
-use super::log::{Log, size};
+use super::log::Log;
+use super::recent::{Piece, size};
 use crate::member::context::{Contents, Context};
 use crate::member::packet::{Channel, Packet};
 
@@ -23,8 +24,8 @@ pub(super) struct Feeds(BTreeMap<NodeId, Feed>);
 #[derive(Default)]
 struct Feed {
     waiting: VecDeque<AppendEntries>,
-    /// Entries that only the disk still had, and the index of the first one.
-    old: (u64, Vec<Entry<Bytes>>),
+    /// Entries that only the disk still had.
+    old: Piece,
     is_reading: bool,
 }
 
@@ -49,17 +50,17 @@ impl Feeds {
     }
 
     /// The disk has read old entries for a follower.
-    pub(super) fn read(&mut self, follower: NodeId, first: LogIndex, entries: Vec<Entry<Bytes>>) {
+    pub(super) fn read(&mut self, follower: NodeId, piece: Piece) {
         if let Some(feed) = self.0.get_mut(&follower) {
-            if entries.is_empty() {
+            if piece.entries.is_empty() {
                 feed.waiting.clear();
             }
-            (feed.old, feed.is_reading) = ((first.0, entries), false);
+            (feed.old, feed.is_reading) = (piece, false);
         }
     }
 
     pub(super) fn memory(&self) -> usize {
-        self.0.values().flat_map(|feed| &feed.old.1).map(size).sum()
+        self.0.values().map(|feed| feed.old.bytes()).sum()
     }
 
     pub(super) fn retain(&mut self, is_peer: impl Fn(NodeId) -> bool) {
@@ -142,11 +143,11 @@ impl Feed {
             && links.request_room(cx, to, Channel::Ordered)
         {
             let next = LogIndex(message.prev_log.index.0 + 1);
-            let is_on_disk = next <= log.entries().base().index
+            let is_on_disk = next <= log.entries().after()
                 && cx.state().log().is_some_and(|it| next > it.base().index);
             if message.entries.count > 0 && is_on_disk && self.entry(log, next.0).is_none() {
                 if !std::mem::replace(&mut self.is_reading, true) {
-                    log.read(to, next);
+                    log.read(cx, Some(to), next, log.entries().after());
                 }
                 return;
             }
@@ -182,7 +183,7 @@ impl Feed {
     }
 
     fn entry<'a>(&'a self, log: &'a Log, index: u64) -> Option<&'a Entry<Bytes>> {
-        let old = || self.old.1.get(index.checked_sub(self.old.0)? as usize);
+        let old = || self.old.entry(LogIndex(index));
         log.entries().entry(LogIndex(index)).or_else(old)
     }
 

@@ -3,24 +3,28 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use bytes::Bytes;
-use raft_core::{Append, Entry, LogIndex, LogPosition, Membership, MemoryLog, NodeId};
+use raft_core::{Append, LogIndex, LogPosition, Membership, NodeId};
 
+use super::recent::{Piece, Recent};
 use crate::files::snapshots::Snapshot;
 use crate::log::Batch;
 use crate::member::context::{Contents, Context};
 use crate::member::durable::Durable;
-use crate::member::job::{ImageTask, LogResult, LogTask, Task};
+use crate::member::job::{ImageTask, LogResult, LogTask, Task, Wanted};
 use crate::member::timings::Timings;
 
-/// How long the log is idle before it is marked, how long a full disk is left alone, and how old a measurement of the free
+/// How long a write waits for its mark, how long a full disk is left alone, and how old a measurement of the free
 /// space may be.
 const PAUSE: Duration = Duration::from_secs(1);
 /// A larger batch gives its memory back.
 const MAX_SPARE: usize = 1 << 20;
+/// The size of the applied entries that stay in memory.
+const MAX_KEPT: u64 = 4 << 20;
+/// How many packets of old entries are read at once.
+const READ_PACKETS: u64 = 4;
 
 pub(super) struct Log {
-    entries: MemoryLog<Bytes>,
+    entries: Recent,
     /// Written since the last sync began, and the lowest end that the log had since then.
     batch: Batch,
     lowest: Option<LogPosition>,
@@ -30,10 +34,13 @@ pub(super) struct Log {
     syncing: (usize, LogPosition),
     /// One task runs at a time, because a task that finds no room must be repeated before the next one.
     tasks: VecDeque<LogTask>,
+    /// At most one for each reader. Reads take turns with the tasks, and need no room.
+    reads: VecDeque<Wanted>,
+    has_read: bool,
     running: Option<(Awaited, Duration)>,
     not_before: Duration,
     is_installing: bool,
-    /// When the last frame was written, unless it is a mark.
+    /// When the first frame after the latest mark was written.
     unmarked: Option<Duration>,
     /// The length of the log's files.
     bytes: u64,
@@ -52,12 +59,10 @@ enum Awaited {
     Nothing,
 }
 
-pub(super) fn size(entry: &Entry<Bytes>) -> usize {
-    entry.command.as_ref().map_or(0, Bytes::len)
-}
-
 impl Log {
-    pub(super) fn new(entries: MemoryLog<Bytes>, free: u64) -> Log {
+    pub(super) fn new(last: LogPosition, free: u64) -> Log {
+        let mut entries = Recent::default();
+        entries.reset(last);
         Log {
             entries,
             batch: Batch::default(),
@@ -65,6 +70,8 @@ impl Log {
             spare: Batch::default(),
             syncing: Default::default(),
             tasks: [LogTask::Measure].into(),
+            reads: VecDeque::new(),
+            has_read: false,
             running: None,
             not_before: Duration::ZERO,
             is_installing: false,
@@ -76,7 +83,7 @@ impl Log {
         }
     }
 
-    pub(super) fn entries(&self) -> &MemoryLog<Bytes> {
+    pub(super) fn entries(&self) -> &Recent {
         &self.entries
     }
 
@@ -134,11 +141,8 @@ impl Log {
     pub(super) fn install(&mut self, cx: &mut Context, durable: &mut Durable, snapshot: &Snapshot) {
         // The snapshot may replace later entries of an earlier term.
         durable.log_may_end(cx, snapshot.position);
-        let last = self.entries.last();
-        cx.run(Task::Image(ImageTask::Free(
-            self.entries.delete(last, snapshot.members.clone()),
-        )));
-        self.entries = MemoryLog::behind(snapshot.position, snapshot.members.clone());
+        let former = self.entries.reset(snapshot.position);
+        cx.run(Task::Image(ImageTask::Free(former)));
         self.is_installing = true;
         self.tasks.push_back(LogTask::Install(
             snapshot.position,
@@ -146,25 +150,10 @@ impl Log {
         ));
     }
 
-    /// The entry before the last `bytes` of the log up to `end`.
-    pub(super) fn before(&self, end: LogIndex, bytes: u64) -> LogIndex {
-        let (mut index, mut sum) = (end.0, 0);
-        while sum < bytes
-            && let Some(entry) = self.entries.entry(LogIndex(index))
-        {
-            sum += size(entry) as u64;
-            index -= 1;
-        }
-        LogIndex(index)
-    }
-
-    /// Frees the memory of entries that a snapshot holds.
-    pub(super) fn forget(&mut self, cx: &mut Context, through: LogPosition, members: Membership) {
-        if through.index > self.entries.base().index {
-            cx.run(Task::Image(ImageTask::Free(
-                self.entries.delete(through, members),
-            )));
-        }
+    /// The state machine has the entries up to here.
+    pub(super) fn forget(&mut self, cx: &Context, through: LogIndex) {
+        let kept = MAX_KEPT.min(cx.settings.limits.log / 2);
+        self.entries.forget(through, kept as usize);
     }
 
     /// Deletes entries from the disk, because a snapshot on stable storage holds them.
@@ -179,8 +168,27 @@ impl Log {
         ));
     }
 
-    pub(super) fn read(&mut self, follower: NodeId, first: LogIndex) {
-        self.tasks.push_back(LogTask::Read(follower, first));
+    /// Reads some entries for a follower, or for the state machine.
+    pub(super) fn read(
+        &mut self,
+        cx: &Context,
+        follower: Option<NodeId>,
+        first: LogIndex,
+        last: LogIndex,
+    ) {
+        let bytes = READ_PACKETS.saturating_mul(cx.settings.limits.packet as u64);
+        self.reads.retain(|earlier| earlier.follower != follower);
+        self.reads.push_back(Wanted {
+            follower,
+            first,
+            last,
+            bytes,
+        });
+    }
+
+    /// Holds old entries until the state machine has them.
+    pub(super) fn hold(&mut self, piece: Piece) {
+        self.entries.old = piece;
     }
 
     /// Other files have changed.
@@ -197,27 +205,36 @@ impl Log {
         self.bytes > 0 && !waits && !matches!(self.running, Some((Awaited::Measure, _)))
     }
 
+    fn next_task(&mut self, cx: &Context, is_stale: bool) -> Option<LogTask> {
+        let may_write = self.not_before <= cx.now;
+        if may_write && self.unmarked.take_if(|at| cx.since(*at) >= PAUSE).is_some() {
+            return Some(LogTask::Mark);
+        }
+        let task_waits = may_write && !self.tasks.is_empty();
+        self.has_read = !(self.reads.is_empty() || self.has_read && task_waits);
+        match self.has_read {
+            true => self.reads.pop_front().map(LogTask::Read),
+            false if task_waits => self.tasks.pop_front(),
+            false => (may_write && is_stale).then_some(LogTask::Measure),
+        }
+    }
+
     /// Starts the next task. Call this only while the state file is not being written.
     pub(super) fn start_job(&mut self, cx: &mut Context, needs_room: bool) {
-        if self.running.is_some() || cx.now < self.not_before {
+        if self.running.is_some() {
             return;
         }
         let is_stale = cx.since(self.measured.0) >= PAUSE;
-        let task = match self.tasks.pop_front() {
-            Some(task) => task,
-            None if self.unmarked.is_some_and(|at| cx.since(at) >= PAUSE) => LogTask::Mark,
-            None if is_stale => LogTask::Measure,
-            None => return,
+        let Some(task) = self.next_task(cx, is_stale) else {
+            return;
         };
-        let (awaited, unmarked) = match task {
-            LogTask::Write(_) => (Awaited::Sync, Some(cx.now)),
-            LogTask::Install(..) => (Awaited::Install, Some(cx.now)),
-            LogTask::Delete(..) | LogTask::EndSegment(_) => (Awaited::Nothing, Some(cx.now)),
-            LogTask::Mark => (Awaited::Nothing, None),
-            LogTask::Measure => (Awaited::Measure, self.unmarked),
-            LogTask::Read(..) => (Awaited::Nothing, self.unmarked),
+        let awaited = match task {
+            LogTask::Write(_) => Awaited::Sync,
+            LogTask::Install(..) => Awaited::Install,
+            LogTask::Measure => Awaited::Measure,
+            _ => Awaited::Nothing,
         };
-        (self.running, self.unmarked) = (Some((awaited, cx.now)), unmarked);
+        self.running = Some((awaited, cx.now));
         let has_grown = self.measured.1 >= cx.settings.limits.segment() / 16;
         let measures = is_stale
             || needs_room
@@ -242,11 +259,17 @@ impl Log {
             self.not_before = cx.now + PAUSE;
             match result.task {
                 // These can wait, and must not hold up a deletion.
-                LogTask::Mark | LogTask::EndSegment(_) => self.unmarked = Some(cx.now),
+                LogTask::Mark | LogTask::EndSegment(_) => self.unmarked = Some(self.not_before),
                 task @ LogTask::Write(_) => self.tasks.push_back(task),
                 task => self.tasks.push_front(task),
             }
             return;
+        }
+        if !matches!(
+            result.task,
+            LogTask::Mark | LogTask::Measure | LogTask::Read(_)
+        ) {
+            self.unmarked.get_or_insert(cx.now);
         }
         if let LogTask::Write(mut batch) = result.task
             && batch.bytes() <= MAX_SPARE
@@ -267,8 +290,7 @@ impl Log {
     }
 
     pub(super) fn stop(&mut self, cx: &mut Context) {
-        if self.unmarked.is_some() {
-            cx.run(Task::Log(LogTask::Mark, false));
-        }
+        let marks = self.unmarked.is_some() || self.running.is_some();
+        cx.run(Task::Log(LogTask::Close(marks), false));
     }
 }

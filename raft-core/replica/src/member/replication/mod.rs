@@ -14,7 +14,9 @@ mod lend;
 mod links;
 mod log;
 mod reads;
+mod recent;
 mod record;
+mod replay;
 mod requests;
 mod retention;
 mod space;
@@ -34,9 +36,10 @@ use super::error::Failure;
 use super::found::FoundLog;
 use super::handover::Handover;
 use super::io::{Input, News, Notice};
-use super::job::{ApplyTask, Done, Finished, Task};
+use super::job::{ApplyTask, Done, Finished, OldEntries, Task, Wanted};
 use super::packet::{LinkEvent, Packet};
 use super::stats::LogStatus;
+use crate::files::StoreError;
 use crate::files::standing::Standing;
 use alarm::Alarm;
 use applier::Applier;
@@ -53,6 +56,9 @@ use lend::Loans;
 use links::Links;
 use log::Log;
 use reads::Reads;
+use recent::Piece;
+pub(super) use record::is_addresses;
+use replay::Replay;
 use requests::Requests;
 use retention::Retention;
 use space::Space;
@@ -63,6 +69,7 @@ pub(super) struct Replication {
     feeds: Feeds,
     alarm: Alarm,
     applier: Applier,
+    replay: Replay,
     requests: Requests,
     reads: Reads,
     space: Space,
@@ -92,15 +99,17 @@ impl Replication {
             given = snapshot.position;
             compaction.installed(snapshot.clone());
         }
-        let later = (given.index.0 + 1..).map_while(|index| found.entries.entry(LogIndex(index)));
         directory.commit(given.index);
-        directory.write(given.index, later.map(|entry| &entry.command));
+        for (after, command) in found.entries.commands(given.index) {
+            directory.write(after, [command]);
+        }
         Replication {
-            log: Log::new(found.entries, found.free),
+            log: Log::new(found.entries.last(), found.free),
             links: Links::default(),
             feeds: Feeds::default(),
             alarm: Alarm::default(),
             applier: Applier::new(given, found.applied),
+            replay: Replay::default(),
             requests: Requests::new(found.checks, seed),
             reads: Reads::new(seed >> 1),
             space: Space::default(),
@@ -137,10 +146,8 @@ impl Replication {
                     .send(cx, &mut self.links, &mut self.log, to, message);
             }
             Next::CarryOut(Action::Log(LogAction::Commit { through })) => {
-                let bytes = self.applier.commit(cx, &self.log, through);
-                self.directory.commit(through.index);
-                self.requests.committed(bytes);
-                self.compaction.committed(bytes);
+                self.replay.committed(through);
+                self.apply(cx);
             }
             Next::CarryOut(Action::Log(LogAction::FetchSnapshot { from, at_least })) => {
                 self.fetch.ask(cx, &mut self.links, from, at_least);
@@ -156,6 +163,7 @@ impl Replication {
                 self.directory.load(&snapshot.directory, None);
                 self.directory.commit(position.index);
                 self.directory.follow_members(cx);
+                self.replay = Replay::default();
                 self.applier.load(cx, &snapshot);
                 self.compaction.installed(snapshot);
                 self.retention = Retention::installed(position.index);
@@ -170,6 +178,42 @@ impl Replication {
                 self.directory.leadership_ended();
             }
             Next::CarryOut(_) | Next::Wait(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Gives the state machine the committed entries that are in memory.
+    fn apply(&mut self, cx: &mut Context) {
+        while let Some(through) = self.replay.next(cx, &mut self.log, &self.applier) {
+            let after = self.applier.given().index;
+            let bytes = self.applier.commit(cx, &self.log, through);
+            self.log.forget(cx, through.index);
+            self.directory.commit(through.index);
+            self.compaction.committed(bytes);
+            self.retention.committed(cx, after, bytes);
+            if through.term == cx.state().current_term() {
+                self.requests.committed(bytes);
+            }
+        }
+    }
+
+    /// The disk has read old entries. A snapshot can stand in for unreadable ones only if they were applied.
+    fn read(&mut self, cx: &Context, (wanted, read): (Wanted, OldEntries)) -> Result<(), Failure> {
+        let (first, mut entries) = (wanted.first, Vec::new());
+        let is_deleted = cx.state().log().is_some_and(|it| first <= it.base().index);
+        match read {
+            Ok(read) => entries = read,
+            Err(_) if is_deleted || wanted.last > self.log.entries().after() => {}
+            Err(error) if first <= self.applier.given().index => {
+                self.retention.give_up(first);
+                self.compaction.must_cover(cx, first, &error);
+            }
+            Err(error @ StoreError::LogDamaged(..)) => return Err(Failure::Lost(error)),
+            Err(error) => return Err(Failure::Log(std::io::Error::other(error))),
+        }
+        match wanted.follower {
+            Some(follower) => self.feeds.read(follower, Piece { first, entries }),
+            None => self.log.hold(Piece { first, entries }),
         }
         Ok(())
     }
@@ -313,11 +357,8 @@ impl Replication {
     ) -> Result<(), Failure> {
         match finished {
             Finished::Log(mut result) => {
-                if let Some((follower, first, entries)) = result.read.take() {
-                    if entries.is_empty() {
-                        self.retention.give_up();
-                    }
-                    self.feeds.read(follower, first, entries);
+                if let Some(read) = result.read.take() {
+                    self.read(cx, *read)?;
                 }
                 self.log.finished(cx, durable, result);
             }
@@ -370,6 +411,7 @@ impl Replication {
     pub(super) fn serve(&mut self, cx: &mut Context) {
         self.directory.follow_members(cx);
         self.follow_leader(cx);
+        self.apply(cx);
         let time = self.requests.follow_time(cx, &self.applier);
         self.alarm.serve(cx, self.applier.applied().alarm, time);
         self.reads.serve(cx, &mut self.links);
@@ -418,7 +460,9 @@ impl Replication {
         space.announce(cx, &mut self.links);
         self.fetch.tidy(cx, !space.has_room());
         retention.trim(cx, log, space.needs_room(), |cx| loans.reached(cx));
-        compaction.begin_if_due(cx, &self.directory, applier.given());
+        if !self.replay.is_under_way() {
+            compaction.begin_if_due(cx, &self.directory, applier.given());
+        }
     }
 
     fn follow_leader(&mut self, cx: &mut Context) {
@@ -471,7 +515,11 @@ impl Replication {
     }
 
     pub(super) fn takes(&self, cx: &Context) -> bool {
-        let backlog = (self.log.unsynced() + self.applier.backlog()).max(self.fetch.unwritten());
+        let waiting = match self.replay.is_under_way() {
+            true => self.log.entries().bytes(),
+            false => self.log.unsynced(),
+        };
+        let backlog = (waiting + self.applier.backlog()).max(self.fetch.unwritten());
         !cx.node.is_stalled(cx.now) && (cx.leads() || backlog < cx.settings.limits.backlog)
     }
 
@@ -538,7 +586,7 @@ impl Replication {
     }
 
     pub(super) fn memory(&self) -> usize {
-        let entries: usize = self.log.entries().entries().map(log::size).sum();
+        let entries = self.log.entries().bytes() + self.log.entries().old.bytes();
         self.feeds.memory()
             + entries
             + self.log.unsynced()

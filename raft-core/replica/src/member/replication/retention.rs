@@ -1,6 +1,6 @@
 //! Which entries stay although a snapshot holds them.
 //!
-//! A short tail stays in memory, for followers that lag a little. For a follower that lags more, or fetches a snapshot, a leader keeps
+//! A short tail stays until the next start, for followers that lag a little. For a follower that lags more, or fetches a snapshot, a leader keeps
 //! the entries of two more snapshots on its disk. So a follower whose link carries the writes needs one snapshot, and a slower one
 //! costs no memory.
 
@@ -14,6 +14,8 @@ use crate::member::context::Context;
 
 /// The tail is this part of the limit of the log.
 const TAIL: u64 = 8;
+/// The tail is measured in this many steps.
+const STEPS: u64 = 8;
 /// How often entries are deleted while a follower catches up, and how long they wait for followers if the disk needs room.
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -21,8 +23,12 @@ const PAUSE: Duration = Duration::from_secs(1);
 pub(super) struct Retention {
     /// The last entry of the newest snapshot, and when it was written.
     snapshot: (LogIndex, Duration),
-    /// The entry before the tail, once it is known.
-    tail: Option<LogIndex>,
+    /// The entry before the tail.
+    tail: LogIndex,
+    /// Steps of committed entries: the entry before each, and its size.
+    steps: VecDeque<(LogIndex, u64)>,
+    /// The last entry that could not be read.
+    unreadable: LogIndex,
     /// Earlier snapshots whose later entries may stay, each with the size of the entries up to the next one.
     earlier: VecDeque<(LogIndex, u64)>,
     /// Whether the state has shrunk, so that no entry should stay.
@@ -36,7 +42,18 @@ impl Retention {
     pub(super) fn installed(snapshot: LogIndex) -> Retention {
         Retention {
             snapshot: (snapshot, Duration::ZERO),
+            tail: snapshot,
             ..Retention::default()
+        }
+    }
+
+    /// Entries of this size were committed behind `after`.
+    pub(super) fn committed(&mut self, cx: &Context, after: LogIndex, bytes: usize) {
+        match self.steps.back_mut() {
+            Some((_, size)) if *size <= cx.settings.limits.log / TAIL / STEPS => {
+                *size += bytes as u64
+            }
+            _ => self.steps.push_back((after, bytes as u64)),
         }
     }
 
@@ -55,13 +72,23 @@ impl Retention {
         {
             self.earlier.pop_front();
         }
-        (self.snapshot, self.tail) = ((snapshot, cx.now), None);
+        (self.snapshot, self.tail) = ((snapshot, cx.now), snapshot);
+        let covered = self.steps.partition_point(|(after, _)| *after < snapshot);
+        let mut left = cx.settings.limits.log / TAIL;
+        for (after, bytes) in self.steps.drain(..covered).rev() {
+            if bytes > left {
+                // The entries of a step count as equally large.
+                self.tail.0 -= (self.tail.0 - after.0).saturating_mul(left).div_ceil(bytes);
+                break;
+            }
+            (self.tail, left) = (after, left - bytes);
+        }
         (self.frees_space, self.next_deletion) = (frees_space, cx.now);
     }
 
-    /// Old entries on the disk are unreadable. Followers get a snapshot instead.
-    pub(super) fn give_up(&mut self) {
-        self.frees_space = true;
+    /// An entry on the disk is unreadable. Followers get a snapshot instead.
+    pub(super) fn give_up(&mut self, index: LogIndex) {
+        self.unreadable = self.unreadable.max(index);
     }
 
     /// Whether a lack of room would make more files go.
@@ -77,16 +104,14 @@ impl Retention {
         needs_room: bool,
         followers: impl Fn(&Context) -> Vec<LogIndex>,
     ) {
-        let (snapshot, empties) = (self.snapshot.0, needs_room || self.frees_space);
+        let (snapshot, tail) = (self.snapshot.0, self.tail);
         let base = cx.state().log().map_or(snapshot, |log| log.base().index);
-        let is_due = self.tail.is_none_or(|tail| tail > base) && self.next_deletion <= cx.now;
+        let empties = needs_room || self.frees_space || self.unreadable > base;
+        let is_due = tail > base && self.next_deletion <= cx.now;
         if !self.keeps_any() || !empties && !is_due {
             return;
         }
         self.next_deletion = cx.now + PAUSE;
-        let tail = *self
-            .tail
-            .get_or_insert_with(|| log.before(snapshot, cx.settings.limits.log / TAIL));
         let oldest = self
             .earlier
             .front()
@@ -97,11 +122,7 @@ impl Retention {
             .filter(|index| *index >= oldest)
             .fold(snapshot, LogIndex::min);
         let empties = empties && (needed == snapshot || cx.since(self.snapshot.1) >= PAUSE);
-        let (in_memory, on_disk) = if empties {
-            (snapshot, snapshot)
-        } else {
-            (tail, tail.min(needed))
-        };
+        let on_disk = if empties { snapshot } else { tail.min(needed) };
         let at = |index| {
             let term = cx.state().log()?.term_at(index)?;
             Some((
@@ -109,10 +130,9 @@ impl Retention {
                 cx.state().members_at(index)?.clone(),
             ))
         };
-        let (Some(in_memory), Some((position, members))) = (at(in_memory), at(on_disk)) else {
+        let Some((position, members)) = at(on_disk) else {
             return;
         };
-        log.forget(cx, in_memory.0, in_memory.1);
         if empties {
             self.emptied = snapshot;
             log.end_segment(position);

@@ -1,0 +1,66 @@
+//! The file that tells how long the log is at least. Without it, half a log would pass for a torn write.
+//!
+//! It holds the number of a segment (8), a length of that segment (8) and their CRC-32 (4), little-endian. It is written in place,
+//! which needs no room. A missing or torn file tells nothing.
+
+use std::io::{self, ErrorKind};
+
+use super::dir::{Dir, File, is_full, read_part};
+use super::error::StoreError;
+
+pub(crate) const NAME: &str = "log-end";
+
+/// The file, once this process has made its name durable.
+#[derive(Debug, Default)]
+pub(super) struct LogEnd(Option<Box<dyn File>>);
+
+fn encode((segment, length): (u64, u64)) -> Vec<u8> {
+    let mut bytes = [segment, length].map(u64::to_le_bytes).concat();
+    bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
+    bytes
+}
+
+pub(crate) fn read(dir: &dyn Dir) -> Result<Option<(u64, u64)>, StoreError> {
+    let bytes = match dir.open(NAME).and_then(|file| read_part(file, 0, 20)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        read => read.map_err(StoreError::io("read", &dir.path(NAME)))?,
+    };
+    let number = |at| Some(u64::from_le_bytes(*bytes.get(at..)?.first_chunk()?));
+    Ok(number(0).zip(number(8)).filter(|end| encode(*end) == bytes))
+}
+
+/// Call this before a new log exists.
+pub(super) fn reset(dir: &dyn Dir) -> io::Result<()> {
+    match dir.remove(NAME) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+        // A killed process may have removed the file.
+        _ => dir.sync(""),
+    }
+}
+
+impl LogEnd {
+    /// The log is on stable storage up to here. On a full disk an earlier end may stay, which is true too.
+    pub(super) fn record(&mut self, dir: &dyn Dir, end: (u64, u64)) -> io::Result<()> {
+        match self.write(dir, &encode(end)) {
+            Err(error) if is_full(&error) => Ok(()),
+            written => written,
+        }
+    }
+
+    fn write(&mut self, dir: &dyn Dir, bytes: &[u8]) -> io::Result<()> {
+        let file = match self.0.take() {
+            Some(file) => file,
+            None => {
+                let file = match dir.open(NAME) {
+                    Err(error) if error.kind() == ErrorKind::NotFound => dir.create(NAME)?,
+                    opened => opened?,
+                };
+                dir.sync("")?;
+                file
+            }
+        };
+        let file = self.0.insert(file);
+        file.write_at(0, bytes)?;
+        file.sync()
+    }
+}

@@ -1,0 +1,51 @@
+//! Reading a record.
+
+use raft_core::{Change, Entry, LogIndex, NodeId, Term};
+
+use super::frame::kind;
+
+/// The entry before those of a record, and their bytes. `None` for other records.
+pub(super) fn entries_in(record: &[u8]) -> Option<(LogIndex, Fields<'_>)> {
+    let mut fields = Fields(record.strip_prefix(&[kind::ENTRIES])?);
+    Some((LogIndex(fields.number()?), fields))
+}
+
+/// The bytes of a record that are still to be read.
+pub(super) struct Fields<'a>(pub(super) &'a [u8]);
+
+impl Fields<'_> {
+    pub(super) fn byte(&mut self) -> Option<u8> {
+        let (byte, rest) = self.0.split_first()?;
+        self.0 = rest;
+        Some(*byte)
+    }
+
+    pub(super) fn number(&mut self) -> Option<u64> {
+        let (number, rest) = self.0.split_first_chunk()?;
+        self.0 = rest;
+        Some(u64::from_le_bytes(*number))
+    }
+
+    pub(super) fn entry<T>(&mut self, to_command: impl Fn(&[u8]) -> Option<T>) -> Option<Entry<T>> {
+        let (term, kind) = (Term(self.number()?), self.byte()?);
+        let (mut change, mut command) = (None, None);
+        match kind {
+            kind::BLANK => {}
+            kind::COMMAND => {
+                let length = usize::try_from(self.number()?).ok()?;
+                let (bytes, rest) = self.0.split_at_checked(length)?;
+                self.0 = rest;
+                command = to_command(bytes);
+            }
+            kind::ADD_LEARNER => change = Some(Change::AddLearner(NodeId(self.number()?))),
+            kind::PROMOTE => change = Some(Change::Promote(NodeId(self.number()?))),
+            kind::REMOVE => change = Some(Change::Remove(NodeId(self.number()?))),
+            _ => return None,
+        }
+        Some(Entry {
+            term,
+            change,
+            command,
+        })
+    }
+}

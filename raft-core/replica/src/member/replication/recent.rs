@@ -1,0 +1,119 @@
+//! The entries in memory: the new ones, and a few applied ones for followers that lag a little. The disk has all earlier ones.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use raft_core::{Append, Entry, LogIndex, LogPosition};
+
+use crate::member::context::Contents;
+
+#[derive(Default)]
+pub(super) struct Recent {
+    /// The entry before these.
+    after: LogIndex,
+    entries: VecDeque<Entry<Bytes>>,
+    last: LogPosition,
+    bytes: usize,
+    /// How many of them the state machine was given, and their size.
+    given: (usize, usize),
+    /// Earlier entries that were read for the state machine.
+    pub(super) old: Piece,
+}
+
+/// Entries that were read from the disk.
+#[derive(Default)]
+pub(super) struct Piece {
+    pub(super) first: LogIndex,
+    pub(super) entries: Vec<Entry<Bytes>>,
+}
+
+pub(super) fn size(entry: &Entry<Bytes>) -> usize {
+    entry.command.as_ref().map_or(0, Bytes::len)
+}
+
+impl Piece {
+    pub(super) fn entry(&self, index: LogIndex) -> Option<&Entry<Bytes>> {
+        self.entries
+            .get(usize::try_from(index.0.checked_sub(self.first.0)?).ok()?)
+    }
+
+    pub(super) fn last(&self) -> Option<LogPosition> {
+        let term = self.entries.last()?.term;
+        let index = LogIndex(self.first.0 + self.entries.len() as u64 - 1);
+        Some(LogPosition { term, index })
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.entries.iter().map(size).sum()
+    }
+}
+
+impl Recent {
+    /// Begins anew after this entry, and returns the former entries.
+    pub(super) fn reset(&mut self, last: LogPosition) -> VecDeque<Entry<Bytes>> {
+        let former = std::mem::take(self);
+        (self.after, self.last) = (last.index, last);
+        former.entries
+    }
+
+    /// The last entry that only the disk has.
+    pub(super) fn after(&self) -> LogIndex {
+        self.after
+    }
+
+    pub(super) fn last(&self) -> LogPosition {
+        self.last
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn entry(&self, index: LogIndex) -> Option<&Entry<Bytes>> {
+        match index.0.checked_sub(self.after.0 + 1) {
+            Some(place) => self.entries.get(usize::try_from(place).ok()?),
+            None => self.old.entry(index),
+        }
+    }
+
+    fn count_through(&self, index: LogIndex) -> usize {
+        index
+            .0
+            .saturating_sub(self.after.0)
+            .min(self.entries.len() as u64) as usize
+    }
+
+    pub(super) fn write(&mut self, append: &Append, contents: Contents) {
+        for replaced in self.entries.drain(self.count_through(append.after)..) {
+            self.bytes -= size(&replaced);
+        }
+        self.after = self.after.min(append.after);
+        let (term, change) = (append.entries.term, append.change);
+        for command in contents {
+            let entry = Entry {
+                term,
+                change,
+                command,
+            };
+            self.bytes += size(&entry);
+            self.entries.push_back(entry);
+        }
+        let index = LogIndex(self.after.0 + self.entries.len() as u64);
+        self.last = LogPosition { term, index };
+    }
+
+    /// The state machine has the entries up to here, so they are committed and on the disk. Those that fit into `kept` bytes stay.
+    pub(super) fn forget(&mut self, through: LogIndex, kept: usize) {
+        self.old = Piece::default();
+        let count = self.count_through(through).max(self.given.0);
+        let new: usize = self.entries.range(self.given.0..count).map(size).sum();
+        self.given = (count, self.given.1 + new);
+        while self.given.0 * size_of::<Entry<Bytes>>() + self.given.1 > kept
+            && let Some(entry) = self.entries.pop_front()
+        {
+            self.given = (self.given.0 - 1, self.given.1 - size(&entry));
+            self.bytes -= size(&entry);
+            self.after.0 += 1;
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! A log that is long, cut short or damaged.
+
+use super::*;
+
+const FIRST: &str = "log/0000000001";
+
+fn is_lost(files: BTreeMap<String, Vec<u8>>) -> bool {
+    let opened = open_in(&Memory::with(files), settings(1, &[1], Start::Restart), T);
+    matches!(opened, Err(OpenError::Store(error)) if error.is_lost())
+}
+
+/// Changes the command "first" in a file.
+fn damage(memory: &Memory, name: &str) {
+    let offset = memory.files()[name]
+        .windows(5)
+        .position(|it| it == b"first");
+    let file = memory.dir().open(name).unwrap();
+    file.write_at(offset.unwrap() as u64, b"w").unwrap();
+    file.sync().unwrap();
+}
+
+fn is_aside(hosts: &mut Hosts) -> bool {
+    let files = hosts.host(1).memory.durable();
+    files.iter().any(|(name, bytes)| {
+        name.starts_with("aside/") && bytes.windows(5).any(|it| it == b"wirst")
+    })
+}
+
+#[test]
+fn half_a_log_is_no_torn_write_after_a_stop_or_a_second() {
+    for (stops, writes) in [(true, false), (false, false), (false, true)] {
+        let mut hosts = Hosts::found(&[1]);
+        hosts.pass(3 * T);
+        let older = hosts.host(1).memory.durable()[FIRST].clone();
+        hosts.write(1, "second");
+        if stops {
+            hosts.ask(1, Admin::ShutDown(Work::Ended));
+        }
+        for _ in 0..if stops { 1 } else { 5 } {
+            hosts.pass(T / 2);
+            if writes {
+                hosts.write(1, "more");
+            }
+        }
+        let mut files = hosts.host(1).memory.durable();
+        assert!(!is_lost(files.clone()));
+        let mut zeroed = files[FIRST].clone();
+        let cut = zeroed.windows(6).position(|it| it == b"second").unwrap();
+        zeroed[cut..].fill(0);
+        for log in [zeroed[..cut].to_vec(), zeroed, older] {
+            files.insert(FIRST.to_owned(), log);
+            assert!(is_lost(files.clone()), "{stops} {writes}");
+        }
+    }
+}
+
+#[test]
+fn neither_a_running_member_nor_a_start_holds_the_log_in_memory() {
+    let mut hosts = Hosts::found(&[1]);
+    hosts.host(1).held = Some(Lane::Image);
+    (0..60).for_each(|_| hosts.write(1, &"x".repeat(1_000)));
+    assert!(hosts.member(1).memory() < 4_000);
+    let (text, memory) = (hosts.text(1).to_owned(), hosts.host(1).memory.clone());
+    let mut settings = settings(1, &[1], Start::Restart);
+    settings.limits.backlog = 4_000;
+    hosts.start(memory, settings);
+    hosts.host(1).held = Some(Lane::Apply);
+    hosts.pass(4 * T);
+    assert!(hosts.member(1).memory() < 8_000 && hosts.host(1).jobs.len() < 4);
+    hosts.host(1).held = None;
+    hosts.until(|hosts| hosts.text(1) == text);
+}
+
+#[test]
+fn damage_that_the_snapshot_covers_stops_neither_a_start_nor_a_recovery() {
+    for recovers in [false, true] {
+        let mut hosts = Hosts::found(&[1]);
+        // The tail keeps the first segment.
+        hosts.write(1, &"x".repeat(4_000));
+        hosts.write(1, "later");
+        let (text, memory) = (hosts.text(1).to_owned(), hosts.host(1).memory.clone());
+        damage(&memory, FIRST);
+        if recovers {
+            assert!(recover(memory.dir(), Box::new(split_mix::SplitMix64(1)), |_| true).unwrap());
+        }
+        hosts.start(memory, settings(1, &[1], Start::Restart));
+        hosts.until(|hosts| hosts.text(1) == text);
+        hosts.compact(1);
+        assert!(is_aside(&mut hosts));
+    }
+}
+
+#[test]
+fn a_follower_gets_a_snapshot_in_place_of_damaged_entries() {
+    let mut hosts = Hosts::found(&[1, 2, 3]);
+    hosts.cut.insert(3);
+    (0..3).for_each(|_| hosts.write(1, &"x".repeat(800)));
+    damage(&hosts.host(1).memory, FIRST);
+    hosts.cut.clear();
+    hosts.until(|hosts| hosts.text(3) == hosts.text(1));
+    assert!(is_aside(&mut hosts));
+}
+
+#[test]
+fn damage_to_entries_that_wait_for_the_state_machine_stops_the_member() {
+    let mut hosts = Hosts::found(&[1]);
+    let memory = hosts.host(1).memory.clone();
+    hosts.start(memory.clone(), settings(1, &[1], Start::Restart));
+    damage(&memory, FIRST);
+    hosts.until(|hosts| matches!(hosts.host(1).end, Some(Err(Failure::Lost(_)))));
+}
+
+#[test]
+fn a_damaged_snapshot_is_set_aside() {
+    for has_later_entries in [false, true] {
+        let mut hosts = Hosts::with_one_far_behind();
+        if has_later_entries {
+            hosts.write(1, "later");
+        }
+        let memory = &hosts.host(1).memory;
+        damage(
+            memory,
+            &format!("snapshots/{}", memory.dir().list("snapshots").unwrap()[0]),
+        );
+        hosts.cut.clear();
+        hosts.until(|hosts| hosts.text(3) == hosts.text(1) && is_aside(hosts));
+    }
+}
