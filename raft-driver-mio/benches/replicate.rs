@@ -1,16 +1,22 @@
-//! Proposals a second, and how long one takes: three members on this machine, and 1, 50 and 1,000 callers.
+//! Proposals a second, and how long one takes: three members on this machine, with 1, 50 and 1,000 threads that call, and with
+//! 1, 64 and 4,096 futures of one thread.
 //!
 //! ```sh
 //! cargo bench --profile dist -p raft-driver-mio --bench replicate
 //! ```
 //!
 //! Beside it stands the disk's sync alone: a file that grows by 4 KiB at a time. At the end a member comes back that lacks 1 GB.
+//! `ROW_MS` sets the time of a row, and `PARTS` chooses among `callers,futures,reads,catch-up`.
 
+use std::collections::VecDeque;
 use std::fs::File;
 use std::io::Write;
 use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
+use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Wake};
 use std::time::{Duration, Instant};
 
 use raft_driver_mio::raft_core::NodeId;
@@ -19,7 +25,15 @@ use raft_driver_mio::{Replicated, Settings, replicate};
 use serde::{Deserialize, Serialize};
 
 /// How long each row is measured.
-const TIME: Duration = Duration::from_secs(3);
+fn row_time() -> Duration {
+    Duration::from_millis(
+        std::env::var("ROW_MS").map_or(3_000, |text| text.parse().expect("ROW_MS is a number")),
+    )
+}
+
+fn is_chosen(part: &str) -> bool {
+    std::env::var("PARTS").map_or(true, |parts| parts.contains(part))
+}
 
 /// Keeps the latest value.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -52,28 +66,36 @@ fn main() {
         .iter()
         .find(|member| Some(member.id()) == leader)
         .expect("a leader");
-    println!(
-        "{:>8} {:>8} {:>12} {:>10} {:>10}",
-        "callers", "bytes", "proposals/s", "median", "p99"
-    );
-    for callers in [1, 50, 1000] {
-        for bytes in [16, 256, 4096] {
-            measure(leader, callers, bytes);
+    if is_chosen("callers") {
+        print_head("callers");
+        for callers in [1, 50, 1000] {
+            for bytes in [16, 256, 4096] {
+                measure(leader, callers, bytes);
+            }
         }
     }
-    let began = Instant::now();
-    let mut reads = 0_u64;
-    while began.elapsed() < TIME {
-        leader.read(|register| register.0.len()).expect("a leader");
-        reads += 1;
+    if is_chosen("futures") {
+        print_head("futures");
+        for futures in [1, 64, 4096] {
+            measure_futures(leader, futures);
+        }
     }
-    println!(
-        "{:>8} linearizable reads/s, one caller",
-        reads / TIME.as_secs()
-    );
-    let is_follower = |member: &&Replicated<Register>| member.id() != leader.id();
-    let follower = members.iter().find(is_follower).expect("a follower");
-    catch_up(directory.path(), leader, follower, &addresses);
+    if is_chosen("reads") {
+        let (began, time, mut reads) = (Instant::now(), row_time(), 0.0);
+        while began.elapsed() < time {
+            leader.read(|register| register.0.len()).expect("a leader");
+            reads += 1.0;
+        }
+        println!(
+            "{:>8.0} linearizable reads/s, one caller",
+            reads / time.as_secs_f64()
+        );
+    }
+    if is_chosen("catch-up") {
+        let is_follower = |member: &&Replicated<Register>| member.id() != leader.id();
+        let follower = members.iter().find(is_follower).expect("a follower");
+        catch_up(directory.path(), leader, follower, &addresses);
+    }
 }
 
 /// Stops a follower, writes 1 GB, and starts the follower again.
@@ -137,7 +159,8 @@ fn member(
 
 fn measure(member: &Replicated<Register>, callers: usize, bytes: usize) {
     let ends = AtomicBool::new(false);
-    let mut times: Vec<Duration> = std::thread::scope(|scope| {
+    let began = Instant::now();
+    let times = std::thread::scope(|scope| {
         let call = || {
             let mut times = Vec::new();
             while !ends.load(Ordering::Relaxed) {
@@ -148,15 +171,65 @@ fn measure(member: &Replicated<Register>, callers: usize, bytes: usize) {
             times
         };
         let callers: Vec<_> = (0..callers).map(|_| scope.spawn(call)).collect();
-        std::thread::sleep(TIME);
+        std::thread::sleep(row_time());
         ends.store(true, Ordering::Relaxed);
         callers
             .into_iter()
             .flat_map(|caller| caller.join().expect("a caller"))
             .collect()
     });
+    print_row(callers, bytes, times, began.elapsed());
+}
+
+struct Unpark(std::thread::Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
+}
+
+/// One thread keeps so many proposals of 16 bytes in flight, which run in order.
+fn measure_futures(member: &Replicated<Register>, futures: usize) {
+    let waker = Arc::new(Unpark(std::thread::current())).into();
+    let mut context = Context::from_waker(&waker);
+    let (mut in_flight, mut times) = (VecDeque::new(), Vec::new());
+    let (began, time) = (Instant::now(), row_time());
+    let mut now = began;
+    loop {
+        while in_flight.len() < futures && now < began + time {
+            let mut proposal = member.proposal("x".repeat(16));
+            match Pin::new(&mut proposal).poll(&mut context) {
+                Poll::Pending => in_flight.push_back((now, proposal)),
+                Poll::Ready(answer) => {
+                    answer.expect("an answer");
+                    times.push(now.elapsed());
+                    now = Instant::now();
+                }
+            }
+        }
+        let Some((since, mut oldest)) = in_flight.pop_front() else {
+            return print_row(futures, 16, times, began.elapsed());
+        };
+        while Pin::new(&mut oldest)
+            .poll(&mut context)
+            .map(|it| it.expect("an answer"))
+            .is_pending()
+        {
+            std::thread::park();
+        }
+        now = Instant::now();
+        times.push(now - since);
+    }
+}
+
+fn print_head(kind: &str) {
+    println!("{kind:>8}    bytes  proposals/s     median        p99");
+}
+
+fn print_row(callers: usize, bytes: usize, mut times: Vec<Duration>, time: Duration) {
     times.sort_unstable();
-    let rate = times.len() as f64 / TIME.as_secs_f64();
+    let rate = times.len() as f64 / time.as_secs_f64();
     let [median, p99] = [50, 99].map(|percent| times[times.len() * percent / 100]);
     println!("{callers:>8} {bytes:>8} {rate:>12.0} {median:>10.0?} {p99:>10.0?}");
 }

@@ -94,6 +94,7 @@ mod status;
 mod store;
 mod trace;
 mod transport;
+mod turns;
 mod worker;
 
 pub use raft_core;

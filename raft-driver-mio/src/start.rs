@@ -16,7 +16,7 @@ use rustix::net::sockopt::{set_socket_recv_buffer_size, socket_recv_buffer_size}
 
 use crate::address::Listen;
 use crate::clock::Instant;
-use crate::command::Requests;
+use crate::command::{Bell, Requests};
 use crate::control::Control;
 use crate::error::{NodeError, StartError};
 use crate::handle::Handle;
@@ -79,7 +79,7 @@ pub(crate) fn start_with<T>(
             .map_err(system("the socket"))?,
         control: control(&settings, &poll)?,
         commands,
-        poll,
+        registry: poll.registry().try_clone().map_err(system("epoll"))?,
         trace: trace(
             &settings,
             &config,
@@ -91,20 +91,19 @@ pub(crate) fn start_with<T>(
         lanes: Lanes::start(dir, files.accept()?, state, &requests)?,
     };
     driver.status();
-    spawn(driver, Arc::clone(&shared))?;
+    spawn(driver, poll, Arc::clone(&requests.bell))?;
     Ok((Handle::new(config, listen, shared, requests), more))
 }
 
-fn spawn(driver: Driver, shared: Arc<Shared>) -> Result<(), StartError> {
+fn spawn(driver: Driver, poll: Poll, bell: Arc<Bell>) -> Result<(), StartError> {
     let run = move || {
-        let ending = Ending(shared);
-        let result = driver.run();
+        let ending = Ending(Arc::clone(&driver.shared));
+        let result = crate::turns::run(driver, poll, &bell);
         ending.0.end(result);
     };
-    let thread = thread::Builder::new()
-        .name("raft-node".to_owned())
-        .stack_size(crate::worker::STACK);
-    thread.spawn(run).map(drop).map_err(system("a thread"))
+    crate::worker::spawn("raft-node", run)
+        .map(drop)
+        .map_err(system("a thread"))
 }
 
 /// Shows the end of the node when its thread panics.

@@ -6,7 +6,17 @@ use std::thread::{Builder, JoinHandle};
 use crate::error::StartError;
 
 /// The stack of threads that read or write a state, in bytes. Serde recurses, and only the pages in use take memory.
-pub(crate) const STACK: usize = 64 << 20;
+const STACK: usize = 64 << 20;
+
+pub(crate) fn spawn(
+    name: &str,
+    run: impl FnOnce() + Send + 'static,
+) -> std::io::Result<JoinHandle<()>> {
+    Builder::new()
+        .name(name.to_owned())
+        .stack_size(STACK)
+        .spawn(run)
+}
 
 /// Does work in order. A drop waits until all work is done.
 pub(crate) struct Worker<T> {
@@ -20,10 +30,7 @@ impl<T: Send + 'static> Worker<T> {
         run: impl FnMut(T) + Send + 'static,
     ) -> Result<Self, StartError> {
         let (work, queue) = channel();
-        let thread = Builder::new()
-            .name(name.to_owned())
-            .stack_size(STACK)
-            .spawn(move || queue.into_iter().for_each(run));
+        let thread = spawn(name, move || queue.into_iter().for_each(run));
         let thread = thread.map_err(|error| StartError::System("a thread", error))?;
         Ok(Worker {
             work: Some(work),

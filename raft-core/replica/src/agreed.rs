@@ -8,6 +8,7 @@ use raft_core::{LogPosition, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
 use crate::error::ApplyError;
+use crate::numbered::Numbered;
 use crate::outcome::{Outcome, SessionId};
 use crate::{StateMachine, value};
 
@@ -40,7 +41,7 @@ pub(crate) struct Answers<A> {
     used: Duration,
     /// The owner has all answers below this number.
     pub(crate) answered: u64,
-    pub(crate) answers: BTreeMap<u64, A>,
+    pub(crate) answers: Numbered<A>,
 }
 
 impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
@@ -74,7 +75,7 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
         }
         known.used = now;
         known.answered = known.answered.max(answered);
-        known.answers = known.answers.split_off(&known.answered);
+        known.answers.remove_below(known.answered);
         Some(known)
     }
 
@@ -84,7 +85,7 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
         let answers = Answers {
             used: self.time,
             answered: 0,
-            answers: BTreeMap::new(),
+            answers: Numbered::new(),
         };
         self.sessions.insert(session, answers);
         Outcome::Opened {

@@ -11,7 +11,7 @@ pub(crate) fn encode_to(to: &mut impl Write, value: &impl Serialize) -> io::Resu
 }
 
 pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
-    let mut bytes = Vec::new();
+    let mut bytes = Vec::with_capacity(128);
     // Writing to memory fails only for types that no format can express.
     let _ = encode_to(&mut bytes, value);
     bytes

@@ -125,6 +125,7 @@ mod image;
 pub mod kv;
 pub mod log;
 pub mod member;
+mod numbered;
 mod outcome;
 mod replica;
 mod request;

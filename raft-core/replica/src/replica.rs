@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+
 use std::io::{self, Read, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -262,16 +262,17 @@ impl<S: Storage> Replica<S> {
         let Some(known) = self.progress.answers_of(session, request.answered) else {
             return Ok(vec![Outcome::Forgotten { session }]);
         };
-        let mut outcomes = Vec::new();
+        let mut outcomes = Vec::with_capacity(request.commands.len());
         for (number, command) in request.commands {
             if number < known.answered {
                 continue;
             }
-            let answer = match known.answers.entry(number) {
-                Entry::Occupied(answer) => answer.get().clone(),
-                Entry::Vacant(answer) => {
+            let answer = match known.answers.get(number) {
+                Some(answer) => answer.clone(),
+                None => {
                     let first = run(&mut self.state, command, number, at, entry)?;
-                    answer.insert(first).clone()
+                    known.answers.insert(number, first.clone());
+                    first
                 }
             };
             outcomes.push(Outcome::Answered {

@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::StateMachine;
-use crate::encoding::{encode, encode_to};
+use crate::encoding::encode;
 use crate::error::Refusal;
 use crate::outcome::SessionId;
 use crate::value::{self, Written};
@@ -58,7 +58,7 @@ impl Request<()> {
         let _ = rmp::encode::write_array_len(&mut bytes, commands.len() as u32);
         for (number, command) in commands {
             bytes.push(rmp::Marker::FixArray(2).to_u8());
-            let _ = encode_to(&mut bytes, number);
+            let _ = rmp::encode::write_uint(&mut bytes, *number);
             bytes.extend_from_slice(command);
         }
         bytes

@@ -1,12 +1,12 @@
 //! The client's side of exactly-once (thesis section 6.3): commands are numbered, and repeated until their answers arrive.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use raft_core::NodeId;
 
 use crate::StateMachine;
 use crate::error::{CommandError, Refusal};
+use crate::numbered::Numbered;
 use crate::outcome::{Outcome, SessionId, Ticket};
 use crate::request::{Prepared, Request, Sender};
 use crate::value::MeantFields;
@@ -39,12 +39,12 @@ pub struct Session<S: StateMachine> {
     /// The version that all members know.
     version: u32,
     next: u64,
-    waiting: BTreeMap<u64, Waiting<S>>,
+    waiting: Numbered<Waiting<S>>,
     /// The commands in `waiting` that were in no request since the last [`Session::repeat`].
-    new: BTreeSet<u64>,
+    new: Numbered<()>,
     /// The size of all commands in `waiting`.
     bytes: usize,
-    answers: BTreeMap<u64, Result<S::Answer, CommandError>>,
+    answers: Numbered<Result<S::Answer, CommandError>>,
 }
 
 #[derive(Clone, Debug)]
@@ -76,10 +76,10 @@ impl<S: StateMachine> Session<S> {
             meant: MeantFields::default(),
             version: 1,
             next: 1,
-            waiting: BTreeMap::new(),
-            new: BTreeSet::new(),
+            waiting: Numbered::new(),
+            new: Numbered::new(),
             bytes: 0,
-            answers: BTreeMap::new(),
+            answers: Numbered::new(),
         }
     }
 
@@ -90,7 +90,7 @@ impl<S: StateMachine> Session<S> {
 
     /// The oldest command without an answer.
     pub fn oldest(&self) -> Option<Ticket> {
-        self.waiting.keys().next().copied().map(Ticket)
+        self.waiting.first().map(Ticket)
     }
 
     /// The size of all commands without an answer, in bytes. A driver limits it.
@@ -105,8 +105,10 @@ impl<S: StateMachine> Session<S> {
     }
 
     pub(crate) fn submit_prepared(&mut self, command: Result<Prepared<S>, Refusal>) -> Ticket {
-        if self.answers.len() > KEPT_ANSWERS {
-            self.answers.pop_first();
+        if self.answers.len() > KEPT_ANSWERS
+            && let Some(oldest) = self.answers.first()
+        {
+            self.answers.remove(oldest);
         }
         let number = self.next;
         self.next += 1;
@@ -126,7 +128,7 @@ impl<S: StateMachine> Session<S> {
             may_have_run: false,
         };
         self.waiting.insert(number, waiting);
-        self.new.insert(number);
+        self.new.insert(number, ());
         Ticket(number)
     }
 
@@ -161,8 +163,9 @@ impl<S: StateMachine> Session<S> {
         if !is_due {
             return None;
         }
-        let bytes = |number: &u64| (*number, &*self.waiting[number].command.written.bytes);
-        let commands: Vec<_> = sent.numbers.iter().map(bytes).collect();
+        let bytes =
+            |number: &u64| Some((*number, &*self.waiting.get(*number)?.command.written.bytes));
+        let commands: Vec<_> = sent.numbers.iter().filter_map(bytes).collect();
         let meant = self.meant.names.iter().map(ToString::to_string);
         let request = Request {
             from,
@@ -176,7 +179,7 @@ impl<S: StateMachine> Session<S> {
     /// The oldest new commands that all members know, as far as they fit into a request.
     fn take_new(&mut self) -> Sent {
         let (mut sent, mut size) = (Sent::default(), 0);
-        for number in &self.new {
+        for (number, ()) in self.new.iter() {
             let waiting = self.waiting.get_mut(number);
             let Some(waiting) = waiting.filter(|it| it.command.needs <= self.version) else {
                 continue;
@@ -187,24 +190,28 @@ impl<S: StateMachine> Session<S> {
             }
             waiting.may_have_run = true;
             sent.keeps_order |= waiting.command.keeps_order;
-            sent.numbers.push(*number);
+            sent.numbers.push(number);
         }
         for number in &sent.numbers {
-            self.new.remove(number);
+            self.new.remove(*number);
         }
         sent
     }
 
     /// Whether a command of a request still waits for its answer.
     pub(crate) fn awaits(&self, sent: &mut Sent) -> bool {
-        let has_ended = |number: &mut u64| !self.waiting.contains_key(number);
+        let has_ended = |number: &mut u64| self.waiting.get(*number).is_none();
         while sent.numbers.pop_if(has_ended).is_some() {}
         !sent.numbers.is_empty()
     }
 
     /// Ends the commands that a full disk refuses and that hold up a later deletion. Returns their tickets, which have an answer now.
     pub(crate) fn make_way(&mut self) -> Vec<Ticket> {
-        if !self.waiting.values().any(|waiting| waiting.command.shrinks) {
+        if !self
+            .waiting
+            .iter()
+            .any(|(_, waiting)| waiting.command.shrinks)
+        {
             return Vec::new();
         }
         let growing = self
@@ -212,7 +219,7 @@ impl<S: StateMachine> Session<S> {
             .iter()
             .filter(|(_, waiting)| !waiting.command.shrinks);
         let ended: Vec<_> = growing
-            .map(|(number, waiting)| (*number, waiting.may_have_run))
+            .map(|(number, waiting)| (number, waiting.may_have_run))
             .collect();
         for &(number, may_have_run) in &ended {
             self.forget(number);
@@ -231,7 +238,11 @@ impl<S: StateMachine> Session<S> {
     pub fn repeat(&mut self) {
         self.opens = self.id.is_none();
         self.asks = true;
-        self.new.extend(self.waiting.keys());
+        self.new = self
+            .waiting
+            .iter()
+            .map(|(number, _)| (number, ()))
+            .collect();
     }
 
     /// Looks for answers to this session among the outcomes of an entry. Returns the tickets that now have one.
@@ -290,7 +301,7 @@ impl<S: StateMachine> Session<S> {
         self.nonce = self.nonce.wrapping_add(1);
         let waiting = self.waiting.iter();
         let lost = waiting.filter(|(_, waiting)| waiting.may_have_run);
-        let lost: Vec<Ticket> = lost.map(|(number, _)| Ticket(*number)).collect();
+        let lost: Vec<Ticket> = lost.map(|(number, _)| Ticket(number)).collect();
         for ticket in &lost {
             self.forget(ticket.0);
         }
@@ -299,18 +310,18 @@ impl<S: StateMachine> Session<S> {
 
     /// Ends the wait for a command. Whether it was waited for.
     fn forget(&mut self, number: u64) -> bool {
-        let waiting = self.waiting.remove(&number);
+        let waiting = self.waiting.remove(number);
         self.bytes -= waiting.as_ref().map_or(0, |waiting| waiting.command.size());
-        self.new.remove(&number);
+        self.new.remove(number);
         waiting.is_some()
     }
 
     /// Takes the answer to a command. None if it has not arrived.
     pub fn answer(&mut self, ticket: Ticket) -> Option<Result<S::Answer, CommandError>> {
-        if self.waiting.contains_key(&ticket.0) {
+        if self.waiting.get(ticket.0).is_some() {
             return None;
         }
-        let answer = self.answers.remove(&ticket.0);
+        let answer = self.answers.remove(ticket.0);
         Some(answer.unwrap_or(Err(CommandError::Unknown(None))))
     }
 
@@ -318,7 +329,7 @@ impl<S: StateMachine> Session<S> {
     ///
     /// A command that may have run stays in the session, which repeats it until it has an answer.
     pub fn give_up(&mut self, ticket: Ticket) -> CommandError {
-        match self.waiting.get(&ticket.0) {
+        match self.waiting.get(ticket.0) {
             Some(waiting) if !waiting.may_have_run => {
                 let (needs, version) = (waiting.command.needs, self.version);
                 self.forget(ticket.0);

@@ -20,9 +20,8 @@ pub struct Stamp {
 impl Stamp {
     /// The content of a log entry.
     pub fn entry(&self, request: &[u8]) -> Vec<u8> {
-        let mut entry = encode(self);
-        entry.extend(request);
-        entry
+        // Without spare room, because the log keeps it.
+        [&encode(self), request].concat()
     }
 }
 

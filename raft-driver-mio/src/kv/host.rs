@@ -8,6 +8,7 @@ use raft_core::LogIndex;
 use raft_replica::kv::{Command, Host, Reply, Store};
 use raft_replica::{CommandError, Refusal};
 
+use crate::command::Turn;
 use crate::replicate::{Proposal, Replicated};
 
 type Applied = Pin<Box<dyn Future<Output = Result<LogIndex, Refusal>> + Send>>;
@@ -15,6 +16,7 @@ type Applied = Pin<Box<dyn Future<Output = Result<LogIndex, Refusal>> + Send>>;
 pub(super) struct Member {
     pub(super) store: Replicated<Store>,
     waker: Waker,
+
     /// The wait for an entry after this one.
     change: Option<(LogIndex, Applied)>,
     /// The wait for an entry that never comes, which ends with the state machine.
@@ -25,6 +27,7 @@ impl Member {
     pub(super) fn new(store: Replicated<Store>, waker: Waker) -> Member {
         Member {
             end: Some(Box::pin(store.changed(LogIndex(u64::MAX)))),
+
             store,
             waker,
             change: None,
@@ -54,7 +57,7 @@ impl Host for Member {
     type Read = Applied;
 
     fn propose(&mut self, command: Command, _: Duration) -> Self::Proposal {
-        self.store.proposal(command).in_any_order()
+        self.store.propose_here(&command)
     }
 
     fn answer(
@@ -73,7 +76,7 @@ impl Host for Member {
     }
 
     fn begin_read(&mut self, _: Duration) -> Applied {
-        Box::pin(self.store.catch_up())
+        Box::pin(self.store.catch_up_with(Turn::Here))
     }
 
     fn caught_up(&mut self, read: &mut Applied) -> Option<Result<(), Refusal>> {

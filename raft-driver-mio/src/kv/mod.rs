@@ -1,6 +1,6 @@
 //! The key/value store on each member, for clients of Redis: [`serve`] it beside [`replicate`](crate::replicate).
 //!
-//! One thread runs the [`Service`](raft_replica::kv::Service) for all clients. `docs/kv.md` of this crate tells what clients may rely on.
+//! The state machine's thread runs the [`Service`](raft_replica::kv::Service) for all clients. `docs/kv.md` of this crate tells what clients may rely on.
 
 mod access;
 mod host;
@@ -10,11 +10,12 @@ mod tls;
 use std::io;
 use std::net::{SocketAddr, TcpListener as StdTcpListener};
 use std::sync::Arc;
-use std::thread::JoinHandle;
+use std::sync::Mutex;
+use std::sync::mpsc::{Receiver, channel};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::replicate::Replicated;
+use crate::replicate::{Replicated, Tenant};
 
 pub use access::Access;
 pub use raft_replica::kv::{Limits, Settings, Store};
@@ -34,7 +35,8 @@ const OWN_FILES: u64 = 200;
 pub struct Server {
     address: SocketAddr,
     signal: Arc<Signal>,
-    thread: Option<JoinHandle<()>>,
+    /// It ends when all sockets are closed.
+    running: Mutex<Receiver<()>>,
 }
 
 impl Server {
@@ -58,9 +60,7 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         self.signal.end();
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
-        }
+        let _ = self.running.get_mut().map(|running| running.recv());
     }
 }
 
@@ -112,15 +112,21 @@ pub fn serve_with(
     access.check(address)?;
     let password = access.password.clone();
     let settings = Settings { limits, password };
-    let sockets = Sockets::new(listener, store, settings, allow_files(connections))?;
+    let sockets = Sockets::new(listener, store.clone(), settings, allow_files(connections))?;
     *sockets.signal.access() = access;
     let signal = Arc::clone(&sockets.signal);
-    let thread = std::thread::Builder::new().name("raft-kv".to_owned());
-    let thread = thread.spawn(move || sockets.run())?;
+    let (runs, running) = channel();
+    let serve: Tenant = Box::new(move |apply| {
+        sockets.run(apply);
+        drop(runs);
+    });
+    if let Some(serve) = store.share_thread(Arc::clone(&signal).into(), serve) {
+        crate::worker::spawn("raft-kv", || serve(&mut || true))?;
+    }
     Ok(Server {
         address,
         signal,
-        thread: Some(thread),
+        running: running.into(),
     })
 }
 

@@ -104,7 +104,8 @@ impl Sockets {
         })
     }
 
-    pub(super) fn run(mut self) {
+    /// `apply` is that of a [`Tenant`](crate::replicate::Tenant).
+    pub(super) fn run(mut self, apply: &mut dyn FnMut() -> bool) {
         let (mut events, started) = (Events::with_capacity(1024), Instant::now());
         let (mut wait, mut next_refresh, mut has_stopped) = (Duration::ZERO, started, false);
         info!(event = "kv_ready", node = self.member.store.id().0, listen = %self.address);
@@ -113,7 +114,13 @@ impl Sockets {
                 Err(error) if error.kind() != ErrorKind::Interrupted => {
                     return warn!(event = "kv_failed", %error);
                 }
-                Ok(()) | Err(_) => self.signal.is_woken.store(false, Ordering::SeqCst),
+                Ok(()) | Err(_) => {}
+            }
+            if self.signal.is_woken.load(Ordering::SeqCst) {
+                // The answers of the first call wake this thread for free. The second call takes entries that came meanwhile.
+                apply();
+                self.signal.is_woken.store(false, Ordering::SeqCst);
+                has_stopped = !apply();
             }
             let mut may_accept = next_refresh <= Instant::now();
             if may_accept {
@@ -135,7 +142,7 @@ impl Sockets {
                 }
             }
             // Before the turn, so that the last one tells the clients.
-            has_stopped = self.member.has_stopped();
+            has_stopped |= self.member.has_stopped();
             let unix = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
             wait = self
                 .service

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use raft_files::StateDir;
 use raft_replica::member::{Disk, Done, Job, Lane, Notice, View};
 
-use crate::command::Requests;
+use crate::command::{Requests, Turn};
 use crate::error::{NodeError, StartError};
 use crate::worker::Worker;
 
 /// The side of a node that knows the type of its state.
 pub(crate) trait StateThread: Send {
     /// False if the thread has panicked.
-    fn run(&self, job: Job) -> bool;
+    fn run(&mut self, job: Job) -> bool;
     fn notify(&self, notice: Notice);
     fn publish(&mut self, view: &View);
 }
@@ -40,7 +40,13 @@ impl Lanes {
         ];
         for (lane, name) in lanes.into_iter().filter(|_| state.is_some()) {
             let (mut disk, requests) = (disk.split_off(lane), requests.clone());
-            let worker = Worker::start(name, move |job| requests.done(disk.run(job)))?;
+            // The log's thread sends the answer that its sync releases.
+            let turn = if lane == Lane::Log {
+                Turn::Here
+            } else {
+                Turn::There
+            };
+            let worker = Worker::start(name, move |job| requests.done(disk.run(job), turn))?;
             // A large snapshot must not delay a stop. In the closed directory, it never gets its name.
             workers.push((
                 lane,
@@ -63,7 +69,7 @@ impl Lanes {
     pub(super) fn run(&mut self, job: Job) -> Result<Option<Done>, NodeError> {
         let is_taken = match (
             self.workers.iter().find(|(lane, _)| *lane == job.lane()),
-            &self.state,
+            &mut self.state,
         ) {
             (Some((_, worker)), _) => worker.send(job),
             (None, Some(state)) if job.lane() == Lane::Apply => state.run(job),

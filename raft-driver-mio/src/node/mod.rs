@@ -1,4 +1,4 @@
-//! A node's thread: it moves bytes and time between the member, the socket and other threads.
+//! A node's turn: it moves bytes and time between the member, the socket and other threads.
 
 mod lanes;
 mod network;
@@ -7,15 +7,15 @@ mod socket;
 mod status;
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
+
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::Duration;
 
-use mio::{Events, Poll};
+use mio::{Events, Registry};
 use raft_net::Event;
 use raft_replica::member::{
-    Admin, Channel, Input, Member, Notice, Output, Reply, Timings, Token, View,
+    Admin, Channel, Input, Job, Lane, Member, Notice, Output, Reply, Timings, Token, View,
 };
 use serde_json::json;
 use tracing::info;
@@ -45,7 +45,7 @@ pub(crate) struct Driver {
     pub(crate) network: Network,
     pub(crate) control: Option<Control>,
     pub(crate) commands: Receiver<Command>,
-    pub(crate) poll: Poll,
+    pub(crate) registry: Registry,
     pub(crate) trace: Option<Trace>,
     pub(crate) started: Instant,
     pub(crate) turn: LoopState,
@@ -66,46 +66,43 @@ pub(crate) struct LoopState {
     /// The handles that wait for a later reply.
     waiting: BTreeMap<Token, SyncSender<Reply>>,
     end: Option<Result<(), NodeError>>,
+    /// Whether another thread than the node's takes this turn.
+    is_guest: bool,
+    /// A command that a guest has left, because its reply may have to wait for the state file.
+    left: Option<Command>,
+    /// Whether the watchers of the control socket have yet to hear of a new status.
+    is_unannounced: bool,
+    /// The jobs that begin at the end of the turn, or in the next turn of the node's thread.
+    jobs: Vec<Job>,
 }
 
 impl Driver {
-    pub(crate) fn run(mut self) -> Result<(), NodeError> {
-        let (node, term) = (
-            self.member.settings().config.id().0,
-            self.member.state().current_term().0,
-        );
-        info!(event = "ready", node, term, listen = %self.network.listen);
-        self.carry_out();
-        let mut events = Events::with_capacity(64);
-        loop {
-            let has_more = self.take_turn();
-            if let Some(result) = self.turn.end.take() {
-                return result.inspect(|()| info!(event = "stopped", node));
-            }
-            let due = self.network.endpoint.deadline().min(self.turn.due);
-            let wait = if has_more {
-                Duration::ZERO
-            } else {
-                due.saturating_sub(now())
-            };
-            match self.poll.poll(&mut events, Some(wait)) {
-                Err(error) if error.kind() != ErrorKind::Interrupted => {
-                    return Err(NodeError::Poll(error));
-                }
-                Ok(()) | Err(_) => {}
-            }
-            for event in &events {
-                match (event.token(), &mut self.control) {
-                    (SOCKET, _) => self.network.socket.is_readable = true,
-                    (WAKER, _) | (_, None) => {}
-                    (_, Some(control)) => control.ready(event),
-                }
+    /// A turn of the node's thread. Returns when the next one is due, or `None` if more waits.
+    pub(crate) fn take_own_turn(&mut self, events: &Events) -> Option<Duration> {
+        for event in events {
+            match (event.token(), &mut self.control) {
+                (SOCKET, _) => self.network.socket.is_readable = true,
+                (WAKER, _) | (_, None) => {}
+                (_, Some(control)) => control.ready(event),
             }
         }
+        self.turn.is_guest = false;
+        self.start_jobs();
+        self.take_turn()
     }
 
-    /// Returns whether more waits.
-    fn take_turn(&mut self) -> bool {
+    /// A turn of another thread, which waits for no disk in it.
+    pub(crate) fn take_guest_turn(&mut self) -> Option<Duration> {
+        self.turn.is_guest = true;
+        self.take_turn()
+            .filter(|_| self.turn.jobs.is_empty() && self.turn.end.is_none())
+    }
+
+    pub(crate) fn take_end(&mut self) -> Option<Result<(), NodeError>> {
+        self.turn.end.take()
+    }
+
+    fn take_turn(&mut self) -> Option<Duration> {
         let began = Instant::now();
         if self.turn.next_retry <= began.since_start() {
             self.turn.next_retry =
@@ -120,15 +117,20 @@ impl Driver {
         let mut has_more = self.serve_commands();
         self.serve_packets();
         self.carry_out();
-        if let Some(mut control) = self.control.take() {
-            control.accept(self.poll.registry());
+        if self.turn.is_guest {
+            has_more |= self.turn.is_unannounced;
+        } else if let Some(mut control) = self.control.take() {
+            control.accept(&self.registry);
             control.serve(|line| self.answer(line));
             // After the requests, so that watchers see the changes that the requests made.
             control.announce(|| self.status());
             has_more |= control.has_more();
             self.control = Some(control);
+            self.turn.is_unannounced = false;
         }
-        self.network.flush(self.poll.registry());
+        self.network.flush(&self.registry);
+        // A leader writes after it has sent the entries: their way is longer, and a woken thread may take this processor.
+        self.start_jobs();
         while let Some(event) = self.network.endpoint.next_event() {
             self.take(event);
             has_more = true;
@@ -136,7 +138,23 @@ impl Driver {
         self.turn
             .timings
             .add(Instant::now().saturating_duration_since(began));
-        has_more || self.network.has_more(self.member.takes(Channel::Ordered))
+        has_more |= self.network.has_more(self.member.takes(Channel::Ordered));
+        (!has_more).then(|| self.network.endpoint.deadline().min(self.turn.due))
+    }
+
+    fn start_jobs(&mut self) {
+        let is_guest = self.turn.is_guest;
+        for job in self
+            .turn
+            .jobs
+            .extract_if(.., |job| !is_guest || job.lane() != Lane::State)
+        {
+            match self.lanes.run(job) {
+                Ok(Some(done)) => self.member.handle(Input::Done(done)),
+                Ok(None) => {}
+                Err(error) => _ = self.turn.end.get_or_insert(Err(error)),
+            }
+        }
     }
 
     fn serve_packets(&mut self) {
@@ -162,12 +180,20 @@ impl Driver {
     /// Returns whether more may wait.
     fn serve_commands(&mut self) -> bool {
         for _ in 0..MAX_PER_TURN {
-            let command = self.commands.try_recv();
+            let command = self
+                .turn
+                .left
+                .take()
+                .or_else(|| self.commands.try_recv().ok());
             // After the command was taken: a log position that was set before the command counts before it.
             if let Some(position) = self.shared.take_log_tail() {
                 self.obey(Admin::SetLastLog(position).into());
             }
-            let Ok(command) = command else { return false };
+            let Some(command) = command else { return false };
+            if self.turn.is_guest && !matches!(command, Command::Input(_)) {
+                self.turn.left = Some(command);
+                break;
+            }
             self.obey(command);
         }
         true
@@ -259,17 +285,18 @@ impl Driver {
     }
 
     /// Carries out the outputs of the member, in order, until it waits.
-    fn carry_out(&mut self) {
+    pub(crate) fn carry_out(&mut self) {
         while self.turn.end.is_none() {
             match self.member.next(now) {
                 Output::Send { to, packet } => self.network.send(to, packet),
                 Output::Link(order) => self.network.endpoint.obey(now(), order),
-                Output::Run(job) => match self.lanes.run(job) {
-                    Ok(done) => done
-                        .into_iter()
-                        .for_each(|done| self.member.handle(Input::Done(done))),
-                    Err(error) => self.turn.end = Some(Err(error)),
-                },
+                Output::Run(job) => {
+                    let is_later = job.lane() == Lane::Log && self.member.view().tenure.is_some();
+                    self.turn.jobs.push(job);
+                    if !is_later {
+                        self.start_jobs();
+                    }
+                }
                 Output::Publish(view) => self.publish(view),
                 Output::Notice(notice) => self.notify(notice),
                 Output::Wait(time) => return self.turn.due = now() + time,
@@ -283,6 +310,7 @@ impl Driver {
             state.publish(&view);
         }
         if self.shared.publish(view) {
+            self.turn.is_unannounced = self.control.is_some();
             self.status();
         }
     }

@@ -27,7 +27,7 @@ const MAX_PER_TURN: usize = 256 << 10;
 const COST: usize = 1 << 10;
 
 pub(crate) struct Network {
-    pub(super) listen: SocketAddr,
+    pub(crate) listen: SocketAddr,
     pub(super) socket: Socket,
     pub(super) endpoint: Endpoint,
     pub(super) resolver: Resolver,

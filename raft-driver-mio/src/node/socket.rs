@@ -1,5 +1,6 @@
 //! The UDP socket of a node: it never blocks, and it counts.
 
+use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 
@@ -32,6 +33,13 @@ const BUFFER: usize = raft_net::MAX_DATAGRAM + 1;
 #[cfg(feature = "replication")]
 const BUFFER: usize = 1 << 16;
 
+/// How many reads share a system call. If it brings fewer, the socket is empty, and no further call has to find that out.
+const READS: usize = if cfg!(all(feature = "replication", target_os = "linux")) {
+    4
+} else {
+    1
+};
+
 #[derive(Debug)]
 pub(crate) struct Socket {
     udp: UdpSocket,
@@ -42,8 +50,8 @@ pub(crate) struct Socket {
     pub(crate) is_isolated: bool,
     awaits_room: bool,
     buffer: Vec<u8>,
-    /// What is left of the last read.
-    read: Option<Read>,
+    /// The rest of the last system call.
+    reads: VecDeque<Read>,
     /// Whether the kernel may hold datagrams.
     pub(crate) is_readable: bool,
     pub(crate) sent: Traffic,
@@ -79,8 +87,8 @@ impl Socket {
             joined: None,
             is_isolated: false,
             awaits_room: false,
-            buffer: vec![0; BUFFER],
-            read: None,
+            buffer: vec![0; READS * BUFFER],
+            reads: VecDeque::new(),
             is_readable: true,
             sent: Traffic::default(),
             received: Traffic::default(),
@@ -89,27 +97,27 @@ impl Socket {
 
     /// Whether datagrams may wait.
     pub(crate) fn has_more(&self) -> bool {
-        self.is_readable || self.read.is_some()
+        self.is_readable || !self.reads.is_empty()
     }
 
     /// The next datagram and its source.
     pub(crate) fn receive(&mut self, drops: &mut Drops) -> Option<(&[u8], SocketAddr)> {
-        if self.read.is_none() {
-            self.read = self.read(drops);
-        }
-        let read = self.read?;
+        self.read(drops);
+        let read = self.reads.pop_front()?;
         let next = read.end.min(read.next + read.length);
-        self.read = (next < read.end).then_some(Read { next, ..read });
+        if next < read.end {
+            self.reads.push_front(Read { next, ..read });
+        }
         let datagram = self.buffer.get(read.next..next)?;
         self.received.add(datagram.len());
         Some((datagram, read.source))
     }
 
-    fn read(&mut self, drops: &mut Drops) -> Option<Read> {
+    fn read(&mut self, drops: &mut Drops) {
         let mut failed = false;
-        while self.is_readable {
+        while self.is_readable && self.reads.is_empty() {
             match self.try_read() {
-                Ok(read) => return Some(read),
+                Ok(()) => {}
                 // The error belongs to an earlier datagram. Others may wait behind it.
                 Err(error) if is_usual(&error) && !failed => failed = true,
                 Err(error) => {
@@ -120,30 +128,35 @@ impl Socket {
                 }
             }
         }
-        None
     }
 
-    fn try_read(&mut self) -> io::Result<Read> {
+    fn try_read(&mut self) -> io::Result<()> {
         #[cfg(feature = "replication")]
         if let Some(joined) = &self.joined {
-            let mut about = [quinn_udp::RecvMeta::default()];
-            let mut buffers = [io::IoSliceMut::new(&mut self.buffer)];
-            joined.recv((&self.udp).into(), &mut buffers, &mut about)?;
-            let [about] = about;
-            return Ok(Read {
-                source: about.addr,
-                next: 0,
-                end: about.len,
-                length: about.stride,
-            });
+            let mut about = [quinn_udp::RecvMeta::default(); READS];
+            let mut parts = self.buffer.chunks_mut(BUFFER);
+            let mut buffers =
+                [(); READS].map(|()| io::IoSliceMut::new(parts.next().unwrap_or_default()));
+            let count = joined.recv((&self.udp).into(), &mut buffers, &mut about)?;
+            self.is_readable = count == READS;
+            for (about, next) in about.iter().take(count).zip((0..).step_by(BUFFER)) {
+                self.reads.push_back(Read {
+                    source: about.addr,
+                    next,
+                    end: next + about.len,
+                    length: about.stride,
+                });
+            }
+            return Ok(());
         }
         let (length, source) = self.udp.recv_from(&mut self.buffer)?;
-        Ok(Read {
+        self.reads.push_back(Read {
             source,
             next: 0,
             end: length,
             length,
-        })
+        });
+        Ok(())
     }
 
     /// Whether the network may split datagrams.
@@ -224,6 +237,7 @@ fn is_usual(error: &io::Error) -> bool {
             | ErrorKind::HostUnreachable
             | ErrorKind::NetworkUnreachable
             | ErrorKind::NetworkDown
+            | ErrorKind::AddrNotAvailable
             | ErrorKind::Interrupted
     )
 }

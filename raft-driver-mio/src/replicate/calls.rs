@@ -1,13 +1,16 @@
 //! The member's [`Caller`] under a lock, and the threads and tasks that wait for its answers.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasherDefault, Hasher};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
+use std::task::Waker;
 use std::time::{Duration, Instant};
 
 use raft_replica::{Caller, CommandError, Prepared, Refusal, StateMachine, Ticket};
 
 use super::promise::{Promise, Supplier, promise};
-use crate::command::{Command, Requests};
+use crate::command::{Requests, Turn};
 use raft_replica::member::Input;
 
 pub(super) type Answer<S> = Result<<S as StateMachine>::Answer, CommandError>;
@@ -20,11 +23,30 @@ pub(crate) struct Calls<S: StateMachine> {
     requests: Requests,
     /// The caller's time counts from here.
     began: Instant,
+    has_deadline: AtomicBool,
 }
 
 struct State<S: StateMachine> {
     caller: Caller<S>,
-    waiting: HashMap<Ticket, Supplier<Answer<S>>>,
+    waiting: HashMap<Ticket, Supplier<Answer<S>>, BuildHasherDefault<TicketHash>>,
+}
+
+/// Tickets are consecutive numbers of our own, so they need no keyed hash.
+#[derive(Default)]
+struct TicketHash(u64);
+
+impl Hasher for TicketHash {
+    fn write(&mut self, bytes: &[u8]) {
+        bytes.iter().for_each(|byte| self.write_u64((*byte).into()));
+    }
+
+    fn write_u64(&mut self, number: u64) {
+        self.0 = (self.0 ^ number).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
 }
 
 /// A command that the caller has taken.
@@ -37,24 +59,38 @@ pub(super) struct Call<S: StateMachine> {
 impl<S: StateMachine> Calls<S> {
     /// `caller` was made at time zero.
     pub(crate) fn new(caller: Caller<S>, requests: Requests) -> Self {
-        let waiting = HashMap::new();
+        let waiting = HashMap::default();
         Calls {
             state: Mutex::new(State { caller, waiting }),
             requests,
             began: Instant::now(),
+            has_deadline: true.into(),
         }
     }
 
-    /// Changes the state, and sends the requests that are then due. The lock keeps them in order.
+    /// Whether the caller needs the time to repeat a request.
+    pub(super) fn has_deadline(&self) -> bool {
+        self.has_deadline.load(Ordering::Relaxed)
+    }
+
     fn change<T>(&self, change: impl FnOnce(&mut State<S>, Duration) -> T) -> T {
+        self.change_with(Turn::There, change)
+    }
+
+    /// Changes the state, and sends the requests that are then due. The lock keeps them in order.
+    fn change_with<T>(&self, turn: Turn, change: impl FnOnce(&mut State<S>, Duration) -> T) -> T {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let now = self.began.elapsed();
+        let (now, mut has_sent) = (self.began.elapsed(), false);
         let result = change(&mut state, now);
         while let Some(request) = state.caller.request(now) {
-            // A node that has stopped ends all waiting.
-            let _ = self
-                .requests
-                .send(Command::Input(Input::Request(request.into())));
+            self.requests.leave(Input::Request(request.into()));
+            has_sent = true;
+        }
+        self.has_deadline
+            .store(state.caller.deadline().is_some(), Ordering::Relaxed);
+        drop(state);
+        if has_sent {
+            self.requests.cause(turn);
         }
         result
     }
@@ -65,8 +101,13 @@ impl<S: StateMachine> Calls<S> {
     }
 
     /// Without room, the command is [`Refusal::Busy`] unless its owner `waits`.
-    pub(super) fn submit(&self, command: Prepared<S>, waits: bool) -> Result<Call<S>, Refusal> {
-        self.change(|state, now| {
+    pub(super) fn submit(
+        &self,
+        command: Prepared<S>,
+        waits: bool,
+        turn: Turn,
+    ) -> Result<Call<S>, Refusal> {
+        self.change_with(turn, |state, now| {
             let had_room = state.caller.has_room();
             if !had_room && !waits {
                 return Err(Refusal::Busy);
@@ -104,15 +145,19 @@ impl<S: StateMachine> Calls<S> {
 
     /// Hands out the answers to the tickets that `tell` returns.
     pub(crate) fn answer(&self, tell: impl FnOnce(&mut Caller<S>) -> Vec<Ticket>) {
+        let mut wakers = Vec::new();
         self.change(|state, _| {
             for ticket in tell(&mut state.caller) {
-                if let Some(supplier) = state.waiting.remove(&ticket)
+                if let Some(mut supplier) = state.waiting.remove(&ticket)
                     && let Some(answer) = state.caller.answer(ticket)
                 {
-                    supplier.supply(answer);
+                    wakers.extend(supplier.close(Some(answer)));
                 }
             }
         });
+        // After the lock, which the woken threads need for their next commands.
+        wakers.dedup_by(|next, earlier| next.will_wake(earlier));
+        wakers.into_iter().for_each(Waker::wake);
     }
 
     /// Ends all waiting.

@@ -1,51 +1,74 @@
 //! The thread that applies committed entries. A slow state machine delays answers, but no heartbeat.
+//!
+//! The state is also loaded on this thread, because an allocator reuses freed memory only for the thread that took it.
 
 use std::io::Read;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
+use std::task::Waker;
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use getrandom::SysRng;
 use raft_core::Term;
 use raft_files::StateDir;
-use raft_replica::member::{self, Job, Machine, News, Notice, Parts, View};
+use raft_replica::member::{self, Job, Machine, News, Notice, View};
 use raft_replica::{Refusal, StateMachine, Storage};
 use rand_core::UnwrapErr;
 
 use super::calls::Calls;
 use super::readers::Readers;
-use crate::command::Requests;
+use crate::command::{Requests, Turn};
 use crate::error::StartError;
 use crate::node::StateThread;
 use crate::start::Opened;
-use crate::worker::Worker;
+use crate::worker::spawn;
+
+/// How many orders are obeyed before a tenant goes on with its own work.
+const MAX_PER_CALL: usize = 8;
+
+/// A loop that shares this thread, so that answers need not pass to another one. After each wake it calls its argument, which
+/// applies entries. It returns when that says false.
+pub(crate) type Tenant = Box<dyn FnOnce(&mut dyn FnMut() -> bool) + Send>;
 
 /// The parts that this thread shares with callers and readers.
 pub(super) struct SharedState<S: StateMachine> {
     machine: RwLock<Machine<S>>,
     pub(super) calls: Arc<Calls<S>>,
     pub(super) readers: Arc<Readers>,
+    orders: Sender<Order>,
+    tenant: Mutex<Option<Waker>>,
 }
 
 enum Order {
-    Run(Job),
+    Run(Vec<Job>),
     Tell(News),
+    Share(Tenant),
+    End,
 }
 
 /// The thread, as its node sees it.
-struct MachineThread {
-    worker: Worker<Order>,
-    readers: Arc<Readers>,
+struct MachineThread<S: StateMachine> {
+    thread: Option<JoinHandle<()>>,
+    shared: Arc<SharedState<S>>,
+    /// The jobs that wait for an urgent one.
+    jobs: Vec<Job>,
     led: Option<Term>,
 }
 
-/// Ends all waiting when the thread ends.
-struct Running<S: StateMachine>(Arc<SharedState<S>>, Requests);
+/// The thread itself. Its drop ends all waiting.
+struct Running<S: StateMachine> {
+    shared: Arc<SharedState<S>>,
+    node: Requests,
+    orders: Receiver<Order>,
+    goes_on: bool,
+}
 
 pub(super) fn open<S>(
     settings: member::Settings,
     dir: Arc<StateDir>,
     state: S,
-    backup: Option<&mut dyn Read>,
+    mut backup: Option<Box<dyn Read + Send>>,
     requests: &Requests,
 ) -> Result<(Opened, Arc<SharedState<S>>), StartError>
 where
@@ -53,47 +76,81 @@ where
     S::Command: Send,
     S::Answer: Send + Sync,
 {
-    let Parts {
-        member,
-        files,
-        machine,
-        caller,
-        ..
-    } = member::open_with_backup(
-        settings,
-        dir,
-        state,
-        backup.zip(Some(std::time::UNIX_EPOCH.elapsed().unwrap_or_default())),
-        Box::new(UnwrapErr(SysRng)),
-        Duration::ZERO,
-    )?;
-    let readers = Arc::new(Readers::default());
-    readers.set(machine.applied(), machine.replica().time());
-    let calls = Arc::new(Calls::new(caller, requests.clone()));
-    let shared = Arc::new(SharedState {
-        machine: RwLock::new(machine),
-        calls,
-        readers: Arc::clone(&readers),
-    });
-    let running = Running(Arc::clone(&shared), requests.clone());
-    let worker = Worker::start("raft-state", move |order| running.obey(order))?;
-    Ok((
-        (
-            member,
-            files,
-            Some(Box::new(MachineThread {
-                worker,
-                readers,
-                led: None,
-            })),
-        ),
-        shared,
-    ))
+    let (node, (reply, opened)) = (requests.clone(), channel());
+    let thread = spawn("raft-state", move || {
+        let unix = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let image = backup.as_mut().map(|it| (it as &mut dyn Read, unix));
+        let rng = Box::new(UnwrapErr(SysRng));
+        let parts = match member::open_with_backup(settings, dir, state, image, rng, Duration::ZERO)
+        {
+            Ok(parts) => parts,
+            Err(error) => return drop(reply.send(Err(error))),
+        };
+        drop(backup);
+        let (readers, (sender, orders)) = (Arc::new(Readers::default()), channel());
+        readers.set(parts.machine.applied(), parts.machine.replica().time());
+        let shared = Arc::new(SharedState {
+            machine: RwLock::new(parts.machine),
+            calls: Arc::new(Calls::new(parts.caller, node.clone())),
+            readers,
+            orders: sender,
+            tenant: Mutex::default(),
+        });
+        let _ = reply.send(Ok((parts.member, parts.files, Arc::clone(&shared))));
+        let mut running = Running {
+            shared,
+            node,
+            orders,
+            goes_on: true,
+        };
+        while running.goes_on
+            && let Ok(order) = running.orders.recv()
+        {
+            running.obey(order);
+        }
+    })
+    .map_err(|error| StartError::System("a thread", error))?;
+    let Ok(opened) = opened.recv() else {
+        std::panic::resume_unwind(thread.join().expect_err("only a panic sends no reply"))
+    };
+    let (member, files, shared) = opened?;
+    let thread = MachineThread {
+        thread: Some(thread),
+        shared: Arc::clone(&shared),
+        jobs: Vec::new(),
+        led: None,
+    };
+    Ok(((member, files, Some(Box::new(thread))), shared))
 }
 
 impl<S: StateMachine> SharedState<S> {
     pub(super) fn machine(&self) -> RwLockReadGuard<'_, Machine<S>> {
         self.machine.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn tenant(&self) -> MutexGuard<'_, Option<Waker>> {
+        self.tenant.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the tenant if the thread has another one.
+    pub(super) fn share_thread(&self, waker: Waker, tenant: Tenant) -> Option<Tenant> {
+        match &mut *self.tenant() {
+            Some(_) => return Some(tenant),
+            free => *free = Some(waker),
+        }
+        self.give(Order::Share(tenant));
+        None
+    }
+
+    /// False if the thread has ended.
+    fn give(&self, order: Order) -> bool {
+        let is_taken = self.orders.send(order).is_ok();
+        self.wake_tenant();
+        is_taken
+    }
+
+    fn wake_tenant(&self) {
+        self.tenant().iter().for_each(Waker::wake_by_ref);
     }
 
     fn stop(&self, reason: Refusal) {
@@ -103,46 +160,83 @@ impl<S: StateMachine> SharedState<S> {
 }
 
 impl<S: Storage> Running<S> {
-    fn obey(&self, order: Order) {
-        let Running(shared, node) = self;
+    fn obey(&mut self, order: Order) {
         match order {
-            Order::Run(job) => {
-                let (done, outcomes) = shared
-                    .machine
-                    .write()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .run(job);
-                node.done(done);
-                let machine = shared.machine();
-                // Before the answers: a caller that has one may read its own write.
-                shared
-                    .readers
-                    .set(machine.applied(), machine.replica().time());
-                shared
-                    .calls
-                    .answer(|caller| machine.tell(caller, &outcomes));
+            Order::Run(jobs) => jobs.into_iter().for_each(|job| self.run(job)),
+            Order::Tell(News::Removed) => self.shared.stop(Refusal::Removed),
+            Order::Tell(news) => self
+                .shared
+                .calls
+                .with(|caller, now| news.pass_to(caller, now)),
+            Order::Share(tenant) => {
+                tenant(&mut || self.obey_some());
+                *self.shared.tenant() = None;
             }
-            Order::Tell(News::Removed) => shared.stop(Refusal::Removed),
-            Order::Tell(news) => shared.calls.with(|caller, now| news.pass_to(caller, now)),
+            Order::End => {
+                self.goes_on = false;
+                self.shared.stop(Refusal::Stopped);
+            }
         }
+    }
+
+    fn obey_some(&mut self) -> bool {
+        for _ in 0..MAX_PER_CALL {
+            match self.orders.try_recv() {
+                Ok(order) => self.obey(order),
+                Err(_) => return self.goes_on,
+            }
+        }
+        self.shared.wake_tenant();
+        self.goes_on
+    }
+
+    fn run(&self, job: Job) {
+        let shared = &self.shared;
+        let (done, outcomes) = shared
+            .machine
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+            .run(job);
+        self.node.done(done, Turn::There);
+        let machine = shared.machine();
+        // Before the answers: a caller that has one may read its own write.
+        shared
+            .readers
+            .set(machine.applied(), machine.replica().time());
+        shared
+            .calls
+            .answer(|caller| machine.tell(caller, &outcomes));
     }
 }
 
 impl<S: StateMachine> Drop for Running<S> {
     fn drop(&mut self) {
-        self.0.stop(Refusal::Stopped);
+        self.shared.stop(Refusal::Stopped);
     }
 }
 
-impl StateThread for MachineThread {
-    fn run(&self, job: Job) -> bool {
-        self.worker.send(Order::Run(job))
+impl<S: StateMachine> Drop for MachineThread<S> {
+    fn drop(&mut self) {
+        self.shared.give(Order::End);
+        let _ = self.thread.take().map(JoinHandle::join);
+    }
+}
+
+impl<S: StateMachine> StateThread for MachineThread<S>
+where
+    SharedState<S>: Send + Sync,
+{
+    fn run(&mut self, job: Job) -> bool {
+        let is_urgent = job.is_urgent();
+        self.jobs.push(job);
+        !is_urgent || self.shared.give(Order::Run(std::mem::take(&mut self.jobs)))
     }
 
     fn notify(&self, notice: Notice) {
         match notice {
-            Notice::Read(token, index) => self.readers.release(token, index),
-            Notice::Caller(news) => _ = self.worker.send(Order::Tell(news)),
+            Notice::Read(token, index) => self.shared.readers.release(token, index),
+            Notice::Caller(News::Tick) if !self.shared.calls.has_deadline() => {}
+            Notice::Caller(news) => _ = self.shared.give(Order::Tell(news)),
             _ => {}
         }
     }
@@ -151,7 +245,7 @@ impl StateThread for MachineThread {
         if let Some(tenure) = view.tenure
             && self.led.replace(tenure.term) != Some(tenure.term)
         {
-            self.readers.begin_to_lead();
+            self.shared.readers.begin_to_lead();
         }
     }
 }

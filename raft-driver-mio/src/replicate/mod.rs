@@ -4,6 +4,7 @@
 mod backup;
 mod calls;
 mod machine;
+
 mod promise;
 mod proposal;
 mod readers;
@@ -20,7 +21,7 @@ use raft_core::LogIndex;
 use raft_replica::member::{Input, View};
 use raft_replica::{CommandError, Prepared, Refusal, Replica, StateMachine, Storage, Ticket};
 
-use crate::command::Command;
+use crate::command::Turn;
 use crate::error::StartError;
 use crate::handle::Handle;
 use crate::settings::Settings;
@@ -30,6 +31,7 @@ use machine::SharedState;
 use promise::wait;
 
 pub use backup::BackupError;
+pub(crate) use machine::Tenant;
 pub use proposal::Proposal;
 pub use recover::recover;
 
@@ -122,15 +124,15 @@ where
 {
     let path = backup.as_ref();
     let file = backup::open(path, |image| Replica::<S>::check_image(image));
-    let mut file = file.map_err(|error| StartError::Backup(path.to_owned(), error))?;
+    let file = file.map_err(|error| StartError::Backup(path.to_owned(), error))?;
     settings.first_start = !settings.join && !settings.auto;
-    start(settings, state, Some(&mut file))
+    start(settings, state, Some(Box::new(file)))
 }
 
 fn start<S>(
     mut settings: Settings,
     state: S,
-    backup: Option<&mut dyn Read>,
+    backup: Option<Box<dyn Read + Send>>,
 ) -> Result<Replicated<S>, StartError>
 where
     S: Storage + Send + Sync + 'static,
@@ -173,10 +175,25 @@ impl<S: Storage> Replicated<S> {
     /// The command, if 16 MiB of commands wait on this member.
     pub fn try_propose(&self, command: S::Command) -> Result<Proposal<S>, S::Command> {
         let calls = &self.shared.calls;
-        match Prepared::new(&command).and_then(|prepared| calls.submit(prepared, false)) {
+        match Prepared::new(&command)
+            .and_then(|prepared| calls.submit(prepared, false, Turn::There))
+        {
             Err(Refusal::Busy) => Err(command),
             call => Ok(Proposal::submitted(Arc::clone(calls), call)),
         }
+    }
+
+    /// Proposes a command in any order, and sends it from this thread.
+    pub(crate) fn propose_here(&self, command: &S::Command) -> Proposal<S> {
+        let calls = &self.shared.calls;
+        let call =
+            Prepared::new(command).and_then(|it| calls.submit(it.in_any_order(), true, Turn::Here));
+        Proposal::submitted(Arc::clone(calls), call)
+    }
+
+    /// Runs a loop on the thread of the state machine. Returns the loop if another one runs there.
+    pub(crate) fn share_thread(&self, waker: std::task::Waker, tenant: Tenant) -> Option<Tenant> {
+        self.shared.share_thread(waker, tenant)
     }
 
     /// The answer to a command that [may have run](CommandError::Unknown). It never runs again.
@@ -248,12 +265,16 @@ impl<S: Storage> Replicated<S> {
     ///
     /// [`Refusal::Stopped`], [`Refusal::Removed`].
     pub fn catch_up(&self) -> impl Future<Output = Result<LogIndex, Refusal>> + Send + use<S> {
+        self.catch_up_with(Turn::There)
+    }
+
+    pub(crate) fn catch_up_with(
+        &self,
+        turn: Turn,
+    ) -> impl Future<Output = Result<LogIndex, Refusal>> + Send + use<S> {
         let (token, applied) = self.shared.readers.begin_read();
-        // A node that has stopped ends all waiting.
-        let _ = self
-            .node
-            .requests()
-            .send(Command::Input(Input::Read(token)));
+        self.node.requests().leave(Input::Read(token));
+        self.node.requests().cause(turn);
         let readers = Arc::clone(&self.shared.readers);
         async move { applied.await.ok_or_else(|| readers.refusal()) }
     }

@@ -1,55 +1,89 @@
 //! A value that another thread will supply: a future, which can also be waited for without a runtime.
 
-use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll, Wake};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
 
-use futures_channel::oneshot;
-
 /// The receiving end.
 #[derive(Debug)]
-pub(crate) struct Promise<T>(oneshot::Receiver<T>);
+pub(crate) struct Promise<T>(Arc<Mutex<Slot<T>>>);
 
-/// The supplying end. If it is dropped, the promise yields `None`.
+/// The supplying end. If it is dropped, the promise yields `None`. Unlike a channel, it can supply under a lock and wake after it.
 #[derive(Debug)]
-pub(crate) struct Supplier<T>(oneshot::Sender<T>);
+pub(crate) struct Supplier<T>(Option<Arc<Mutex<Slot<T>>>>);
+
+#[derive(Debug)]
+enum Slot<T> {
+    Open(Option<Waker>),
+    Closed(Option<T>),
+}
+
+fn lock<T>(slot: &Mutex<T>) -> MutexGuard<'_, T> {
+    slot.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 pub(crate) fn promise<T>() -> (Supplier<T>, Promise<T>) {
-    let (sender, receiver) = oneshot::channel();
-    (Supplier(sender), Promise(receiver))
+    let slot = Arc::new(Mutex::new(Slot::Open(None)));
+    (Supplier(Some(Arc::clone(&slot))), Promise(slot))
 }
 
 impl<T> Supplier<T> {
-    pub(crate) fn supply(self, value: T) {
-        // The receiver may have left.
-        let _ = self.0.send(value);
+    pub(crate) fn supply(mut self, value: T) {
+        self.close(Some(value)).into_iter().for_each(Waker::wake);
+    }
+
+    #[must_use = "wake the receiver"]
+    pub(crate) fn close(&mut self, value: Option<T>) -> Option<Waker> {
+        match std::mem::replace(&mut *lock(&*self.0.take()?), Slot::Closed(value)) {
+            Slot::Open(waker) => waker,
+            Slot::Closed(_) => None,
+        }
     }
 
     /// Whether somebody still has the promise.
     pub(crate) fn is_awaited(&self) -> bool {
-        !self.0.is_canceled()
+        self.0
+            .as_ref()
+            .is_some_and(|slot| Arc::strong_count(slot) > 1)
+    }
+}
+
+impl<T> Drop for Supplier<T> {
+    fn drop(&mut self) {
+        self.close(None).into_iter().for_each(Waker::wake);
     }
 }
 
 impl<T> Promise<T> {
     /// The value, if it has arrived.
     pub(crate) fn take(&mut self) -> Option<T> {
-        self.0.try_recv().ok().flatten()
+        match &mut *lock(&self.0) {
+            Slot::Open(_) => None,
+            Slot::Closed(value) => value.take(),
+        }
     }
 }
 
-// Public types hold promises. The channel moves a value whole, so no panic leaves it half changed.
-impl<T> UnwindSafe for Promise<T> {}
-impl<T> RefUnwindSafe for Promise<T> {}
+impl<T> Drop for Promise<T> {
+    fn drop(&mut self) {
+        if Arc::strong_count(&self.0) > 1 {
+            // The waker would keep its task in memory.
+            let _waker = std::mem::replace(&mut *lock(&self.0), Slot::Closed(None));
+        }
+    }
+}
 
 impl<T> Future for Promise<T> {
     type Output = Option<T>;
 
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<T>> {
-        Pin::new(&mut self.0).poll(context).map(Result::ok)
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<T>> {
+        let _earlier = match &mut *lock(&self.0) {
+            Slot::Open(waker) => waker.replace(context.waker().clone()),
+            Slot::Closed(value) => return Poll::Ready(value.take()),
+        };
+        Poll::Pending
     }
 }
 

@@ -34,7 +34,8 @@ fn waited(process: Pid, thread: NixPid) -> bool {
         .split(' ')
         .next()
         .and_then(|number| number.parse().ok());
-    number.is_some_and(|number| WAITS.contains(&number))
+    // With FUTEX_WAKE_PRIVATE the thread wakes another one, perhaps in a turn of the node.
+    number.is_some_and(|number| WAITS.contains(&number)) && call.split(' ').nth(2) != Some("0x81")
 }
 
 /// A thread that stands still, `raft-node` or `raft-log`, until this is dropped. Only the thread that stopped it can do that.
@@ -210,7 +211,8 @@ fn the_log_is_synced_after_each_write() {
     while calls.is_empty() {
         calls.extend(
             disk.calls()
-                .filter(|(call, _)| [SYS_pwrite64, SYS_fdatasync].contains(call)),
+                .filter(|(call, _)| [SYS_pwrite64, SYS_fdatasync].contains(call))
+                .take(2),
         );
     }
     drop(disk);

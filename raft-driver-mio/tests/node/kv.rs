@@ -81,6 +81,27 @@ fn every_member_serves_the_same_store() {
     );
 }
 
+/// The first server shares the thread of the state machine.
+#[test]
+fn a_store_has_several_servers_and_outlives_each() {
+    let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
+    let store = replicate(cluster.members[0].settings(true), Store::default()).expect("a member");
+    let start = || {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        serve(listener, store.clone(), Settings::default()).expect("a server")
+    };
+    let (first, second) = (start(), start());
+    assert_eq!(Client::of(&first).ask("INCR a"), ":1");
+    assert_eq!(Client::of(&second).ask("INCR a"), ":2");
+    drop(first);
+    assert_eq!(Client::of(&second).ask("INCR a"), ":3");
+    let third = start();
+    assert_eq!(Client::of(&third).ask("INCR a"), ":4");
+    store.abort();
+    store.join().expect("no server holds it up");
+    drop(start());
+}
+
 #[test]
 fn clients_of_other_members_follow_changes() {
     let (_cluster, members) = three();

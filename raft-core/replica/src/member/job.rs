@@ -89,6 +89,7 @@ pub(super) enum ApplyTask {
 }
 
 /// Committed entries.
+#[derive(Default)]
 pub(super) struct Committed {
     /// Those with a request.
     pub(super) entries: Vec<(LogPosition, Bytes)>,
@@ -97,6 +98,8 @@ pub(super) struct Committed {
     pub(super) members: Option<Membership>,
     /// Whether so much waits for the state machine that the member may wait for it too.
     pub(super) is_awaited: bool,
+    /// See [`Job::is_urgent`].
+    pub(super) may_wait: bool,
 }
 
 pub(super) enum ImageTask {
@@ -127,6 +130,12 @@ pub(super) enum TransferTask {
 }
 
 impl Job {
+    /// Whether somebody may wait for this job. If not, a host need not wake the thread of its lane: an urgent job follows within
+    /// milliseconds.
+    pub fn is_urgent(&self) -> bool {
+        !matches!(&self.0, Task::Apply(ApplyTask::Entries(committed)) if committed.may_wait)
+    }
+
     /// The lane in which the job runs.
     pub fn lane(&self) -> Lane {
         match self.0 {

@@ -4,6 +4,7 @@
 //! written again. A name that is missing then was either ignored or renamed. It was ignored if another content changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind, Write};
 use std::ops::Range;
 
 use rmp::Marker;
@@ -12,7 +13,7 @@ use serde::de::DeserializeOwned;
 
 use super::walk::Field;
 use super::{Written, fingerprint_in};
-use crate::encoding::encode_to;
+use crate::encoding::{encode, encode_to};
 
 /// Contents that no command has, in the plain form.
 const ODD_NUMBER: &[u8] = b"\xcb\x41\x23\x45\x67\x89\xab\xcd\xef";
@@ -110,6 +111,25 @@ fn replaced(bytes: &[u8], place: Range<usize>, by: &[u8]) -> Vec<u8> {
     [&bytes[..place.start], by, &bytes[place.end..]].concat()
 }
 
+/// A writer that takes only these bytes, and so compares without a copy.
+struct Expected<'a>(&'a [u8]);
+
+impl Write for Expected<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_all(bytes).map(|()| bytes.len())
+    }
+
+    #[inline]
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.0 = self.0.strip_prefix(bytes).ok_or(ErrorKind::InvalidData)?;
+        Ok(())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 /// The name of a field or variant in `bytes` that `read` has lost, at `depth` or deeper. An empty field counts only if it is `meant`:
 /// otherwise it has its default, so the writer would read the same value without it.
 pub(crate) fn ignored_part<T: Serialize + DeserializeOwned>(
@@ -118,10 +138,11 @@ pub(crate) fn ignored_part<T: Serialize + DeserializeOwned>(
     depth: usize,
     meant: &[String],
 ) -> Option<String> {
-    let mut again = Vec::with_capacity(bytes.len());
-    if encode_to(&mut again, read).is_ok() && again == bytes {
+    let mut rest = Expected(bytes);
+    if encode_to(&mut rest, read).is_ok() && rest.0.is_empty() {
         return None;
     }
+    let again = encode(read);
     // For each text: how often it was read, and how often written again.
     let mut counts = BTreeMap::<_, [usize; 2]>::new();
     for (side, bytes) in [bytes, &again].into_iter().enumerate() {

@@ -140,6 +140,31 @@ fn a_full_disk_refuses_commands_for_a_second_or_until_the_leader_changes() {
 }
 
 #[test]
+fn a_full_disk_releases_the_answers_that_have_arrived() {
+    let mut member = opened();
+    let size = |member: &Member<Notes>| {
+        let mut image = Vec::new();
+        member.replica.image().unwrap()(&mut image).unwrap();
+        image.len()
+    };
+    for number in 0..100 {
+        member.caller.submit(note(number, 1), START).unwrap();
+    }
+    member.settle(START);
+    let before = size(&member);
+    member.caller.disk_is_full(START);
+    member.settle(START);
+    // Each answer took a byte for its number and a byte for its content.
+    assert!(size(&member) <= before - 200);
+    member.caller.disk_is_full(START);
+    assert_eq!(
+        member.caller.request(START),
+        None,
+        "it would fill the disk further"
+    );
+}
+
+#[test]
 fn commands_and_their_sum_have_limits() {
     let mut caller = opened().caller;
     let refused = caller.submit(note(0, MAX_COMMAND), START);

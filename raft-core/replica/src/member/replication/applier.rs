@@ -5,6 +5,7 @@ use std::time::Duration;
 use raft_core::{LogIndex, LogPosition, Membership};
 
 use super::log::Log;
+use super::pace::Pace;
 use super::record::is_addresses;
 use crate::files::snapshots::Snapshot;
 use crate::member::context::Context;
@@ -24,6 +25,9 @@ pub(super) struct Applier {
     /// The snapshots that it has yet to load.
     loading: Vec<LogPosition>,
     unsaved_since: Option<Duration>,
+    pace: Pace,
+    /// Whether the host may be keeping jobs until an urgent one follows.
+    owes_urgent_job: bool,
 }
 
 impl Applier {
@@ -35,6 +39,8 @@ impl Applier {
             told: None,
             loading: Vec::new(),
             unsaved_since: None,
+            pace: Pace::default(),
+            owes_urgent_job: false,
         }
     }
 
@@ -88,13 +94,35 @@ impl Applier {
         self.unsaved_since.get_or_insert(cx.now);
         let limits = cx.settings.limits;
         let is_awaited = self.backlog >= limits.backlog.min(limits.uncommitted) / 2;
-        cx.run(Task::Apply(ApplyTask::Entries(Committed {
-            entries,
-            through: through.index,
-            members,
-            is_awaited,
-        })));
+        let may_wait = !is_awaited && !cx.leads() && self.deadline(cx.now).is_some();
+        self.give(
+            cx,
+            Committed {
+                entries,
+                through: through.index,
+                members,
+                is_awaited,
+                may_wait,
+            },
+        );
         bytes
+    }
+
+    fn give(&mut self, cx: &mut Context, committed: Committed) {
+        self.owes_urgent_job = committed.may_wait;
+        if !committed.may_wait && !cx.leads() {
+            self.pace.pause(cx);
+        }
+        cx.run(Task::Apply(ApplyTask::Entries(committed)));
+    }
+
+    /// A caller or reader on this member has begun to wait.
+    pub(super) fn hurry(&mut self, cx: &Context) {
+        self.pace.hurry(cx);
+    }
+
+    pub(super) fn deadline(&self, now: Duration) -> Option<Duration> {
+        self.pace.waits_until(now)
     }
 
     pub(super) fn load(&mut self, cx: &mut Context, snapshot: &Snapshot) {
@@ -110,7 +138,10 @@ impl Applier {
         self.applied = applied;
     }
 
-    pub(super) fn save_if_due(&mut self, cx: &mut Context) {
+    pub(super) fn serve(&mut self, cx: &mut Context) {
+        if self.owes_urgent_job && self.deadline(cx.now).is_none() {
+            self.give(cx, Committed::default());
+        }
         if self
             .unsaved_since
             .take_if(|at| cx.since(*at) >= SAVE_INTERVAL)

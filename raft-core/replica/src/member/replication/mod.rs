@@ -8,11 +8,13 @@ mod directory;
 mod feeds;
 mod fetch;
 mod frames;
+mod gather;
 mod healer;
 mod health;
 mod lend;
 mod links;
 mod log;
+mod pace;
 mod reads;
 mod recent;
 mod record;
@@ -25,7 +27,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{
-    Action, AppendResult, Leadership, LogAction, LogIndex, LogPosition, Message, Next, NodeId, Term,
+    Action, AppendEntries, AppendResult, Leadership, LogAction, LogIndex, LogPosition, Message,
+    Next, NodeId, Term,
 };
 use tracing::info;
 
@@ -49,6 +52,7 @@ pub(super) use directory::Directory;
 use feeds::Feeds;
 use fetch::Fetch;
 use frames::{Frame, Note};
+use gather::Gather;
 use healer::Healer;
 pub(super) use healer::{Claim, Claims};
 use health::Health;
@@ -67,6 +71,7 @@ pub(super) struct Replication {
     log: Log,
     links: Links,
     feeds: Feeds,
+    gather: Gather,
     alarm: Alarm,
     applier: Applier,
     replay: Replay,
@@ -83,6 +88,8 @@ pub(super) struct Replication {
     fetch: Fetch,
     /// The leader that got the requests and questions that are on their way.
     leader: Option<(Term, NodeId)>,
+    /// The time of the latest [`serve`](Self::serve).
+    served: Duration,
 }
 
 impl Replication {
@@ -107,6 +114,7 @@ impl Replication {
             log: Log::new(found.entries.last(), found.free),
             links: Links::default(),
             feeds: Feeds::default(),
+            gather: Gather::default(),
             alarm: Alarm::default(),
             applier: Applier::new(given, found.applied),
             replay: Replay::default(),
@@ -122,6 +130,7 @@ impl Replication {
             loans: Loans::default(),
             fetch: Fetch::new(found.snapshot),
             leader: None,
+            served: Duration::ZERO,
         }
     }
 
@@ -141,10 +150,7 @@ impl Replication {
             Next::CarryOut(Action::Send {
                 to,
                 message: Message::AppendEntries(message),
-            }) => {
-                self.feeds
-                    .send(cx, &mut self.links, &mut self.log, to, message);
-            }
+            }) => self.feed(cx, to, message),
             Next::CarryOut(Action::Log(LogAction::Commit { through })) => {
                 self.replay.committed(through);
                 self.apply(cx);
@@ -170,12 +176,14 @@ impl Replication {
             }
             Next::CarryOut(Action::Leadership(Leadership::Gained { .. })) => {
                 self.healer.begin_to_lead(cx);
+                cx.node.tell_commits_on_request();
                 self.requests.begin_to_lead(cx, &self.applier)
             }
             Next::CarryOut(Action::Leadership(Leadership::Lost { .. })) => {
                 self.feeds.clear(cx, &mut self.links);
                 self.loans.clear();
                 self.directory.leadership_ended();
+                self.gather = Gather::default();
             }
             Next::CarryOut(_) | Next::Wait(_) => {}
         }
@@ -218,6 +226,13 @@ impl Replication {
         Ok(())
     }
 
+    fn feed(&mut self, cx: &mut Context, to: NodeId, message: AppendEntries) {
+        for message in self.gather.pass(cx, to, message).into_iter().flatten() {
+            self.feeds
+                .send(cx, &mut self.links, &mut self.log, to, message);
+        }
+    }
+
     pub(super) fn take(
         &mut self,
         cx: &mut Context,
@@ -226,6 +241,9 @@ impl Replication {
         handover: &mut Handover,
     ) -> Result<(), Failure> {
         self.health.observe(cx, &input);
+        if matches!(input, Input::Request(_) | Input::Read(_)) {
+            self.applier.hurry(cx);
+        }
         match input {
             Input::Packet {
                 from,
@@ -254,6 +272,12 @@ impl Replication {
             [whole] => Frame::decode(whole),
             parts => Frame::decode(&parts.concat().into()),
         };
+        if matches!(
+            frame,
+            Some(Frame::Request(_) | Frame::Note(Note::ReadIndex { .. }))
+        ) {
+            self.gather.hurry(cx, from);
+        }
         match frame {
             // The frames after it are still in order, and Raft repairs a loss.
             None => cx.warn_of_drop("stream_malformed", Some(from)),
@@ -316,6 +340,7 @@ impl Replication {
             _ => return,
         };
         self.loans.answered(cx, from, result);
+        self.gather.answered(cx, from);
         // The core offers no snapshot to a voter that has lost its disk. This one makes it stop, and name the remedy.
         if result == AppendResult::NoBase
             && cx.state().membership().voters().any(|voter| voter == from)
@@ -404,7 +429,15 @@ impl Replication {
 
     /// When [`serve`](Self::serve) is due without any input.
     pub(super) fn deadline(&self) -> Option<Duration> {
-        self.alarm.deadline()
+        let pauses = [
+            self.gather.deadline(self.served),
+            self.applier.deadline(self.served),
+        ];
+        pauses
+            .into_iter()
+            .flatten()
+            .chain(self.alarm.deadline())
+            .min()
     }
 
     /// Continues everything that waits, after all inputs were taken. So the requests of a turn share a proposal.
@@ -414,10 +447,14 @@ impl Replication {
         self.apply(cx);
         let time = self.requests.follow_time(cx, &self.applier);
         self.alarm.serve(cx, self.applier.applied().alarm, time);
+        self.served = cx.now;
+        for (to, message) in self.gather.serve(cx) {
+            self.feed(cx, to, message);
+        }
         self.reads.serve(cx, &mut self.links);
         self.feeds.serve(cx, &mut self.links, &mut self.log);
         self.loans.serve(cx, &mut self.links);
-        self.applier.save_if_due(cx);
+        self.applier.serve(cx);
         self.make_room(cx);
         match cx.leads() {
             true => self.requests.propose(

@@ -4,6 +4,7 @@ mod health;
 mod log;
 mod opening;
 mod order;
+mod pace;
 mod progress;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,0 +1,95 @@
+//! In a busy cluster, work that no client waits for gathers, but only for a pause.
+
+use super::*;
+
+const PAUSE: Duration = Duration::from_millis(5);
+
+/// Serves all hosts while no time passes.
+fn settle(hosts: &mut Hosts) {
+    [1, 2, 3]
+        .repeat(4)
+        .into_iter()
+        .for_each(|id| hosts.serve(id));
+}
+
+fn is_written_at_once(hosts: &mut Hosts, id: u64) -> bool {
+    hosts.propose(id, "x");
+    settle(hosts);
+    hosts.host(id).member.next_answer().is_some()
+}
+
+/// Lets a host sleep as long as it asks for.
+fn pause(hosts: &mut Hosts, id: u64) {
+    let now = hosts.now;
+    assert!(matches!(
+        hosts.host(id).member.next(|| now),
+        Output::Wait(PAUSE)
+    ));
+    hosts.now += PAUSE;
+    settle(hosts);
+}
+
+fn busy() -> Hosts {
+    let mut hosts = Hosts::found(&[1, 2, 3]);
+    settle(&mut hosts);
+    assert!(is_written_at_once(&mut hosts, 1));
+    // After a quiet time nothing waits.
+    assert_eq!([hosts.text(2), hosts.text(3)], ["firstx"; 2]);
+    hosts.host(1).outputs.clear();
+    (0..4).for_each(|_| assert!(is_written_at_once(&mut hosts, 1)));
+    hosts
+}
+
+#[test]
+fn a_write_takes_one_frame_and_all_followers_have_it_after_two_pauses() {
+    let mut hosts = busy();
+    let frames = |hosts: &Hosts| hosts.sent(1, |it| matches!(it, Packet::Frame(_)));
+    assert_eq!(frames(&hosts), 4);
+    pause(&mut hosts, 1);
+    assert_eq!(frames(&hosts), 6);
+    assert_eq!(hosts.log(3).last, hosts.log(1).last);
+    pause(&mut hosts, 1);
+    assert_eq!([hosts.text(2), hosts.text(3)], [hosts.text(1); 2]);
+}
+
+#[test]
+fn the_loss_of_the_quick_follower_costs_one_pause() {
+    let mut hosts = busy();
+    hosts.cut.insert(2);
+    assert!(!is_written_at_once(&mut hosts, 1));
+    pause(&mut hosts, 1);
+    assert!(hosts.host(1).member.next_answer().is_some());
+    assert!(is_written_at_once(&mut hosts, 1));
+}
+
+#[test]
+fn writes_and_reads_on_a_follower_wait_for_no_pause() {
+    for id in [2, 3] {
+        assert!(is_written_at_once(&mut busy(), id));
+        let mut hosts = busy();
+        let now = hosts.now;
+        let read = hosts.host(id).member.begin_read(now);
+        settle(&mut hosts);
+        assert_eq!(
+            hosts.host(id).member.read(read).unwrap().unwrap().0,
+            "firstxxxxx"
+        );
+    }
+}
+
+#[test]
+fn an_urgent_job_follows_after_a_pause_or_for_a_reader() {
+    for reads in [false, true] {
+        let mut hosts = busy();
+        hosts.host(2).held = Some(Lane::Apply);
+        assert!(is_written_at_once(&mut hosts, 1));
+        assert!(matches!(&*hosts.host(2).jobs, [job] if !job.is_urgent()));
+        hosts.cut.insert(2);
+        match reads {
+            true => hosts.host(2).member.handle(Input::Read(Token(1))),
+            false => pause(&mut hosts, 2),
+        }
+        hosts.serve(2);
+        assert!(hosts.host(2).jobs[1].is_urgent());
+    }
+}

@@ -1,0 +1,162 @@
+//! A map for the numbers of commands, which mostly come and go in ascending order. Then each step takes constant time.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use serde::ser::SerializeMap;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// Room for more slots than this is given back when the map is empty.
+const KEPT_ROOM: usize = 8192;
+
+/// Serde sees it as a `BTreeMap<u64, T>`.
+#[derive(Clone, Debug)]
+pub(crate) struct Numbered<T> {
+    /// In ascending order. A removal leaves a gap, but never in the first slot.
+    slots: VecDeque<(u64, Option<T>)>,
+    len: usize,
+}
+
+impl<T> Numbered<T> {
+    pub(crate) fn new() -> Self {
+        Numbered {
+            slots: VecDeque::new(),
+            len: 0,
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    pub(crate) fn first(&self) -> Option<u64> {
+        Some(self.slots.front()?.0)
+    }
+
+    /// The slot of a number, or the place for it.
+    #[inline]
+    fn find(&self, number: u64) -> Result<usize, usize> {
+        let guess = self
+            .first()
+            .and_then(|first| number.checked_sub(first))
+            .ok_or(0_usize)? as usize;
+        match (self.slots.get(guess), self.slots.back()) {
+            (Some(slot), _) if slot.0 == number => Ok(guess),
+            (_, Some(last)) if last.0 < number => Err(self.slots.len()),
+            _ => self.slots.binary_search_by_key(&number, |slot| slot.0),
+        }
+    }
+
+    pub(crate) fn get(&self, number: u64) -> Option<&T> {
+        self.slots[self.find(number).ok()?].1.as_ref()
+    }
+
+    pub(crate) fn get_mut(&mut self, number: u64) -> Option<&mut T> {
+        let place = self.find(number).ok()?;
+        self.slots[place].1.as_mut()
+    }
+
+    pub(crate) fn insert(&mut self, number: u64, value: T) {
+        match self.find(number) {
+            Ok(place) => self.len -= usize::from(self.slots[place].1.replace(value).is_some()),
+            Err(place) if place == self.slots.len() => self.slots.push_back((number, Some(value))),
+            Err(place) => self.slots.insert(place, (number, Some(value))),
+        }
+        self.len += 1;
+    }
+
+    pub(crate) fn remove(&mut self, number: u64) -> Option<T> {
+        let place = self.find(number).ok()?;
+        let value = self.slots[place].1.take()?;
+        self.len -= 1;
+        self.tidy();
+        Some(value)
+    }
+
+    pub(crate) fn remove_below(&mut self, number: u64) {
+        let (Ok(end) | Err(end)) = self.find(number);
+        self.len -= self
+            .slots
+            .drain(..end)
+            .filter(|slot| slot.1.is_some())
+            .count();
+        self.tidy();
+    }
+
+    fn tidy(&mut self) {
+        while self.slots.front().is_some_and(|slot| slot.1.is_none()) {
+            self.slots.pop_front();
+        }
+        if self.slots.is_empty() {
+            self.slots.shrink_to(KEPT_ROOM);
+        } else if self.slots.len() > 2 * self.len {
+            self.slots.retain(|slot| slot.1.is_some());
+        }
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, &T)> {
+        self.slots
+            .iter()
+            .filter_map(|(number, value)| Some((*number, value.as_ref()?)))
+    }
+}
+
+impl<T> FromIterator<(u64, T)> for Numbered<T> {
+    fn from_iter<I: IntoIterator<Item = (u64, T)>>(items: I) -> Self {
+        let mut map = Numbered::new();
+        items
+            .into_iter()
+            .for_each(|(number, value)| map.insert(number, value));
+        map
+    }
+}
+
+impl<T: Serialize> Serialize for Numbered<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(Some(self.len))?;
+        self.iter()
+            .try_for_each(|(number, value)| map.serialize_entry(&number, value))?;
+        map.end()
+    }
+}
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for Numbered<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        BTreeMap::<u64, T>::deserialize(deserializer).map(Numbered::from_iter)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::encoding::encode;
+
+    #[test]
+    fn it_equals_a_btree_map_and_its_gaps_are_bounded() {
+        fn holds(steps: Vec<(u8, u8)>) {
+            let (mut ours, mut model) = (Numbered::new(), BTreeMap::new());
+            for (step, number) in steps {
+                let number = u64::from(number % 16);
+                match step % 16 {
+                    0..8 => {
+                        ours.insert(number, step);
+                        model.insert(number, step);
+                    }
+                    8 => {
+                        ours.remove_below(number);
+                        model = model.split_off(&number);
+                    }
+                    _ => assert_eq!(ours.remove(number), model.remove(&number)),
+                }
+                assert_eq!(ours.get(number ^ 1), model.get(&(number ^ 1)));
+                assert_eq!(ours.first(), model.keys().next().copied());
+                assert_eq!(encode(&ours), encode(&model));
+                assert!(ours.slots.len() <= 2 * model.len());
+            }
+        }
+        quickcheck::quickcheck(holds as fn(_));
+    }
+}

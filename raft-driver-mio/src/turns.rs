@@ -1,0 +1,87 @@
+//! The node's thread waits for the sockets and the timers. While it waits, other threads may take turns.
+
+use std::io::ErrorKind;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use mio::{Events, Poll};
+use tracing::info;
+
+use crate::clock::now;
+use crate::command::{Bell, Turns};
+use crate::error::NodeError;
+use crate::node::Driver;
+
+struct Slot {
+    /// `None` after the end.
+    driver: Option<Driver>,
+    /// When the node's thread takes its next turn at the latest.
+    wakes: Duration,
+}
+
+/// The system rounds a wait up to this, so a deadline that is earlier by less is no reason to wake the thread.
+const PRECISION: Duration = Duration::from_millis(1);
+
+impl Turns for Mutex<Slot> {
+    fn try_turn(&self) -> bool {
+        let Ok(mut slot) = self.try_lock() else {
+            return false;
+        };
+        let wakes = slot.wakes;
+        let due = slot.driver.as_mut().and_then(Driver::take_guest_turn);
+        due.is_some_and(|due| wakes <= due + PRECISION)
+    }
+}
+
+/// Drops the driver on the node's thread, also after a panic: the drop waits for the other threads.
+struct Owner(Arc<Mutex<Slot>>);
+
+impl Owner {
+    fn lock(&self) -> Result<MutexGuard<'_, Slot>, NodeError> {
+        self.0.lock().map_err(|_| NodeError::Panicked)
+    }
+}
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        let _driver = self
+            .0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .driver
+            .take();
+    }
+}
+
+pub(crate) fn run(mut driver: Driver, mut poll: Poll, bell: &Bell) -> Result<(), NodeError> {
+    let node = driver.member.settings().config.id().0;
+    let term = driver.member.state().current_term().0;
+    info!(event = "ready", node, term, listen = %driver.network.listen);
+    driver.carry_out();
+    let owner = Owner(Arc::new(Mutex::new(Slot {
+        driver: Some(driver),
+        wakes: Duration::ZERO,
+    })));
+    bell.node
+        .get_or_init(|| Arc::downgrade(&owner.0) as Weak<dyn Turns>);
+    let mut events = Events::with_capacity(64);
+    loop {
+        bell.reset();
+        let mut slot = owner.lock()?;
+        let driver = slot.driver.as_mut().ok_or(NodeError::Panicked)?;
+        let due = driver.take_own_turn(&events).unwrap_or_default();
+        if let Some(result) = driver.take_end() {
+            return result.inspect(|()| info!(event = "stopped", node));
+        }
+        slot.wakes = due;
+        drop(slot);
+        let wait =
+            Some(due.saturating_sub(now())).filter(|wait| !wait.is_zero() && bell.may_sleep());
+        match poll.poll(&mut events, Some(wait.unwrap_or_default())) {
+            Err(error) if error.kind() != ErrorKind::Interrupted => {
+                return Err(NodeError::Poll(error));
+            }
+            Ok(()) | Err(_) => {}
+        }
+    }
+}
