@@ -233,11 +233,7 @@ impl Channels {
             };
             let is_heard = peer.is_heard_within(quiet, now);
             if is_heard {
-                let probes = watch.round(&round);
-                if round.is_wanted && watch.doubts_address() {
-                    peer.follow_source();
-                }
-                for is_long in probes {
+                for is_long in watch.round(&round) {
                     datagrams.send_probe(id, *is_long, false);
                 }
             } else {

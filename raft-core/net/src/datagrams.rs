@@ -101,6 +101,9 @@ impl Datagrams {
                 _ = self.transport.seal_datagram(to, bytes)
             }
             Packet::Hello(hello) if hello.len() <= Packet::MAX_HELLO => {
+                if let (quiet, Some(peer)) = (self.quiet(), self.peers.get_mut(to)) {
+                    peer.follow_earlier_release(quiet, now);
+                }
                 return Piece::split(&hello).for_each(|piece| {
                     _ = self.transport.seal_hello(to, piece);
                     self.send_sealed(to);
@@ -181,8 +184,8 @@ impl Datagrams {
             Opened::Message { from, message } => (from, Some(Packet::Message(message))),
             Opened::Datagram { from, bytes } => (from, Some(Packet::Datagram(bytes))),
             Opened::Hello { from, piece } => {
-                let hello = self.peers.get_mut(from)?.hello.add(piece);
-                (from, hello.map(Packet::Hello))
+                let pieces = self.peers.get_mut(from)?.hello.get_or_insert_default();
+                (from, pieces.add(piece).map(Packet::Hello))
             }
             Opened::Empty { from } => {
                 // The first frame of a contact answers ours, and was sent before the peer knew our challenge. A second one

@@ -45,7 +45,8 @@ pub struct Peer {
     source: Option<SocketAddr>,
     /// Its latest report, and when it came.
     pub report: Option<(Duration, PeerReport)>,
-    pub(crate) hello: Pieces,
+    /// `None` until it sends a hello.
+    pub(crate) hello: Option<Pieces>,
     answers: RateLimit,
     reports: RateLimit,
     search: Search,
@@ -74,7 +75,7 @@ impl Peer {
             added: now,
             source: None,
             report: None,
-            hello: Pieces::default(),
+            hello: None,
             answers: RateLimit::default(),
             reports: RateLimit::default(),
             search: Search::default(),
@@ -178,14 +179,13 @@ impl Peer {
         None
     }
 
-    /// Sends to the source of its datagrams from now on, if the name has that address. Release c35adea takes streams only
-    /// from the address to which it sends.
-    #[cfg(feature = "quic")]
-    pub(crate) fn follow_source(&mut self) {
-        self.address = self
-            .source
-            .and_then(|it| self.search.find(it))
-            .or(self.address);
+    /// A peer that sends no hellos may run release c35adea, which takes streams only from the address to which it sends. So this
+    /// node sends to the source of its datagrams, if the name has that address.
+    pub(crate) fn follow_earlier_release(&mut self, quiet: Duration, now: Duration) {
+        if self.hello.is_none() && self.is_heard_within(quiet, now) {
+            let source = self.source.and_then(|it| self.search.find(it));
+            self.address = source.or(self.address);
+        }
     }
 
     /// Gives up the present address if it has had its `time`, and the name has others.

@@ -65,11 +65,6 @@ impl Watch {
         }
     }
 
-    /// Whether the time has come to try another address. Once only, so that two peers do not chase each other.
-    pub(crate) fn doubts_address(&self) -> bool {
-        self.silent == IDLE + 2
-    }
-
     pub(crate) fn cause(&self) -> Option<Cause> {
         if self.narrow >= PATIENCE {
             Some(Cause::SmallMtu)

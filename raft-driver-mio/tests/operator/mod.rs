@@ -5,6 +5,7 @@ mod config;
 mod container;
 mod control;
 mod fence;
+mod health;
 mod http;
 mod input;
 mod interface;

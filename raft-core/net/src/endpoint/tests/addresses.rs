@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use raft_core::NodeId;
-use raft_replica::member::{Channel, LinkEvent, LinkOrder};
+use raft_replica::member::{Channel, LinkEvent, LinkOrder, Packet};
 
 use super::pair::{A, B, Node, Pair, T, address, is_quic, settings};
 use crate::Settings;
@@ -117,7 +117,7 @@ fn a_release_that_takes_streams_from_one_address_gets_them_from_there() {
     pair.is_cut = false;
     pair.send(super::HEARTBEAT);
     assert_eq!(pair.room(Channel::Ordered), 0);
-    pair.pass(SECOND);
+    pair.send(Packet::Hello("hello".into()));
     pair.assert_carries(b"followed");
 }
 

@@ -1,0 +1,64 @@
+//! Members behind published ports, on a network whose MTU is too small at first.
+
+use std::net::UdpSocket;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use super::http::{ask, place};
+use crate::common::hosts::{Hosts, Node, raft};
+use crate::common::{Done, wait_until};
+
+fn published(hosts: &Hosts, id: u64) -> String {
+    hosts.address(id).replace(":7400", ":7402")
+}
+
+/// Passes datagrams on to a node, which sees its own published port as their source.
+fn forward(socket: &UdpSocket, to: &str, longest: &AtomicUsize, done: &AtomicBool) {
+    let (mut buffer, timeout) = ([0; 2000], Some(Duration::from_millis(50)));
+    socket.set_read_timeout(timeout).expect("a timeout");
+    while !done.load(Relaxed) {
+        if let Ok(length) = socket.recv(&mut buffer)
+            && length <= longest.load(Relaxed)
+        {
+            // The node may not run yet.
+            let _ = socket.send_to(&buffer[..length], to);
+        }
+    }
+}
+
+fn start(hosts: &Hosts, id: u64) -> Node {
+    let mut options = hosts.options(id);
+    options.retain(|option| !option.starts_with("--peer"));
+    options.push(format!("--peer={}={}", 3 - id, published(hosts, 3 - id)));
+    options.extend([format!("--http={}", place(hosts, id)), "--init".to_owned()]);
+    Node::spawn(raft(options), id, hosts.state_dir(id))
+}
+
+#[test]
+fn a_small_mtu_shows_in_log_status_and_readiness_until_it_is_raised() {
+    let hosts = Hosts::new(2);
+    let (longest, done) = (&AtomicUsize::new(1199), &AtomicBool::new(false));
+    std::thread::scope(|scope| {
+        let _done = Done(done);
+        let nodes = [1, 2].map(|id| {
+            let socket = UdpSocket::bind(published(&hosts, id)).expect("a free port");
+            let to = hosts.address(id);
+            scope.spawn(move || forward(&socket, &to, longest, done));
+            start(&hosts, id)
+        });
+        let ready = |node: &Node| ask(&place(&hosts, node.id), "GET", "/readyz").0;
+        for node in &nodes {
+            node.line(&["event=cannot_commit", "raise the MTU"]);
+            wait_until("the status names the cause", || {
+                let (code, text, _) = hosts.ask(node.id, &["status"]);
+                code == Some(1) && text.contains("cannot commit: the MTU")
+            });
+            assert_eq!(ready(node), 503);
+        }
+        longest.store(1200, Relaxed);
+        for node in &nodes {
+            node.line(&["event=can_commit"]);
+            wait_until("it is ready", || ready(node) == 200);
+        }
+    });
+}
