@@ -33,7 +33,7 @@ pub(crate) struct WatchArgs {
     json: bool,
 }
 
-/// Wait until a node leads, or knows a leader
+/// Wait until a node leads, knows a leader, or is ready
 #[derive(Debug, clap::Args)]
 #[command(
     group = clap::ArgGroup::new("condition").required(true),
@@ -57,6 +57,9 @@ pub(crate) struct WaitArgs {
     /// Wait until this node knows any leader
     #[arg(long, group = "condition")]
     any: bool,
+    /// Wait until this node votes and keeps up with a cluster that commits, as /readyz tells
+    #[arg(long, group = "condition")]
+    ready: bool,
     /// Wait no longer than this [default: without limit]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     timeout: Option<Duration>,
@@ -93,7 +96,10 @@ fn wait_for(args: &WaitArgs) -> Result<u8, Failure> {
     let deadline = args
         .timeout
         .and_then(|timeout| Instant::now().checked_add(timeout));
-    let holds = |change: &Status| change.active || (args.any && change.leader.is_some());
+    let holds = |change: &Status| match args.ready {
+        true => change.is_ready(),
+        false => change.active || (args.any && change.leader.is_some()),
+    };
     let left = || {
         deadline.map_or(Duration::MAX, |at| {
             at.saturating_duration_since(Instant::now())
@@ -106,7 +112,13 @@ fn wait_for(args: &WaitArgs) -> Result<u8, Failure> {
         loop {
             match states.as_mut().map(|states| states.next(deadline)) {
                 Ok(Ok(Some(change))) if holds(&change) => return Ok(0),
-                Ok(Ok(Some(change))) => latest = describe(&change),
+                Ok(Ok(Some(change))) => {
+                    latest = describe(&change);
+                    // A watch does not report the progress of the log.
+                    if args.ready {
+                        break;
+                    }
+                }
                 Ok(Ok(None)) => break,
                 Ok(Err(error)) => {
                     latest = error.to_string();

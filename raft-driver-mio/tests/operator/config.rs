@@ -377,7 +377,7 @@ fn the_documented_configuration_is_valid() {
     let (code, text, words) = said(&mut raft(["check-config", "--config", &file]));
     assert_eq!(code, Some(0), "{words}");
     assert!(text.contains("billing, 3 voters"), "{text}");
-    let unit = block(include_str!("../../docs/operations.md"), "ini");
+    let unit = include_str!("../../deploy/raft.service");
     for part in [
         "Type=notify",
         "DynamicUser=yes",
@@ -389,15 +389,16 @@ fn the_documented_configuration_is_valid() {
 }
 
 #[test]
-fn the_documented_first_start_creates_the_state_and_succeeds() {
+fn the_packaged_file_is_valid() {
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/cluster.toml");
+    let (code, _, words) = said(&mut raft(["check-config", "--config", file]));
+    assert_eq!(code, Some(0), "{words}");
+}
+
+#[test]
+fn a_first_start_with_exit_creates_the_state_and_succeeds() {
     let hosts = Hosts::steady(3);
-    let file = for_all(&hosts);
-    let page = include_str!("../../docs/operations.md");
-    let commands = page.lines().map(str::trim);
-    let mut command = commands.filter_map(|line| line.strip_prefix("/usr/local/bin/raft "));
-    let command = command.next().expect("the first start");
-    let arguments = command.replace("/etc/raft/cluster.toml", &file);
-    let mut first_start = raft(arguments.split(' '));
+    let mut first_start = raft(["node", "--config", &for_all(&hosts), "--init", "--exit"]);
     first_start.args(["--id=1", "--state-dir", &hosts.path(1)]);
     let (code, _, log) = said(&mut first_start);
     assert_eq!(code, Some(0), "{log}");

@@ -130,3 +130,14 @@ fn mounted_secrets_are_read_at_the_start_and_at_a_reload() {
     node.line(&["event=reloaded"]);
     assert!(opens("second") && !opens("first"));
 }
+
+#[test]
+fn the_health_check_waits_for_a_cluster_that_commits() {
+    let hosts = Hosts::new(2);
+    let wait = |id, timeout| hosts.ask(id, &["wait", "--ready", "--timeout", timeout]).0;
+    let first = hosts.start(1, &[]);
+    first.line(&["event=ready"]);
+    assert_eq!(wait(1, "100ms"), Some(124));
+    let _second = hosts.start(2, &[]);
+    assert_eq!([1, 2].map(|id| wait(id, "2m")), [Some(0); 2]);
+}
