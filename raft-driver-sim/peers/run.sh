@@ -29,7 +29,7 @@ ratio() { # OURS THEIRS
 
 echo "| instructions | raft-core | raft | times fewer |"
 echo "|---|--:|--:|--:|"
-for unit in input heartbeat round3 round5 build3 build5 build7 replicate1 replicate64; do
+for unit in input heartbeat round3 round5 build3 build5 build7 replicate1 replicate64 propose64; do
     ours=$(per_unit ours $unit) theirs=$(per_unit theirs $unit)
     echo "| $unit | $ours | $theirs | $(ratio "$ours" "$theirs") |"
 done
@@ -43,6 +43,6 @@ echo "| bytes of a node, allocations of a unit | raft-core | raft |"
 echo "|---|--:|--:|"
 target/release/memory | awk '{ printf "| %s %s | %s | %s |\n", $1, $2, $3, $4 }'
 echo
-echo "| nanoseconds (median of 15, rough) | raft-core | raft |"
-echo "|---|--:|--:|"
-target/release/cost | awk '{ printf "| %s | %s | %s |\n", $1, $2, $3 }'
+echo "| nanoseconds (median of 15) | raft-core | raft | times faster |"
+echo "|---|--:|--:|--:|"
+target/release/cost | awk '{ printf "| %s | %s | %s | %.1f |\n", $1, $2, $3, $3 / $2 }'

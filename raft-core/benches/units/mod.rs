@@ -20,7 +20,7 @@ pub(crate) use replicate::{Applied, COMPACT_AFTER, KEEP, payload};
 pub(crate) use split_mix::SplitMix64;
 
 /// The units and their descriptions. A number at the end is the number of nodes, or of entries.
-pub(crate) const UNITS: [(&str, &str); 17] = [
+pub(crate) const UNITS: [(&str, &str); 19] = [
     ("input", "build a heartbeat"),
     ("heartbeat", "input, and step it into a follower of 3"),
     ("parts", "heartbeat, with the driver's timers and lease"),
@@ -38,6 +38,8 @@ pub(crate) const UNITS: [(&str, &str); 17] = [
     ("election7", "the same, 7 nodes"),
     ("replicate1", "commit an entry of 16 bytes on 3 nodes"),
     ("replicate64", "the same, 64 entries in one proposal"),
+    ("propose64", "the same, 64 proposals in a row"),
+    ("payload64", "only make, share and free 64 such entries"),
 ];
 
 /// Does a unit of work `count` times. Returns false if the unit does not exist.
@@ -74,7 +76,9 @@ pub(crate) fn run(unit: &str, count: u64) -> bool {
         "restore" => repeat(Group::restored),
         "build" => repeat(Group::leaderless),
         "election" => repeat(Group::led),
-        "replicate" => replicate::replicate(nodes, count),
+        "replicate" => replicate::replicate(1, nodes, count),
+        "propose" => replicate::replicate(nodes, 1, count),
+        "payload" => replicate::only_payload(nodes * count),
         _ => return false,
     }
     true

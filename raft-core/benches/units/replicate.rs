@@ -1,4 +1,4 @@
-//! Replication among three nodes through `raft_core::Node`. Logs are in memory.
+//! Replication among three nodes through `Node` and `MemoryLog`.
 //!
 //! Each entry is a shared buffer of its own, and each message a new list of them, as in crate `raft`. A cheaper payload
 //! would make the comparison measure the payload.
@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{
-    Action, Append, Config, Event, HardState, LogAction, LogIndex, Membership, Message, Next, Node,
-    NodeId, Options, Payload, StoredLog, Timer,
+    Action, Config, Event, HardState, LogAction, LogIndex, Membership, MemoryLog, Message, Next,
+    Node, NodeId, Options, StoredLog, Timer,
 };
 
 use super::SplitMix64;
@@ -27,57 +27,19 @@ pub(crate) fn payload(number: u64) -> Bytes {
     vec![number as u8; ENTRY].into()
 }
 
-/// The entries of a proposal or of a message.
-struct Entries(Vec<Bytes>);
-
-impl Payload for Entries {
-    fn blank() -> Self {
-        Entries(vec![Bytes::new()])
-    }
-
-    fn len(&self) -> u32 {
-        self.0.len() as u32
-    }
-
-    fn skip(&mut self, count: u32) {
-        self.0.drain(..count as usize);
-    }
-}
-
-/// The log of a driver, after a compacted entry.
-#[derive(Default)]
-struct Log {
-    base: u64,
-    entries: Vec<Bytes>,
-}
-
-impl Log {
-    fn place(&self, index: u64) -> usize {
-        (index - self.base) as usize
-    }
-
-    fn append(&mut self, append: &Append, new: Entries) {
-        self.entries.truncate(self.place(append.after.0));
-        self.entries.extend(new.0);
-    }
-
-    /// The entries that travel beside a message.
-    fn entries_of(&self, message: &Message) -> Entries {
-        match message {
-            Message::AppendEntries(request) if request.entries.count > 0 => {
-                let first = self.place(request.prev_log.index.0);
-                let count = request.entries.count as usize;
-                Entries(self.entries[first..][..count].to_vec())
-            }
-            _ => Entries(Vec::new()),
+/// The work that no implementation can save: three logs share each entry until they are compacted.
+pub(crate) fn only_payload(count: u64) {
+    let mut logs = Vec::new();
+    for entry in (0..count).map(payload) {
+        logs.push([entry.clone(), entry.clone(), entry]);
+        if logs.len() as u64 == COMPACT_AFTER + KEEP {
+            std::hint::black_box(&mut logs).drain(..COMPACT_AFTER as usize);
         }
     }
-
-    fn compact(&mut self, through: u64) {
-        self.entries.drain(..self.place(through));
-        self.base = through;
-    }
 }
+
+/// The entries of a proposal or of a message.
+type Entries = Vec<Option<Bytes>>;
 
 /// The state machine: the number of entries, and a checksum of their lengths and first bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -98,9 +60,8 @@ impl Applied {
 
 struct Replica {
     node: Node<SplitMix64, Duration, Entries>,
-    log: Log,
-    /// The last applied entry. The leader's first entry is blank, and nobody applies it.
-    last_applied: u64,
+    log: MemoryLog<Bytes>,
+    last_applied: LogIndex,
     applied: Applied,
 }
 
@@ -110,21 +71,19 @@ struct Cluster {
     queue: Vec<(usize, NodeId, Message, Entries)>,
 }
 
-/// Commits `count` proposals of `batch` entries on all nodes.
-pub(crate) fn replicate(batch: u64, count: u64) {
+/// Makes `proposals` proposals of `batch` entries in a row, then commits them on all nodes. It does so `count` times.
+pub(crate) fn replicate(proposals: u64, batch: u64, count: u64) {
     let mut cluster = Cluster::led();
     let mut proposed = 0;
     for _ in 0..count {
-        let entries = (proposed..proposed + batch).map(payload);
-        let entries = Entries(entries.collect());
-        let leader = &mut cluster.replicas[0];
-        assert!(
-            leader.node.propose(entries).is_ok(),
-            "a leader takes entries"
-        );
+        for _ in 0..proposals {
+            let entries = (proposed..proposed + batch).map(payload).map(Some);
+            let taken = cluster.replicas[0].node.propose(entries.collect());
+            assert!(taken.is_ok(), "a leader takes entries");
+            proposed += batch;
+        }
         cluster.run(0);
-        proposed += batch;
-        if proposed % COMPACT_AFTER < batch {
+        if proposed % COMPACT_AFTER < proposals * batch {
             cluster.compact();
         }
     }
@@ -146,8 +105,8 @@ impl Cluster {
             let node = Node::restore_with_log(config, HardState::first_boot(), log, rng);
             Replica {
                 node: node.expect("an empty disk"),
-                log: Log::default(),
-                last_applied: 1,
+                log: MemoryLog::new(members.clone()),
+                last_applied: LogIndex(0),
                 applied: Applied::default(),
             }
         };
@@ -175,18 +134,16 @@ impl Cluster {
             while let Some(next) = node.next_action(|| Duration::ZERO) {
                 match next {
                     Next::CarryOut(Action::Send { to, message }) => {
-                        let entries = log.entries_of(&message);
+                        let entries = log.read(&message).expect("recent entries");
                         self.queue.push((index, to, message, entries));
                     }
-                    Next::Write(append, entries) => log.append(&append, entries),
+                    Next::Write(append, entries) => log.write(&append, entries),
                     Next::Sync => node.synced(),
                     Next::CarryOut(Action::Log(LogAction::Commit { through })) => {
-                        let through = through.index.0;
-                        let new = log.place(replica.last_applied)..log.place(through);
-                        for entry in &log.entries[new] {
+                        for entry in log.commands(replica.last_applied, through.index) {
                             replica.applied.add(entry);
                         }
-                        replica.last_applied = through;
+                        replica.last_applied = through.index;
                     }
                     Next::CarryOut(_) | Next::Wait(_) => {}
                 }
@@ -196,7 +153,7 @@ impl Cluster {
             };
             let from = NodeId(*from as u64 + 1);
             index = to.0 as usize - 1;
-            let entries = Entries(std::mem::take(&mut entries.0));
+            let entries = std::mem::take(entries);
             self.replicas[index].node.receive(from, *message, entries);
             delivered += 1;
         }
@@ -205,11 +162,11 @@ impl Cluster {
 
     fn compact(&mut self) {
         for replica in &mut self.replicas {
-            let through = replica.last_applied - KEEP;
-            replica.node.step(Event::Compacted {
-                through: LogIndex(through),
-            });
-            replica.log.compact(through);
+            let Replica { node, log, .. } = replica;
+            let through = LogIndex(replica.last_applied.0 - KEEP);
+            node.step(Event::Compacted { through });
+            let position = log.position(through).expect("an applied entry");
+            log.delete(position, node.raft().state().membership().clone());
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The entries of a log in memory. Most drivers keep them beside the file, to read what a message takes along.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{VecDeque, vec_deque};
 use alloc::vec::Vec;
 
 use crate::action::Append;
@@ -10,6 +10,9 @@ use crate::membership::{Change, Membership};
 use crate::message::Message;
 use crate::stored_log::StoredLog;
 use crate::types::{LogIndex, LogPosition, Term};
+
+/// A log with room for so many entries keeps this room at a deletion. To grow again would cost more than to move them out.
+const SHORT: usize = 4_096;
 
 /// An entry of a log, as a driver stores it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -90,6 +93,7 @@ impl<T> MemoryLog<T> {
     /// The commands that travel beside a message. Most messages take none along.
     ///
     /// `None` if the log has lost or replaced these entries since the core asked for the message. Do not send it then.
+    #[inline]
     pub fn read(&self, message: &Message) -> Option<Vec<Option<T>>>
     where
         T: Clone,
@@ -97,20 +101,31 @@ impl<T> MemoryLog<T> {
         let Message::AppendEntries(request) = message else {
             return Some(Vec::new());
         };
-        let (mut index, Entries { term, count }) = (request.prev_log.index, request.entries);
-        let mut next = || {
-            index = index.next();
-            let entry = self.entry(index).filter(|entry| entry.term == term)?;
-            Some(entry.command.clone())
-        };
-        (0..count).map(|_| next()).collect()
+        let Entries { term, count } = request.entries;
+        if count == 0 {
+            return Some(Vec::new());
+        }
+        // Terms never fall within a log, so the first and the last entry tell for all.
+        let (after, through) = (request.prev_log.index, request.end());
+        for index in [after.next(), through] {
+            self.entry(index).filter(|entry| entry.term == term)?;
+        }
+        Some(
+            self.between(after, through)
+                .map(|entry| entry.command.clone())
+                .collect(),
+        )
     }
 
     /// The commands behind the entry `after`, up to and including `through`. Those of deleted entries are missing.
     pub fn commands(&self, after: LogIndex, through: LogIndex) -> impl Iterator<Item = &T> {
-        let (first, end) = (self.count_through(after), self.count_through(through));
-        let entries = self.entries.iter().take(end).skip(first);
-        entries.filter_map(|entry| entry.command.as_ref())
+        self.between(after, through)
+            .filter_map(|entry| entry.command.as_ref())
+    }
+
+    fn between(&self, after: LogIndex, through: LogIndex) -> vec_deque::Iter<'_, Entry<T>> {
+        let end = self.count_through(through);
+        self.entries.range(self.count_through(after).min(end)..end)
     }
 
     /// All entries, in order.
@@ -150,9 +165,12 @@ impl<T> MemoryLog<T> {
     ///
     /// Returns the deleted entries. Freeing millions takes longer than a heartbeat may: drop them on another thread.
     pub fn delete(&mut self, through: LogPosition, members: Membership) -> VecDeque<Entry<T>> {
-        let kept = self.entries.split_off(self.count_through(through.index));
-        self.base = through;
-        self.members = Some(members);
+        let count = self.count_through(through.index);
+        (self.base, self.members) = (through, Some(members));
+        if self.entries.capacity() <= SHORT {
+            return self.entries.drain(..count).collect();
+        }
+        let kept = self.entries.split_off(count);
         core::mem::replace(&mut self.entries, kept)
     }
 

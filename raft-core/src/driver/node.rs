@@ -251,15 +251,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
 
     #[inline(never)]
     fn begin_step_behind_pending(&mut self) {
-        if let Some(writes) = self.writes.as_mut().filter(|_| self.writing) {
-            while let Some(action) = self.actions.get(self.carried_out) {
-                if !writes.holds_back(action) {
-                    break;
-                }
-                writes.wait(*action);
-                self.carried_out += 1;
-            }
-        }
+        self.hold_back();
         if self.carried_out == self.actions.len() || self.carried_out >= COMPACT {
             self.actions.remove_first(self.carried_out);
             self.carried_out = 0;
@@ -278,18 +270,17 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
     /// [`next`](Node::next). The result is never [`Next::Wait`].
     #[inline]
     pub fn next_action(&mut self, now: impl Fn() -> I) -> Option<Next<E>> {
-        if self.writing && self.stalls(&now) {
-            return None;
+        // A single step has nothing to merge.
+        if self.carried_out < self.actions.before_step() {
+            self.merge_next();
         }
-        loop {
-            if self.writing && !self.may_pass_write() {
+        if self.writing {
+            if self.stalls(&now) {
+                return None;
+            }
+            if !self.may_pass_write() {
                 return self.next_waiting(now);
             }
-            // A single step has nothing to merge.
-            if self.carried_out >= self.actions.before_step() || !self.merge_next() {
-                break;
-            }
-            self.carried_out += 1;
         }
         let action = self.actions.get(self.carried_out)?;
         self.carried_out += 1;
@@ -311,40 +302,60 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         Some(Next::CarryOut(*action))
     }
 
-    /// Returns whether the next action has become a part of a later one.
+    /// Skips the next actions as long as they become parts of later ones.
     #[inline(never)]
-    fn merge_next(&mut self) -> bool {
-        let pending = self.actions.tail_mut(self.carried_out);
-        self.writes
-            .as_ref()
-            .is_some_and(|it| it.merge_first(pending))
+    fn merge_next(&mut self) {
+        while !self.writing || self.may_pass_write() {
+            let pending = self.actions.tail_mut(self.carried_out);
+            if !self
+                .writes
+                .as_ref()
+                .is_some_and(|it| it.merge_first(pending))
+            {
+                return;
+            }
+            self.carried_out += 1;
+        }
     }
 
     /// Whether the next action may pass an unfinished write. Those before it that may not pass wait from now on.
     #[inline(always)]
     fn may_pass_write(&mut self) -> bool {
-        let Some(writes) = self.writes.as_deref_mut() else {
+        let (Some(writes), [action, later @ ..]) = (&self.writes, self.pending()) else {
+            return false;
+        };
+        if !writes.holds_back(action) {
             return true;
+        }
+        // A lone action stays where it is: nothing can pass it, or merge with it.
+        if later.is_empty() && !writes.has_queue() {
+            return false;
+        }
+        self.hold_back();
+        self.carried_out < self.actions.len()
+    }
+
+    /// Lets the next actions wait, up to the first that may pass an unfinished write.
+    #[inline(never)]
+    fn hold_back(&mut self) {
+        let Some(writes) = self.writes.as_mut().filter(|_| self.writing) else {
+            return;
         };
         while let Some(action) = self.actions.get(self.carried_out) {
             if !writes.holds_back(action) {
-                return true;
-            }
-            if self.carried_out + 1 == self.actions.len() && !writes.has_queue() {
-                // Nothing can pass it, so it stays where it is.
-                return false;
+                break;
             }
             writes.wait(*action);
             self.carried_out += 1;
         }
-        false
     }
 
     /// The next action that has waited for a write, or the next sync.
     #[inline]
     fn next_waiting(&mut self, now: impl Fn() -> I) -> Option<Next<E>> {
         let writes = self.writes.as_deref_mut()?;
-        let Some(action) = writes.next_waiting() else {
+        let waiting = writes.has_queue().then(|| writes.next_waiting());
+        let Some(Some(action)) = waiting else {
             return writes.begin_sync(now).then_some(Next::Sync);
         };
         let next = if let Action::Log(LogAction::Append(append)) = &action {

@@ -119,7 +119,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
     }
 
     /// The first waiting action, if nothing before it holds it back any more.
-    #[inline]
+    #[inline(never)]
     pub(super) fn next_waiting(&mut self) -> Option<Action> {
         while self.has_waiting() {
             let (_, action) = self.waiting.pop_front()?;

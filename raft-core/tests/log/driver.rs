@@ -177,8 +177,35 @@ fn entries_that_were_replaced_or_deleted_are_not_sent() {
     }
     let request = Message::AppendEntries(entries(2, at(0, 0), 2, 2));
     assert!(log.read(&request).is_some());
+    let longer = Message::AppendEntries(entries(2, at(0, 0), 2, 3));
+    assert_eq!(log.read(&longer), None);
     log.delete(at(2, 1), Membership::new(&[NodeId(1)]).unwrap());
     assert_eq!(log.read(&request), None);
+}
+
+#[test]
+fn a_short_and_a_long_log_return_their_deleted_entries() {
+    let members = Membership::new(&[NodeId(1)]).unwrap();
+    for count in [5, 5_000] {
+        let mut log = MemoryLog::new(members.clone());
+        let append = Append {
+            after: LogIndex(0),
+            entries: Entries {
+                term: Term(1),
+                count,
+            },
+            change: None,
+        };
+        log.write(&append, (1..=count).map(Some).collect());
+        let deleted = log.delete(at(1, 3), members.clone());
+        assert!(deleted.iter().filter_map(|it| it.command).eq(1..=3));
+        assert!(
+            log.commands(LogIndex(0), LogIndex(u64::MAX))
+                .copied()
+                .eq(4..=count)
+        );
+        assert_eq!(log.commands(LogIndex(5), LogIndex(4)).count(), 0);
+    }
 }
 
 fn heartbeat(round: u64) -> Message {

@@ -38,8 +38,10 @@ pub(crate) fn run(unit: &str, count: u64) -> bool {
         "election3" => repeat(&|| drop(black_box(Group::led(3)))),
         "election5" => repeat(&|| drop(black_box(Group::led(5)))),
         "election7" => repeat(&|| drop(black_box(Group::led(7)))),
-        "replicate1" => replicate(1, count),
-        "replicate64" => replicate(64, count),
+        "replicate1" => replicate(1, 1, count),
+        "replicate64" => replicate(1, 64, count),
+        "propose64" => replicate(64, 1, count),
+        "payload64" => return crate::ours::run(unit, count),
         _ => return false,
     }
     true
@@ -55,23 +57,28 @@ fn rounds(nodes: u64, count: u64) {
 }
 
 /// The work of `ours::replicate`.
-fn replicate(batch: u64, count: u64) {
+fn replicate(proposals: u64, batch: u64, count: u64) {
     let mut group = Group::led(3);
+    group.nodes[0].set_batch_append(proposals > 1);
     let mut proposed = 0;
     for _ in 0..count {
-        let mut message = Message::default();
-        message.set_msg_type(MessageType::MsgPropose);
-        message.from = 1;
-        let entry = |number| Entry {
-            data: payload(number),
-            ..Entry::default()
-        };
-        message.set_entries((proposed..proposed + batch).map(entry).collect());
-        group.nodes[0].step(message).expect("a leader takes entries");
+        for _ in 0..proposals {
+            let mut message = Message::default();
+            message.set_msg_type(MessageType::MsgPropose);
+            message.from = 1;
+            let entry = |number| Entry {
+                data: payload(number),
+                ..Entry::default()
+            };
+            message.set_entries((proposed..proposed + batch).map(entry).collect());
+            group.nodes[0]
+                .step(message)
+                .expect("a leader takes entries");
+            proposed += batch;
+        }
         group.pump(0);
         group.deliver_all();
-        proposed += batch;
-        if proposed % COMPACT_AFTER < batch {
+        if proposed % COMPACT_AFTER < proposals * batch {
             for node in &group.nodes {
                 let first = node.raft.raft_log.applied + 1 - KEEP;
                 node.store().wl().compact(first).expect("an applied entry");

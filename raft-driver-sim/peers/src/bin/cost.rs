@@ -1,4 +1,4 @@
-//! `cost ours|theirs UNIT COUNT`: does a unit of work, for callgrind to count. `cost`: nanoseconds of all.
+//! `cost ours|theirs UNIT COUNT`: does a unit of work, for callgrind to count. `cost [UNIT]`: nanoseconds.
 
 #[path = "../../../../raft-core/benches/units/mod.rs"]
 mod ours;
@@ -12,10 +12,17 @@ fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match arguments[..] {
-        [] => {
+        [] | [_] => {
             // Crate `raft` has no counterpart of some units.
-            for (unit, _) in ours::UNITS.iter().filter(|(unit, _)| theirs::run(unit, 0)) {
-                let [ours, theirs] = [ours::run, theirs::run].map(|run| nanoseconds(unit, run));
+            let units = ours::UNITS.iter().filter(|(unit, _)| theirs::run(unit, 0));
+            let chosen: Vec<_> = units
+                .filter(|(unit, _)| arguments.iter().all(|it| it == unit))
+                .collect();
+            if chosen.is_empty() {
+                return usage();
+            }
+            for (unit, _) in chosen {
+                let [ours, theirs] = nanoseconds(unit);
                 println!("{unit} {ours:.0} {theirs:.0}");
             }
             ExitCode::SUCCESS
@@ -35,24 +42,26 @@ fn main() -> ExitCode {
     }
 }
 
-/// The median of fifteen repetitions.
-fn nanoseconds(unit: &str, run: fn(&str, u64) -> bool) -> f64 {
+/// Ours and theirs: the medians of fifteen turns. They alternate, so that other load slows both.
+fn nanoseconds(unit: &str) -> [f64; 2] {
     let count = 5_000;
-    let mut times: Vec<u128> = (0..15)
-        .map(|_| {
-            let start = Instant::now();
-            run(unit, count);
-            start.elapsed().as_nanos()
-        })
-        .collect();
-    times.sort_unstable();
-    times[times.len() / 2] as f64 / count as f64
+    let time = |run: fn(&str, u64) -> bool| {
+        let start = Instant::now();
+        run(unit, count);
+        start.elapsed().as_nanos()
+    };
+    let turns = [(); 15].map(|()| [time(ours::run), time(theirs::run)]);
+    [0, 1].map(|side| {
+        let mut times = turns.map(|turn| turn[side]);
+        times.sort_unstable();
+        times[times.len() / 2] as f64 / count as f64
+    })
 }
 
 fn usage() -> ExitCode {
     let units: Vec<&str> = ours::UNITS.iter().map(|(unit, _)| *unit).collect();
     eprintln!(
-        "usage: cost [ours|theirs UNIT COUNT]; units: {}",
+        "usage: cost [UNIT | ours|theirs UNIT COUNT]; units: {}",
         units.join(", ")
     );
     ExitCode::from(2)
