@@ -33,7 +33,7 @@ impl From<Admin> for Command {
 }
 
 /// A node whose turns other threads can take.
-pub(crate) trait Turns: Send + Sync {
+pub(crate) trait Turns: Send + Sync + std::panic::RefUnwindSafe {
     /// Takes a turn unless another thread is in one. False if the node's thread must take a further one.
     fn try_turn(&self) -> bool;
 }
