@@ -81,7 +81,12 @@ fn damage_that_the_snapshot_covers_stops_neither_a_start_nor_a_recovery() {
         let (text, memory) = (hosts.text(1).to_owned(), hosts.host(1).memory.clone());
         damage(&memory, FIRST);
         if recovers {
-            assert!(recover(memory.dir(), Box::new(split_mix::SplitMix64(1)), |_| true).unwrap());
+            assert!(
+                recover(memory.dir(), Box::new(split_mix::SplitMix64(1)), T, |_| {
+                    true
+                })
+                .unwrap()
+            );
         }
         hosts.start(memory, settings(1, &[1], Start::Restart));
         hosts.until(|hosts| hosts.text(1) == text);
