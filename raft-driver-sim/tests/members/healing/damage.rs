@@ -9,7 +9,9 @@ use super::*;
 fn spoil(hosts: &mut Hosts, node: NodeId, name: &str) {
     hosts.crash(node, Crash::PowerCut);
     let file = hosts.disk(node).open(name).unwrap();
-    file.write_at(20, b"damage")
+    // A log gets over damage to its first frame, which holds only names.
+    let offset = if name.starts_with("log/") { 100 } else { 20 };
+    file.write_at(offset, b"damage")
         .and_then(|()| file.sync())
         .unwrap();
 }
