@@ -89,7 +89,7 @@ def binary(directory: Path, cleanup: ExitStack) -> None:
     check_cluster(rafts)
 
 
-def image(_: Path, cleanup: ExitStack) -> None:
+def image(directory: Path, cleanup: ExitStack) -> None:
     need()
     cluster = cleanup.enter_context(project(new_network(cleanup)))
     cluster.up()
@@ -97,7 +97,11 @@ def image(_: Path, cleanup: ExitStack) -> None:
         [["docker", "exec", name, "raft"] for name in cluster.containers.values()]
     )
     cluster.wait_for_health("healthy")
-    users = run("docker", "top", cluster.containers[1], "-o", "uid,pid").split()[2::2]
+    first, inside = cluster.containers[1], "/var/lib/raft/backup"
+    run("docker", "exec", first, "raft", "backup", inside)
+    run("docker", "cp", f"{first}:{inside}", directory)
+    run("sh", "-c", f'docker exec -i {first} raft restore - <"$0/backup"', directory)
+    users = run("docker", "top", first, "-o", "uid,pid").split()[2::2]
     require(set(users) == {str(USER)}, f"the users are {users}")
     cluster.compose("stop", "raft2", "raft3")
     require(

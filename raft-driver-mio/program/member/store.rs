@@ -58,15 +58,15 @@ impl StoreOptions {
                  ::1, or give --kv-password-file"
             ));
         }
-        access.tls = match (&self.kv_tls_cert_file, &self.kv_tls_key_file) {
-            (Some(chain), Some(key)) => Some(crate::tls::server(chain, key)?),
-            (None, None) => None,
+        match (&self.kv_tls_cert_file, &self.kv_tls_key_file) {
+            (Some(chain), Some(key)) => crate::tls::serve(&mut access, chain, key)?,
+            (None, None) => {}
             _ => {
                 return Err(
                     "kv: TLS needs both --kv-tls-cert-file and --kv-tls-key-file".to_owned(),
                 );
             }
-        };
+        }
         for (id, address) in self.kv_address.concat() {
             if access.addresses.insert(id, address).is_some() {
                 return Err(format!(

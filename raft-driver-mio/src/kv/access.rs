@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
-use std::sync::Arc;
 
 use raft_core::NodeId;
 use raft_replica::kv::Members;
 
+use super::tls;
 use crate::address::PeerAddress;
 use crate::status::{PeerStatus, Status};
 
@@ -17,8 +17,7 @@ use crate::status::{PeerStatus, Status};
 pub struct Access {
     /// The password of the user `default`. Any address but loopback needs it.
     pub password: Option<String>,
-    /// With it, the port takes only TLS.
-    pub tls: Option<Arc<rustls::ServerConfig>>,
+    pub(super) tls: Option<tls::Config>,
     /// Where clients reach the store of each member that serves it, for `SENTINEL`.
     ///
     /// Without any, the members that have this member's UDP port are taken to have its TCP port, too.
@@ -26,6 +25,16 @@ pub struct Access {
 }
 
 impl Access {
+    /// Lets the port take only TLS 1.3. `chain` has the certificate and then its chain, `key` its private key, both as PEM.
+    ///
+    /// # Errors
+    ///
+    /// One of them is unusable, or they do not belong together.
+    pub fn set_certificate(&mut self, chain: &str, key: &str) -> io::Result<()> {
+        self.tls = Some(tls::config(chain, key).map_err(io::Error::other)?);
+        Ok(())
+    }
+
     pub(super) fn check(&self, listen: SocketAddr) -> io::Result<()> {
         if listen.ip().is_loopback() || self.password.is_some() {
             return Ok(());

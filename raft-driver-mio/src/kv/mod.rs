@@ -19,7 +19,6 @@ use crate::replicate::{Replicated, Tenant};
 
 pub use access::Access;
 pub use raft_replica::kv::{Limits, Settings, Store};
-pub use rustls;
 
 use sockets::{Signal, Sockets};
 

@@ -4,8 +4,26 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::sync::{Arc, Mutex};
 
 use mio::net::TcpStream;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use rustls::{Error, InvalidMessage, ServerConfig, ServerConnection};
 use tracing::warn;
+
+pub(super) type Config = Arc<ServerConfig>;
+
+#[allow(deprecated, reason = "ring is not post-quantum, but QUIC needs it")]
+pub(super) fn config(chain: &str, key: &str) -> Result<Config, String> {
+    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(chain.as_bytes()).collect();
+    let chain = chain.ok().filter(|chain| !chain.is_empty());
+    let chain = chain.ok_or("no certificate: give PEM with BEGIN CERTIFICATE")?;
+    // The parser's error may quote the key.
+    let key = PrivateKeyDer::from_pem_slice(key.as_bytes());
+    let key = key.or(Err("no private key: give PEM without a passphrase"))?;
+    ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
+        .with_safe_default_protocol_versions()
+        .and_then(|it| it.with_no_client_auth().with_single_cert(chain, key))
+        .map(Arc::new)
+        .map_err(|error| format!("{error}: give the key of the first certificate (X.509 v3)"))
+}
 
 /// The connections that broke the rules of TLS since the last report, and the latest reason.
 #[derive(Default)]
@@ -33,7 +51,7 @@ struct Tls {
 impl Stream {
     pub(super) fn new(
         socket: TcpStream,
-        config: Option<Arc<ServerConfig>>,
+        config: Option<Config>,
         failures: &Arc<Failures>,
     ) -> io::Result<Stream> {
         let session = config.map(ServerConnection::new).transpose();
