@@ -59,6 +59,8 @@ impl Watch {
             // Several, so that a lossy network does not pass for a narrow one.
             &[true, true, true, false]
         } else if self.since_probe == 0 {
+            &[true]
+        } else if self.since_probe == 1 && !round.answered[1] {
             &[true, false]
         } else {
             &[]
