@@ -17,6 +17,7 @@ use super::open::{Parts, open};
 use super::settings::Settings;
 use super::turn::Member;
 use crate::files::Dir;
+use crate::numbered::Numbered;
 use crate::{Caller, CommandError, Prepared, Refusal, StateMachine, Storage, Ticket};
 
 /// A member with its files, its state machine and its caller. The host moves packets and time.
@@ -31,8 +32,8 @@ pub struct Inline<S: StateMachine> {
     /// The lanes whose jobs go to the host.
     deferred: BTreeSet<Lane>,
     /// The commands without an answer, and those whose answer the host has not taken.
-    waiting: BTreeSet<Ticket>,
-    answers: BTreeMap<Ticket, Result<S::Answer, CommandError>>,
+    waiting: Numbered<()>,
+    answers: Numbered<Result<S::Answer, CommandError>>,
     /// The latest read, and for each entry that is not applied yet the latest read that waits for it.
     last_read: Token,
     reads: BTreeMap<LogIndex, Token>,
@@ -78,8 +79,8 @@ impl<S: Storage> Inline<S> {
             machine,
             caller,
             deferred: BTreeSet::new(),
-            waiting: BTreeSet::new(),
-            answers: BTreeMap::new(),
+            waiting: Numbered::new(),
+            answers: Numbered::new(),
             last_read: Token(0),
             reads: BTreeMap::new(),
             readable: Token(0),
@@ -148,9 +149,10 @@ impl<S: Storage> Inline<S> {
         let (done, outcomes) = self.machine.run(job);
         self.member.handle(Input::Done(done));
         for ticket in self.machine.tell(&mut self.caller, &outcomes) {
-            if self.waiting.remove(&ticket) {
-                self.answers
-                    .extend(self.caller.answer(ticket).map(|answer| (ticket, answer)));
+            if self.waiting.remove(ticket.0).is_some()
+                && let Some(answer) = self.caller.answer(ticket)
+            {
+                self.answers.insert(ticket.0, answer);
             }
         }
         self.release_reads();
@@ -177,17 +179,18 @@ impl<S: Storage> Inline<S> {
         }
         self.caller
             .submit(command, now)
-            .inspect(|ticket| _ = self.waiting.insert(*ticket))
+            .inspect(|ticket| self.waiting.insert(ticket.0, ()))
     }
 
     /// Takes the next answer that has arrived.
     pub fn next_answer(&mut self) -> Option<(Ticket, Result<S::Answer, CommandError>)> {
-        self.answers.pop_first()
+        let ticket = Ticket(self.answers.first()?);
+        Some((ticket, self.take_answer(ticket)?))
     }
 
     /// Takes the answer to this command, if it has arrived.
     pub fn take_answer(&mut self, ticket: Ticket) -> Option<Result<S::Answer, CommandError>> {
-        self.answers.remove(&ticket)
+        self.answers.remove(ticket.0)
     }
 
     /// Ends the wait for a command, which is not repeated any more.
@@ -196,9 +199,9 @@ impl<S: Storage> Inline<S> {
     ///
     /// Whether the command may have run, unless its answer has arrived.
     pub fn abandon(&mut self, ticket: Ticket) -> Result<S::Answer, CommandError> {
-        self.waiting.remove(&ticket);
+        self.waiting.remove(ticket.0);
         self.answers
-            .remove(&ticket)
+            .remove(ticket.0)
             .unwrap_or_else(|| self.caller.abandon(ticket))
     }
 
@@ -281,8 +284,9 @@ impl<S: Storage> Inline<S> {
     fn stop(&mut self, reason: Refusal) {
         (self.end, self.change) = (Some(reason), None);
         self.caller.stop(reason);
-        for ticket in std::mem::take(&mut self.waiting) {
-            self.answers.insert(ticket, self.caller.give_up(ticket));
+        for (number, ()) in std::mem::replace(&mut self.waiting, Numbered::new()).iter() {
+            self.answers
+                .insert(number, self.caller.give_up(Ticket(number)));
         }
     }
 }
