@@ -153,6 +153,11 @@ impl<S: StateMachine> Caller<S> {
         Some(request)
     }
 
+    /// Whether the latest request is known to pass [`Replica::can_read`].
+    pub(crate) fn has_checked(&self) -> bool {
+        self.under_way.last().is_some_and(|sent| !sent.needs_check)
+    }
+
     /// When [`request`](Caller::request) repeats the requests that have no answer. None if no answer is awaited.
     pub fn deadline(&self) -> Option<Duration> {
         let (since, _) = self.awaited?;

@@ -60,6 +60,8 @@ pub(crate) struct Sent {
     numbers: Vec<u64>,
     /// Whether one of them must run before all later commands.
     pub(crate) keeps_order: bool,
+    /// Whether this program might ignore a part of one of them.
+    pub(crate) needs_check: bool,
 }
 
 impl<S: StateMachine> Session<S> {
@@ -190,6 +192,7 @@ impl<S: StateMachine> Session<S> {
             }
             waiting.may_have_run = true;
             sent.keeps_order |= waiting.command.keeps_order;
+            sent.needs_check |= !waiting.command.written.is_exact;
             sent.numbers.push(number);
         }
         for number in &sent.numbers {

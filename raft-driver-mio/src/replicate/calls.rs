@@ -82,8 +82,8 @@ impl<S: StateMachine> Calls<S> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let (now, mut has_sent) = (self.began.elapsed(), false);
         let result = change(&mut state, now);
-        while let Some(request) = state.caller.request(now) {
-            self.requests.leave(Input::Request(request.into()));
+        while let Some(request) = Input::from_caller(&mut state.caller, now) {
+            self.requests.leave(request);
             has_sent = true;
         }
         self.has_deadline

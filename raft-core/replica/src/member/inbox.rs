@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::io::Input;
+use super::io::{Checked, Input};
 use super::packet::{Channel, LinkEvent};
 
 /// How many datagrams wait at most, as in the buffer of a socket.
@@ -27,7 +27,7 @@ fn weight(input: &Input) -> (usize, usize) {
             event: LinkEvent::Receiving | LinkEvent::Blocked(Some(_)) | LinkEvent::Called(_),
             ..
         } => (1, 0),
-        Input::Request(request) => (0, request.len().max(1)),
+        Input::Request(request) | Input::Checked(Checked(request)) => (0, request.len().max(1)),
         _ => (0, 0),
     }
 }

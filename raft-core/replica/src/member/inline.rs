@@ -122,8 +122,8 @@ impl<S: Storage> Inline<S> {
                         .take_if(|(own, ..)| *own == token && !matches!(step, Step::Waiting(_)));
                     return Output::Notice(Notice::Reply(token, Reply::Step(step)));
                 }
-                Output::Wait(time) => match self.caller.request(now()) {
-                    Some(request) => self.member.handle(Input::Request(request.into())),
+                Output::Wait(time) => match Input::from_caller(&mut self.caller, now()) {
+                    Some(request) => self.member.handle(request),
                     None => {
                         if let Some(due) = self.continue_change(&now) {
                             return Output::Wait(time.min(due));

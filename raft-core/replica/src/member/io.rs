@@ -35,10 +35,27 @@ pub enum Input {
     Done(Done),
     /// A request of a [`Caller`], to propose or to forward. The caller repeats a lost one.
     Request(Bytes),
+    /// The same from [`Input::from_caller`].
+    Checked(Checked),
     /// A linearizable read begins. Tokens must ascend. The reply is [`Notice::Read`].
     Read(Token),
     /// A request of an operator or of the host.
     Admin(Token, Admin),
+}
+
+/// A request whose commands this program has read back already.
+#[derive(Debug)]
+pub struct Checked(pub(super) Bytes);
+
+impl Input {
+    /// The next [request](Caller::request) of this member's own caller. In this form, a leader need not read it again.
+    pub fn from_caller<S: StateMachine>(caller: &mut Caller<S>, now: Duration) -> Option<Input> {
+        let request = caller.request(now)?.into();
+        Some(match caller.has_checked() {
+            true => Input::Checked(Checked(request)),
+            false => Input::Request(request),
+        })
+    }
 }
 
 /// A duty of the host. Carry them out in order.

@@ -61,7 +61,7 @@ pub use contacts::Contact;
 pub use disk::Disk;
 pub use error::{Failure, OpenError};
 pub use inline::Inline;
-pub use io::{Input, News, Notice, Output};
+pub use io::{Checked, Input, News, Notice, Output};
 pub use job::{Done, Job, Lane};
 pub use machine::{Machine, Outcomes};
 #[doc(hidden)]

@@ -130,6 +130,11 @@ impl Write for Expected<'_> {
     }
 }
 
+pub(super) fn is_written_as(value: &impl Serialize, bytes: &[u8]) -> bool {
+    let mut rest = Expected(bytes);
+    encode_to(&mut rest, value).is_ok() && rest.0.is_empty()
+}
+
 /// The name of a field or variant in `bytes` that `read` has lost, at `depth` or deeper. An empty field counts only if it is `meant`:
 /// otherwise it has its default, so the writer would read the same value without it.
 pub(crate) fn ignored_part<T: Serialize + DeserializeOwned>(
@@ -138,8 +143,7 @@ pub(crate) fn ignored_part<T: Serialize + DeserializeOwned>(
     depth: usize,
     meant: &[String],
 ) -> Option<String> {
-    let mut rest = Expected(bytes);
-    if encode_to(&mut rest, read).is_ok() && rest.0.is_empty() {
+    if is_written_as(read, bytes) {
         return None;
     }
     let again = encode(read);

@@ -36,6 +36,8 @@ const TREE: u8 = 0xc1;
 #[derive(Clone, Debug)]
 pub(crate) struct Written {
     pub(crate) bytes: Vec<u8>,
+    /// Whether the value that was read back gives the same bytes. Then no part of them is [ignored](ignored_part).
+    pub(crate) is_exact: bool,
     fingerprint: Fingerprint,
     empty_fields: Vec<Field>,
 }
@@ -50,10 +52,12 @@ pub(crate) fn write_command<C: Serialize + DeserializeOwned>(
     })?;
     let mut bytes = Vec::with_capacity(128);
     encode_to(&mut bytes, command).map_err(|_| Refusal::NotWritable)?;
-    if fingerprint_in::<C>(&bytes) != Some(fingerprint) {
+    let read: C = rmp_serde::from_slice(&bytes).map_err(|_| Refusal::NotReadable)?;
+    if Walk::new(STATE_DEPTH).fold(&read).ok() != Some(fingerprint) {
         return Err(Refusal::NotReadable);
     }
     Ok(Written {
+        is_exact: fields::is_written_as(&read, &bytes),
         bytes,
         fingerprint,
         empty_fields: walk.empty_fields,

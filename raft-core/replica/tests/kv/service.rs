@@ -157,6 +157,16 @@ impl Server {
 }
 
 #[test]
+fn many_busy_clients_form_two_groups() {
+    let mut server = Server::new(true);
+    server.service = Service::new(Settings::default(), 100, server.now);
+    server.send(&["INCR a"; 21]);
+    server.host.has_leader = false;
+    server.send(&["INCR a"; 21]);
+    assert_eq!(server.host.proposed, [21, 10, 10]);
+}
+
+#[test]
 fn commands_gather_while_a_request_is_under_way() {
     let mut server = Server::new(false);
     for text in ["INCR a", "INCRBY b 2\nINCRBY c 3", "INCRBY d 4"] {

@@ -256,3 +256,36 @@ fn the_first_entry_stops_a_founder_with_another_state_and_both_name_the_other() 
     );
     assert!(first.replica.found().is_err());
 }
+
+#[test]
+fn only_a_command_that_reads_back_to_the_same_bytes_is_spared_the_check_of_the_leader() {
+    use raft_replica::member::Input;
+
+    /// It reads back in another order, as a `HashSet` may.
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    #[serde(from = "std::collections::BTreeSet<u8>")]
+    struct Set(Vec<u8>);
+
+    impl From<std::collections::BTreeSet<u8>> for Set {
+        fn from(set: std::collections::BTreeSet<u8>) -> Set {
+            Set(set.into_iter().collect())
+        }
+    }
+
+    impl StateMachine for Set {
+        type Command = Set;
+        type Answer = ();
+
+        fn apply(&mut self, _: Set, _: &At) {}
+    }
+
+    let mut member = Member::found(1, Set::default());
+    member.settle(START);
+    let mut input = |items| {
+        let command = Prepared::new(&Set(items)).unwrap().in_any_order();
+        member.caller.submit(command, START).unwrap();
+        Input::from_caller(&mut member.caller, START).unwrap()
+    };
+    assert!(matches!(input(vec![1, 2]), Input::Checked(_)));
+    assert!(matches!(input(vec![2, 1]), Input::Request(_)));
+}

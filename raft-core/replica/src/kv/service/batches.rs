@@ -17,11 +17,16 @@ const GATHER: Duration = Duration::from_millis(10);
 /// The size at which a request takes no further command, and waits for no other request, in bytes.
 const FULL: usize = 256 << 10;
 
+/// From this many busy clients on, they form two groups. The members then replicate for one while the sockets of the other are served.
+const MANY: usize = 16;
+
 /// The commands that clients wait for.
 pub(super) struct Writes<H: Host> {
     gathered: VecDeque<(usize, Command)>,
     size: usize,
     under_way: Vec<Batch<H>>,
+    /// The most clients that have lately waited at a time.
+    busy: usize,
 }
 
 struct Batch<H: Host> {
@@ -37,6 +42,7 @@ impl<H: Host> Writes<H> {
             gathered: VecDeque::new(),
             size: 0,
             under_way: Vec::new(),
+            busy: 0,
         }
     }
 
@@ -45,9 +51,17 @@ impl<H: Host> Writes<H> {
         self.gathered.push_back((client, command));
     }
 
+    /// Whether there are many busy clients, and at least one in `parts` has gathered.
+    pub(super) fn has_group(&self, parts: usize) -> bool {
+        self.busy >= MANY && self.gathered.len() >= self.busy / parts
+    }
+
     fn next_proposal(&self) -> Option<Duration> {
         self.gathered.front()?;
-        let latest = self.under_way.last().filter(|_| self.size < FULL);
+        let latest = self
+            .under_way
+            .last()
+            .filter(|_| self.size < FULL && !self.has_group(2));
         Some(latest.map_or(Duration::ZERO, |latest| latest.since + GATHER))
     }
 
@@ -58,6 +72,8 @@ impl<H: Host> Writes<H> {
 
     pub(super) fn propose(&mut self, host: &mut H, now: Duration) {
         while self.next_proposal().is_some_and(|due| due <= now) {
+            let sent: usize = self.under_way.iter().map(|it| it.clients.len()).sum();
+            self.busy = (sent + self.gathered.len()).max(self.busy * 63 / 64);
             let mut size = 0;
             let fitting = self.gathered.iter().take_while(|(_, command)| {
                 size += command.size();

@@ -144,11 +144,16 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         }
         self.shared.set_load(self.load);
         let mut ready = std::mem::take(&mut self.ready);
+        let mut has_asked = false;
         for id in ready.drain(..) {
             self.serve(host, id, turn);
+            if self.writes.has_group(2) {
+                self.writes.propose(host, now());
+                has_asked = true;
+            }
         }
         self.ready = ready;
-        let has_asked = self.exchange(host, turn);
+        has_asked |= self.exchange(host, turn);
         self.look(host, now());
         self.serve_queue(host, turn);
         if began >= self.next_sweep {
@@ -187,10 +192,17 @@ impl<H: Host, S: Read + Write> Service<H, S> {
     fn exchange(&mut self, host: &mut H, turn: &Serving) -> bool {
         let now = (turn.clock)();
         let deadlines = [self.reads.deadline(), self.writes.deadline()];
-        let has_asked = deadlines.into_iter().flatten().any(|due| due <= now);
+        let mut has_asked = deadlines.into_iter().flatten().any(|due| due <= now);
         self.reads.begin(host, now);
         self.writes.propose(host, now);
-        for (id, answer) in self.writes.answers(host, now) {
+        let mut answers = self.writes.answers(host, now);
+        if !answers.is_empty() && self.writes.has_group(4) {
+            // The members work on these commands while the answers are written.
+            self.writes.propose(host, now);
+            answers.extend(self.writes.answers(host, now));
+            has_asked = true;
+        }
+        for (id, answer) in answers {
             if let Some(client) = self.clients.get_mut(&id) {
                 client.answer(answer);
                 self.serve(host, id, turn);

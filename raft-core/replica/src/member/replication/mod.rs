@@ -241,7 +241,10 @@ impl Replication {
         handover: &mut Handover,
     ) -> Result<(), Failure> {
         self.health.observe(cx, &input);
-        if matches!(input, Input::Request(_) | Input::Read(_)) {
+        if matches!(
+            input,
+            Input::Request(_) | Input::Checked(_) | Input::Read(_)
+        ) {
             self.applier.hurry(cx);
         }
         match input {
@@ -253,10 +256,13 @@ impl Replication {
             Input::Link { peer, event } => self.link_changed(cx, peer, event),
             Input::Done(Done(finished)) => return self.finished(cx, durable, finished),
             // The first request names the founding state, which the snapshot is about to replace.
-            Input::Request(_) if cx.is_joining() => {}
-            Input::Request(request) if !self.is_removed() => self.requests.push(cx, request),
+            Input::Request(_) | Input::Checked(_) if cx.is_joining() => {}
+            Input::Request(request) if !self.is_removed() => self.requests.push(cx, request, false),
+            Input::Checked(request) if !self.is_removed() => {
+                self.requests.push(cx, request.0, true)
+            }
             Input::Read(token) if !self.is_removed() => self.reads.add(token),
-            Input::Request(_) | Input::Read(_) | Input::Admin(..) => {}
+            Input::Request(_) | Input::Checked(_) | Input::Read(_) | Input::Admin(..) => {}
         }
         Ok(())
     }
@@ -293,7 +299,7 @@ impl Replication {
                     false => feeds::show_life(cx, from),
                 }
             }
-            Some(Frame::Request(request)) if cx.leads() => self.requests.push(cx, request),
+            Some(Frame::Request(request)) if cx.leads() => self.requests.push(cx, request, false),
             // The caller repeats it to the right leader.
             Some(Frame::Request(_)) => {}
             Some(Frame::Note(note)) => self.take_note(cx, handover, from, note),

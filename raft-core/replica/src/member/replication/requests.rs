@@ -19,7 +19,8 @@ use crate::stamp::{Clock, Stamp};
 const MAX_PROPOSED: usize = 256;
 
 pub(super) struct Requests {
-    waiting: VecDeque<Bytes>,
+    /// Each with whether it is known to be readable.
+    waiting: VecDeque<(Bytes, bool)>,
     bytes: usize,
     /// The size of this leader's entries that are not committed yet.
     uncommitted: usize,
@@ -45,17 +46,17 @@ impl Requests {
         self.bytes
     }
 
-    pub(super) fn push(&mut self, cx: &Context, request: Bytes) {
+    pub(super) fn push(&mut self, cx: &Context, request: Bytes, is_checked: bool) {
         // The caller repeats a request that finds no room.
         if self.bytes < cx.settings.limits.backlog && !request.is_empty() {
             self.bytes += request.len();
-            self.waiting.push_back(request);
+            self.waiting.push_back((request, is_checked));
         }
     }
 
-    fn pop(&mut self) -> Option<Bytes> {
+    fn pop(&mut self) -> Option<(Bytes, bool)> {
         let request = self.waiting.pop_front()?;
-        self.bytes -= request.len();
+        self.bytes -= request.0.len();
         Some(request)
     }
 
@@ -90,7 +91,7 @@ impl Requests {
         };
         while !self.waiting.is_empty()
             && links.request_room(cx, leader, Channel::Ordered)
-            && let Some(request) = self.pop()
+            && let Some((request, _)) = self.pop()
         {
             links.send_frame(cx, leader, &Frame::Request(request));
         }
@@ -110,7 +111,7 @@ impl Requests {
         let (mut contents, before) = (Vec::new(), self.uncommitted);
         while contents.len() < MAX_PROPOSED
             && self.uncommitted.max(applier.backlog()) < cx.settings.limits.uncommitted
-            && let Some(request) = self.pop()
+            && let Some((request, is_checked)) = self.pop()
         {
             let bytes = (self.uncommitted - before + request.len()) as u64;
             match space.admit(cx, links, log, bytes, contents.is_empty(), || {
@@ -120,11 +121,11 @@ impl Requests {
                 Admission::Refuse => continue,
                 Admission::Wait => {
                     self.bytes += request.len();
-                    self.waiting.push_front(request);
+                    self.waiting.push_front((request, is_checked));
                     break;
                 }
             }
-            if !(self.checks.can_read)(&request) {
+            if !is_checked && !(self.checks.can_read)(&request) {
                 // As an entry, it would stop all members.
                 cx.warn_of_drop("request_unreadable", None);
                 continue;
