@@ -11,6 +11,9 @@ use std::sync::Arc;
 pub(crate) use items::Ranked;
 use items::{FULL, Items};
 
+/// How many keys are looked up side by side. A processor waits for about so many lines of memory at a time.
+pub(crate) const ABREAST: usize = 16;
+
 /// A smaller node is merged with its neighbour, if both fit into one.
 const SPARSE: usize = FULL / 4;
 
@@ -52,6 +55,26 @@ impl<K: Ranked, V: Clone> Map<K, V> {
                 }
             }
         }
+    }
+
+    /// An entry with each of the first ranks, or one near it. The searches descend side by side, so their cache misses overlap.
+    pub(crate) fn near(&self, ranks: &[u64]) -> [Option<&(K, V)>; ABREAST] {
+        let (mut nodes, mut found) = ([&self.root; ABREAST], [None; ABREAST]);
+        let mut is_done = ranks.is_empty();
+        while !is_done {
+            for (at, &rank) in ranks.iter().take(ABREAST).enumerate() {
+                match nodes[at] {
+                    Node::Branch(children) => {
+                        nodes[at] =
+                            &children[children.below(rank.saturating_add(1)).saturating_sub(1)].1
+                    }
+                    Node::Leaf(entries) => {
+                        (found[at], is_done) = (entries.get(entries.below(rank)), true)
+                    }
+                }
+            }
+        }
+        found
     }
 
     pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {

@@ -214,8 +214,7 @@ impl Parser {
 
     /// Returns whether the request is complete.
     fn read_line(&mut self, line: &[u8], is_stranger: bool) -> Result<bool, Broken> {
-        let line = line.strip_suffix(b"\n").unwrap_or(line);
-        let line = line.strip_suffix(b"\r").unwrap_or(line);
+        let ([line @ .., b'\r', b'\n'] | [line @ .., b'\n'] | line) = line;
         let number = line.get(1..).and_then(integer);
         match (self.expected, line.first()) {
             (Expected::Length, Some(b'$')) => {

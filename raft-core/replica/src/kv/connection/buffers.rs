@@ -101,7 +101,12 @@ impl Output {
 
     pub(super) fn write(&mut self, reply: &Reply, version: u8) {
         if self.pieces.is_empty() {
-            self.bytes.reserve(reply.size());
+            let mut room = reply.size();
+            if self.bytes.len() + room > self.bytes.capacity().max(IDLE) {
+                // The answers to a pipeline would move at each doubling.
+                room = room.max(UNSENT_MESSAGES.saturating_sub(self.bytes.len()));
+            }
+            self.bytes.reserve(room);
             return reply.write(version, &mut self.bytes);
         }
         let mut piece = Vec::new();

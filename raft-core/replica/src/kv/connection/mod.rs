@@ -20,6 +20,7 @@ use crate::{CommandError, Refusal};
 
 use super::budget::SLICE;
 use super::command::Command;
+use super::map::ABREAST;
 use super::now::Now;
 use super::reply::Reply;
 use super::shared::Shared;
@@ -206,10 +207,17 @@ impl Connection {
         self.task = Task::Nothing;
         let mut steps = 0;
         // If the client does not take the answers, the rest is read later.
-        while !self.steps.output.is_full()
-            && steps < SLICE
-            && self.read_first(store, now, &mut steps)
-        {}
+        for count in 0.. {
+            if count % ABREAST == 0 {
+                store.keys().prefetch(self.steps.keys());
+            }
+            if self.steps.output.is_full()
+                || steps >= SLICE
+                || !self.read_first(store, now, &mut steps)
+            {
+                break;
+            }
+        }
     }
 
     /// Returns whether the first command has got its answer.

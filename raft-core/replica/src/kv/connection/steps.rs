@@ -114,6 +114,14 @@ impl Steps {
         }
     }
 
+    /// For each step, its key if it is a `GET`.
+    pub(super) fn keys(&self) -> impl Iterator<Item = Option<&Key>> {
+        self.waiting.iter().map(|step| match &step.work {
+            Work::Read(Read::Get(key)) => Some(key),
+            _ => None,
+        })
+    }
+
     pub(super) fn first_mut(&mut self) -> Option<&mut Work> {
         self.waiting.front_mut().map(|step| &mut step.work)
     }

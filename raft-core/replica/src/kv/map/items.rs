@@ -53,21 +53,30 @@ impl<K: Ranked, T> Items<K, T> {
         Items { list, ranks }
     }
 
+    /// The number of lesser ranks. Unlike the steps of a binary search, its reads do not wait for each other.
+    #[inline(always)]
+    pub(super) fn below(&self, rank: u64) -> usize {
+        let mut line = 0;
+        for next in 1..FULL / LINE {
+            line += LINE * usize::from(self.ranks[next * LINE] < rank);
+        }
+        let mut count = line;
+        for other in &self.ranks[line..line + LINE] {
+            count += usize::from(*other < rank);
+        }
+        count
+    }
+
     /// The place of a key, or the place where it belongs.
     #[inline]
     pub(super) fn search(&self, key: &K) -> Result<usize, usize> {
         let rank = key.rank();
-        // Unlike the steps of a binary search, these reads do not wait for each other.
-        let is_less = |at: usize| usize::from(self.ranks[at] < rank);
-        let line = LINE
-            * (1..FULL / LINE)
-                .map(|line| is_less(line * LINE))
-                .sum::<usize>();
-        let first = line + (0..LINE).map(|at| is_less(line + at)).sum::<usize>();
-        let equal = self.ranks[first..self.len()]
-            .iter()
-            .take_while(|it| **it == rank);
-        match self[first..][..equal.count()].binary_search_by(|(it, _)| it.cmp(key)) {
+        let first = self.below(rank);
+        let mut end = first;
+        while self.ranks.get(end) == Some(&rank) && end < self.len() {
+            end += 1;
+        }
+        match self[first..end].binary_search_by(|(it, _)| it.cmp(key)) {
             Ok(at) => Ok(first + at),
             Err(at) => Err(first + at),
         }

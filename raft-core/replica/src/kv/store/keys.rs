@@ -1,10 +1,11 @@
 //! The keys with their values and expiries.
 
+use std::hint::black_box;
 use std::sync::Arc;
 
 use crate::kv::bytes::{Bytes, Key};
 use crate::kv::command::Version;
-use crate::kv::map::Map;
+use crate::kv::map::{ABREAST, Map};
 
 /// How many keys a command removes at most before it runs, because they have expired or were flushed. So no command waits for a million
 /// of them.
@@ -83,6 +84,24 @@ impl Default for Keys {
 impl Keys {
     pub(super) fn get(&self, key: &Key) -> Option<&Entry> {
         self.entries.get(key).filter(|entry| self.is_live(entry))
+    }
+
+    /// Brings the keys of the next commands into the processor's cache. Each command alone would wait for three misses in a row.
+    pub(crate) fn prefetch<'a>(&self, commands: impl Iterator<Item = Option<&'a Key>>) {
+        let (mut hashes, mut count) = ([0; ABREAST], 0);
+        for key in commands.take(ABREAST).flatten() {
+            hashes[count] = key.hash();
+            count += 1;
+        }
+        if count < 2 {
+            return;
+        }
+        for (key, entry) in self.entries.near(&hashes[..count]).into_iter().flatten() {
+            black_box(key.name().first().copied());
+            for line in 0..5 {
+                black_box(entry.value.get(64 * line).copied());
+            }
+        }
     }
 
     pub(super) fn is_live(&self, entry: &Entry) -> bool {

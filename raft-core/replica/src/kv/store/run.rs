@@ -4,6 +4,7 @@ use crate::kv::budget::{Budget, SLICE, WORK, too_large};
 use crate::kv::bytes::{Bytes, Key};
 use crate::kv::command::{Read, Set, Write};
 use crate::kv::limits::{ANSWER, once_memory};
+use crate::kv::map::ABREAST;
 use crate::kv::reply::{Refused, Reply};
 
 use super::Store;
@@ -23,7 +24,15 @@ impl Store {
     pub(super) fn run(&mut self, writes: Vec<Write>, turn: &Applying) -> Vec<Reply> {
         let mut answers = Vec::with_capacity(writes.len());
         let (mut size, mut steps) = (0, 0);
-        for write in writes {
+        let mut writes = writes.into_iter();
+        while let Some(write) = writes.next() {
+            if answers.len().is_multiple_of(ABREAST) {
+                self.keys()
+                    .prefetch(writes.as_slice().iter().map(|write| match write {
+                        Write::Set(Set { key, .. }) | Write::Add { key, .. } => Some(key),
+                        _ => None,
+                    }));
+            }
             if size > ANSWERS || (steps > STEPS && !turn.is_old) {
                 break;
             }
