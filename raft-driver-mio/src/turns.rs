@@ -1,7 +1,7 @@
 //! The node's thread waits for the sockets and the timers. While it waits, other threads may take turns.
 
 use std::io::ErrorKind;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use mio::{Events, Poll};
@@ -36,20 +36,11 @@ impl Turns for Mutex<Slot> {
 /// Drops the driver on the node's thread, also after a panic: the drop waits for the other threads.
 struct Owner(Arc<Mutex<Slot>>);
 
-impl Owner {
-    fn lock(&self) -> Result<MutexGuard<'_, Slot>, NodeError> {
-        self.0.lock().map_err(|_| NodeError::Panicked)
-    }
-}
-
 impl Drop for Owner {
     fn drop(&mut self) {
-        let _driver = self
-            .0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .driver
-            .take();
+        let mut slot = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let _driver = slot.driver.take();
+        drop(slot);
     }
 }
 
@@ -67,7 +58,7 @@ pub(crate) fn run(mut driver: Driver, mut poll: Poll, bell: &Bell) -> Result<(),
     let mut events = Events::with_capacity(64);
     loop {
         bell.reset();
-        let mut slot = owner.lock()?;
+        let mut slot = owner.0.lock().map_err(|_| NodeError::Panicked)?;
         let driver = slot.driver.as_mut().ok_or(NodeError::Panicked)?;
         let due = driver.take_own_turn(&events).unwrap_or_default();
         if let Some(result) = driver.take_end() {

@@ -1,7 +1,6 @@
 //! The member's [`Caller`] under a lock, and the threads and tasks that wait for its answers.
 
 use std::collections::HashMap;
-use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::task::Waker;
@@ -28,25 +27,7 @@ pub(crate) struct Calls<S: StateMachine> {
 
 struct State<S: StateMachine> {
     caller: Caller<S>,
-    waiting: HashMap<Ticket, Supplier<Answer<S>>, BuildHasherDefault<TicketHash>>,
-}
-
-/// Tickets are consecutive numbers of our own, so they need no keyed hash.
-#[derive(Default)]
-struct TicketHash(u64);
-
-impl Hasher for TicketHash {
-    fn write(&mut self, bytes: &[u8]) {
-        bytes.iter().for_each(|byte| self.write_u64((*byte).into()));
-    }
-
-    fn write_u64(&mut self, number: u64) {
-        self.0 = (self.0 ^ number).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-    }
-
-    fn finish(&self) -> u64 {
-        self.0
-    }
+    waiting: HashMap<Ticket, Supplier<Answer<S>>>,
 }
 
 /// A command that the caller has taken.
