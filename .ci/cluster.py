@@ -72,6 +72,7 @@ class Cluster:
     def __init__(self, directory: Path, founders: list[int]) -> None:
         self.directory = directory
         self.founders = founders
+        self.heals = False
         self.running: dict[int, subprocess.Popen[bytes]] = {}
         self.programs: dict[int, str] = {}
 
@@ -97,7 +98,9 @@ class Cluster:
         command += [f"--state-dir={self.state(member)}"]
         peers = [peer for peer in self.founders if peer != member]
         command += [f"--peer={n}={self.address(n)}" for n in peers] or ["--alone"]
-        if not self.state(member).exists():
+        if self.heals:
+            command += ["--auto"]
+        elif not self.state(member).exists():
             command += ["--init" if member in self.founders else "--join"]
         log = self.directory / f"{member}.log"
         with log.open("wb") as lines:

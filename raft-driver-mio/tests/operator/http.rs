@@ -78,26 +78,19 @@ fn a_node_is_ready_when_it_has_joined() {
 }
 
 #[test]
-fn a_node_that_lost_its_disk_and_founds_the_cluster_again_is_not_ready() {
+fn a_node_that_lost_its_disk_and_founds_the_cluster_again_stops() {
     let hosts = Hosts::steady(3);
     let mut nodes = hosts.start_all();
     let first = leader(&nodes);
     let lost = first % 3 + 1;
+    for node in &nodes {
+        node.wait_for_log("event=admitted");
+    }
     nodes[lost as usize - 1].kill();
     std::fs::remove_dir_all(hosts.state_dir(lost)).expect("a directory");
-    let _lost = start(&hosts, lost);
-    let at = place(&hosts, lost);
-    let mut answer = (0, Value::Null);
-    wait_until("it knows the leader", || {
-        answer = get(&at, "/readyz");
-        !answer.1["leader"].is_null()
-    });
-    let (status, body) = answer;
-    // Another leader would not know what the node had, and fill its log.
-    if body["leader"] == first {
-        assert_eq!((status, &body["joined"]), (503, &true.into()), "{body}");
-        assert!(body["lacks"].is_null(), "{body}");
-    }
+    let mut lost = start(&hosts, lost);
+    lost.line(&["it is empty", "--auto"]);
+    assert_eq!(lost.wait(), Some(78));
 }
 
 #[test]

@@ -19,6 +19,12 @@ fn join(hosts: &Hosts, id: u64, address: &str) -> Node {
     Node::spawn(command, id, hosts.state_dir(id))
 }
 
+fn auto(hosts: &Hosts, id: u64) -> Node {
+    let mut command = raft(hosts.options(id));
+    command.args(["--auto", hosts.election_timeout]);
+    Node::spawn(command, id, hosts.state_dir(id))
+}
+
 /// The voters, as a member sees them.
 fn voters(hosts: &Hosts, id: u64) -> Vec<u64> {
     let (code, text, words) = hosts.ask(id, &["members", "--json"]);
@@ -84,7 +90,7 @@ fn a_host_that_lost_its_disk_comes_back_with_the_command_that_its_error_names() 
 #[test]
 fn a_change_goes_on_when_it_is_repeated_on_another_member() {
     let hosts = Hosts::steady(3);
-    let nodes = hosts.start_all();
+    let mut nodes = hosts.start_all();
     let first = leader(&nodes);
     let address = hosts.address(first);
     let fourth = format!("4={}", hosts.address(4));
@@ -118,13 +124,13 @@ fn a_change_goes_on_when_it_is_repeated_on_another_member() {
     nodes[first as usize - 1].line(&["event=removed", "stop it"]);
     let (_, text, _) = hosts.ask(first, &["status"]);
     assert!(text.contains("removed from the cluster"), "{text}");
-    // It may have forgotten a vote when it comes back.
+    // Its number may return, with another disk.
+    nodes[first as usize - 1].kill();
+    fs::remove_dir_all(hosts.state_dir(first)).expect("a directory");
+    let _back = join(&hosts, first, &address);
     let (code, _, words) = hosts.ask(4, &["add", &format!("{first}={address}")]);
-    assert_eq!(code, Some(1), "{words}");
-    assert!(
-        words.contains("was removed: choose another id, such as 5"),
-        "{words}"
-    );
+    assert_eq!(code, Some(0), "{words}");
+    wait_for_voters(&hosts, 4, &[1, 2, 3, 4]);
 }
 
 #[test]
@@ -210,8 +216,8 @@ fn a_survivor_goes_on_alone_and_others_join_it() {
     let (code, _, words) = hosts.ask(1, &["add", &format!("4={}", hosts.address(4))]);
     assert_eq!(code, Some(0), "{words}");
     wait_for_voters(&hosts, 4, &[1, 4]);
-    // The lost nodes may have voted since.
-    let (code, _, words) = hosts.ask(1, &["add", &format!("2={}", hosts.address(2))]);
-    assert_eq!(code, Some(1), "{words}");
-    assert!(words.contains("node 2 was removed"), "{words}");
+    // The place of a lost node waits for an empty disk.
+    fs::remove_dir_all(hosts.state_dir(2)).expect("a directory");
+    let _second = auto(&hosts, 2);
+    wait_for_voters(&hosts, 4, &[1, 2, 4]);
 }

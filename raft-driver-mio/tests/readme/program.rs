@@ -7,7 +7,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let peers = (1..=3).filter(|peer| *peer != id);
     settings.peers = peers.map(|peer| (NodeId(peer.into()), host(peer).into())).collect();
     settings.keys = Some(Keyring::read("cluster.key".as_ref())?);
-    settings.first_start = std::env::args().any(|word| word == "init");
+    settings.auto = true;
     let visits = replicate(settings, Visits::default())?;   // any thread may use it
     for page in std::io::stdin().lines() {
         let n = visits.propose(page?)?;                     // runs once, and is on the disks of a majority

@@ -120,9 +120,9 @@ fn opens_whole(name: &str, ever: u64, voters: &[u64]) {
             let id = leader(&nodes);
             assert_eq!(Client::of(&hosts, id).ask("INCR a:count"), r":10\r\n");
             for removed in (1..=ever).filter(|id| !voters.contains(id)) {
-                let member = format!("{removed}={}", hosts.address(removed));
-                let (_, _, error) = hosts.ask(id, &["add", &member]);
-                assert!(error.contains("was removed"), "{error}");
+                // A number that the cluster has never known would be refused.
+                let (code, _, error) = hosts.ask(id, &["remove", &removed.to_string()]);
+                assert_eq!(code, Some(0), "{error}");
             }
         }
     }

@@ -76,6 +76,10 @@ pub(super) fn examine(
             (state, first)
         }
         (Ok(state), Start::Found) => return Err(StoreError::Exists(state.path()).into()),
+        // A node that only elected is a founder of the log.
+        (Ok(state), Start::Join) if state.voters.as_deref() != Some(&[]) => {
+            return Err(StoreError::Exists(state.path()).into());
+        }
         (Ok(state), start) => match state.standing().filter(|it| it.phase == Phase::Blank) {
             // Only a founder that was outbid has a log, which is empty.
             Some(blank) if start == Start::Auto && (!has_log || blank.bid.attempt > 0) => {

@@ -13,7 +13,7 @@ fn nothing_is_sent_or_shown_before_the_vote_is_durable() {
     hosts.until(|hosts| !hosts.host(3).jobs.is_empty());
     hosts.pass(T);
     let is_newer =
-        |packet: &Packet| matches!(packet, Packet::Message(message) if message.term() > term);
+        |packet: &Packet| matches!(packet.message(), Some(message) if message.term() > term);
     assert_eq!(
         (hosts.sent(3, is_newer), hosts.member(3).view().term),
         (0, term)
@@ -45,7 +45,7 @@ fn a_snapshot_is_not_acknowledged_before_the_log_begins_after_it() {
     hosts.cut.clear();
     hosts.until(|hosts| hosts.log(3).snapshot.0 > 0);
     hosts.pass(T);
-    let matched = |packet: &Packet| matches!(packet, Packet::Message(Message::AppendEntriesResponse(it)) if matches!(it.result, AppendResult::Matched { .. }));
+    let matched = |packet: &Packet| matches!(packet.message(), Some(Message::AppendEntriesResponse(it)) if matches!(it.result, AppendResult::Matched { .. }));
     assert_eq!(hosts.sent(3, matched), 0);
     hosts.host(3).held = None;
     hosts.until(|hosts| hosts.text(3) == hosts.text(1) && hosts.sent(3, matched) > 0);
@@ -102,10 +102,7 @@ fn a_commit_and_the_end_of_a_lease_are_published_before_a_peer_hears_of_them() {
         ended
             < place(&|it| matches!(
                 it,
-                Output::Send {
-                    packet: Packet::Message(Message::TimeoutNow(_)),
-                    ..
-                }
+                Output::Send { packet, .. } if matches!(packet.message(), Some(Message::TimeoutNow(_)))
             ))
     );
 }

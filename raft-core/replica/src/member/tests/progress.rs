@@ -48,10 +48,7 @@ fn an_added_voter_that_was_wiped_cannot_join_under_its_id() {
         hosts.start(Memory::default(), settings(4, &[1, 2], Start::Join));
         hosts.until(|hosts| hosts.host(4).end.is_some());
         let error = hosts.host(4).end.take().unwrap().unwrap_err().to_string();
-        assert!(
-            error.contains("node 4 is a voter of this cluster"),
-            "{error}"
-        );
+        assert!(error.contains("knows another disk under its id"), "{error}");
         assert!(
             hosts
                 .host(4)
