@@ -112,7 +112,7 @@ pub fn open_with_backup<S: Storage>(
         rng,
     )?;
     if member.settings().start == Start::Auto
-        && member.settings().peers.is_empty()
+        && member.settings().peers.keys().all(|peer| *peer == id)
         && member.state().membership().peers_of(id).next().is_some()
     {
         return Err(OpenError::Settings("auto: this node lists no peers, so it would found a second cluster if it lost its disk: name the other members \

@@ -81,8 +81,6 @@ impl Plan {
             setup: Setup {
                 founders: dice.pick(&[1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5]),
                 spares: if changes_members { 4 } else { 0 },
-                twins: 0,
-                heals: false,
                 options: Options {
                     election_timeout: timeout,
                     heartbeat_interval: timeout / dice.pick(&[4, 4, 5]),
@@ -94,8 +92,7 @@ impl Plan {
                 bandwidth: link * 1_000 / millis,
                 window: limits.packet << dice.below(3),
                 jobs: job / 20..=job,
-                #[cfg(feature = "wire")]
-                wire: false,
+                ..Setup::default()
             },
             keys: if disks == Disks::Ample {
                 dice.pick(&[1, 8, 32])

@@ -283,7 +283,12 @@ impl Directory {
             // At once: a late answer of the former disk must not count as one of the learner.
             cx.gate.expect(id, seat.generation);
         }
-        addresses.extend(address.map(|address| (id, address.clone())));
+        // An operator who repeats an unfinished change must find the address of its request.
+        addresses.extend(
+            address
+                .or(self.stored(id))
+                .map(|address| (id, address.clone())),
+        );
         let seats = self
             .seats(cx)
             .zip(seat)
