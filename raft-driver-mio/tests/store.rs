@@ -232,11 +232,11 @@ fn newer_state_is_refused() {
     let directory = directory();
     fs::write(
         state_file(&directory),
-        state_file_of(4, b"of another shape"),
+        state_file_of(5, b"of another shape"),
     )
     .unwrap();
     let error = refused(directory.path(), CLUSTER, ME);
-    assert!(matches!(error, StoreError::Version(_, 4)), "{error:?}");
+    assert!(matches!(error, StoreError::Version(_, 5)), "{error:?}");
 }
 
 #[test]

@@ -132,6 +132,21 @@ impl SegmentFiles {
     }
 
     /// Opens a file whose frames end at `end`.
+    /// An open file takes writes even after somebody has deleted it, and they would be gone at the next start.
+    pub(crate) fn check_present(&mut self) -> io::Result<()> {
+        let newest = self.newest;
+        // A folder that cannot be listed, as when the process is out of descriptors, proves nothing.
+        match self
+            .numbers()
+            .map_or(true, |all| all.last().is_some_and(|last| *last >= newest))
+        {
+            true => Ok(()),
+            false => Err(io::Error::other(
+                "its files were deleted while the node ran",
+            )),
+        }
+    }
+
     fn open(&mut self, number: u64, end: u64) -> io::Result<&mut Written> {
         let written = match self.file.take() {
             Some(written) if written.number == number => written,

@@ -104,6 +104,9 @@ impl Disk {
             .log
             .as_mut()
             .ok_or_else(|| io::Error::other("the log is closed"))?;
+        if measures {
+            log.files_mut().check_present()?;
+        }
         let mut read = None;
         let changed = match &mut task {
             // The next vote must still fit.

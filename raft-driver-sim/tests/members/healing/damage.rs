@@ -139,12 +139,40 @@ fn after_a_recovery_old_hosts_stop_for_good_and_empty_ones_take_their_places() {
         stops(&mut hosts, node, "recovered without this node");
         assert!(!hosts.disk(node).files("log/").is_empty());
     }
-    for node in [A, B] {
-        wipe(&mut hosts, node, Start::Auto);
+    for (node, first) in [(A, Start::Auto), (B, Start::Join)] {
+        wipe(&mut hosts, node, first);
+        restart(&mut hosts, node, Start::Auto);
     }
     until(&mut hosts, 10, |it| is_ready(it, A) && is_ready(it, B));
     assert_eq!(
         (write(&mut hosts, A), hosts.view(A).unwrap().term),
         (4, term)
     );
+}
+
+#[test]
+fn a_member_stops_when_its_log_is_deleted_under_it() {
+    let mut hosts = founded(3, Start::Auto);
+    hosts.excuse(C);
+    hosts.disk(C).remove("log/0000000001").unwrap();
+    stops(&mut hosts, C, "were deleted");
+    hosts.start(C);
+    until(&mut hosts, 18, |it| is_ready(it, C));
+}
+
+#[test]
+fn the_log_of_another_founding_is_refused() {
+    let mut hosts = founded(3, Start::Auto);
+    hosts.waive(Promise::OneLeader);
+    hosts.waive(Promise::EqualStates);
+    let [_, _, foreign] = [A, B, C].map(|node| wipe(&mut hosts, node, Start::Auto));
+    pass(&mut hosts, 1);
+    let_a_lead(&mut hosts);
+    hosts.excuse(C);
+    let own = hosts.swap_disk(C, foreign);
+    let file = hosts.disk(C).create("state").unwrap();
+    file.write_at(0, &contents(&own, "state")[0].1).unwrap();
+    hosts.settings_mut(C).start = Start::Restart;
+    hosts.start(C);
+    stops(&mut hosts, C, "another founding");
 }

@@ -205,6 +205,14 @@ impl Admission {
         if standing.phase == Phase::Blank {
             return own.found(&listed(&cx.settings)?, &cx.hellos);
         }
+        let has_peers = cx.state().membership().peers_of(cx.id).next().is_some();
+        if has_peers
+            && directory
+                .latest_seats()
+                .is_some_and(|seats| rules::is_foreign(seats, standing))
+        {
+            return Some(Verdict::Lost("its log belongs to another founding"));
+        }
         if standing.identity.is_some() || own.log == Held::Nothing {
             return None;
         }

@@ -6,7 +6,7 @@ use raft_core::{LogPosition, Membership, NodeId};
 
 use crate::files::standing::{DiskId, Phase, Roll, Standing};
 use crate::member::hello::{Hello, Hellos};
-use crate::member::seats::Leaving;
+use crate::member::seats::{Leaving, Seats};
 
 /// Members that leave before there is an identity stay pinned.
 const MAX_PINS: usize = 2 * Membership::MAX_MEMBERS;
@@ -214,7 +214,11 @@ impl Own<'_> {
                 .disk(self.seat)
                 .is_some_and(|disk| disk != own.bid.disk),
         };
+        let is_vacant = hello
+            .seat
+            .is_some_and(|seat| seat.leaving == Some(Leaving::Vacated));
         match self.log {
+            Held::Nothing | Held::Founders if is_vacant && self.heals => Some(Verdict::Lost(WIPED)),
             // A follower may not know yet that an operator has added this number again.
             Held::Nothing => (is_taken && hello.leader.as_ref().is_some_and(|(id, _)| *id == from))
                 .then_some(Verdict::Lost(WIPED)),
@@ -236,6 +240,20 @@ impl Own<'_> {
             _ => self.votes.then_some(Verdict::Stranger),
         }
     }
+}
+
+/// Whether a log with these seats is of another founding than the state file. A roll that was never committed is not.
+pub(super) fn is_foreign(seats: &Seats, own: &Standing) -> bool {
+    own.identity
+        .is_some_and(|identity| identity != seats.identity)
+        && !own.former.contains(&seats.identity)
+        && seats.roll.0.iter().any(|(seat, bid)| {
+            bid.disk != DiskId::NONE
+                && own
+                    .roll
+                    .disk(*seat)
+                    .is_some_and(|disk| disk != DiskId::NONE && disk != bid.disk)
+        })
 }
 
 /// Whether a disk may come to belong to this cluster.

@@ -35,7 +35,9 @@ pub(super) fn reason(cx: &Context, own: &Standing, directory: &Directory) -> Opt
             || directory
                 .seat(cx, cx.id)
                 .is_some_and(|seat| seat.origin != Origin::Roll);
-        return (is_new && !directory.is_promoted(cx) && !directory.is_removed())
+        // After a restart, only a leader can tell a voter that its promotion is committed.
+        let lacks_leader = cx.known_leader().is_none() && cx.votes(cx.id) == Some(true);
+        return (is_new && !lacks_leader && !directory.is_promoted(cx) && !directory.is_removed())
             .then(|| "this node receives the log, and votes when it has caught up".to_owned());
     }
     let has_seat = |it: &Hello| {
@@ -46,7 +48,7 @@ pub(super) fn reason(cx: &Context, own: &Standing, directory: &Directory) -> Opt
         match (find(&has_seat), find(&|it| it.standing.identity.is_some())) {
             (Some(_), _) => "this node claims its place, and gets it when its former disk has been silent for long enough".to_owned(),
             (None, Some(_)) => format!("the cluster has no member {}: add it with raft add", cx.id),
-            (None, None) => "the cluster heals when all members have run this release: upgrade and start them".to_owned(),
+            (None, None) => "the cluster heals when all members have run this release: upgrade and start them, or remove those that are gone (raft members)".to_owned(),
         }
     } else if own.phase == Phase::Lost || find(&|it| it.standing.phase != Phase::Blank).is_some() {
         "this node has no usable data, and no leader can admit it: start a majority of the old voters, or see raft recover".to_owned()

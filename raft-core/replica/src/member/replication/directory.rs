@@ -174,7 +174,7 @@ impl Directory {
             .collect()
     }
 
-    pub(super) fn latest_seats(&self) -> Option<&Seats> {
+    pub(in crate::member) fn latest_seats(&self) -> Option<&Seats> {
         self.latest().seats.as_ref()
     }
 
