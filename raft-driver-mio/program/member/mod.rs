@@ -56,6 +56,11 @@ impl Refusal {
     pub(crate) fn stopped(error: &NodeError, status: u8) -> Refusal {
         let text = without_fields(&error.to_string());
         match error {
+            // The next start finds the damage too, and heals it with --auto.
+            NodeError::Lost(StoreError::LogDamaged(..)) => Refusal {
+                error: text,
+                status,
+            },
             NodeError::Lost(lost) if lost.is_lost() => Refusal {
                 error: format!("{text}: see --join and raft replace"),
                 status: EX_CONFIG,

@@ -38,7 +38,10 @@ fn join(first: &AppendEntries, next: &AppendEntries) -> Option<AppendEntries> {
     };
     entries.count = first.entries.count.checked_add(next.entries.count)?;
     let has_one_term = next.entries.count == 0 || next.entries.term == entries.term;
-    (follows && has_one_term && next.change.is_none() && !next.compacted).then_some(AppendEntries {
+    // A change of members travels alone: in a longer message it would become an empty entry.
+    let is_plain =
+        |it: &AppendEntries| it.change.is_none() && !it.compacted && it.term == next.term;
+    (follows && has_one_term && is_plain(first) && is_plain(next)).then_some(AppendEntries {
         prev_log: first.prev_log,
         entries,
         ..*next
@@ -128,5 +131,41 @@ impl Gather {
             .values()
             .filter_map(|it| it.pace.waits_until(now))
             .min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::{Change, Entries, LogPosition, Round, Term};
+
+    use super::*;
+
+    #[test]
+    fn a_change_of_members_joins_no_other_message() {
+        let term = Term(1);
+        let after = |index, change| AppendEntries {
+            term,
+            round: Round(1),
+            lease: Duration::ZERO,
+            prev_log: LogPosition {
+                term,
+                index: LogIndex(index),
+            },
+            entries: Entries { term, count: 1 },
+            change,
+            leader_commit: LogIndex(0),
+            compacted: false,
+        };
+        let change = Some(Change::AddLearner(NodeId(4)));
+        for (first, next, count) in [
+            (None, None, Some(2)),
+            (change, None, None),
+            (None, change, None),
+        ] {
+            assert_eq!(
+                join(&after(1, first), &after(2, next)).map(|it| it.entries.count),
+                count
+            );
+        }
     }
 }
