@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 #[command(after_help = "\
 Exit status:
   0   a leader is known, and nothing keeps this node from committing
-  1   a leader is known, but this node cannot commit or still waits for its seat;
+  1   a leader is known, but this node cannot commit or waits for its seat;
       with --all also: a member does not answer, or takes no entries
   2   no leader is known
   3   the node does not run, or does not answer within --timeout
