@@ -132,17 +132,14 @@ fn the_command_for_one_active_host_is_valid_and_runs() {
     assert_eq!(code, Some(0), "{error}");
 
     let nodes = [1, 2, 3].map(|id| {
-        let mut peers = (1..=3).filter(|peer| *peer != id);
         let mut command = raft(["exec"]);
         let mut previous = "";
         for word in options {
             command.arg(match previous {
                 "--id" => id.to_string(),
-                "--listen" => hosts.address(id),
-                "--peer" => {
-                    let peer = peers.next().expect("two peers");
-                    format!("{peer}={}", hosts.address(peer))
-                }
+                "--peer" => [1, 2, 3]
+                    .map(|peer| format!("{peer}={}", hosts.address(peer)))
+                    .join(","),
                 "--state-dir" => hosts.path(id),
                 "--kv" => hosts.address(id),
                 _ if word.contains([':', '/']) => panic!("{word} may lead out of this test"),
