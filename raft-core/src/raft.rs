@@ -42,7 +42,7 @@ impl<R: Rng> Raft<R> {
     }
 
     /// The current number of a timer, or `None` if the timer is not set. An explorer that fires timers at any time uses
-    /// it for [`Event::TimerFired`]. A driver uses the number in the action instead.
+    /// it for [`Event::TimerFired`](crate::Event::TimerFired). A driver uses the number in the action instead.
     pub fn armed(&self, timer: Timer) -> Option<u64> {
         self.timers.armed(timer)
     }

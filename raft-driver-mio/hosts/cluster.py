@@ -157,7 +157,7 @@ class Cluster:
     def fill(self, host, room=0):
         """Fills a disk until only `room` bytes are left."""
         disk = f"{self.base}/{host}"
-        with open(f"{disk}/filling", "wb", buffering=0) as file:
+        with open(f"{disk}/filling", "ab", buffering=0) as file:
             try:
                 while (free := os.statvfs(disk)).f_bavail * free.f_bsize > room:
                     file.write(bytes(1 << 16))

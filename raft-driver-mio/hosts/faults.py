@@ -135,6 +135,8 @@ def replayed(cluster, leader):
 def disk_full(cluster, leader):
     cluster.fill(leader.host)
     yield
+    # The member has given back the zeros at the end of its log.
+    cluster.fill(leader.host)
     # The member ends when it cannot record the next term.
     active = wait_until("an instance is active", cluster.ledger.active)
     (other,) = cluster.ids.keys() - {leader.host, active.host}
