@@ -101,11 +101,11 @@ class Cluster:
         """Waits for the end of a member, and returns its exit status."""
         return self.members[host].wait(timeout=PATIENCE)
 
-    def ask(self, host, *command):
+    def ask(self, host, *command, status=0):
         """Runs a raft command for a member. Returns its output, or None if it fails."""
         command = [self.raft, *command, "--state-dir", self.state_dir(host)]
         done = subprocess.run(command, capture_output=True, text=True)
-        return done.stdout if done.returncode == 0 else None
+        return done.stdout if done.returncode == status else None
 
     def status(self, host):
         text = self.ask(host, "status", "--json")

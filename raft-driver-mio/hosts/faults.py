@@ -1,5 +1,6 @@
 """The faults. Each is a generator: it causes the fault before its `yield`, and repairs it after."""
 
+import json
 import os
 import signal
 import subprocess
@@ -135,12 +136,15 @@ def replayed(cluster, leader):
 def disk_full(cluster, leader):
     cluster.fill(leader.host)
     yield
-    # The member has given back the zeros at the end of its log.
-    cluster.fill(leader.host)
-    # The member ends when it cannot record the next term.
-    active = wait_until("an instance is active", cluster.ledger.active)
-    (other,) = cluster.ids.keys() - {leader.host, active.host}
-    check(cluster.ask(active.host, "transfer", str(cluster.ids[other])) is not None, "the transfer was refused")
+    # The member ends when it cannot record the next term. Until then it frees room of its own.
+    for _ in range(10):
+        cluster.fill(leader.host)
+        active = wait_until("an instance is active", cluster.ledger.active)
+        (other,) = cluster.ids.keys() - {leader.host, active.host}
+        check(cluster.ask(active.host, "transfer", str(cluster.ids[other])) is not None, "the transfer was refused")
+        wait_until("the successor is active", lambda: (now := cluster.ledger.active()) and now.host == other)
+        if cluster.members[leader.host].poll() is not None:
+            break
     status = cluster.ended(leader.host)
     check(status == 125, f"a member whose disk is full ended with status {status}")
     cluster.make_room(leader.host)
@@ -152,7 +156,8 @@ def short_of_room(cluster, host):
     cluster.fill(host, 1 << 20)
     yield
     cluster.clients.must_write(cluster.ids.keys() - {host})
-    check(not cluster.status(host)["log"]["has_room"], "a member does not notice that its disk is full")
+    text = wait_until("the member says that it cannot commit", lambda: cluster.ask(host, "status", "--json", status=1))
+    check(not json.loads(text)["log"]["has_room"], "a member does not notice that its disk is full")
     cluster.make_room(host)
 
 
@@ -195,10 +200,10 @@ def log_damaged(cluster, leader):
     yield
     cluster.ended(leader.host)
     directory = f"{cluster.state_dir(leader.host)}/log"
-    path = f"{directory}/{min(os.listdir(directory))}"
+    path = f"{directory}/{max(filter(str.isdigit, os.listdir(directory)))}"
     with open(path, "r+b") as file:
-        file.seek(os.path.getsize(path) // 2)
-        file.write(b"damaged")
+        # All of it: damage to zeros at its end, or to entries that a snapshot holds, stops nothing.
+        file.write(b"?" * os.path.getsize(path))
     cluster.start(leader.host)
     status = cluster.ended(leader.host)
     check(status == 78, f"a member with a damaged log ended with status {status}")

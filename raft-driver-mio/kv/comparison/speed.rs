@@ -119,19 +119,13 @@ pub(crate) fn rates(program: &str, keys: usize, turn: Duration) -> Result<()> {
                 name,
                 format!("{:.1}", median(turns.iter().map(|(cpu, _)| *cpu))),
             );
-            waits.add(
-                row,
-                name,
-                latency(turns.iter().flat_map(|(_, it)| &it.waits)),
-            );
+            let all = turns.iter().flat_map(|(_, it)| &it.waits);
+            waits.add(row, name, latency(all));
         }
     }
     for ((name, ..), rate) in columns.iter().zip(medians) {
-        rates.add(
-            "the last row over etcd",
-            name,
-            format!("{:.1}", rate / medians[4]),
-        );
+        let ratio = format!("{:.1}", rate / medians[4]);
+        rates.add("the last row over etcd", name, ratio);
     }
     rates.print("a second (over Redis)");
     costs.print("µs of CPU for each, all members");
