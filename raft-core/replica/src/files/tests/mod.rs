@@ -21,6 +21,7 @@
 //! | An entry that holds a log looks like frames behind a torn one | replica, `an_entry_that_holds_the_log_is_torn_like_any_other` |
 
 mod memory;
+mod renewal;
 mod segments;
 mod snapshots;
 
