@@ -142,7 +142,6 @@ fn tokio_members_are_killed_restarted_and_replaced() {
     let joined = start(4, "join");
     assert_eq!(restarted.ask("add 4"), "Done");
     assert_eq!(joined.ask(&format!("remove {old}")), "Done");
-
     assert_eq!(members[0].ask(&visit), "Ok(201)");
 
     // All are killed. These two are a majority only if both changes are on their disks.

@@ -184,6 +184,10 @@ impl<S: Storage> Replicated<S> {
     }
 
     /// Proposes a command in any order, and sends it from this thread.
+    #[cfg_attr(
+        not(feature = "kv"),
+        allow(dead_code, reason = "only the store calls it")
+    )]
     pub(crate) fn propose_here(&self, command: &S::Command) -> Proposal<S> {
         let calls = &self.shared.calls;
         let call =
@@ -192,6 +196,10 @@ impl<S: Storage> Replicated<S> {
     }
 
     /// Runs a loop on the thread of the state machine. Returns the loop if another one runs there.
+    #[cfg_attr(
+        not(feature = "kv"),
+        allow(dead_code, reason = "only the store calls it")
+    )]
     pub(crate) fn share_thread(&self, waker: std::task::Waker, tenant: Tenant) -> Option<Tenant> {
         self.shared.share_thread(waker, tenant)
     }
