@@ -11,7 +11,7 @@ use crate::message::Message;
 use crate::stored_log::StoredLog;
 use crate::types::{LogIndex, LogPosition, Term};
 
-/// A log with room for so many entries keeps this room at a deletion. To grow again would cost more than to move them out.
+/// After a deletion, a log keeps room for up to so many entries. It will grow to its former length again.
 const SHORT: usize = 4_096;
 
 /// An entry of a log, as a driver stores it.
@@ -167,10 +167,8 @@ impl<T> MemoryLog<T> {
     pub fn delete(&mut self, through: LogPosition, members: Membership) -> VecDeque<Entry<T>> {
         let count = self.count_through(through.index);
         (self.base, self.members) = (through, Some(members));
-        if self.entries.capacity() <= SHORT {
-            return self.entries.drain(..count).collect();
-        }
-        let kept = self.entries.split_off(count);
+        let mut kept = VecDeque::with_capacity(self.entries.len().min(SHORT));
+        kept.extend(self.entries.drain(count..));
         core::mem::replace(&mut self.entries, kept)
     }
 
