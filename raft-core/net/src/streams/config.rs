@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use quinn_proto::{
     AckFrequencyConfig, ClientConfig, ConnectionId, Endpoint, EndpointConfig,
-    HashedConnectionIdGenerator, IdleTimeout, ServerConfig, TransportConfig, VarInt,
+    HashedConnectionIdGenerator, IdleTimeout, MtuDiscoveryConfig, ServerConfig, TransportConfig,
+    VarInt,
 };
 use raft_core::NodeId;
 use rustls::Error;
@@ -26,6 +27,8 @@ pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(3);
 /// commit waits for it. With more packets, a new connection would fill its window before the first acknowledgment.
 const UNACKNOWLEDGED: u32 = 7;
 const ACK_DELAY: Duration = Duration::from_millis(10);
+/// The longest datagram that a connection searches for: a jumbo frame of 9,000 bytes, less the headers of IPv6 and UDP.
+const LONGEST: u16 = 8952;
 
 /// The limits of a connection that this node begins.
 fn sender() -> TransportConfig {
@@ -34,7 +37,10 @@ fn sender() -> TransportConfig {
     acks.ack_eliciting_threshold(VarInt::from_u32(UNACKNOWLEDGED))
         .max_ack_delay(Some(ACK_DELAY))
         .reordering_threshold(VarInt::from_u32(1));
+    let mut search = MtuDiscoveryConfig::default();
+    search.upper_bound(LONGEST);
     limits
+        .mtu_discovery_config(Some(search))
         .ack_frequency_config(Some(acks))
         .keep_alive_interval(Some(KEEP_ALIVE));
     limits
@@ -68,6 +74,8 @@ pub(super) fn endpoint(keys: &StreamKeys, may_fragment: bool, seed: [u8; 32]) ->
     let mut config = EndpointConfig::new(Arc::new(reset));
     // The first byte tells our datagrams from those of QUIC only while this is off.
     config.grease_quic_bit(false).supported_versions(vec![1]);
+    // It refuses only a length that UDP cannot have.
+    let _ = config.max_udp_payload_size(LONGEST);
     config.cid_generator(move || Box::new(HashedConnectionIdGenerator::from_key(ids)));
     // Each connection that is accepted has a configuration of its own. This one only shows us first packets.
     let server = server(keys, keys.me).ok();

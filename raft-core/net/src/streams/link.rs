@@ -169,7 +169,11 @@ impl Link {
         max_datagrams: usize,
         buffer: &mut Vec<u8>,
     ) -> Option<Transmit> {
-        let transmit = self.connection.poll_transmit(now, max_datagrams, buffer);
+        // Joined datagrams pass the kernel as one, which has at most 64 KiB with its headers.
+        let fitting = usize::from(65_000 / self.connection.current_mtu());
+        let transmit = self
+            .connection
+            .poll_transmit(now, max_datagrams.min(fitting), buffer);
         self.may_send = transmit.is_some();
         if !self.may_send {
             self.timer = self.connection.poll_timeout();
