@@ -135,7 +135,8 @@ fn write_number(output: &mut Vec<u8>, kind: u8, number: i64) {
     output.extend_from_slice(b"\r\n");
 }
 
-fn write_bytes(output: &mut Vec<u8>, kind: u8, prefix: &str, bytes: &[u8]) {
+#[inline]
+pub(crate) fn write_bytes(output: &mut Vec<u8>, kind: u8, prefix: &str, bytes: &[u8]) {
     write_number(output, kind, (prefix.len() + bytes.len()) as i64);
     output.extend(prefix.as_bytes());
     output.extend(bytes);

@@ -125,3 +125,26 @@ fn clients_share_an_entry() {
     assert_eq!(clients[0].1.len(), 3 * (value.len() + 11));
     assert_eq!(clients[1].1, b":1\r\n:2\r\n");
 }
+
+#[test]
+fn gets_that_are_looked_up_together_keep_their_order() {
+    let mut member = Member::new();
+    let mut connection = member.connect();
+    let (mut gets, mut expected) = (Vec::new(), String::new());
+    for key in 0..100 {
+        let value = key.to_string().repeat([0, 1, 200, 20_000, 70_000][key % 5]);
+        gets.push(format!("GET {key}"));
+        if key % 7 == 0 {
+            expected += "$-1\r\n";
+        } else {
+            member.ask(&mut connection, &["SET", &key.to_string(), &value]);
+            expected += &format!("${}\r\n{value}\r\n", value.len());
+        }
+    }
+    assert!(member.run(&mut connection, &gets.join("\r\n")) == expected);
+    let info = member.run(&mut connection, "INFO stats");
+    assert!(
+        info.contains("keyspace_hits:85\r") && info.contains("keyspace_misses:15\r"),
+        "{info}"
+    );
+}

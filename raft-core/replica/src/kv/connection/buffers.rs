@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::kv::bytes::Bytes;
-use crate::kv::reply::Reply;
+use crate::kv::reply::{Reply, write_bytes};
 
 /// When so many bytes wait to be sent, the next commands wait, too.
 const UNSENT: usize = 64 * 1024;
@@ -101,17 +101,30 @@ impl Output {
 
     pub(super) fn write(&mut self, reply: &Reply, version: u8) {
         if self.pieces.is_empty() {
-            let mut room = reply.size();
-            if self.bytes.len() + room > self.bytes.capacity().max(IDLE) {
-                // The answers to a pipeline would move at each doubling.
-                room = room.max(UNSENT_MESSAGES.saturating_sub(self.bytes.len()));
-            }
-            self.bytes.reserve(room);
+            self.reserve(reply.size());
             return reply.write(version, &mut self.bytes);
         }
         let mut piece = Vec::new();
         reply.write(version, &mut piece);
         self.pieces.push_back(piece.into());
+    }
+
+    /// Adds a value unless the output is full, or the value is so long that a limit may apply.
+    pub(super) fn write_short(&mut self, value: &[u8]) -> bool {
+        let fits = !self.is_full() && value.len() < UNSENT;
+        if fits {
+            self.reserve(value.len() + 16);
+            write_bytes(&mut self.bytes, b'$', "", value);
+        }
+        fits
+    }
+
+    fn reserve(&mut self, mut room: usize) {
+        if self.bytes.len() + room > self.bytes.capacity().max(IDLE) {
+            // The answers to a pipeline would move at each doubling.
+            room = room.max(UNSENT_MESSAGES.saturating_sub(self.bytes.len()));
+        }
+        self.bytes.reserve(room);
     }
 
     /// Adds a message for a subscriber.

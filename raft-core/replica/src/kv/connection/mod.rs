@@ -20,7 +20,6 @@ use crate::{CommandError, Refusal};
 
 use super::budget::SLICE;
 use super::command::Command;
-use super::map::ABREAST;
 use super::now::Now;
 use super::reply::Reply;
 use super::shared::Shared;
@@ -207,14 +206,8 @@ impl Connection {
         self.task = Task::Nothing;
         let mut steps = 0;
         // If the client does not take the answers, the rest is read later.
-        for count in 0.. {
-            if count % ABREAST == 0 {
-                store.keys().prefetch(self.steps.keys());
-            }
-            if self.steps.output.is_full()
-                || steps >= SLICE
-                || !self.read_first(store, now, &mut steps)
-            {
+        while self.steps.first().is_some() && !self.steps.output.is_full() && steps < SLICE {
+            if !self.steps.answer_gets(store) && !self.read_first(store, now, &mut steps) {
                 break;
             }
         }

@@ -10,6 +10,7 @@ use crate::kv::limits::{Limits, above};
 use crate::kv::reply::Reply;
 use crate::kv::scripts::translate;
 use crate::kv::shared::Shared;
+use crate::kv::store::Store;
 use crate::{CommandError, Refusal};
 
 use super::buffers::Output;
@@ -114,12 +115,31 @@ impl Steps {
         }
     }
 
-    /// For each step, its key if it is a `GET`.
-    pub(super) fn keys(&self) -> impl Iterator<Item = Option<&Key>> {
-        self.waiting.iter().map(|step| match &step.work {
+    /// Answers some `GET`s if they come first, without a clone of their values. Returns whether it has answered any.
+    pub(super) fn answer_gets(&mut self, store: &Store) -> bool {
+        let keys = self.waiting.iter().map_while(|step| match &step.work {
             Work::Read(Read::Get(key)) => Some(key),
             _ => None,
-        })
+        });
+        let (mut hits, mut misses) = (0, 0);
+        for value in store.keys().values(keys) {
+            match value {
+                Some(value) if self.output.write_short(value) => hits += 1,
+                None if !self.output.is_full() => {
+                    self.output.write(&Reply::Nil, self.version);
+                    misses += 1;
+                }
+                _ => break,
+            }
+        }
+        self.shared.counters.hits.add(hits);
+        self.shared.counters.misses.add(misses);
+        self.size -= self
+            .waiting
+            .drain(..hits + misses)
+            .map(|step| step.size)
+            .sum::<usize>();
+        hits + misses > 0
     }
 
     pub(super) fn first_mut(&mut self) -> Option<&mut Work> {

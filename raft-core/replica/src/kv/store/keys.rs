@@ -87,21 +87,37 @@ impl Keys {
     }
 
     /// Brings the keys of the next commands into the processor's cache. Each command alone would wait for three misses in a row.
-    pub(crate) fn prefetch<'a>(&self, commands: impl Iterator<Item = Option<&'a Key>>) {
+    pub(super) fn prefetch<'a>(
+        &self,
+        keys: impl Iterator<Item = &'a Key>,
+    ) -> [Option<&(Key, Entry)>; ABREAST] {
         let (mut hashes, mut count) = ([0; ABREAST], 0);
-        for key in commands.take(ABREAST).flatten() {
+        for key in keys.take(ABREAST) {
             hashes[count] = key.hash();
             count += 1;
         }
-        if count < 2 {
-            return;
-        }
-        for (key, entry) in self.entries.near(&hashes[..count]).into_iter().flatten() {
+        let near = self.entries.near(&hashes[..count]);
+        for (key, entry) in near.into_iter().flatten() {
             black_box(key.name().first().copied());
             for line in 0..5 {
                 black_box(entry.value.get(64 * line).copied());
             }
         }
+        near
+    }
+
+    /// The values of the first [`ABREAST`] keys, which are looked up side by side.
+    pub(crate) fn values<'a>(
+        &self,
+        keys: impl Iterator<Item = &'a Key> + Clone,
+    ) -> impl Iterator<Item = Option<&Bytes>> {
+        keys.clone().zip(self.prefetch(keys)).map(|(key, near)| {
+            let entry = match near {
+                Some((found, entry)) if found == key && self.is_live(entry) => Some(entry),
+                _ => self.get(key),
+            };
+            entry.map(|entry| &entry.value)
+        })
     }
 
     pub(super) fn is_live(&self, entry: &Entry) -> bool {

@@ -28,10 +28,12 @@ impl Store {
         while let Some(write) = writes.next() {
             if answers.len().is_multiple_of(ABREAST) {
                 self.keys()
-                    .prefetch(writes.as_slice().iter().map(|write| match write {
-                        Write::Set(Set { key, .. }) | Write::Add { key, .. } => Some(key),
-                        _ => None,
-                    }));
+                    .prefetch(writes.as_slice().iter().take(ABREAST).filter_map(
+                        |write| match write {
+                            Write::Set(Set { key, .. }) | Write::Add { key, .. } => Some(key),
+                            _ => None,
+                        },
+                    ));
             }
             if size > ANSWERS || (steps > STEPS && !turn.is_old) {
                 break;
