@@ -1,5 +1,6 @@
 //! The program `raft`: one active instance of a program among several hosts.
 
+mod allocator;
 mod ask;
 mod backoff;
 mod check_config;
@@ -73,6 +74,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
+    allocator::configure();
     definition::set(Cli::command);
     let parsed = parser().try_get_matches();
     let subcommand = match parsed.and_then(|matches| Cli::from_arg_matches(&matches)) {

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 use std::time::{Duration, Instant as StdInstant};
@@ -48,6 +49,8 @@ pub(crate) struct Shared {
     view: Mutex<View>,
     /// The lease was extended or is void.
     lease_changed: Condvar,
+    /// Whether any thread has waited for that. A notification is a system call at each heartbeat.
+    is_lease_watched: AtomicBool,
     watched: Mutex<Watched>,
     changed: Condvar,
 }
@@ -62,6 +65,7 @@ impl Shared {
         Shared {
             view: Mutex::default(),
             lease_changed: Condvar::new(),
+            is_lease_watched: false.into(),
             watched: Mutex::new(Watched {
                 status: Status::default(),
                 written: StdInstant::now(),
@@ -79,7 +83,7 @@ impl Shared {
     /// Shows a view to other threads. Returns whether it changes the status.
     pub(crate) fn publish(&self, view: View) -> bool {
         let before = std::mem::replace(&mut *lock(&self.view), view);
-        if before.lease != view.lease {
+        if before.lease != view.lease && self.is_lease_watched.load(Ordering::SeqCst) {
             self.lease_changed.notify_all();
         }
         let news = |view: View| {
@@ -139,6 +143,7 @@ impl Shared {
         seen: Option<(Term, Instant)>,
         timeout: Duration,
     ) -> Option<(Term, Instant)> {
+        self.is_lease_watched.store(true, Ordering::SeqCst);
         let lease = |view: &View| view.lease.map(|(term, end)| (term, Instant::at(end)));
         let woken = self
             .lease_changed

@@ -225,3 +225,10 @@ fn a_program_is_told_of_its_leadership() {
         assert!(environment.contains(name), "{name}: {environment}");
     }
 }
+
+#[test]
+fn the_allocator_leaves_the_program_its_huge_pages() {
+    let has_them = ["grep", "-q", "THP_enabled:.1", "/proc/self/status"];
+    let alone = Command::new("env").args(has_them).status().expect("grep");
+    assert!(!alone.success() || status(&has_them) == Some(0));
+}
