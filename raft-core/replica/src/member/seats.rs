@@ -60,6 +60,11 @@ impl Seat {
         Seat::new(self.generation.saturating_add(1), disk, origin)
     }
 
+    /// It rises each time the seat is removed, or gets another node.
+    pub(super) fn age(&self) -> u64 {
+        2 * u64::from(self.generation) + u64::from(self.leaving == Some(Leaving::Removed))
+    }
+
     /// Whether the claim of this disk was granted.
     pub(super) fn admits(&self, disk: DiskId) -> bool {
         self.origin != Origin::Roll && self.disk == disk

@@ -147,6 +147,12 @@ pub(super) fn settle(run: &mut Run<'_>) -> Result<(), Failure> {
             .node_ids()
             .for_each(|sender| run.cluster.route(sender, node));
     }
+    // A damaged directory never founds, so a cluster that has never run needs an operator to empty it.
+    for node in numbers(run) {
+        if run.cluster.leaders().is_empty() && run.cluster.disk(node).is_damaged() {
+            run.cluster.wipe(node);
+        }
+    }
     numbers(run).for_each(|node| _ = upgrade(run, node));
     wait_until_whole(&mut Majority::new(run))?;
     for node in numbers(run) {

@@ -147,3 +147,36 @@ fn nothing_heals_or_founds_without_a_majority_of_the_old_voters() {
     assert_eq!(hosts.leader(), None);
     assert!(waits_for(&hosts, B).contains("raft recover"));
 }
+
+#[test]
+fn a_request_that_the_network_holds_up_undoes_no_later_change() {
+    let (add, remove) = (MemberChange::Add(E, address(E)), MemberChange::Remove(E));
+    let mut hosts = founded(5, Start::Auto);
+    for (late, next) in [(&add, &remove), (&remove, &add)] {
+        hosts.change_members(B, late, 10 * T).unwrap();
+        hosts.set_cut(B, A, true);
+        hosts.admin(B, Admin::ChangeMembers(late.clone()));
+        pass(&mut hosts, 1);
+        if *next == add {
+            wipe(&mut hosts, E, Start::Auto);
+        }
+        hosts.change_members(A, next, 10 * T).unwrap();
+        hosts.set_cut(B, A, false);
+        pass(&mut hosts, 10);
+        assert_eq!(votes(&hosts, A, E), (*next == add).then_some(true));
+    }
+}
+
+#[test]
+fn a_removal_waits_while_it_would_leave_no_majority_with_room() {
+    let mut hosts = founded(3, Start::Auto);
+    hosts.disk(B).fill(1_000);
+    pass(&mut hosts, 6);
+    hosts.admin(A, Admin::ChangeMembers(MemberChange::Remove(C)));
+    pass(&mut hosts, 2);
+    assert_eq!(votes(&hosts, A, C), Some(true));
+    hosts.disk(B).end_faults();
+    hosts
+        .change_members(A, &MemberChange::Remove(C), 20 * T)
+        .unwrap();
+}

@@ -51,7 +51,7 @@ pub(super) fn reason(cx: &Context, own: &Standing, directory: &Directory) -> Opt
             (None, None) => "the cluster heals when all members have run this release: upgrade and start them, or remove those that are gone (raft members)".to_owned(),
         }
     } else if own.phase == Phase::Lost || find(&|it| it.standing.phase != Phase::Blank).is_some() {
-        "this node has no usable data, and no leader can admit it: start a majority of the old voters, or see raft recover".to_owned()
+        "this node has no usable data, and no leader can admit it: start a majority of the old voters, or see raft recover. If the cluster has never run, empty the damaged directories".to_owned()
     } else if let Some(id) = find(&|it| it.listed != listed(&cx.settings)) {
         format!("node {id} lists other members: give all founders the same list")
     } else {

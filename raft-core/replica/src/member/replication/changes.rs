@@ -6,6 +6,7 @@ use super::directory::Directory;
 use super::frames::{Frame, Note};
 use super::links::Links;
 use super::record::Update;
+use super::space::Space;
 use crate::files::standing::DiskId;
 use crate::member::admin::{MemberChange, Step, TransferError};
 use crate::member::context::Context;
@@ -42,7 +43,11 @@ impl Changes {
         };
         // It must not wait for a link: the operator may have given up by then.
         if links.request_room(cx, leader, Channel::Ordered) {
-            links.send_frame(cx, leader, &Frame::Note(Note::Change(change.clone())));
+            let note = match cx.gate.identity() {
+                Some(_) => Note::ChangeAt(change.clone(), age(cx, directory, change)),
+                None => Note::Change(change.clone()),
+            };
+            links.send_frame(cx, leader, &Frame::Note(note));
         }
         let is_done = match change {
             MemberChange::Add(id, _) => cx.votes(*id) == Some(true),
@@ -62,11 +67,40 @@ impl Changes {
     }
 }
 
+fn age(cx: &Context, directory: &Directory, change: &MemberChange) -> u64 {
+    let (MemberChange::Add(id, _) | MemberChange::Remove(id) | MemberChange::Known(id)) = change;
+    directory.seat(cx, *id).map_or(0, |seat| seat.age())
+}
+
+/// A leader answers a follower that knew the seat at the age `seen`. A number may return, so a request that the network has
+/// held up could otherwise undo a later change.
+pub(super) fn answer(
+    cx: &mut Context,
+    handover: &mut Handover,
+    directory: &mut Directory,
+    space: &Space,
+    change: MemberChange,
+    seen: u64,
+) -> Note {
+    let is_late = seen < age(cx, directory, &change)
+        && match change {
+            MemberChange::Add(id, _) => cx.votes(id).is_none(),
+            MemberChange::Remove(id) => !directory.was_removed(cx, id),
+            MemberChange::Known(_) => false,
+        };
+    let step = match is_late {
+        true => waiting("this member has not seen the latest change of that node: ask the leader"),
+        false => lead(cx, handover, directory, space, &change),
+    };
+    Note::ChangeIs(change, step)
+}
+
 /// A leader takes the next step.
 pub(super) fn lead(
     cx: &mut Context,
     handover: &mut Handover,
     directory: &mut Directory,
+    space: &Space,
     change: &MemberChange,
 ) -> Step {
     if cx.node.is_stalled(cx.now) {
@@ -84,6 +118,9 @@ pub(super) fn lead(
     }
     match change {
         MemberChange::Add(id, address) => add(cx, handover, directory, *id, address),
+        MemberChange::Remove(id) if space.needs_voter(cx, *id) => waiting(
+            "without this node, no majority has room on its disks: free the full disks, or delete data",
+        ),
         MemberChange::Remove(id) => remove(cx, handover, directory, *id),
         MemberChange::Known(id) if directory.known_ids(cx).contains(id) => Step::Done,
         MemberChange::Known(id) => Step::Refused(format!(

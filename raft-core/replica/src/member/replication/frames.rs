@@ -52,6 +52,8 @@ pub(super) enum Note {
     MembersAre(BTreeMap<NodeId, String>),
     /// The answer to [`Note::Full`]: a follower's disk has room.
     HasRoom,
+    /// [`Note::Change`] in a cluster with an identity, with the [age](crate::member::seats::Seat::age) of the seat in the sender's log.
+    ChangeAt(MemberChange, u64),
     /// The answer to [`Note::FindMembers`] of a former voter.
     #[serde(skip)]
     Removed,
@@ -218,6 +220,10 @@ mod tests {
                 &[2, 9, 1, 4, 1, 97],
             ),
             (Note::HasRoom, &[2, 10]),
+            (
+                Note::ChangeAt(MemberChange::Remove(id), 3),
+                &[2, 11, 1, 4, 3],
+            ),
             (
                 Note::Removed,
                 &[2, 1, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1, 0],

@@ -322,11 +322,13 @@ impl Replication {
             }
             Note::Full => self.space.leader_is_full(cx, links, from),
             Note::HasRoom => self.space.give_way(cx, handover, from),
-            Note::Change(change) if cx.leads() => {
-                let step = changes::lead(cx, handover, &mut self.directory, &change);
-                links.send_note(cx, from, Note::ChangeIs(change, step));
+            Note::Change(change) => self.take_note(cx, handover, from, Note::ChangeAt(change, 0)),
+            Note::ChangeAt(change, seen) if cx.leads() => {
+                let answer =
+                    changes::answer(cx, handover, &mut self.directory, &self.space, change, seen);
+                links.send_note(cx, from, answer);
             }
-            Note::Change(_) => {}
+            Note::ChangeAt(..) => {}
             Note::ChangeIs(change, step) => self.changes.answered(change, step),
             Note::FindMembers => self.directory.tell_members(cx, links, from),
             Note::Removed => self.directory.removed(cx),
@@ -550,7 +552,7 @@ impl Replication {
         change: &MemberChange,
     ) -> Step {
         match cx.leads() {
-            true => changes::lead(cx, handover, &mut self.directory, change),
+            true => changes::lead(cx, handover, &mut self.directory, &self.space, change),
             false => self
                 .changes
                 .ask(cx, &mut self.links, &self.directory, change),

@@ -262,6 +262,24 @@ impl Space {
         reports
     }
 
+    /// Whether a majority has room only with this voter. A full member may have no room for the entries that it lacks, and no
+    /// deletion could then be committed.
+    pub(super) fn needs_voter(&self, cx: &Context, id: NodeId) -> bool {
+        let has_majority = |without: Option<NodeId>| {
+            let voters = || {
+                cx.state()
+                    .membership()
+                    .voters()
+                    .filter(|it| Some(*it) != without)
+            };
+            let has_room =
+                |it: &NodeId| self.follower_has_room(*it) && (*it != cx.id || self.has_room());
+            voters().all(|it| has_room(&it))
+                || 2 * voters().filter(has_room).count() > voters().count()
+        };
+        has_majority(None) && !has_majority(Some(id))
+    }
+
     pub(super) fn has_full_follower(&self) -> bool {
         !self.full_followers.is_empty()
     }
