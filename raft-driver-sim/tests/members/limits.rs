@@ -220,3 +220,27 @@ fn a_deletion_uses_the_room_that_another_program_has_left() -> Result {
     assert_eq!(cluster.read(leader, WITHIN)?.bytes(), 0);
     Ok(())
 }
+
+#[test]
+fn a_follower_that_catches_up_keeps_room_for_its_snapshot() {
+    let (mut setup, second) = (Setup::default(), Duration::from_secs(1));
+    (setup.limits.log, setup.limits.packet, setup.bandwidth) = (32 << 10, 8 << 10, 1 << 30);
+    setup.jobs = second / 100..=second / 100;
+    for missed in [80, 100, 120] {
+        let mut cluster = Ledger::cluster(&setup, 1).unwrap();
+        let leader = cluster.elect(10 * second).unwrap();
+        let small = cluster.node_ids().find(|id| *id != leader).unwrap();
+        cluster.disk(small).set_capacity(330 << 10);
+        cluster.crash(small, Crash::Kill);
+        for key in 0..missed {
+            cluster
+                .call(leader, &Write::put(key % 32, 4_096), 10 * second)
+                .unwrap()
+                .unwrap();
+        }
+        cluster.start(small);
+        cluster.run_for(30 * second).unwrap();
+        let answer = cluster.call(small, &Write::put(0, 4_096), 10 * second);
+        assert!(matches!(answer, Ok(Ok(_))), "{missed}: {answer:?}");
+    }
+}

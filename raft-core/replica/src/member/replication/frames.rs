@@ -185,7 +185,7 @@ mod tests {
         let (term, index, id) = (Term(3), LogIndex(9), NodeId(4));
         let (position, question) = (LogPosition { term, index }, 7);
         let change_is = |change, step| Note::ChangeIs(change, step);
-        let notes: [(Note, &[u8]); 15] = [
+        let notes: [(Note, &[u8]); 16] = [
             (Note::ReadIndex { question }, &[2, 0, 7]),
             (Note::ReadIndexIs { question, index }, &[2, 1, 7, 9]),
             (Note::NeedSnapshot { at_least: position }, &[2, 2, 3, 9]),

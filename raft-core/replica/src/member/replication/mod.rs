@@ -501,6 +501,7 @@ impl Replication {
             compaction,
             self.requests.uncommitted(cx),
             retention.keeps_any(),
+            applier.given().index,
         );
         space.announce(cx, &mut self.links);
         self.fetch.tidy(cx, !space.has_room());

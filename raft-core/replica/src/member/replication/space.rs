@@ -38,6 +38,8 @@ pub(super) struct Space {
     capacity: Option<u64>,
     /// The largest size that the next snapshot can have.
     estimate: u64,
+    /// The last entry that this estimate includes as committed.
+    counted: LogIndex,
     /// The slack without a log.
     spare: u64,
     is_full: bool,
@@ -98,7 +100,9 @@ impl Space {
         compaction: &mut Compaction,
         uncommitted: usize,
         keeps_any: bool,
+        given: LogIndex,
     ) {
+        self.counted = given;
         let (reserve, grown) = (cx.settings.limits.segment(), compaction.grown());
         let is_settled = !compaction.is_busy() && log.is_measured();
         self.estimate = compaction.length() + grown + uncommitted as u64;
@@ -251,7 +255,14 @@ impl Space {
         let is_needed = self
             .uncommitted
             .is_some_and(|(_, since)| cx.since(since) >= cx.election_timeout());
-        if (is_needed || !self.is_full) && !self.expects_room && log.free() >= left + size {
+        // A burst of entries would take the room of the snapshot that their commit is going to cause.
+        let has_counted_all = cx.state().commit() <= self.counted && log.unsynced() == 0;
+        let may_exceed = if self.is_full {
+            is_needed
+        } else {
+            has_counted_all
+        };
+        if may_exceed && !self.expects_room && log.free() >= left + size {
             return true;
         }
         // The leader may have a smaller snapshot by now.
