@@ -93,7 +93,10 @@ impl<'a, S: Storage> Cluster<'a, S> {
         if self.view(node).is_some() {
             return;
         }
-        self.members[node.0 as usize] = None;
+        // A dead process holds no file open, and this disk may have been in another machine.
+        for id in self.node_ids().filter(|id| self.hosts.view(*id).is_none()) {
+            self.members[id.0 as usize] = None;
+        }
         let (random, now) = (self.hosts.begin_start(node), self.local_time(node));
         let (settings, dir) = (
             self.host(node).settings.clone(),

@@ -221,26 +221,40 @@ fn a_deletion_uses_the_room_that_another_program_has_left() -> Result {
     Ok(())
 }
 
-#[test]
-fn a_follower_that_catches_up_keeps_room_for_its_snapshot() {
-    let (mut setup, second) = (Setup::default(), Duration::from_secs(1));
+/// A follower with a disk of this size returns, after so many writes of a state of 128 KiB. Also returns the leader and that follower.
+fn after_absence(capacity: u64, missed: u64) -> Result<(Cluster<'static, Ledger>, NodeId, NodeId)> {
+    let mut setup = Setup::default();
     (setup.limits.log, setup.limits.packet, setup.bandwidth) = (32 << 10, 8 << 10, 1 << 30);
-    setup.jobs = second / 100..=second / 100;
-    for missed in [80, 100, 120] {
-        let mut cluster = Ledger::cluster(&setup, 1).unwrap();
-        let leader = cluster.elect(10 * second).unwrap();
-        let small = cluster.node_ids().find(|id| *id != leader).unwrap();
-        cluster.disk(small).set_capacity(330 << 10);
-        cluster.crash(small, Crash::Kill);
-        for key in 0..missed {
-            cluster
-                .call(leader, &Write::put(key % 32, 4_096), 10 * second)
-                .unwrap()
-                .unwrap();
-        }
-        cluster.start(small);
-        cluster.run_for(30 * second).unwrap();
-        let answer = cluster.call(small, &Write::put(0, 4_096), 10 * second);
-        assert!(matches!(answer, Ok(Ok(_))), "{missed}: {answer:?}");
+    setup.jobs = SECOND / 100..=SECOND / 100;
+    let mut cluster = Ledger::cluster(&setup, 1)?;
+    let leader = cluster.elect(10 * SECOND)?;
+    let small = NodeId((leader.0 + 1) % 3);
+    cluster.disk(small).set_capacity(capacity);
+    cluster.crash(small, Crash::Kill);
+    for key in 0..missed {
+        cluster.call(leader, &Write::put(key % 32, 4_096), 10 * SECOND)??;
     }
+    cluster.start(small);
+    Ok((cluster, leader, small))
+}
+
+#[test]
+fn a_follower_that_catches_up_keeps_room_for_its_snapshot() -> Result {
+    for missed in [80, 100, 120] {
+        let (mut cluster, _, small) = after_absence(330 << 10, missed)?;
+        cluster.run_for(30 * SECOND)?;
+        cluster.call(small, &Write::put(0, 4_096), 10 * SECOND)??;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_follower_without_room_for_a_snapshot_soon_tries_a_newer_one() -> Result {
+    for seconds in [17, 20, 23] {
+        let (mut cluster, leader, small) = after_absence(100 << 10, 200)?;
+        cluster.run_for(seconds * SECOND)?;
+        cluster.call(leader, &Write::clear(), SECOND)??;
+        cluster.read(small, 5 * SECOND)?;
+    }
+    Ok(())
 }

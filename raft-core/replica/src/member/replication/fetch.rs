@@ -32,6 +32,8 @@ pub(super) struct Fetch {
     is_open: bool,
     is_tidy: bool,
     not_before: Duration,
+    /// The latest snapshot that could not be stored.
+    failed: LogPosition,
     /// The snapshots that the core may install.
     received: Vec<Snapshot>,
 }
@@ -84,6 +86,10 @@ impl Fetch {
             .is_some_and(|it| it.position < at_least)
         {
             self.give_up();
+        }
+        // A newer snapshot may be smaller.
+        if at_least > self.failed {
+            self.not_before = self.not_before.min(cx.now + 2 * PAUSE);
         }
         let is_silent = |download: &mut Download| {
             let waits = matches!(download.stage, Stage::Asked(_) | Stage::Receiving)
@@ -223,6 +229,7 @@ impl Fetch {
             Err(error) => {
                 // The core asks again.
                 self.download = None;
+                self.failed = position;
                 self.not_before = cx.now + PAUSE * (1 << self.failures);
                 self.failures = MAX_DOUBLINGS.min(self.failures + 1);
                 warn!(event = "snapshot_not_received", node = cx.id.0, %error);
