@@ -62,12 +62,17 @@ struct Hosts {
     cut: BTreeSet<u64>,
     /// Only datagrams reach these hosts.
     without_streams: BTreeSet<u64>,
+    /// As among members of a release without hellos, the cluster then gets no identity.
+    drops_hellos: bool,
 }
 
 impl Hosts {
     /// A cluster that node 1 leads.
     fn found(voters: &[u64]) -> Hosts {
-        let mut hosts = Hosts::default();
+        Hosts::found_on(Hosts::default(), voters)
+    }
+
+    fn found_on(mut hosts: Hosts, voters: &[u64]) -> Hosts {
         for id in voters {
             hosts.start(Memory::default(), settings(*id, voters, Start::Found));
             hosts.ask(*id, Admin::SetPaused(*id != 1));
@@ -188,12 +193,16 @@ impl Hosts {
 
     fn serve(&mut self, id: u64) {
         loop {
-            let (now, host) = (self.now, self.host(id));
+            let (now, drops_hellos, host) = (self.now, self.drops_hellos, self.host(id));
             host.jobs
                 .extract_if(.., |job| Some(job.lane()) != host.held)
                 .for_each(|job| _ = host.member.run(job));
             match host.member.next(|| now) {
                 Output::Wait(_) => return,
+                Output::Send {
+                    packet: Packet::Hello(_),
+                    ..
+                } if drops_hellos => {}
                 Output::Run(job) => host.jobs.push(job),
                 Output::Stop(end) => host.end = Some(end),
                 Output::Link(LinkOrder::Peers(peers)) => host.peers = peers,

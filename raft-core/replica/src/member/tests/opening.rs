@@ -112,10 +112,14 @@ fn a_start_makes_all_that_it_finds_or_creates_durable() {
         assert_eq!(memory.durable(), memory.files());
     }
     let mut hosts = Hosts::found(&[1]);
+    // Some tools leave an empty folder out.
+    let mut early = hosts.host(1).memory.files();
+    early.remove("snapshots").unwrap();
     hosts.compact(1);
-    let copy = Memory::with(hosts.host(1).memory.files());
-    hosts.start(copy.clone(), settings(1, &[1], Start::Restart));
-    assert_eq!(copy.durable(), copy.files());
+    for copy in [early, hosts.host(1).memory.files()].map(Memory::with) {
+        hosts.start(copy.clone(), settings(1, &[1], Start::Restart));
+        assert_eq!(copy.durable(), copy.files());
+    }
 
     let (memory, identity) = (
         Memory::default(),
