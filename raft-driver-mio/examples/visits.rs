@@ -45,8 +45,7 @@ pub(crate) fn run(id: u64, host: IpAddr) -> Result<(), Box<dyn Error>> {
     let mut settings = Settings::new("visits", NodeId(id), address(id), &dir);
     let peers = (1..=3).filter(|peer| *peer != id);
     settings.peers = peers.map(|id| (NodeId(id), address(id).into())).collect();
-    // Tell this yourself in a real program: a member that lost its files must not begin again.
-    settings.first_start = !dir.exists();
+    settings.auto = true;
     let visits = replicate(settings, Visits::default())?;
     println!("type the name of a page");
     for page in std::io::stdin().lines() {

@@ -3,11 +3,9 @@
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// How long freed memory stays with the process, in milliseconds. With the default, the old values of a snapshot add to the next peak.
-const PURGE_DELAY: std::ffi::c_long = 2;
-
 pub(crate) fn configure() {
-    mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, PURGE_DELAY);
+    // Freed memory goes back at once. With any delay, a member that falls idle keeps it.
+    mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, 0);
     // The allocator asks for no huge pages, which would cost 25 MB. It has also forbidden them, and hooks and the program of
     // `raft exec` would inherit that.
     #[cfg(target_os = "linux")]

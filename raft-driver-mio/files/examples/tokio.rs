@@ -39,6 +39,7 @@ async fn main() -> Result {
     let start = match env::args().nth(2).as_deref() {
         Some("found") => Start::Found,
         Some("join") => Start::Join,
+        Some("auto") => Start::Auto,
         _ => Start::Restart,
     };
     let mut settings = Settings::new("visits", Config::new(id, Options::default())?, start);

@@ -69,7 +69,7 @@ Example, on any member, and on the new host:
   raft add 4=10.0.0.4:7400 --state-dir /var/lib/raft
   raft node --config /etc/raft/cluster.toml --id 4 --join")]
 pub(crate) struct AddArgs {
-    /// Number of the new node, which no node had before, and where the others reach it
+    /// Number of the new node, which no member has, and where the others reach it
     #[arg(value_name = "ID=HOST:PORT", value_parser = parse_peer)]
     node: Peer,
     #[command(flatten)]
@@ -79,7 +79,7 @@ pub(crate) struct AddArgs {
 /// Remove a node from the cluster
 ///
 /// It is not removed while too few of the others answer: they could not elect a leader without it. Stop the node
-/// afterwards. It cannot come back under its number. Any member takes this command.
+/// afterwards. Its number can be added again, with an empty directory. Any member takes this command.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
@@ -114,7 +114,7 @@ pub(crate) struct ReplaceArgs {
     /// Number of the old node
     #[arg(value_parser = parse_id)]
     old: u64,
-    /// Number of the new node, which no node had before, and where the others reach it
+    /// Number of the new node, which no member has, and where the others reach it
     #[arg(value_name = "NEW=HOST:PORT", value_parser = parse_peer)]
     new: Peer,
     #[command(flatten)]

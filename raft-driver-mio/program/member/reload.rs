@@ -83,7 +83,7 @@ pub(super) fn warn_of_other_members(node: &Handle, peers: &[Peer]) {
             }
             _ => {
                 "correct --peer, which only names addresses: raft members shows who is a member, and raft add, remove and \
-                 replace change it"
+                 replace change it. Members that --auto is healing return by themselves"
             }
         };
         warn!(

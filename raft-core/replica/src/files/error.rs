@@ -137,7 +137,7 @@ fn list(nodes: &[NodeId]) -> String {
 }
 
 impl StoreError {
-    /// Whether the state is missing or damaged, so that the node cannot come back under its id.
+    /// Whether the state is missing or damaged, so that the node cannot go on with it.
     pub fn is_lost(&self) -> bool {
         matches!(
             self,

@@ -29,7 +29,7 @@ impl Cause {
     pub fn remedy(self) -> &'static str {
         match self {
             Cause::NoLeader => {
-                "see that most voters run and reach each other, and that not all are paused"
+                "see that most voters run and reach each other, and that not all are paused; if most have lost their disks, see raft recover"
             }
             Cause::NoStream => {
                 "let all UDP pass both ways between the members, also QUIC and packets of 1280 bytes"

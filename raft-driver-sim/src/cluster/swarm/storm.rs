@@ -93,7 +93,7 @@ pub(super) fn run(run: &mut Run<'_>) -> Result<(), Failure> {
             run.note_fault(&FAULTS[kind as usize], node);
             inject(run, FAULTS[kind as usize], node, other)?;
         } else {
-            run.note(format!("node {any} is healed"));
+            run.note(format!("the faults of node {any} end"));
             heal(run, any);
         }
         // The founders of a cluster that heals list no further nodes yet.

@@ -58,7 +58,9 @@ impl Changes {
         match self.0.take().filter(|(answered, _)| answered == change) {
             Some((_, Step::Done)) if !is_done => waiting("this member has not seen the change yet"),
             Some((_, step)) => step,
-            None => waiting("the leader has not answered yet"),
+            None => waiting(
+                "this member has no answer of the leader yet: if it lags or is full, ask another member",
+            ),
         }
     }
 
