@@ -8,7 +8,7 @@ use crate::raft::Raft;
 use crate::removed;
 use crate::report::{LostReason, TransitionReason};
 use crate::role::{Part, Role};
-use crate::types::{LogIndex, NodeId};
+use crate::types::{LogIndex, LogPosition, NodeId};
 
 /// Figure 2, leaders: "If there exists an N such that N > commitIndex, a majority of matchIndex\[i\] >= N, and
 /// log\[N\].term == currentTerm: set commitIndex = N (sections 5.3, 5.4)."
@@ -66,6 +66,14 @@ pub(crate) fn advance_commit(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     }
     if commits_change {
         removed::removal_committed(raft, actions);
+    }
+}
+
+/// Repeats a commit from before a restart. A log that holds this entry equals the committed one up to there (section 5.3).
+pub(crate) fn restore(raft: &mut Raft<impl Rng>, position: LogPosition, actions: &mut Actions) {
+    let log = raft.state.log.as_mut().filter(|log| log.holds(position));
+    if let Some(through) = log.and_then(|log| log.commit_to(position.index)) {
+        actions.log(LogAction::Commit { through });
     }
 }
 

@@ -79,12 +79,14 @@ impl<R: Rng> Raft<R> {
             log,
             members,
             snapshot,
+            commit,
         } = log;
         let (log, no_tail) = (Some(Box::new(log)), LogPosition::default());
         let (mut raft, mut actions) = Self::start(config, hard_state, members, log, no_tail, rng)?;
         if let Some((position, members)) = snapshot {
             snapshots::snapshot_received(&mut raft, position, members, &mut actions);
         }
+        crate::commit::restore(&mut raft, commit, &mut actions);
         Ok((raft, actions))
     }
 

@@ -26,6 +26,7 @@ pub struct StoredLog {
     pub(crate) log: Log,
     pub(crate) members: Membership,
     pub(crate) snapshot: Option<(LogPosition, Membership)>,
+    pub(crate) commit: LogPosition,
 }
 
 impl StoredLog {
@@ -40,6 +41,7 @@ impl StoredLog {
             log: Log::behind(LogPosition::default(), false),
             members: Membership::unknown(),
             snapshot: None,
+            commit: LogPosition::default(),
         }
     }
 
@@ -50,6 +52,7 @@ impl StoredLog {
             log: Log::behind(position, true),
             members,
             snapshot: None,
+            commit: LogPosition::default(),
         }
     }
 
@@ -80,6 +83,15 @@ impl StoredLog {
         }
         self.snapshot = Some((position, members));
         Ok(self)
+    }
+
+    /// Adds the position of a [`Commit`](crate::LogAction::Commit) that was carried out before the restart. The node repeats that
+    /// commit at once, if its log holds this entry. Without it, a new leader's followers can apply nothing until they have its
+    /// whole log.
+    #[must_use]
+    pub fn with_commit(mut self, position: LogPosition) -> Self {
+        self.commit = position;
+        self
     }
 
     /// The last entry, or the deleted one before the log.

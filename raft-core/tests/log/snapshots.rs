@@ -234,3 +234,20 @@ fn a_node_is_restored_from_its_snapshot_and_its_log() {
     let installs = LogAction::InstallSnapshot { position };
     assert_eq!(restore(position), (7, position, vec![installs]));
 }
+
+#[test]
+fn a_stored_commit_is_repeated_only_if_the_log_holds_its_entry() {
+    for (through, is_held) in [(at(1, 3), true), (at(2, 3), false), (at(1, 6), false)] {
+        let (mut log, term) = (StoredLog::new(founders()), at(1, 0).term);
+        log.append(Entries { term, count: 5 }, None).unwrap();
+        let config = Config::new(NodeId(1), Options::default()).unwrap();
+        let state = HardState {
+            current_term: through.term,
+            ..HardState::first_boot()
+        };
+        let restored =
+            Raft::restore_with_log(config, state, log.with_commit(through), SplitMix64(1));
+        let expected = Vec::from_iter(is_held.then_some(LogAction::Commit { through }));
+        assert_eq!(log_actions(&restored.unwrap().1), expected);
+    }
+}

@@ -225,7 +225,7 @@ fn a_deletion_uses_the_room_that_another_program_has_left() -> Result {
 fn after_absence(capacity: u64, missed: u64) -> Result<(Cluster<'static, Ledger>, NodeId, NodeId)> {
     let mut setup = Setup::default();
     (setup.limits.log, setup.limits.packet, setup.bandwidth) = (32 << 10, 8 << 10, 1 << 30);
-    setup.jobs = SECOND / 100..=SECOND / 100;
+    (setup.jobs, setup.window) = (SECOND / 20..=SECOND / 20, 1 << 20);
     let mut cluster = Ledger::cluster(&setup, 1)?;
     let leader = cluster.elect(10 * SECOND)?;
     let small = NodeId((leader.0 + 1) % 3);
@@ -234,6 +234,7 @@ fn after_absence(capacity: u64, missed: u64) -> Result<(Cluster<'static, Ledger>
     for key in 0..missed {
         cluster.call(leader, &Write::put(key % 32, 4_096), 10 * SECOND)??;
     }
+    cluster.run_for(2 * SECOND)?;
     cluster.start(small);
     Ok((cluster, leader, small))
 }
@@ -241,7 +242,11 @@ fn after_absence(capacity: u64, missed: u64) -> Result<(Cluster<'static, Ledger>
 #[test]
 fn a_follower_that_catches_up_keeps_room_for_its_snapshot() -> Result {
     for missed in [80, 100, 120] {
-        let (mut cluster, _, small) = after_absence(330 << 10, missed)?;
+        let (mut cluster, leader, small) = after_absence(330 << 10, missed)?;
+        // The leader restarts, and can commit nothing new without this follower.
+        cluster.crash(NodeId((leader.0 + 2) % 3), Crash::Kill);
+        cluster.crash(leader, Crash::PowerCut);
+        cluster.start(leader);
         cluster.run_for(30 * SECOND)?;
         cluster.call(small, &Write::put(0, 4_096), 10 * SECOND)??;
     }

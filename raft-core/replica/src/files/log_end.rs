@@ -1,9 +1,11 @@
 //! The file that tells how long the log is at least. Without it, half a log would pass for a torn write.
 //!
-//! It holds the number of a segment (8), a length of that segment (8) and their CRC-32 (4), little-endian. It is written in place,
-//! which needs no room. A missing or torn file tells nothing.
+//! It holds the number of a segment (8), a length of that segment (8), the term (8) and the index (8) of a committed entry, and their
+//! CRC-32 (4), little-endian. It is written in place, which needs no room. A missing or torn file tells nothing.
 
 use std::io::{self, ErrorKind};
+
+use raft_core::{LogIndex, LogPosition, Term};
 
 use super::dir::{Dir, File, is_full, read_part};
 use super::error::StoreError;
@@ -14,19 +16,29 @@ pub(crate) const NAME: &str = "log-end";
 #[derive(Debug, Default)]
 pub(super) struct LogEnd(Option<Box<dyn File>>);
 
-fn encode((segment, length): (u64, u64)) -> Vec<u8> {
-    let mut bytes = [segment, length].map(u64::to_le_bytes).concat();
+/// A segment, and its length.
+type End = (u64, u64);
+
+fn encode((segment, length): End, commit: LogPosition) -> Vec<u8> {
+    let mut bytes = [segment, length, commit.term.0, commit.index.0]
+        .map(u64::to_le_bytes)
+        .concat();
     bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
     bytes
 }
 
-pub(crate) fn read(dir: &dyn Dir) -> Result<Option<(u64, u64)>, StoreError> {
-    let bytes = match dir.open(NAME).and_then(|file| read_part(file, 0, 20)) {
+pub(crate) fn read(dir: &dyn Dir) -> Result<Option<(End, LogPosition)>, StoreError> {
+    let bytes = match dir.open(NAME).and_then(|file| read_part(file, 0, 36)) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         read => read.map_err(StoreError::io("read", &dir.path(NAME)))?,
     };
     let number = |at| Some(u64::from_le_bytes(*bytes.get(at..)?.first_chunk()?));
-    Ok(number(0).zip(number(8)).filter(|end| encode(*end) == bytes))
+    let commit = number(16).map(Term).zip(number(24).map(LogIndex));
+    let commit = commit.map(|(term, index)| LogPosition { term, index });
+    Ok(number(0)
+        .zip(number(8))
+        .zip(commit)
+        .filter(|(end, commit)| encode(*end, *commit) == bytes))
 }
 
 /// Call this before a new log exists.
@@ -40,8 +52,13 @@ pub(super) fn reset(dir: &dyn Dir) -> io::Result<()> {
 
 impl LogEnd {
     /// The log is on stable storage up to here. On a full disk an earlier end may stay, which is true too.
-    pub(super) fn record(&mut self, dir: &dyn Dir, end: (u64, u64)) -> io::Result<()> {
-        match self.write(dir, &encode(end)) {
+    pub(super) fn record(
+        &mut self,
+        dir: &dyn Dir,
+        end: End,
+        commit: LogPosition,
+    ) -> io::Result<()> {
+        match self.write(dir, &encode(end, commit)) {
             Err(error) if is_full(&error) => Ok(()),
             written => written,
         }

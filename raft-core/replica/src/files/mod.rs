@@ -5,7 +5,7 @@
 //! | `state` | the term, the vote, and the identities of the disk and its cluster ([`StateFile`]) |
 //! | `founding` | the state with which the cluster began |
 //! | `log/` | the segments of the [log](crate::log) |
-//! | `log-end` | how long the log is at least |
+//! | `log-end` | how long the log is at least, and how far it is committed |
 //! | `snapshots/` | a file for each snapshot |
 //! | `aside/` | files that were damaged or replaced. No member reads or deletes them |
 //!

@@ -3,6 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
+use raft_core::LogPosition;
+
 use super::damaged::set_aside;
 use super::dir::{Dir, File, is_full, read_part};
 use super::error::StoreError;
@@ -109,8 +111,8 @@ impl SegmentFiles {
     }
 
     /// Later starts refuse a log that ends before this segment and length.
-    pub(crate) fn record_end(&mut self, end: (u64, u64)) -> io::Result<()> {
-        self.end.record(&*self.dir, end)
+    pub(crate) fn record_end(&mut self, end: (u64, u64), commit: LogPosition) -> io::Result<()> {
+        self.end.record(&*self.dir, end, commit)
     }
 
     /// Gives the room of the zeros back.

@@ -4,6 +4,7 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use raft_core::LogPosition;
 use tracing::warn;
 
 use super::error::Failure;
@@ -29,9 +30,9 @@ pub struct Disk {
 }
 
 /// From now on, neither the loss of the last entries nor damage to them looks like a torn write.
-pub(super) fn mark(log: &mut DiskLog<SegmentFiles>) -> io::Result<()> {
+pub(super) fn mark(log: &mut DiskLog<SegmentFiles>, commit: LogPosition) -> io::Result<()> {
     let end = log.end();
-    log.files_mut().record_end(end)?;
+    log.files_mut().record_end(end, commit)?;
     log.seal()
 }
 
@@ -127,9 +128,11 @@ impl Disk {
                 read = Some(Box::new((*wanted, entries)));
                 Ok(())
             }
-            LogTask::Mark => mark(log),
-            LogTask::Close(true) => mark(log).and_then(|()| log.files_mut().trim()),
-            LogTask::Close(false) => log.files_mut().trim(),
+            LogTask::Mark(commit) => mark(log, *commit),
+            LogTask::Close(Some(commit)) => {
+                mark(log, *commit).and_then(|()| log.files_mut().trim())
+            }
+            LogTask::Close(None) => log.files_mut().trim(),
             LogTask::Measure => Ok(()),
         };
         let (is_done, free) = match changed {

@@ -25,6 +25,8 @@ pub(super) struct FoundLog {
     pub(super) entries: Outline<Bytes>,
     /// The snapshot from which the state machine has started.
     pub(super) snapshot: Option<Snapshot>,
+    /// An entry that was committed before the start.
+    pub(super) commit: LogPosition,
     pub(super) applied: Applied,
     pub(super) free: u64,
     pub(super) checks: RequestChecks,
@@ -36,6 +38,7 @@ impl FoundLog {
         FoundLog {
             entries: Outline::new(founders),
             snapshot: None,
+            commit: LogPosition::default(),
             applied: Applied {
                 through: LogIndex(0),
                 ..self.applied

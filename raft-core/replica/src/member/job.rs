@@ -61,10 +61,10 @@ pub(super) enum LogTask {
     /// With the last entry, if all entries are about to be deleted.
     EndSegment(Option<LogIndex>),
     Read(Wanted),
-    /// Records the end of the log.
-    Mark,
-    /// With `true`, it marks too.
-    Close(bool),
+    /// Records the end of the log, and a committed entry.
+    Mark(LogPosition),
+    /// With a committed entry, it marks too.
+    Close(Option<LogPosition>),
     Measure,
 }
 

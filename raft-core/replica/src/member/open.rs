@@ -17,7 +17,7 @@ use super::opening::{Opening, cannot_found, voters};
 use super::settings::{Settings, Start};
 use super::turn::Member;
 use crate::files::snapshots::{Snapshot, Snapshots};
-use crate::files::{Dir, StoreError, founding};
+use crate::files::{Dir, StoreError, founding, log_end};
 use crate::log::Outline;
 use crate::{Caller, Replica, StateMachine, Storage};
 
@@ -96,7 +96,12 @@ pub fn open_with_backup<S: Storage>(
     let free = dir
         .free()
         .map_err(StoreError::io("measure", &dir.path("")))?;
+    // A new log may lie beside the record of an earlier one.
+    let commit = log_end::read(&*dir)?
+        .map(|(_, commit)| commit)
+        .filter(|it| entries.position(it.index) == Some(*it));
     let log = FoundLog {
+        commit: commit.unwrap_or_default(),
         entries,
         snapshot,
         applied: machine.progress(),

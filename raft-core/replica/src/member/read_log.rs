@@ -29,7 +29,7 @@ impl ReadLog {
         let (log, entries, repairs) = DiskLog::inspect(files, cluster, id, &own, snapshot)
             .map_err(|error| explain(&**dir, error))?;
         let (segment, length) = log.end();
-        if Some((segment, length)) < log_end::read(&**dir)? {
+        if Some((segment, length)) < log_end::read(&**dir)?.map(|(end, _)| end) {
             let reason = "it ends here, but the file log-end shows that it was longer";
             return Err(StoreError::LogDamaged(
                 dir.path(&segments::name(segment)),

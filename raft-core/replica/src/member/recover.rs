@@ -106,7 +106,7 @@ pub fn recover(
     let mut batch = leave_alone(id, members, last.index, raised.current_term);
     if !batch.is_empty() {
         log.write(&mut batch)
-            .and_then(|()| mark(&mut log))
+            .and_then(|()| mark(&mut log, Default::default()))
             .map_err(&failed)?;
     }
     Ok(true)

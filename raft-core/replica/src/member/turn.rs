@@ -62,7 +62,7 @@ fn core_with(
     log: &FoundLog,
     rng: Box<dyn Rng + Send>,
 ) -> Result<Core, OpenError> {
-    let log = stored(&log.entries, log.snapshot.as_ref())?;
+    let log = stored(&log.entries, log.snapshot.as_ref())?.with_commit(log.commit);
     Ok(Node::restore_with_log(
         settings.config.clone(),
         state,

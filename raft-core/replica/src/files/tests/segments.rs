@@ -24,7 +24,7 @@ fn every_change_of_a_segment_is_durable_when_it_returns() {
     assert!(is_durable(files.append(2, 4, b"entry")));
     assert!(is_durable(files.truncate(2, 6)));
     assert!(is_durable(files.remove(1)));
-    assert!(is_durable(files.record_end((2, 6))));
+    assert!(is_durable(files.record_end((2, 6), at(3, 4))));
     assert!(is_durable(files.set_aside(2)));
     assert!(is_durable(files.create(2, b"other")) && is_durable(files.set_aside(2)));
     assert_eq!(memory.files()["aside/damaged/log.0000000002.1"], b"headen");
@@ -200,14 +200,14 @@ fn a_frame_that_replaces_zeros_may_lack_any_sectors() {
 
 #[test]
 fn a_record_of_the_end_that_is_torn_or_finds_no_room_shows_no_other_end() {
-    for room in 0..=20 {
+    for room in 0..=36 {
         let (memory, mut files) = one_empty_segment();
-        files.record_end((1, 900)).unwrap();
+        files.record_end((1, 900), at(3, 4)).unwrap();
         memory.content().room = Some(room);
-        files.record_end((2, 50)).unwrap();
+        files.record_end((2, 50), at(3, 4)).unwrap();
         let expected = match room {
-            0 => Some((1, 900)),
-            20 => Some((2, 50)),
+            0 => Some(((1, 900), at(3, 4))),
+            36 => Some(((2, 50), at(3, 4))),
             _ => None,
         };
         assert_eq!(log_end::read(&memory).unwrap(), expected);
@@ -313,7 +313,7 @@ fn a_lost_segment_is_noticed_although_the_next_one_has_a_base_and_no_entries() {
 fn the_record_of_the_end_is_set_aside_only_when_the_log_is_durably_gone() {
     for syncs in 0..25 {
         let (memory, mut files) = one_empty_segment();
-        files.record_end((1, 900)).unwrap();
+        files.record_end((1, 900), at(3, 4)).unwrap();
         memory.content().syncs_left = Some(syncs);
         let _ = crate::files::renewal::set_aside(&memory, false);
         assert!(

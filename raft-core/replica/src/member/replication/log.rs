@@ -42,6 +42,9 @@ pub(super) struct Log {
     is_installing: bool,
     /// When the first frame after the latest mark was written.
     unmarked: Option<Duration>,
+    /// The last committed entry, for the mark. If a restarted leader had forgotten it, a follower with a smaller disk would have to
+    /// store the whole log before it could compact any of it.
+    pub(super) commit: LogPosition,
     /// The length of the log's files.
     bytes: u64,
     free: u64,
@@ -60,7 +63,7 @@ enum Awaited {
 }
 
 impl Log {
-    pub(super) fn new(last: LogPosition, free: u64) -> Log {
+    pub(super) fn new(last: LogPosition, commit: LogPosition, free: u64) -> Log {
         let mut entries = Recent::default();
         entries.reset(last);
         Log {
@@ -76,6 +79,7 @@ impl Log {
             not_before: Duration::ZERO,
             is_installing: false,
             unmarked: Some(Duration::ZERO),
+            commit,
             bytes: 0,
             free,
             measured: Default::default(),
@@ -208,7 +212,7 @@ impl Log {
     fn next_task(&mut self, cx: &Context, is_stale: bool) -> Option<LogTask> {
         let may_write = self.not_before <= cx.now;
         if may_write && self.unmarked.take_if(|at| cx.since(*at) >= PAUSE).is_some() {
-            return Some(LogTask::Mark);
+            return Some(LogTask::Mark(self.commit));
         }
         let task_waits = may_write && !self.tasks.is_empty();
         self.has_read = !(self.reads.is_empty() || self.has_read && task_waits);
@@ -259,7 +263,7 @@ impl Log {
             self.not_before = cx.now + PAUSE;
             match result.task {
                 // These can wait, and must not hold up a deletion.
-                LogTask::Mark | LogTask::EndSegment(_) => self.unmarked = Some(self.not_before),
+                LogTask::Mark(_) | LogTask::EndSegment(_) => self.unmarked = Some(self.not_before),
                 task @ LogTask::Write(_) => self.tasks.push_back(task),
                 task => self.tasks.push_front(task),
             }
@@ -267,7 +271,7 @@ impl Log {
         }
         if !matches!(
             result.task,
-            LogTask::Mark | LogTask::Measure | LogTask::Read(_)
+            LogTask::Mark(_) | LogTask::Measure | LogTask::Read(_)
         ) {
             self.unmarked.get_or_insert(cx.now);
         }
@@ -291,6 +295,9 @@ impl Log {
 
     pub(super) fn stop(&mut self, cx: &mut Context) {
         let marks = self.unmarked.is_some() || self.running.is_some();
-        cx.run(Task::Log(LogTask::Close(marks), false));
+        cx.run(Task::Log(
+            LogTask::Close(marks.then_some(self.commit)),
+            false,
+        ));
     }
 }

@@ -111,7 +111,7 @@ impl Replication {
             directory.write(after, [command]);
         }
         Replication {
-            log: Log::new(found.entries.last(), found.free),
+            log: Log::new(found.entries.last(), found.commit, found.free),
             links: Links::default(),
             feeds: Feeds::default(),
             gather: Gather::default(),
@@ -152,6 +152,7 @@ impl Replication {
                 message: Message::AppendEntries(message),
             }) => self.feed(cx, to, message),
             Next::CarryOut(Action::Log(LogAction::Commit { through })) => {
+                self.log.commit = self.log.commit.max(through);
                 self.replay.committed(through);
                 self.apply(cx);
             }
