@@ -120,7 +120,8 @@ fn transfer_to_stopped_node(
     loop {
         process.signal(Signal::STOP);
         let (code, _, words) = hosts.ask(first, &arguments);
-        if !words.contains("is not heard") {
+        // A new cluster writes entries of its own, which the stopped node may lack.
+        if !words.contains("is not heard") && !words.contains("can take over now") {
             return (code, words);
         }
         process.signal(Signal::CONT);

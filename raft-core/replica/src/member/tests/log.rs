@@ -1,6 +1,7 @@
 //! A log that is long, cut short or damaged.
 
 use super::*;
+use crate::member::job::{ApplyTask, Task};
 
 const FIRST: &str = "log/0000000001";
 
@@ -66,7 +67,14 @@ fn neither_a_running_member_nor_a_start_holds_the_log_in_memory() {
     hosts.start(memory, settings);
     hosts.host(1).held = Some(Lane::Apply);
     hosts.pass(4 * T);
-    assert!(hosts.member(1).memory() < 8_000 && hosts.host(1).jobs.len() < 4);
+    assert!(hosts.member(1).memory() < 8_000);
+    let entries = |job: &Job| match &job.0 {
+        Task::Apply(ApplyTask::Entries(committed)) => {
+            committed.entries.iter().map(|it| it.1.len()).sum()
+        }
+        _ => 0,
+    };
+    assert!((1..8_000).contains(&hosts.host(1).jobs.iter().map(entries).sum::<usize>()));
     hosts.host(1).held = None;
     hosts.until(|hosts| hosts.text(1) == text);
 }
