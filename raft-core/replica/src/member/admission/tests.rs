@@ -147,18 +147,18 @@ impl Founding {
 #[test]
 fn twins_never_found_twice() {
     let mut founded = 0;
-    for seed in 0..600 {
+    for seed in 0..2_000 {
         let mut founding = Founding::new(&[1, 2, 3, 3], seed);
         founding.shuffle(150);
         assert!(founding.majorities() <= 1, "seed {seed}");
         founded += founding.majorities();
     }
-    assert!(founded > 200, "{founded}");
+    assert!(founded > 1_000, "{founded}");
 }
 
 #[test]
 fn nobody_waits_for_a_dead_disk() {
-    for seed in 0..400 {
+    for seed in 0..1_000 {
         let mut founding = Founding::new(&[1, 2, 3, 3], seed);
         founding.shuffle(1 + seed % 80);
         founding
