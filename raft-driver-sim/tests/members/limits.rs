@@ -1,12 +1,13 @@
 //! Members on full or slow disks, and on slow links.
 
 use std::error::Error;
+use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::NodeId;
-use raft_driver_sim::Conditions;
 use raft_driver_sim::cluster::{Cluster, Crash, Ledger, Setup, Write};
-use raft_replica::member::{Lane, MemberChange};
+use raft_driver_sim::{Conditions, Random, Stream};
+use raft_replica::member::{Lane, MemberChange, recover};
 use raft_replica::{CommandError, Refusal};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
@@ -260,6 +261,82 @@ fn a_follower_without_room_for_a_snapshot_soon_tries_a_newer_one() -> Result {
         cluster.run_for(seconds * SECOND)?;
         cluster.call(leader, &Write::clear(), SECOND)??;
         cluster.read(small, 5 * SECOND)?;
+    }
+    Ok(())
+}
+
+/// The state that is left after a deletion. A small disk holds it twice.
+const LEFT: usize = 20 * VALUE;
+
+/// A follower has filled its small disk with a snapshot, and lags. Returns the leader and that follower.
+fn with_outdated_follower() -> Result<(Cluster<'static, Ledger>, NodeId, NodeId)> {
+    let (mut cluster, leader) = with_small_disks(1)?;
+    let small = NodeId((leader.0 + 1) % 3);
+    cluster.crash(small, Crash::Kill);
+    cluster.call(leader, &Write::put(0, DISK as usize * 9 / 10), WITHIN)??;
+    cluster.run_for(3 * SECOND)?;
+    cluster.start(small);
+    cluster.run_for(3 * SECOND)?;
+    assert!(cluster.disk(small).used() > DISK * 8 / 10);
+    cluster.call(leader, &Write::put(1, LEFT), WITHIN)??;
+    Ok((cluster, leader, small))
+}
+
+#[test]
+fn a_follower_deletes_its_outdated_state_only_for_a_snapshot_that_it_can_keep() -> Result {
+    let (mut cluster, leader, small) = with_outdated_follower()?;
+    let outdated = cluster.disk(small).files("snapshots/");
+    cluster.call(leader, &Write::put(0, LEFT), WITHIN)??;
+    cluster.run_for(20 * SECOND)?;
+    assert!(
+        cluster
+            .disk(small)
+            .files("snapshots/")
+            .contains(&outdated[0])
+    );
+    cluster.call(leader, &Write::put(0, 0), WITHIN)??;
+    assert_eq!(cluster.read(small, WITHIN)?.bytes(), LEFT);
+    a_deletion_frees_all_disks(&mut cluster, small)
+}
+
+#[test]
+fn a_follower_that_has_deleted_its_state_restarts_votes_and_gets_one_from_the_next_leader() -> Result
+{
+    for (crash, wait) in [
+        (Crash::Kill, 0),
+        (Crash::PowerCut, 0),
+        (Crash::PowerCut, 200),
+    ] {
+        let (mut cluster, leader, small) = with_outdated_follower()?;
+        // This member writes no snapshot, so it will offer entries when it leads.
+        let next = NodeId((leader.0 + 2) % 3);
+        cluster.set_stalled(next, Lane::Image, true);
+        cluster.call(leader, &Write::put(0, 0), WITHIN)??;
+        for _ in 0..10_000 {
+            if cluster.disk(small).used() > SEGMENT {
+                cluster.run_for(SECOND / 1_000)?;
+            }
+        }
+        cluster.run_for(wait * SECOND / 1_000)?;
+        assert!(cluster.disk(small).used() <= SEGMENT);
+        cluster.crash(leader, Crash::Kill);
+        cluster.crash(small, crash);
+        let (disk, random) = (
+            Arc::new(cluster.disk(small).clone()),
+            Box::new(Random::new(1, Stream::Script)),
+        );
+        let refusal = recover(disk, random, SECOND, |_| true).unwrap_err();
+        assert!(refusal.to_string().contains("choose another survivor"));
+        cluster.start(small);
+        assert_eq!(cluster.elect(WITHIN)?, next);
+        cluster.run_for(2 * SECOND)?;
+        assert_eq!(
+            cluster.member(small).map(|it| it.machine().applied().0),
+            Some(0)
+        );
+        cluster.heal(next);
+        assert_eq!(cluster.read(small, WITHIN)?.bytes(), LEFT);
+        cluster.call(small, &Write::put(2, VALUE), WITHIN)??;
     }
     Ok(())
 }

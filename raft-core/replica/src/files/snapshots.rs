@@ -14,6 +14,7 @@ use crate::storage::WriteImage;
 
 pub(crate) const FOLDER: &str = "snapshots";
 const MAGIC: &[u8; 8] = b"raftsnp1";
+const PLACEHOLDER: &[u8; 8] = b"raftgap1";
 /// The longest header. It has at most 64 members and their addresses.
 const MAX_HEADER: u32 = 1 << 20;
 /// The suffixes of a snapshot that is being written, and of one that is being received.
@@ -39,6 +40,9 @@ pub(crate) struct Snapshot {
     /// The length of the file.
     #[serde(skip)]
     pub(crate) length: u64,
+    /// The image is empty: the member has deleted its state, to have room for the leader's snapshot.
+    #[serde(skip)]
+    pub(crate) is_placeholder: bool,
 }
 
 fn name(LogPosition { term, index }: LogPosition, suffix: &str) -> String {
@@ -80,7 +84,10 @@ impl Snapshots {
                 Writer::new(self.0.create(&temporary)?, 0).leaving(&self.0, floor),
             );
             let header = postcard::to_extend(&snapshot, Vec::new()).map_err(io::Error::other)?;
-            file.write_all(MAGIC)?;
+            file.write_all(match snapshot.is_placeholder {
+                true => PLACEHOLDER,
+                false => MAGIC,
+            })?;
             file.write_all(&(header.len() as u32).to_le_bytes())?;
             file.write_all(&crc32fast::hash(&header).to_le_bytes())?;
             file.write_all(&header)?;
@@ -226,7 +233,8 @@ impl Snapshots {
             }
             let mut header = vec![0; u32::from_le_bytes(length).min(MAX_HEADER) as usize];
             reader.read_exact(&mut header)?;
-            let is_whole = &magic == MAGIC && crc32fast::hash(&header).to_le_bytes() == checksum;
+            let is_whole = [MAGIC, PLACEHOLDER].contains(&&magic)
+                && crc32fast::hash(&header).to_le_bytes() == checksum;
             let snapshot = is_whole
                 .then(|| postcard::from_bytes(&header).ok())
                 .flatten();
@@ -237,6 +245,7 @@ impl Snapshots {
             Ok((
                 Snapshot {
                     length: reader.file.length()?,
+                    is_placeholder: &magic == PLACEHOLDER,
                     ..snapshot
                 },
                 reader,
@@ -282,7 +291,7 @@ impl Incoming {
         let path = self.snapshots.0.path(&name);
         let finish = || {
             let snapshot = self.snapshots.check_file(&name)?;
-            if snapshot.position != self.position {
+            if snapshot.position != self.position || snapshot.is_placeholder {
                 return Err(StoreError::SnapshotDamaged(
                     path,
                     "it has another position".to_owned(),

@@ -155,8 +155,13 @@ impl Disk {
     fn change_snapshots(&mut self, task: ImageTask) -> Finished {
         match task {
             ImageTask::Write(snapshot, image, check) => {
+                let floor = if snapshot.is_placeholder {
+                    0
+                } else {
+                    self.floor
+                };
                 let written = catch_unwind(AssertUnwindSafe(|| {
-                    self.snapshots.write(snapshot, image, check, self.floor)
+                    self.snapshots.write(snapshot, image, check, floor)
                 }));
                 let panicked = |_| {
                     Err(io::Error::new(

@@ -20,6 +20,7 @@ fn header(index: u64) -> Snapshot {
         members: members(),
         directory: b"addresses".to_vec(),
         length: 0,
+        is_placeholder: false,
     }
 }
 

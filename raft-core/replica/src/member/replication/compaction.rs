@@ -9,6 +9,7 @@ use tracing::{info, warn};
 use super::directory::Directory;
 use crate::files::StoreError;
 use crate::files::snapshots::{CheckImage, Snapshot};
+use crate::image::ChunkWriter;
 use crate::member::context::Context;
 use crate::member::job::{ApplyTask, ImageTask, Task};
 use crate::storage::WriteImage;
@@ -22,6 +23,8 @@ const MAX_DAMAGED: usize = raft_core::Membership::MAX_MEMBERS;
 pub(super) struct Compaction {
     newest: Option<Snapshot>,
     is_damaged: bool,
+    /// See [`Compaction::discard_state`].
+    is_discarded: bool,
     /// The latest snapshots that were found damaged.
     damaged: Vec<LogPosition>,
     /// An entry that the log has lost, and that a snapshot must hold.
@@ -64,9 +67,11 @@ fn cause(error: &StoreError) -> String {
 }
 
 impl Compaction {
-    /// The newest snapshot, unless it is damaged.
+    /// The newest snapshot, unless it is damaged or discarded.
     pub(super) fn newest(&self) -> Option<&Snapshot> {
-        self.newest.as_ref().filter(|_| !self.is_damaged)
+        self.newest
+            .as_ref()
+            .filter(|_| !self.is_damaged && !self.is_discarded)
     }
 
     /// The size of the newest snapshot.
@@ -155,8 +160,24 @@ impl Compaction {
         }
     }
 
+    /// Lets a placeholder replace the snapshot and the applied entries, because the leader's snapshot fits only without them.
+    ///
+    /// That snapshot must lie beyond this member's last entry. A majority then holds a committed entry that this member lacks, and
+    /// all before it. Until it has installed a snapshot, the member takes no entries, so it cannot win an election. The position
+    /// of its last entry stays, so it votes as before.
+    pub(super) fn discard_state(&mut self, cx: &Context) {
+        let remedy = "give this member as much disk as the others: it has no copy until the leader's snapshot has arrived";
+        warn!(event = "state_discarded", node = cx.id.0, remedy);
+        (self.is_discarded, self.retry) = (true, None);
+    }
+
+    pub(super) fn is_discarded(&self) -> bool {
+        self.is_discarded
+    }
+
     /// The state machine goes on from this snapshot.
     pub(super) fn installed(&mut self, snapshot: Snapshot) {
+        self.is_discarded = snapshot.is_placeholder;
         (self.newest, self.is_damaged, self.grown, self.retry) = (Some(snapshot), false, 0, None);
     }
 
@@ -173,11 +194,13 @@ impl Compaction {
         let has_shrunk = self.shrunk.is_some_and(|at| cx.since(at) >= PAUSE);
         if (std::mem::take(&mut self.is_wanted)
             || self.is_damaged
+            || self.is_discarded
             || self.needed > self.newest().map_or(LogIndex(0), |it| it.position.index)
             || has_shrunk
             || self.grown >= due_at)
             && !self.is_busy()
             && !cx.is_joining()
+            && !self.newest.as_ref().is_some_and(|it| it.is_placeholder)
             && not_before <= cx.now
             && self
                 .newest()
@@ -189,6 +212,7 @@ impl Compaction {
                 members,
                 directory: directory.store(),
                 length: 0,
+                is_placeholder: self.is_discarded,
             };
             self.writing = Some(Attempt {
                 snapshot,
@@ -196,6 +220,10 @@ impl Compaction {
                 frees_space: false,
                 began: cx.now,
             });
+            if self.is_discarded {
+                let empty: WriteImage = Box::new(|to| ChunkWriter::new(to)?.finish());
+                return self.image_taken(cx, empty, |_| Ok(()));
+            }
             cx.run(Task::Apply(ApplyTask::TakeImage));
         }
     }

@@ -9,8 +9,8 @@ use tracing::warn;
 
 use super::frames::{Note, bulk_header};
 use super::links::Links;
-use crate::files::StoreError;
 use crate::files::snapshots::Snapshot;
+use crate::files::{StoreError, is_full};
 use crate::member::context::Context;
 use crate::member::error::Failure;
 use crate::member::job::{Fetched, Task, TransferTask};
@@ -34,6 +34,9 @@ pub(super) struct Fetch {
     not_before: Duration,
     /// The latest snapshot that could not be stored.
     failed: LogPosition,
+    /// The latest size that the leader has told, and whether that snapshot has just found no room.
+    size: (LogPosition, u64),
+    lacked_room: bool,
     /// The snapshots that the core may install.
     received: Vec<Snapshot>,
 }
@@ -54,6 +57,12 @@ enum Stage {
     Asked(Bytes),
     Receiving,
     Checking,
+}
+
+/// Whether a log that ends with this entry is both longer and more up to date than this member's.
+fn is_beyond_log(cx: &Context, position: LogPosition) -> bool {
+    let last = cx.state().last_log();
+    position.index > last.index && position.term >= last.term && !cx.is_joining()
 }
 
 impl Fetch {
@@ -137,6 +146,22 @@ impl Fetch {
                 index: message.leader_commit,
             };
         }
+    }
+
+    pub(super) fn sized(&mut self, position: LogPosition, bytes: u64) {
+        self.size = (position, bytes);
+    }
+
+    /// Once after each failure: the size of a snapshot beyond this member's last entry, for which the disk had no room.
+    pub(super) fn take_too_large(&mut self, cx: &Context) -> Option<u64> {
+        let (position, bytes) = self.size;
+        let has_failed = std::mem::take(&mut self.lacked_room) && position == self.failed;
+        (has_failed && self.download.is_none() && is_beyond_log(cx, position)).then_some(bytes)
+    }
+
+    /// The disk is about to have room.
+    pub(super) fn retry_soon(&mut self, cx: &Context) {
+        (self.not_before, self.failures) = (cx.now + PAUSE, 0);
     }
 
     /// Bytes of a piece have arrived.
@@ -230,6 +255,7 @@ impl Fetch {
                 // The core asks again.
                 self.download = None;
                 self.failed = position;
+                self.lacked_room = matches!(&error, StoreError::Io(.., error) if is_full(error));
                 self.not_before = cx.now + PAUSE * (1 << self.failures);
                 self.failures = MAX_DOUBLINGS.min(self.failures + 1);
                 warn!(event = "snapshot_not_received", node = cx.id.0, %error);

@@ -54,6 +54,8 @@ pub(super) enum Note {
     HasRoom,
     /// [`Note::Change`] in a cluster with an identity, with the [age](crate::member::seats::Seat::age) of the seat in the sender's log.
     ChangeAt(MemberChange, u64),
+    /// The size of an offered snapshot. Only a follower that has sent [`Note::NoRoom`] gets it, so no older release does.
+    SnapshotSize { position: LogPosition, bytes: u64 },
     /// The answer to [`Note::FindMembers`] of a former voter.
     #[serde(skip)]
     Removed,

@@ -11,6 +11,7 @@ mod frames;
 mod gather;
 mod healer;
 mod health;
+mod history;
 mod lend;
 mod links;
 mod log;
@@ -47,16 +48,14 @@ use crate::files::standing::Standing;
 use alarm::Alarm;
 use applier::Applier;
 use changes::Changes;
-use compaction::Compaction;
 pub(super) use directory::Directory;
 use feeds::Feeds;
-use fetch::Fetch;
 use frames::{Frame, Note};
 use gather::Gather;
 use healer::Healer;
 pub(super) use healer::{Claim, Claims};
 use health::Health;
-use lend::Loans;
+use history::History;
 use links::Links;
 use log::Log;
 use reads::Reads;
@@ -64,8 +63,6 @@ use recent::Piece;
 pub(super) use record::is_addresses;
 use replay::Replay;
 use requests::Requests;
-use retention::Retention;
-use space::Space;
 
 pub(super) struct Replication {
     log: Log,
@@ -77,15 +74,11 @@ pub(super) struct Replication {
     replay: Replay,
     requests: Requests,
     reads: Reads,
-    space: Space,
     pub(super) directory: Directory,
     healer: Healer,
     health: Health,
     changes: Changes,
-    compaction: Compaction,
-    retention: Retention,
-    loans: Loans,
-    fetch: Fetch,
+    history: History,
     /// The leader that got the requests and questions that are on their way.
     leader: Option<(Term, NodeId)>,
     /// The time of the latest [`serve`](Self::serve).
@@ -94,18 +87,14 @@ pub(super) struct Replication {
 
 impl Replication {
     pub(super) fn new(cx: &Context, found: FoundLog, seed: u64) -> Replication {
-        let (mut directory, mut compaction) = (Directory::default(), Compaction::default());
+        let mut directory = Directory::default();
         let stored = found
             .snapshot
             .as_ref()
             .map_or(&[][..], |snapshot| &snapshot.directory);
         directory.load(stored, cx.state().members_at(LogIndex(0)));
-        compaction.measured(found.applied.size.unwrap_or(0));
-        let mut given = found.entries.base();
-        if let Some(snapshot) = &found.snapshot {
-            given = snapshot.position;
-            compaction.installed(snapshot.clone());
-        }
+        let snapshot = found.snapshot.as_ref();
+        let given = snapshot.map_or(found.entries.base(), |it| it.position);
         directory.commit(given.index);
         for (after, command) in found.entries.commands(given.index) {
             directory.write(after, [command]);
@@ -120,15 +109,11 @@ impl Replication {
             replay: Replay::default(),
             requests: Requests::new(found.checks, seed),
             reads: Reads::new(seed >> 1),
-            space: Space::default(),
             health: Health::default(),
             directory,
             changes: Changes::default(),
             healer: Healer::default(),
-            compaction,
-            retention: Retention::installed(given.index),
-            loans: Loans::default(),
-            fetch: Fetch::new(found.snapshot),
+            history: History::new(found.snapshot, found.applied.size),
             leader: None,
             served: Duration::ZERO,
         }
@@ -153,14 +138,16 @@ impl Replication {
             }) => self.feed(cx, to, message),
             Next::CarryOut(Action::Log(LogAction::Commit { through })) => {
                 self.log.commit = self.log.commit.max(through);
-                self.replay.committed(through);
-                self.apply(cx);
+                if self.history.has_state() {
+                    self.replay.committed(through);
+                    self.apply(cx);
+                }
             }
             Next::CarryOut(Action::Log(LogAction::FetchSnapshot { from, at_least })) => {
-                self.fetch.ask(cx, &mut self.links, from, at_least);
+                self.history.fetch.ask(cx, &mut self.links, from, at_least);
             }
             Next::CarryOut(Action::Log(LogAction::InstallSnapshot { position })) => {
-                let snapshot = self.fetch.take(position)?;
+                let snapshot = self.history.fetch.take(position)?;
                 info!(
                     event = "snapshot_installed",
                     node = cx.id.0,
@@ -172,8 +159,7 @@ impl Replication {
                 self.directory.follow_members(cx);
                 self.replay = Replay::default();
                 self.applier.load(cx, &snapshot);
-                self.compaction.installed(snapshot);
-                self.retention = Retention::installed(position.index);
+                self.history.installed(snapshot);
             }
             Next::CarryOut(Action::Leadership(Leadership::Gained { .. })) => {
                 self.healer.begin_to_lead(cx);
@@ -182,7 +168,7 @@ impl Replication {
             }
             Next::CarryOut(Action::Leadership(Leadership::Lost { .. })) => {
                 self.feeds.clear(cx, &mut self.links);
-                self.loans.clear();
+                self.history.loans.clear();
                 self.directory.leadership_ended();
                 self.gather = Gather::default();
             }
@@ -198,8 +184,7 @@ impl Replication {
             let bytes = self.applier.commit(cx, &self.log, through);
             self.log.forget(cx, through.index);
             self.directory.commit(through.index);
-            self.compaction.committed(bytes);
-            self.retention.committed(cx, after, bytes);
+            self.history.committed(cx, after, bytes);
             if through.term == cx.state().current_term() {
                 self.requests.committed(bytes);
             }
@@ -214,8 +199,7 @@ impl Replication {
             Ok(read) => entries = read,
             Err(_) if is_deleted || wanted.last > self.log.entries().after() => {}
             Err(error) if first <= self.applier.given().index => {
-                self.retention.give_up(first);
-                self.compaction.must_cover(cx, first, &error);
+                self.history.replace_entries(cx, first, &error)
             }
             Err(error @ StoreError::LogDamaged(..)) => return Err(Failure::Lost(error)),
             Err(error) => return Err(Failure::Log(std::io::Error::other(error))),
@@ -253,11 +237,12 @@ impl Replication {
                 from,
                 packet: Packet::Frame(parts),
             } => self.receive(cx, handover, from, &parts),
-            Input::Packet { from, packet } => self.fetch.receive(cx, from, packet),
+            Input::Packet { from, packet } => self.history.fetch.receive(cx, from, packet),
             Input::Link { peer, event } => self.link_changed(cx, peer, event),
             Input::Done(Done(finished)) => return self.finished(cx, durable, finished),
             // The first request names the founding state, which the snapshot is about to replace.
-            Input::Request(_) | Input::Checked(_) if cx.is_joining() => {}
+            Input::Request(_) | Input::Checked(_)
+                if cx.is_joining() || !self.history.has_state() => {}
             Input::Request(request) if !self.is_removed() => self.requests.push(cx, request, false),
             Input::Checked(request) if !self.is_removed() => {
                 self.requests.push(cx, request.0, true)
@@ -289,13 +274,7 @@ impl Replication {
             // The frames after it are still in order, and Raft repairs a loss.
             None => cx.warn_of_drop("stream_malformed", Some(from)),
             Some(Frame::Entries(message, contents)) => {
-                let bytes = contents
-                    .iter()
-                    .flatten()
-                    .map(|content| content.len() as u64)
-                    .sum();
-                self.fetch.hears(cx, &message);
-                match self.space.accepts(cx, &self.log, &message, bytes) {
+                match self.history.accepts(cx, &self.log, &message, &contents) {
                     true => cx.receive(from, Message::AppendEntries(message), contents),
                     false => feeds::show_life(cx, from),
                 }
@@ -312,21 +291,24 @@ impl Replication {
         match note {
             Note::ReadIndex { question } => self.reads.begin_for(cx, from, question),
             Note::ReadIndexIs { question, index } => self.reads.answered(cx, question, index),
-            Note::NeedSnapshot { at_least } => {
-                self.loans
-                    .offer(cx, links, &mut self.compaction, from, at_least)
-            }
-            Note::HaveSnapshot { position } => self.fetch.offered(cx, from, position),
+            Note::NeedSnapshot { at_least } => self.history.offer(cx, links, from, at_least),
+            Note::SnapshotSize { position, bytes } => self.history.fetch.sized(position, bytes),
+            Note::HaveSnapshot { position } => self.history.offered(cx, from, position),
             Note::SendSnapshot { position, offset } => {
-                self.loans
-                    .begin(cx, &self.compaction, from, position, offset)
+                self.history.lend(cx, from, position, offset)
             }
-            Note::Full => self.space.leader_is_full(cx, links, from),
-            Note::HasRoom => self.space.give_way(cx, handover, from),
+            Note::Full => self.history.space.leader_is_full(cx, links, from),
+            Note::HasRoom => self.history.space.give_way(cx, handover, from),
             Note::Change(change) => self.take_note(cx, handover, from, Note::ChangeAt(change, 0)),
             Note::ChangeAt(change, seen) if cx.leads() => {
-                let answer =
-                    changes::answer(cx, handover, &mut self.directory, &self.space, change, seen);
+                let answer = changes::answer(
+                    cx,
+                    handover,
+                    &mut self.directory,
+                    &self.history.space,
+                    change,
+                    seen,
+                );
                 links.send_note(cx, from, answer);
             }
             Note::ChangeAt(..) => {}
@@ -334,7 +316,7 @@ impl Replication {
             Note::FindMembers => self.directory.tell_members(cx, links, from),
             Note::Removed => self.directory.removed(cx),
             Note::CannotCommit(cause) => self.health.told(cx, from, cause),
-            Note::NoRoom => self.space.follower_is_full(cx, from),
+            Note::NoRoom => self.history.space.follower_is_full(cx, from),
             Note::MembersAre(addresses) => self.directory.hint(addresses),
         }
     }
@@ -348,19 +330,14 @@ impl Replication {
             }
             _ => return,
         };
-        self.loans.answered(cx, from, result);
+        self.history.loans.answered(cx, from, result);
         self.gather.answered(cx, from);
         // The core offers no snapshot to a voter that has lost its disk. This one makes it stop, and name the remedy.
         if result == AppendResult::NoBase
             && cx.state().membership().voters().any(|voter| voter == from)
         {
-            self.loans.offer(
-                cx,
-                &mut self.links,
-                &mut self.compaction,
-                from,
-                LogPosition::default(),
-            );
+            self.history
+                .offer(cx, &mut self.links, from, LogPosition::default());
         }
     }
 
@@ -369,13 +346,13 @@ impl Replication {
             LinkEvent::Room(channel, room) => self.links.grant(cx, peer, channel, room),
             LinkEvent::Broken => {
                 self.links.broken(peer);
-                self.loans.broken(peer);
+                self.history.loans.broken(peer);
                 if cx.state().leader() == Some(peer) {
                     self.repeat(cx);
                 }
             }
             LinkEvent::Receiving if cx.state().leader() == Some(peer) => {
-                self.fetch.moves(cx);
+                self.history.fetch.moves(cx);
                 feeds::show_life(cx, peer);
             }
             LinkEvent::Receiving | LinkEvent::Blocked(_) => {}
@@ -398,40 +375,14 @@ impl Replication {
             }
             Finished::Applied(applied) => {
                 self.applier.finished(applied);
-                self.compaction.measured(applied.size.unwrap_or(0));
+                self.history.compaction.measured(applied.size.unwrap_or(0));
                 self.requests.follow_time(cx, &self.applier);
             }
-            Finished::ImageTaken(image, check) => self.compaction.image_taken(cx, image, check),
-            Finished::SnapshotWritten(written) => {
-                self.log.measure_again();
-                if let Some(new) = self.compaction.written(cx, written) {
-                    let between = cx.settings.limits.log_after(self.compaction.length());
-                    self.retention.written(
-                        cx,
-                        new.snapshot.position.index,
-                        new.covers,
-                        between,
-                        new.frees_space,
-                    );
-                }
+            finished => {
+                return self
+                    .history
+                    .finished(cx, &mut self.log, &mut self.links, finished);
             }
-            Finished::Pruned => {
-                self.compaction.pruned();
-                self.log.measure_again();
-            }
-            Finished::SnapshotChecked(position, damage) => {
-                self.loans.checked();
-                damage
-                    .iter()
-                    .for_each(|error| self.compaction.damaged(cx, position, error));
-            }
-            Finished::SnapshotRead(attempt, piece) => {
-                self.loans.read(cx, &mut self.links, attempt, piece)
-            }
-            Finished::Fetched(attempt, fetched) => {
-                return self.fetch.finished(cx, &mut self.links, attempt, fetched);
-            }
-            Finished::Nothing | Finished::Failed(_) | Finished::Persisted | Finished::Renewed => {}
         }
         Ok(())
     }
@@ -462,53 +413,29 @@ impl Replication {
         }
         self.reads.serve(cx, &mut self.links);
         self.feeds.serve(cx, &mut self.links, &mut self.log);
-        self.loans.serve(cx, &mut self.links);
+        self.history.loans.serve(cx, &mut self.links);
         self.applier.serve(cx);
-        self.make_room(cx);
+        let uncommitted = self.requests.uncommitted(cx);
+        self.history.make_room(
+            cx,
+            &mut self.log,
+            &mut self.links,
+            &self.applier,
+            uncommitted,
+        );
+        if !self.replay.is_under_way() {
+            self.history
+                .compact(cx, &self.log, &self.directory, &self.applier);
+        }
         match cx.leads() {
             true => self.requests.propose(
                 cx,
                 &self.applier,
                 &mut self.links,
                 &self.log,
-                &mut self.space,
+                &mut self.history.space,
             ),
             false => self.requests.forward(cx, &mut self.links),
-        }
-    }
-
-    fn make_room(&mut self, cx: &mut Context) {
-        let Replication {
-            compaction,
-            retention,
-            space,
-            log,
-            loans,
-            applier,
-            ..
-        } = self;
-        compaction.look_for_shrinking(
-            cx,
-            log.bytes(),
-            space.has_full_follower() || loans.is_stuck(),
-        );
-        compaction.prune(
-            cx,
-            loans.positions().chain(applier.loading().iter().copied()),
-        );
-        space.measure(
-            cx,
-            log,
-            compaction,
-            self.requests.uncommitted(cx),
-            retention.keeps_any(),
-            applier.given().index,
-        );
-        space.announce(cx, &mut self.links);
-        self.fetch.tidy(cx, !space.has_room());
-        retention.trim(cx, log, space.needs_room(), |cx| loans.reached(cx));
-        if !self.replay.is_under_way() {
-            compaction.begin_if_due(cx, &self.directory, applier.given());
         }
     }
 
@@ -530,7 +457,7 @@ impl Replication {
     fn repeat(&mut self, cx: &mut Context) {
         self.requests.clear();
         self.reads.repeat();
-        self.fetch.give_up();
+        self.history.fetch.give_up();
         cx.notify(Notice::Caller(News::Repeat));
     }
 
@@ -539,10 +466,12 @@ impl Replication {
         self.links.tick(|id| self.directory.of_peer(id).is_some());
         self.feeds.retain(|id| self.directory.of_peer(id).is_some());
         self.reads.tick();
+        self.history.tick(cx, &mut self.links);
         self.directory.tick(cx, &mut self.links);
         if !self.is_removed() {
             let takes = self.takes(cx);
-            self.health.tick(cx, &mut self.links, &self.space, takes);
+            self.health
+                .tick(cx, &mut self.links, &self.history.space, takes);
         }
         cx.notify(Notice::Caller(News::Tick));
     }
@@ -554,7 +483,13 @@ impl Replication {
         change: &MemberChange,
     ) -> Step {
         match cx.leads() {
-            true => changes::lead(cx, handover, &mut self.directory, &self.space, change),
+            true => changes::lead(
+                cx,
+                handover,
+                &mut self.directory,
+                &self.history.space,
+                change,
+            ),
             false => self
                 .changes
                 .ask(cx, &mut self.links, &self.directory, change),
@@ -566,16 +501,16 @@ impl Replication {
             true => self.log.entries().bytes(),
             false => self.log.unsynced(),
         };
-        let backlog = (waiting + self.applier.backlog()).max(self.fetch.unwritten());
+        let backlog = (waiting + self.applier.backlog()).max(self.history.fetch.unwritten());
         !cx.node.is_stalled(cx.now) && (cx.leads() || backlog < cx.settings.limits.backlog)
     }
 
     pub(super) fn follower_has_room(&self, follower: NodeId) -> bool {
-        self.space.follower_has_room(follower)
+        self.history.space.follower_has_room(follower)
     }
 
     pub(super) fn start_log_job(&mut self, cx: &mut Context) {
-        self.log.start_job(cx, self.space.needs_room());
+        self.log.start_job(cx, self.history.space.needs_room());
     }
 
     pub(super) fn stop(&mut self, cx: &mut Context) {
@@ -638,7 +573,7 @@ impl Replication {
             + entries
             + self.log.unsynced()
             + self.requests.bytes()
-            + self.fetch.unwritten()
+            + self.history.fetch.unwritten()
     }
 
     pub(super) fn status(&self, cx: &Context) -> LogStatus {
@@ -647,17 +582,18 @@ impl Replication {
             commit: cx.state().commit(),
             applied: self.applier.applied().through,
             snapshot: self
+                .history
                 .compaction
                 .newest()
                 .map_or(LogIndex(0), |newest| newest.position.index),
             bytes: self.log.bytes(),
-            has_room: self.space.has_room(),
+            has_room: self.history.space.has_room(),
             sync_seconds: self.log.syncs(),
-            refused: self.space.refused(),
+            refused: self.history.space.refused(),
             removed: self.is_removed(),
             members: changes::members(cx, &self.directory),
             ..LogStatus::default()
         };
-        self.health.complete(cx, &self.space, status)
+        self.health.complete(cx, &self.history.space, status)
     }
 }

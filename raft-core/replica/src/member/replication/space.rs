@@ -9,6 +9,7 @@
 //! | it is under a quarter | a leader lets requests wait for that snapshot |
 //! | it is under an eighth | a follower drops entries, unless the cluster cannot commit without it |
 //! | even without a log it is under the reserve | the disk is *full*: only commands that shrink the state are taken |
+//! | the disk would hold the leader's snapshot twice, but not beside a follower's outdated files | the follower deletes these first |
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -118,6 +119,7 @@ impl Space {
         let has_refused = self.refused_at.is_some_and(|at| cx.since(at) < VALID);
         let is_stuck = log.is_blocked()
             || has_refused
+            || compaction.is_discarded()
             || compaction.has_failed() && self.slack(log, 0) < reserve / 2;
         self.spare = self
             .capacity
@@ -140,6 +142,13 @@ impl Space {
         self.gave_way = self
             .gave_way
             .filter(|at| self.is_full && cx.since(*at) < REST * cx.election_timeout());
+    }
+
+    /// Whether only this member's own files keep it from going on with a snapshot of this size.
+    pub(super) fn fits_only_alone(&self, cx: &Context, log: &Log, bytes: u64) -> bool {
+        let limits = cx.settings.limits;
+        let room = self.capacity.unwrap_or(0).saturating_sub(limits.segment());
+        bytes <= room / 2 && log.free() < bytes + limits.floor()
     }
 
     fn set_full(&mut self, cx: &Context, is_full: bool) {

@@ -1,0 +1,213 @@
+//! How much of the past a member keeps on its disk: it connects the parts that write, lend and fetch snapshots with those that
+//! measure the room and delete entries.
+
+use raft_core::{AppendEntries, LogIndex, LogPosition, NodeId};
+
+use super::applier::Applier;
+use super::compaction::Compaction;
+use super::directory::Directory;
+use super::fetch::Fetch;
+use super::frames::Note;
+use super::lend::Loans;
+use super::links::Links;
+use super::log::Log;
+use super::retention::Retention;
+use super::space::Space;
+use crate::files::StoreError;
+use crate::files::snapshots::Snapshot;
+use crate::member::context::{Contents, Context};
+use crate::member::error::Failure;
+use crate::member::job::Finished;
+
+#[derive(Default)]
+pub(super) struct History {
+    pub(super) space: Space,
+    pub(super) compaction: Compaction,
+    retention: Retention,
+    pub(super) loans: Loans,
+    pub(super) fetch: Fetch,
+}
+
+impl History {
+    pub(super) fn new(snapshot: Option<Snapshot>, state_size: Option<u64>) -> History {
+        let mut history = History {
+            fetch: Fetch::new(snapshot.clone()),
+            ..History::default()
+        };
+        history.compaction.measured(state_size.unwrap_or(0));
+        snapshot.into_iter().for_each(|it| history.installed(it));
+        history
+    }
+
+    /// False while the member waits for a snapshot in place of its [discarded](Compaction::discard_state) state.
+    pub(super) fn has_state(&self) -> bool {
+        !self.compaction.is_discarded()
+    }
+
+    pub(super) fn installed(&mut self, snapshot: Snapshot) {
+        self.retention = Retention::installed(snapshot.position.index);
+        self.compaction.installed(snapshot);
+    }
+
+    pub(super) fn committed(&mut self, cx: &Context, after: LogIndex, bytes: usize) {
+        self.compaction.committed(bytes);
+        self.retention.committed(cx, after, bytes);
+    }
+
+    /// Lets a snapshot stand in for an applied entry that cannot be read.
+    pub(super) fn replace_entries(&mut self, cx: &Context, index: LogIndex, error: &StoreError) {
+        self.retention.give_up(index);
+        self.compaction.must_cover(cx, index, error);
+    }
+
+    /// Whether a follower looks at this message.
+    pub(super) fn accepts(
+        &mut self,
+        cx: &Context,
+        log: &Log,
+        message: &AppendEntries,
+        contents: &Contents,
+    ) -> bool {
+        self.fetch.hears(cx, message);
+        if !self.has_state() {
+            return message.entries.count == 0
+                || message.prev_log.index > cx.state().last_log().index;
+        }
+        let bytes = contents.iter().flatten().map(|it| it.len() as u64).sum();
+        self.space.accepts(cx, log, message, bytes)
+    }
+
+    pub(super) fn offer(
+        &mut self,
+        cx: &mut Context,
+        links: &mut Links,
+        to: NodeId,
+        at_least: LogPosition,
+    ) {
+        if !self.space.follower_has_room(to)
+            && let Some(newest) = self.compaction.newest()
+        {
+            let (position, bytes) = (newest.position, newest.length);
+            links.send_note(cx, to, Note::SnapshotSize { position, bytes });
+        }
+        self.loans
+            .offer(cx, links, &mut self.compaction, to, at_least);
+    }
+
+    pub(super) fn offered(&mut self, cx: &mut Context, from: NodeId, position: LogPosition) {
+        // The core does not install a snapshot whose last entry is in its log.
+        if self.has_state() || position.index > cx.state().last_log().index {
+            self.fetch.offered(cx, from, position);
+        }
+    }
+
+    pub(super) fn lend(&mut self, cx: &Context, to: NodeId, position: LogPosition, offset: u64) {
+        self.loans.begin(cx, &self.compaction, to, position, offset);
+    }
+
+    /// A member without its state also needs a snapshot from a leader that still has the entries.
+    pub(super) fn tick(&mut self, cx: &mut Context, links: &mut Links) {
+        if let Some(leader) = cx.known_leader().filter(|_| !self.has_state()) {
+            let mut at_least = cx.state().last_log();
+            at_least.index.0 += 1;
+            self.fetch.ask(cx, links, leader, at_least);
+        }
+    }
+
+    /// Takes the result of a job on a snapshot.
+    pub(super) fn finished(
+        &mut self,
+        cx: &mut Context,
+        log: &mut Log,
+        links: &mut Links,
+        finished: Finished,
+    ) -> Result<(), Failure> {
+        match finished {
+            Finished::ImageTaken(image, check) => self.compaction.image_taken(cx, image, check),
+            Finished::SnapshotWritten(written) => {
+                log.measure_again();
+                if let Some(new) = self.compaction.written(cx, written) {
+                    let between = cx.settings.limits.log_after(self.compaction.length());
+                    let index = new.snapshot.position.index;
+                    self.retention
+                        .written(cx, index, new.covers, between, new.frees_space);
+                }
+            }
+            Finished::Pruned => {
+                self.compaction.pruned();
+                log.measure_again();
+            }
+            Finished::SnapshotChecked(position, damage) => {
+                self.loans.checked();
+                if let Some(error) = damage {
+                    self.compaction.damaged(cx, position, &error);
+                }
+            }
+            Finished::SnapshotRead(attempt, piece) => self.loans.read(cx, links, attempt, piece),
+            Finished::Fetched(attempt, fetched) => {
+                if fetched.is_err() {
+                    log.measure_again();
+                }
+                return self.fetch.finished(cx, links, attempt, fetched);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Removes needless files, and measures the room. `uncommitted` is the size of a leader's entries that are not committed.
+    pub(super) fn make_room(
+        &mut self,
+        cx: &mut Context,
+        log: &mut Log,
+        links: &mut Links,
+        applier: &Applier,
+        uncommitted: usize,
+    ) {
+        let History {
+            space,
+            compaction,
+            retention,
+            loans,
+            fetch,
+        } = self;
+        let is_waiting = space.has_full_follower() || loans.is_stuck();
+        compaction.look_for_shrinking(cx, log.bytes(), is_waiting);
+        let loading = applier.loading().iter().copied();
+        compaction.prune(cx, loans.positions().chain(loading));
+        space.measure(
+            cx,
+            log,
+            compaction,
+            uncommitted,
+            retention.keeps_any(),
+            applier.given().index,
+        );
+        space.announce(cx, links);
+        fetch.tidy(cx, !space.has_room());
+        retention.trim(cx, log, space.needs_room(), |cx| loans.reached(cx));
+    }
+
+    /// Begins a snapshot or a placeholder, if it is due. The state machine must have been given all committed entries.
+    pub(super) fn compact(
+        &mut self,
+        cx: &mut Context,
+        log: &Log,
+        directory: &Directory,
+        applier: &Applier,
+    ) {
+        let is_settled = !self.compaction.is_busy()
+            && log.is_measured()
+            && log.unsynced() == 0
+            && applier.loading().is_empty();
+        if is_settled
+            && let Some(bytes) = self.fetch.take_too_large(cx)
+            && self.has_state()
+            && self.space.fits_only_alone(cx, log, bytes)
+        {
+            self.compaction.discard_state(cx);
+            self.fetch.retry_soon(cx);
+        }
+        self.compaction.begin_if_due(cx, directory, applier.given());
+    }
+}
