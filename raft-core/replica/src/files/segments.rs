@@ -17,6 +17,8 @@ const TEMPORARY: &str = "log/new.tmp";
 const MAX_ZEROS: u64 = 512 << 10;
 /// For a longer frame, to write its place twice costs more than to let the file grow.
 const MAX_SHORT: u64 = 32 << 10;
+/// How many removed files stay open after a deletion.
+const MAX_REMOVED: usize = 48;
 
 /// A folder with a file for each segment.
 ///
@@ -33,6 +35,7 @@ pub(crate) struct SegmentFiles {
     end: LogEnd,
     /// The source of salts, which clients must not be able to guess.
     seed: u64,
+    removed: Vec<Box<dyn File>>,
 }
 
 #[derive(Debug)]
@@ -97,7 +100,14 @@ impl SegmentFiles {
             end: LogEnd::default(),
             limit: 0,
             seed,
+            removed: Vec::new(),
         }
+    }
+
+    /// Removed files that are still open. The file system frees their blocks when they are dropped, which takes a hundred times
+    /// as long as a write.
+    pub(crate) fn take_removed(&mut self) -> Vec<Box<dyn File>> {
+        std::mem::take(&mut self.removed)
     }
 
     /// Writes zeros ahead from now on, for segments of this length.
@@ -133,7 +143,6 @@ impl SegmentFiles {
         self.dir.free()
     }
 
-    /// Opens a file whose frames end at `end`.
     /// An open file takes writes even after somebody has deleted it, and they would be gone at the next start.
     pub(crate) fn check_present(&mut self) -> io::Result<()> {
         let newest = self.newest;
@@ -149,6 +158,7 @@ impl SegmentFiles {
         }
     }
 
+    /// Opens a file whose frames end at `end`.
     fn open(&mut self, number: u64, end: u64) -> io::Result<&mut Written> {
         let written = match self.file.take() {
             Some(written) if written.number == number => written,
@@ -232,6 +242,10 @@ impl Files for SegmentFiles {
     }
 
     fn remove(&mut self, number: u64) -> io::Result<()> {
+        // The sync of the folder may need the room.
+        if self.removed.len() < MAX_REMOVED && self.limit > 0 && self.dir.free()? / 2 > self.limit {
+            self.removed.extend(self.dir.open(&name(number)));
+        }
         self.dir.remove(&name(number)).or_else(unless_gone)?;
         self.dir.sync(FOLDER)
     }

@@ -118,7 +118,7 @@ impl Disk {
             }
             LogTask::Write(batch) => log.write(batch),
             LogTask::Install(position, members) => log.install(*position, members),
-            LogTask::Delete(through, members) => log.delete(*through, members),
+            LogTask::Delete(through, members, _) => log.delete(*through, members),
             // The deletion itself may still fit into the last file.
             LogTask::EndSegment(_) if self.snapshots.0.free()? <= self.floor => Ok(()),
             LogTask::EndSegment(last) => log.end_segment(*last),
@@ -135,6 +135,10 @@ impl Disk {
             LogTask::Close(None) => log.files_mut().trim(),
             LogTask::Measure => Ok(()),
         };
+        let mut removed = log.files_mut().take_removed();
+        if !matches!(task, LogTask::Delete(.., false)) {
+            removed.clear();
+        }
         let (is_done, free) = match changed {
             Ok(()) => (
                 true,
@@ -148,6 +152,7 @@ impl Disk {
             is_done,
             bytes: log.bytes() + log.files().zeros(),
             read,
+            removed,
             free,
         }))
     }
@@ -181,6 +186,7 @@ impl Disk {
                 return Finished::Pruned;
             }
             ImageTask::Free(entries) => drop(entries),
+            ImageTask::Close(files) => drop(files),
         }
         Finished::Nothing
     }

@@ -9,9 +9,9 @@ use raft_core::{Entry, HardState, LogIndex, LogPosition, Membership, NodeId, Ter
 
 use super::error::Failure;
 use super::settings::Settings;
-use crate::files::StoreError;
 use crate::files::snapshots::{CheckImage, Snapshot};
 use crate::files::standing::Standing;
+use crate::files::{File, StoreError};
 use crate::log::Batch;
 use crate::storage::WriteImage;
 
@@ -57,7 +57,8 @@ pub(super) enum Renew {
 pub(super) enum LogTask {
     Write(Batch),
     Install(LogPosition, Membership),
-    Delete(LogPosition, Membership),
+    /// With `true`, the room is needed at once.
+    Delete(LogPosition, Membership, bool),
     /// With the last entry, if all entries are about to be deleted.
     EndSegment(Option<LogIndex>),
     Read(Wanted),
@@ -112,6 +113,8 @@ pub(super) enum ImageTask {
     },
     /// Freeing millions of entries takes longer than a heartbeat may.
     Free(VecDeque<Entry<Bytes>>),
+    /// Closes removed files of the log, so that no write waits until their blocks are free.
+    Close(Vec<Box<dyn File>>),
 }
 
 pub(super) enum TransferTask {
@@ -175,6 +178,7 @@ pub(super) struct LogResult {
     pub(super) bytes: u64,
     pub(super) free: Option<u64>,
     pub(super) read: Option<Box<(Wanted, OldEntries)>>,
+    pub(super) removed: Vec<Box<dyn File>>,
 }
 
 /// How far the state machine is.

@@ -161,8 +161,9 @@ impl Log {
     }
 
     /// Deletes entries from the disk, because a snapshot on stable storage holds them.
-    pub(super) fn delete(&mut self, through: LogPosition, members: Membership) {
-        self.tasks.push_back(LogTask::Delete(through, members));
+    pub(super) fn delete(&mut self, through: LogPosition, members: Membership, needs_room: bool) {
+        self.tasks
+            .push_back(LogTask::Delete(through, members, needs_room));
     }
 
     /// Lets the following deletion remove the last file too.
@@ -252,6 +253,9 @@ impl Log {
         let Some((awaited, began)) = self.running.take() else {
             return;
         };
+        if !result.removed.is_empty() {
+            cx.run(Task::Image(ImageTask::Close(result.removed)));
+        }
         self.measured.1 += result.bytes.saturating_sub(self.bytes);
         self.bytes = result.bytes;
         if let Some(free) = result.free {

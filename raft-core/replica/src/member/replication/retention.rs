@@ -139,7 +139,7 @@ impl Retention {
         }
         if empties || is_due && on_disk > base {
             cx.step(Event::Compacted { through: on_disk });
-            log.delete(position, members);
+            log.delete(position, members, empties);
             log.measure_again();
         }
     }
