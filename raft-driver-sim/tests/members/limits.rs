@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::NodeId;
-use raft_driver_sim::cluster::{Cluster, Crash, Ledger, Setup, Write};
+use raft_driver_sim::cluster::{Cluster, Crash, Ledger, Moment, Setup, Write};
 use raft_driver_sim::{Conditions, Random, Stream};
 use raft_replica::member::{Lane, MemberChange, recover};
 use raft_replica::{CommandError, Refusal};
@@ -268,7 +268,7 @@ fn a_follower_without_room_for_a_snapshot_soon_tries_a_newer_one() -> Result {
 /// The state that is left after a deletion. A small disk holds it twice.
 const LEFT: usize = 20 * VALUE;
 
-/// A follower has filled its small disk with a snapshot, and lags. Returns the leader and that follower.
+/// A follower has filled its small disk, and lags. Returns the leader and that follower.
 fn with_outdated_follower() -> Result<(Cluster<'static, Ledger>, NodeId, NodeId)> {
     let (mut cluster, leader) = with_small_disks(1)?;
     let small = NodeId((leader.0 + 1) % 3);
@@ -338,5 +338,43 @@ fn a_follower_that_has_deleted_its_state_restarts_votes_and_gets_one_from_the_ne
         assert_eq!(cluster.read(small, WITHIN)?.bytes(), LEFT);
         cluster.call(small, &Write::put(2, VALUE), WITHIN)??;
     }
+    Ok(())
+}
+
+#[test]
+fn no_crash_keeps_an_outdated_follower_from_catching_up() -> Result {
+    for seed in 0..9 {
+        let (mut cluster, leader, small) = with_outdated_follower()?;
+        cluster.call(leader, &Write::put(0, 0), WITHIN)??;
+        for round in 0..100 {
+            let lane = [Lane::Image, Lane::Log, Lane::Transfer][(seed + round / 40) % 3];
+            let crash = [Crash::Kill, Crash::PowerCut][(seed + round) % 2];
+            cluster.crash_at(small, Moment::InJob(lane, seed as u64 / 3), crash);
+            cluster.run_for(SECOND / 10)?;
+            if cluster.view(small).is_none() {
+                cluster.start(small);
+            }
+        }
+        cluster.heal(small);
+        assert_eq!(cluster.read(small, WITHIN)?.bytes(), LEFT, "seed {seed}");
+    }
+    Ok(())
+}
+
+#[test]
+fn no_write_waits_until_the_blocks_of_old_segments_are_free() -> Result {
+    let (mut cluster, leader) = with_small_disks(0)?;
+    cluster.set_job_time(leader, Lane::Image, SECOND / 10..=SECOND / 10);
+    let disk = cluster.disk(leader).clone();
+    let unnamed = || disk.used() - disk.files("").iter().map(|(_, size)| size).sum::<u64>();
+    let mut most = 0;
+    for _ in 0..100 {
+        cluster.call(leader, &Write::pad(VALUE), WITHIN)??;
+        cluster.run_for(SECOND / 50)?;
+        most = unnamed().max(most);
+    }
+    assert!(most >= SEGMENT, "{most}");
+    cluster.run_for(2 * SECOND)?;
+    assert_eq!(unnamed(), 0);
     Ok(())
 }

@@ -6,6 +6,7 @@ use raft_core::NodeId;
 use raft_replica::member::{Admin, Work};
 
 use super::losses;
+use super::plan::Disks;
 use super::run::{CRASHES, Load, Run, heal};
 use crate::cluster::host::LANES;
 use crate::cluster::{Crash, Failure, Moment, Write};
@@ -172,6 +173,10 @@ fn inject(run: &mut Run<'_>, fault: Fault, node: NodeId, other: NodeId) -> Resul
         Fault::ShutDown if dice.one_in(4) => _ = cluster.admin(node, Admin::Abort),
         Fault::ShutDown => _ = cluster.admin(node, Admin::ShutDown(work)),
         Fault::NoCampaigns => _ = cluster.admin(node, Admin::SetPaused(true)),
+        // Full members make room in the midst of other faults.
+        Fault::LargeWrite if run.plan.disks == Disks::TooSmall => {
+            run.clients.write(cluster, node, Write::clear())
+        }
         Fault::LargeWrite => run
             .clients
             .write(cluster, node, Write::pad(run.plan.large as usize)),

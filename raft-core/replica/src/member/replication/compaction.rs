@@ -160,7 +160,7 @@ impl Compaction {
         }
     }
 
-    /// Lets a placeholder replace the snapshot and the applied entries, because the leader's snapshot fits only without them.
+    /// Lets a placeholder replace the snapshot and the entries, because the leader's snapshot fits only without them.
     ///
     /// That snapshot must lie beyond this member's last entry. A majority then holds a committed entry that this member lacks, and
     /// all before it. Until it has installed a snapshot, the member takes no entries, so it cannot win an election. The position

@@ -34,9 +34,11 @@ pub(super) struct Fetch {
     not_before: Duration,
     /// The latest snapshot that could not be stored.
     failed: LogPosition,
-    /// The latest size that the leader has told, and whether that snapshot has just found no room.
-    size: (LogPosition, u64),
+    /// Whether the latest attempt has found no room, and whether that is news.
     lacked_room: bool,
+    is_news: bool,
+    /// The latest size that the leader has told.
+    size: (LogPosition, u64),
     /// The snapshots that the core may install.
     received: Vec<Snapshot>,
 }
@@ -148,6 +150,10 @@ impl Fetch {
         }
     }
 
+    pub(super) fn lacked_room(&self) -> bool {
+        self.lacked_room
+    }
+
     pub(super) fn sized(&mut self, position: LogPosition, bytes: u64) {
         self.size = (position, bytes);
     }
@@ -155,7 +161,8 @@ impl Fetch {
     /// Once after each failure: the size of a snapshot beyond this member's last entry, for which the disk had no room.
     pub(super) fn take_too_large(&mut self, cx: &Context) -> Option<u64> {
         let (position, bytes) = self.size;
-        let has_failed = std::mem::take(&mut self.lacked_room) && position == self.failed;
+        let has_failed =
+            std::mem::take(&mut self.is_news) && self.lacked_room && position == self.failed;
         (has_failed && self.download.is_none() && is_beyond_log(cx, position)).then_some(bytes)
     }
 
@@ -241,7 +248,7 @@ impl Fetch {
                 download.unwritten = download.unwritten.saturating_sub(bytes)
             }
             Ok(Fetched::Whole(snapshot)) => {
-                (self.download, self.failures) = (None, 0);
+                (self.download, self.failures, self.lacked_room) = (None, 0, false);
                 let members = Box::new(snapshot.members.clone());
                 cx.step(Event::SnapshotReceived { position, members });
                 if cx.state().log().is_some_and(|log| log.base() == position) {
@@ -254,7 +261,7 @@ impl Fetch {
             Err(error) => {
                 // The core asks again.
                 self.download = None;
-                self.failed = position;
+                (self.failed, self.is_news) = (position, true);
                 self.lacked_room = matches!(&error, StoreError::Io(.., error) if is_full(error));
                 self.not_before = cx.now + PAUSE * (1 << self.failures);
                 self.failures = MAX_DOUBLINGS.min(self.failures + 1);

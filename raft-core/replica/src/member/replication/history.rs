@@ -1,7 +1,7 @@
 //! How much of the past a member keeps on its disk: it connects the parts that write, lend and fetch snapshots with those that
 //! measure the room and delete entries.
 
-use raft_core::{AppendEntries, LogIndex, LogPosition, NodeId};
+use raft_core::{AppendEntries, Event, LogIndex, LogPosition, NodeId};
 
 use super::applier::Applier;
 use super::compaction::Compaction;
@@ -94,6 +94,19 @@ impl History {
             .offer(cx, links, &mut self.compaction, to, at_least);
     }
 
+    pub(super) fn ask(
+        &mut self,
+        cx: &mut Context,
+        links: &mut Links,
+        from: NodeId,
+        at_least: LogPosition,
+    ) {
+        if self.fetch.lacked_room() {
+            self.space.lacks_room(cx);
+        }
+        self.fetch.ask(cx, links, from, at_least);
+    }
+
     pub(super) fn offered(&mut self, cx: &mut Context, from: NodeId, position: LogPosition) {
         // The core does not install a snapshot whose last entry is in its log.
         if self.has_state() || position.index > cx.state().last_log().index {
@@ -128,7 +141,11 @@ impl History {
                 log.measure_again();
                 if let Some(new) = self.compaction.written(cx, written) {
                     let between = cx.settings.limits.log_after(self.compaction.length());
-                    let index = new.snapshot.position.index;
+                    let position @ LogPosition { index, .. } = new.snapshot.position;
+                    if new.snapshot.is_placeholder {
+                        let members = Box::new(new.snapshot.members);
+                        cx.step(Event::SnapshotReceived { position, members });
+                    }
                     self.retention
                         .written(cx, index, new.covers, between, new.frees_space);
                 }
@@ -208,6 +225,11 @@ impl History {
             self.compaction.discard_state(cx);
             self.fetch.retry_soon(cx);
         }
-        self.compaction.begin_if_due(cx, directory, applier.given());
+        // The bulk may be entries whose commit this member has not heard of. It will never apply them, and the cluster has
+        // committed their places. Only a change of members would have an effect if it counted as committed.
+        let (given, state) = (applier.given(), cx.state());
+        let covers_all = !self.has_state() && state.membership().since() <= given.index;
+        let position = if covers_all { state.last_log() } else { given };
+        self.compaction.begin_if_due(cx, directory, position);
     }
 }

@@ -137,14 +137,14 @@ impl Replication {
                 message: Message::AppendEntries(message),
             }) => self.feed(cx, to, message),
             Next::CarryOut(Action::Log(LogAction::Commit { through })) => {
-                self.log.commit = self.log.commit.max(through);
                 if self.history.has_state() {
+                    self.log.commit = self.log.commit.max(through);
                     self.replay.committed(through);
                     self.apply(cx);
                 }
             }
             Next::CarryOut(Action::Log(LogAction::FetchSnapshot { from, at_least })) => {
-                self.history.fetch.ask(cx, &mut self.links, from, at_least);
+                self.history.ask(cx, &mut self.links, from, at_least);
             }
             Next::CarryOut(Action::Log(LogAction::InstallSnapshot { position })) => {
                 let snapshot = self.history.fetch.take(position)?;

@@ -144,6 +144,11 @@ impl Space {
             .filter(|at| self.is_full && cx.since(*at) < REST * cx.election_timeout());
     }
 
+    /// The leader's snapshot has found no room.
+    pub(super) fn lacks_room(&mut self, cx: &Context) {
+        self.refused_at = Some(cx.now);
+    }
+
     /// Whether only this member's own files keep it from going on with a snapshot of this size.
     pub(super) fn fits_only_alone(&self, cx: &Context, log: &Log, bytes: u64) -> bool {
         let limits = cx.settings.limits;
