@@ -1,6 +1,6 @@
 //! The entries of a log in memory. Most drivers keep them beside the file, to read what a message takes along.
 
-use alloc::collections::{VecDeque, vec_deque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use crate::action::Append;
@@ -46,7 +46,7 @@ pub struct MemoryLog<T> {
     base: LogPosition,
     /// The members as of the base. None if the node has not joined its cluster yet.
     members: Option<Membership>,
-    entries: VecDeque<Entry<T>>,
+    entries: Vec<Entry<T>>,
 }
 
 impl<T> MemoryLog<T> {
@@ -61,7 +61,7 @@ impl<T> MemoryLog<T> {
         MemoryLog {
             base: LogPosition::default(),
             members: None,
-            entries: VecDeque::new(),
+            entries: Vec::new(),
         }
     }
 
@@ -70,7 +70,7 @@ impl<T> MemoryLog<T> {
         MemoryLog {
             base: position,
             members: Some(members),
-            entries: VecDeque::new(),
+            entries: Vec::new(),
         }
     }
 
@@ -110,22 +110,21 @@ impl<T> MemoryLog<T> {
         for index in [after.next(), through] {
             self.entry(index).filter(|entry| entry.term == term)?;
         }
-        Some(
-            self.between(after, through)
-                .map(|entry| entry.command.clone())
-                .collect(),
-        )
+        Some(clone_commands(self.between(after, through)))
     }
 
     /// The commands behind the entry `after`, up to and including `through`. Those of deleted entries are missing.
     pub fn commands(&self, after: LogIndex, through: LogIndex) -> impl Iterator<Item = &T> {
         self.between(after, through)
+            .iter()
             .filter_map(|entry| entry.command.as_ref())
     }
 
-    fn between(&self, after: LogIndex, through: LogIndex) -> vec_deque::Iter<'_, Entry<T>> {
+    fn between(&self, after: LogIndex, through: LogIndex) -> &[Entry<T>] {
         let end = self.count_through(through);
-        self.entries.range(self.count_through(after).min(end)..end)
+        self.entries
+            .get(self.count_through(after)..end)
+            .unwrap_or_default()
     }
 
     /// All entries, in order.
@@ -151,7 +150,7 @@ impl<T> MemoryLog<T> {
     /// The position of the last entry, or of the last deleted one.
     pub fn last(&self) -> LogPosition {
         let index = LogIndex(self.base.index.0 + self.entries.len() as u64);
-        let term = self.entries.back().map_or(self.base.term, |last| last.term);
+        let term = self.entries.last().map_or(self.base.term, |last| last.term);
         LogPosition { term, index }
     }
 
@@ -167,9 +166,9 @@ impl<T> MemoryLog<T> {
     pub fn delete(&mut self, through: LogPosition, members: Membership) -> VecDeque<Entry<T>> {
         let count = self.count_through(through.index);
         (self.base, self.members) = (through, Some(members));
-        let mut kept = VecDeque::with_capacity(self.entries.len().min(SHORT));
+        let mut kept = Vec::with_capacity(self.entries.len().min(SHORT));
         kept.extend(self.entries.drain(count..));
-        core::mem::replace(&mut self.entries, kept)
+        core::mem::replace(&mut self.entries, kept).into()
     }
 
     /// The positions of the log, to restore a node from.
@@ -197,4 +196,42 @@ impl<T> MemoryLog<T> {
         let count = index.0.saturating_sub(self.base.index.0);
         usize::try_from(count).map_or(self.entries.len(), |count| count.min(self.entries.len()))
     }
+}
+
+/// A processor stalls if it moves a value that it has only just written. So each clone is moved after the next one was made.
+#[inline]
+fn clone_commands<T: Clone>(mut entries: &[Entry<T>]) -> Vec<Option<T>> {
+    let mut commands = Vec::with_capacity(entries.len());
+    if let [
+        Entry {
+            command: Some(first),
+            ..
+        },
+        rest @ ..,
+    ] = entries
+    {
+        let mut even = first.clone();
+        entries = rest;
+        while let [
+            Entry {
+                command: Some(second),
+                ..
+            },
+            Entry {
+                command: Some(third),
+                ..
+            },
+            rest @ ..,
+        ] = entries
+        {
+            let odd = second.clone();
+            commands.push(Some(even));
+            even = third.clone();
+            commands.push(Some(odd));
+            entries = rest;
+        }
+        commands.push(Some(even));
+    }
+    commands.extend(entries.iter().map(|entry| entry.command.clone()));
+    commands
 }
