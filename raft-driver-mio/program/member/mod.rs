@@ -127,6 +127,7 @@ pub(crate) fn start(
         }
         _ => refuse(explain(&error), status_of(&error)),
     })?;
+    crate::allocator::keep_freed_memory().map_err(thread)?;
     let handle = store.node().clone();
     let most = options.limits.kv_max_connections;
     let serve = |listener| kv::serve_with(listener, store, limits, most, access).map(Arc::new);

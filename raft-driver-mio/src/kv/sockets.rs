@@ -81,6 +81,8 @@ impl Sockets {
         settings: Settings,
         connections: usize,
     ) -> io::Result<Sockets> {
+        // After a failover all clients connect at once. Beyond the 128 of the standard library, each would wait for a second.
+        rustix::net::listen(&listener, connections.clamp(128, 65_535) as i32)?;
         listener.set_nonblocking(true)?;
         let (poll, mut listener) = (Poll::new()?, TcpListener::from_std(listener));
         poll.registry()

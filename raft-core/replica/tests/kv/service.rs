@@ -157,13 +157,15 @@ impl Server {
 }
 
 #[test]
-fn many_busy_clients_form_two_groups() {
-    let mut server = Server::new(true);
-    server.service = Service::new(Settings::default(), 100, server.now);
-    server.send(&["INCR a"; 21]);
-    server.host.has_leader = false;
-    server.send(&["INCR a"; 21]);
-    assert_eq!(server.host.proposed, [21, 10, 10]);
+fn many_busy_clients_form_two_groups_unless_these_are_small() {
+    for (bytes, proposed) in [(2_000, &[21, 10, 10][..]), (1, &[21, 21])] {
+        let (mut server, set) = (Server::new(true), format!("SET a {}", "v".repeat(bytes)));
+        server.service = Service::new(Settings::default(), 100, server.now);
+        server.send(&[&*set; 21]);
+        server.host.has_leader = false;
+        server.send(&[&*set; 21]);
+        assert_eq!(server.host.proposed, proposed);
+    }
 }
 
 #[test]

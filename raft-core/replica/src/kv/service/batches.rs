@@ -20,6 +20,9 @@ const FULL: usize = 256 << 10;
 /// From this many busy clients on, they form two groups. The members then replicate for one while the sockets of the other are served.
 const MANY: usize = 16;
 
+/// The least size of such a group, in bytes. The syncs and packets for a smaller one cost more time than the overlap saves.
+const GROUP: usize = 16 << 10;
+
 /// The commands that clients wait for.
 pub(super) struct Writes<H: Host> {
     gathered: VecDeque<(usize, Command)>,
@@ -53,7 +56,7 @@ impl<H: Host> Writes<H> {
 
     /// Whether there are many busy clients, and at least one in `parts` has gathered.
     pub(super) fn has_group(&self, parts: usize) -> bool {
-        self.busy >= MANY && self.gathered.len() >= self.busy / parts
+        self.busy >= MANY && self.size >= GROUP && self.gathered.len() >= self.busy / parts
     }
 
     fn next_proposal(&self) -> Option<Duration> {
