@@ -15,9 +15,6 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-/// A figure is the median of so many turns.
-const TURNS: usize = 3;
-
 /// The name of each part with a size, its keys, and whether it also measures times. A key counts 442 bytes.
 const SIZES: [(&str, usize, bool); 4] = [
     ("100k", 100_000, true),

@@ -7,7 +7,10 @@ use crate::load::{Load, Operation, Span, Until};
 use crate::redis::{Client, info};
 use crate::servers::{MEMBERS, Servers};
 use crate::table::{latency, median, with_commas};
-use crate::{Result, TURNS, usage};
+use crate::{Result, usage};
+
+/// A figure is the median of so many turns.
+const TURNS: usize = 3;
 
 /// The lengths change, so that not every value fits into the memory of the one before.
 const VALUES: [usize; TURNS] = [256, 240, 256];
@@ -67,6 +70,16 @@ pub(crate) fn measure(
     cell(
         "from `kill -9` of a follower to its first read, s",
         format!("{seconds:.2}"),
+    );
+    // The log after the snapshot holds between nothing and twice the state.
+    let files = usage::disk(&servers.folder(follower)) / 1_000_000;
+    cell(
+        "its files, MB (ms for each)",
+        format!(
+            "{} ({:.1})",
+            with_commas(files),
+            seconds * 1e3 / files as f64
+        ),
     );
     let load = Load::new(Operation::Set, 50, 16, VALUES[1]);
     load.run::<Client>(servers.for_clients(leader), keys, Until::Sent(keys))?;

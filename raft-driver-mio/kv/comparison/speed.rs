@@ -7,7 +7,10 @@ use crate::load::Operation::{Get, Set};
 use crate::load::{Load, Measured, Until};
 use crate::servers::Servers;
 use crate::table::{Table, latency, median, with_commas};
-use crate::{Result, TURNS, etcd, redis};
+use crate::{Result, etcd, redis};
+
+/// A figure is the median of so many turns. With three, the ratios of two runs differ by a third.
+const TURNS: usize = 11;
 
 const NAMES: [&str; 4] = ["one Redis", "`raft`", "three Valkey", "three etcd"];
 
