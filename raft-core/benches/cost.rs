@@ -3,7 +3,11 @@
 //! Without arguments it prints the nanoseconds of each unit of work. With `UNIT COUNT` it only does this work. Two runs
 //! under `valgrind --tool=callgrind` with different counts then give the instructions of a unit. `docs/performance.md`
 //! has the commands and the figures.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types)]
+#![allow(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "a benchmark reads the clock"
+)]
 
 mod units;
 

@@ -2,7 +2,7 @@
 //! longer has the first entries.
 //!
 //! `cargo run -p raft-core --example members`
-#![allow(clippy::disallowed_methods)]
+#![allow(clippy::disallowed_methods, reason = "this is a driver")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;

@@ -2,7 +2,11 @@
 //! everything that was committed.
 //!
 //! `cargo run -p raft-core --example threads`
-#![allow(clippy::disallowed_methods, clippy::disallowed_types)]
+#![allow(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "this is a driver"
+)]
 
 use std::collections::BTreeMap;
 use std::error::Error;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use raft_core::NodeId;
 use raft_driver_sim::cluster::{Cluster, Crash, Ledger, Moment, Setup, Write};
 use raft_driver_sim::{Conditions, Random, Stream};
-use raft_replica::member::{Lane, MemberChange, recover};
+use raft_replica::member::{Admin, Lane, MemberChange, recover};
 use raft_replica::{CommandError, Refusal};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
@@ -377,4 +377,19 @@ fn no_write_waits_until_the_blocks_of_old_segments_are_free() -> Result {
     cluster.run_for(2 * SECOND)?;
     assert_eq!(unnamed(), 0);
     Ok(())
+}
+
+#[test]
+fn a_restarted_leader_does_not_overfill_the_followers_that_it_needs() -> Result {
+    let (mut cluster, leader) = with_small_disks(2)?;
+    assert!(overfill(&mut cluster, leader)?);
+    for node in cluster.node_ids().filter(|id| *id != leader) {
+        cluster.admin(node, Admin::SetPaused(true));
+    }
+    for key in 100..112 {
+        cluster.crash(leader, Crash::Kill);
+        cluster.start(leader);
+        let _ = cluster.call(leader, &Write::put(key, 4 * VALUE), 3 * SECOND)?;
+    }
+    a_deletion_frees_all_disks(&mut cluster, leader)
 }

@@ -220,7 +220,11 @@ impl Disk {
                 return Finished::Nothing;
             }
             (TransferTask::Begin(position), _) => {
-                let begun = self.snapshots.receive(position, self.floor).map_err(failed);
+                // A snapshot that has only just fitted on the leader's disk must fit on an equal one.
+                let begun = self
+                    .snapshots
+                    .receive(position, self.floor / 2)
+                    .map_err(failed);
                 begun.map(|incoming| Fetched::Begun(self.incoming.insert(incoming).offset()))
             }
             (TransferTask::Append(bytes), Some(mut incoming)) => {

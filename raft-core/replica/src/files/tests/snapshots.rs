@@ -212,3 +212,20 @@ fn a_full_disk_is_named_although_the_encoder_has_met_it() {
     let written = snapshots.write(header(9), image(&"text".repeat(50_000)), |_| Ok(()), 0);
     assert_eq!(written.unwrap_err().kind(), io::ErrorKind::StorageFull);
 }
+
+#[test]
+fn golden_placeholder() {
+    let (_, snapshots) = folder();
+    let whole = write(&snapshots, 9, "");
+    let placeholder = Snapshot {
+        is_placeholder: true,
+        ..header(9)
+    };
+    snapshots
+        .write(placeholder, image(""), |_| Ok(()), 0)
+        .unwrap();
+    let file = snapshots.read(at(2, 9), 0, u64::MAX).unwrap();
+    assert_eq!(file, [b"raftgap1", &whole[8..]].concat());
+    assert!(snapshots.header(at(2, 9)).unwrap().is_placeholder);
+    assert!(receive(&snapshots, &file, None).is_err());
+}

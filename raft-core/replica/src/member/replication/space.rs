@@ -54,6 +54,8 @@ pub(super) struct Space {
     /// When this follower last told how far it is.
     reported: Duration,
     full_followers: BTreeMap<NodeId, Duration>,
+    /// Whether this leader can commit only with a full follower.
+    lacks_majority: bool,
     /// The first and the latest of the leader's announcements in a row.
     full_leader: Option<(Duration, Duration)>,
     next_announcement: Duration,
@@ -152,8 +154,10 @@ impl Space {
     /// Whether only this member's own files keep it from going on with a snapshot of this size.
     pub(super) fn fits_only_alone(&self, cx: &Context, log: &Log, bytes: u64) -> bool {
         let limits = cx.settings.limits;
-        let room = self.capacity.unwrap_or(0).saturating_sub(limits.segment());
-        bytes <= room / 2 && log.free() < bytes + limits.floor()
+        let room = self.capacity.unwrap_or(0);
+        bytes <= room / 2
+            && bytes + limits.segment() <= room
+            && log.free() < bytes + limits.floor() / 2
     }
 
     fn set_full(&mut self, cx: &Context, is_full: bool) {
@@ -172,9 +176,9 @@ impl Space {
             .retain(|_, at| cx.leads() && cx.since(*at) < VALID);
         let members = cx.state().membership();
         let has_room = |id: &NodeId| !self.full_followers.contains_key(id) && cx.is_in_touch(*id);
-        let lacks_majority = !self.full_followers.is_empty()
+        self.lacks_majority = !self.full_followers.is_empty()
             && members.voters().filter(has_room).count() < members.majority();
-        if self.is_full || lacks_majority {
+        if self.is_full || self.lacks_majority {
             self.tell_full(cx, links);
         }
     }
@@ -206,6 +210,11 @@ impl Space {
     ) -> Admission {
         let limits = cx.settings.limits;
         self.awaited = None;
+        // A full follower must store all entries before a deletion.
+        if self.lacks_majority && !shrinks() {
+            self.refused += 1;
+            return Admission::Refuse;
+        }
         if self.slack(log, bytes) >= limits.segment() / 4 {
             return Admission::Take;
         }
