@@ -252,8 +252,16 @@ impl SimDir {
     /// Loses the contents and names that were not synced: all of them, or a drawn part.
     pub fn cut_power(&self, loses_all: bool) {
         let volume = &mut *self.volume();
+        // A file system makes a removal durable before it gives the blocks to another file.
+        let is_stable = |number: &u64| volume.stable_names.values().any(|it| it == number);
+        let removed = volume
+            .contents
+            .iter()
+            .filter(|(number, it)| it.users == 0 && is_stable(number));
+        let removed: u64 = removed.map(|(_, it)| it.bytes().len() as u64).sum();
+        let is_reused = removed > volume.capacity.saturating_sub(volume.used());
         for renaming in std::mem::take(&mut volume.unsynced) {
-            if !loses_all && volume.random.below(2) == 0 {
+            if is_reused || !loses_all && volume.random.below(2) == 0 {
                 renaming.apply(&mut volume.stable_names);
             }
         }
