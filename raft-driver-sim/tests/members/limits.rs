@@ -393,3 +393,49 @@ fn a_restarted_leader_does_not_overfill_the_followers_that_it_needs() -> Result 
     }
     a_deletion_frees_all_disks(&mut cluster, leader)
 }
+
+#[test]
+fn a_removal_does_not_leave_the_commits_to_a_follower_that_turns_out_to_be_full() -> Result {
+    let (mut cluster, leader, small) = after_absence(100 << 10, 200)?;
+    let other = NodeId((leader.0 + 2) % 3);
+    cluster.set_stalled(small, Lane::Transfer, true);
+    cluster.run_for(SECOND)?;
+    cluster.crash(other, Crash::Kill);
+    assert!(
+        cluster
+            .change_members(leader, &MemberChange::Remove(other), 5 * SECOND)
+            .is_err()
+    );
+    assert_eq!(
+        cluster
+            .member(leader)
+            .map(|it| it.member().state().membership().voters().count()),
+        Some(3)
+    );
+    cluster.heal(small);
+    cluster.start(other);
+    cluster.call(leader, &Write::clear(), WITHIN)??;
+    Ok(())
+}
+
+#[test]
+fn a_slow_sender_does_not_lengthen_the_pause_after_a_damaged_snapshot() -> Result {
+    let (mut cluster, leader, follower) = after_absence(u64::MAX, 200)?;
+    cluster.set_stalled(leader, Lane::Transfer, true);
+    cluster.run_for(20 * SECOND)?;
+    assert!(cluster.disk(leader).flip_bit("snapshots/").is_some());
+    cluster.heal(leader);
+    cluster.read(follower, 8 * SECOND)?;
+    Ok(())
+}
+
+#[test]
+fn a_follower_fetches_its_snapshot_as_soon_as_it_has_room() -> Result {
+    for seconds in [17, 21] {
+        let (mut cluster, _, small) = after_absence(100 << 10, 200)?;
+        cluster.run_for(seconds * SECOND)?;
+        cluster.disk(small).set_capacity(u64::MAX);
+        cluster.read(small, 5 * SECOND)?;
+    }
+    Ok(())
+}

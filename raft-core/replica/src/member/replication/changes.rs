@@ -123,7 +123,7 @@ pub(super) fn lead(
         MemberChange::Remove(id) if space.needs_voter(cx, *id) => waiting(
             "without this node, no majority has room on its disks: free the full disks, or delete data",
         ),
-        MemberChange::Remove(id) => remove(cx, handover, directory, *id),
+        MemberChange::Remove(id) => remove(cx, handover, directory, space, *id),
         MemberChange::Known(id) if directory.known_ids(cx).contains(id) => Step::Done,
         MemberChange::Known(id) => Step::Refused(format!(
             "node {id} was never a member: raft members shows their numbers"
@@ -216,6 +216,7 @@ fn remove(
     cx: &mut Context,
     handover: &mut Handover,
     directory: &mut Directory,
+    space: &Space,
     id: NodeId,
 ) -> Step {
     let removed = directory.seat(cx, id).map(|seat| Seat {
@@ -244,6 +245,9 @@ fn remove(
     }
     if let Err(reason) = cx.node.raft().check_change(change, None) {
         return refusal(reason);
+    }
+    if is_voter && !space.is_stored_without(cx, id) {
+        return refusal(ChangeRefusal::NoMajority);
     }
     let addresses = directory.addresses(cx);
     let told = match removed {

@@ -16,7 +16,7 @@ use crate::member::error::Failure;
 use crate::member::job::{Fetched, Task, TransferTask};
 use crate::member::packet::Packet;
 
-/// A sender may be silent for two election timeouts. Each failure in a row doubles this, because its disk or the link may be slow.
+/// A sender may be silent for two election timeouts. Each silence in a row doubles this, because its disk or the link may be slow.
 const MAX_DOUBLINGS: u32 = 4;
 /// The pause after a file that could not be stored. It doubles too.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -25,6 +25,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 pub(super) struct Fetch {
     download: Option<Download>,
     attempt: u64,
+    /// How often the sender was silent, and how often a file could not be stored, since the latest success.
+    silences: u32,
     failures: u32,
     /// The position that the first snapshot of a node without a log must reach.
     present: LogPosition,
@@ -105,10 +107,10 @@ impl Fetch {
         let is_silent = |download: &mut Download| {
             let waits = matches!(download.stage, Stage::Asked(_) | Stage::Receiving)
                 && download.unwritten == 0;
-            waits && cx.since(download.moved) > cx.election_timeout() * (2 << self.failures)
+            waits && cx.since(download.moved) > cx.election_timeout() * (2 << self.silences)
         };
         if self.download.take_if(is_silent).is_some() {
-            self.failures = MAX_DOUBLINGS.min(self.failures + 1);
+            self.silences = MAX_DOUBLINGS.min(self.silences + 1);
         }
         if self.download.is_none() && self.not_before <= cx.now {
             links.send_note(
@@ -150,6 +152,11 @@ impl Fetch {
         }
     }
 
+    /// The free space that the leader's snapshot needs, as far as it is known.
+    pub(super) fn needed_room(&self, cx: &Context) -> u64 {
+        self.size.1.saturating_add(cx.settings.limits.floor() / 2)
+    }
+
     pub(super) fn lacked_room(&self) -> bool {
         self.lacked_room
     }
@@ -166,7 +173,7 @@ impl Fetch {
         (has_failed && self.download.is_none() && is_beyond_log(cx, position)).then_some(bytes)
     }
 
-    /// The disk is about to have room.
+    /// The disk has room again.
     pub(super) fn retry_soon(&mut self, cx: &Context) {
         (self.not_before, self.failures) = (cx.now + PAUSE, 0);
     }
@@ -248,7 +255,8 @@ impl Fetch {
                 download.unwritten = download.unwritten.saturating_sub(bytes)
             }
             Ok(Fetched::Whole(snapshot)) => {
-                (self.download, self.failures, self.lacked_room) = (None, 0, false);
+                (self.download, self.lacked_room) = (None, false);
+                (self.silences, self.failures) = (0, 0);
                 let members = Box::new(snapshot.members.clone());
                 cx.step(Event::SnapshotReceived { position, members });
                 if cx.state().log().is_some_and(|log| log.base() == position) {

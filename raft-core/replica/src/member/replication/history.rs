@@ -26,6 +26,8 @@ pub(super) struct History {
     retention: Retention,
     pub(super) loans: Loans,
     pub(super) fetch: Fetch,
+    /// The free space that the leader's snapshot has lacked.
+    awaited_room: Option<u64>,
 }
 
 impl History {
@@ -120,6 +122,7 @@ impl History {
 
     /// A member without its state also needs a snapshot from a leader that still has the entries.
     pub(super) fn tick(&mut self, cx: &mut Context, links: &mut Links) {
+        self.space.tick(cx);
         if let Some(leader) = cx.known_leader().filter(|_| !self.has_state()) {
             let mut at_least = cx.state().last_log();
             at_least.index.0 += 1;
@@ -163,6 +166,8 @@ impl History {
             Finished::SnapshotRead(attempt, piece) => self.loans.read(cx, links, attempt, piece),
             Finished::Fetched(attempt, fetched) => {
                 if fetched.is_err() {
+                    self.awaited_room =
+                        Some(self.fetch.needed_room(cx)).filter(|room| log.free() < *room);
                     log.measure_again();
                 }
                 return self.fetch.finished(cx, links, attempt, fetched);
@@ -187,6 +192,7 @@ impl History {
             retention,
             loans,
             fetch,
+            awaited_room,
         } = self;
         let is_waiting = space.has_full_follower() || loans.is_stuck();
         compaction.look_for_shrinking(cx, log.bytes(), is_waiting);
@@ -201,6 +207,9 @@ impl History {
             applier.given().index,
         );
         space.announce(cx, links);
+        if awaited_room.take_if(|room| *room <= log.free()).is_some() {
+            fetch.retry_soon(cx);
+        }
         fetch.tidy(cx, !space.has_room());
         retention.trim(cx, log, space.needs_room(), |cx| loans.reached(cx));
     }
@@ -219,11 +228,11 @@ impl History {
             && applier.loading().is_empty();
         if is_settled
             && let Some(bytes) = self.fetch.take_too_large(cx)
+            && log.free() < self.fetch.needed_room(cx)
             && self.has_state()
-            && self.space.fits_only_alone(cx, log, bytes)
+            && self.space.could_keep(cx, bytes)
         {
             self.compaction.discard_state(cx);
-            self.fetch.retry_soon(cx);
         }
         // The bulk may be entries whose commit this member has not heard of. It will never apply them, and the cluster has
         // committed their places. Only a change of members would have an effect if it counted as committed.

@@ -56,6 +56,8 @@ pub(super) struct Space {
     full_followers: BTreeMap<NodeId, Duration>,
     /// Whether this leader can commit only with a full follower.
     lacks_majority: bool,
+    /// The commit index at the latest tick.
+    earlier_commit: LogIndex,
     /// The first and the latest of the leader's announcements in a row.
     full_leader: Option<(Duration, Duration)>,
     next_announcement: Duration,
@@ -151,13 +153,10 @@ impl Space {
         self.refused_at = Some(cx.now);
     }
 
-    /// Whether only this member's own files keep it from going on with a snapshot of this size.
-    pub(super) fn fits_only_alone(&self, cx: &Context, log: &Log, bytes: u64) -> bool {
-        let limits = cx.settings.limits;
+    /// Whether the disk could go on with a snapshot of this size, without its present files.
+    pub(super) fn could_keep(&self, cx: &Context, bytes: u64) -> bool {
         let room = self.capacity.unwrap_or(0);
-        bytes <= room / 2
-            && bytes + limits.segment() <= room
-            && log.free() < bytes + limits.floor() / 2
+        bytes <= room / 2 && bytes + cx.settings.limits.segment() <= room
     }
 
     fn set_full(&mut self, cx: &Context, is_full: bool) {
@@ -312,6 +311,23 @@ impl Space {
                 || 2 * voters().filter(has_room).count() > voters().count()
         };
         has_majority(None) && !has_majority(Some(id))
+    }
+
+    pub(super) fn tick(&mut self, cx: &Context) {
+        self.earlier_commit = cx.state().commit();
+    }
+
+    /// Whether a majority of the other voters has shown that it can store the committed entries. A follower that lags may turn out to
+    /// be full, and a removal cannot be taken back.
+    pub(super) fn is_stored_without(&self, cx: &Context, id: NodeId) -> bool {
+        let others = || cx.state().membership().voters().filter(|it| *it != id);
+        let has_entries = |id: &NodeId| {
+            *id == cx.id
+                || cx
+                    .progress(*id)
+                    .is_some_and(|it| it.matched >= self.earlier_commit)
+        };
+        2 * others().filter(has_entries).count() > others().count()
     }
 
     pub(super) fn has_full_follower(&self) -> bool {
