@@ -40,7 +40,8 @@ async fn main() -> Result {
         Some("found") => Start::Found,
         Some("join") => Start::Join,
         Some("auto") => Start::Auto,
-        _ => Start::Restart,
+        Some("restart") | None => Start::Restart,
+        Some(_) => Err("start with found, join, restart or auto")?,
     };
     let mut settings = Settings::new("visits", Config::new(id, Options::default())?, start);
     settings.peers = [1, 2, 3].map(|n| (NodeId(n), address(NodeId(n)))).into();
@@ -58,6 +59,7 @@ async fn main() -> Result {
         let new = || connect(id, to, channel, urgent.clone());
         _ = links.entry((to, channel)).or_insert_with(new).send(packet);
     };
+    eprintln!("listening on {}: press Enter for the commands", address(id));
     loop {
         // `next` waits for the disk. Inside a spawned task, wrap it in `block_in_place`.
         let output = member.next(|| began.elapsed());

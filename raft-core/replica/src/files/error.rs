@@ -25,14 +25,14 @@ pub enum StoreError {
     /// There is no state.
     #[error(
         "{0}: there is no state; a node that ever ran must not start with --init. A new one founds its cluster \
-         with --init (Settings::first_start), or joins a running one with --join (Settings::join). If the state \
+         with --init (Settings::first_start, Start::Found), or joins a running one with --join (Settings::join, Start::Join). If the state \
          was lost, {REPLACE}"
     )]
     Absent(PathBuf),
     /// There is state already, so no new state is made.
     #[error(
-        "{0}: there is state already, which is left as it is; leave out --init (Settings::first_start) and --join \
-         (Settings::join), or choose another directory"
+        "{0}: there is state already, which is left as it is; leave out --init (Settings::first_start, Start::Found) and --join \
+         (Settings::join, Start::Join), or choose another directory"
     )]
     Exists(PathBuf),
     /// There is no log: the first start was interrupted, or the node has lost it.
@@ -127,7 +127,7 @@ impl StoreError {
 }
 
 /// The remedy for lost state.
-const REPLACE: &str = "a node with a log takes its place again with --auto (Settings::auto); \
+const REPLACE: &str = "a node with a log takes its place again with --auto (Settings::auto, Start::Auto); \
     otherwise replace it by a node with a new id (Settings::join here; on another member, Handle::change_members adds \
     the new node and removes the old one)";
 

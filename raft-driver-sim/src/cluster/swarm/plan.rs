@@ -131,6 +131,28 @@ impl Plan {
         self
     }
 
+    pub(super) fn describe(&self) -> String {
+        let (
+            Setup {
+                founders,
+                bandwidth,
+                limits,
+                ..
+            },
+            timeout,
+        ) = (&self.setup, self.timeout());
+        let disks = match (self.capacity(), self.limited) {
+            (u64::MAX, _) if self.heals => "ample disks that get lost and heal".to_owned(),
+            (u64::MAX, _) => "ample disks".to_owned(),
+            (bytes, u64::MAX) => format!("disks of {bytes} bytes"),
+            (bytes, node) => format!("a disk of {bytes} bytes on node {}", node.ilog2()),
+        };
+        let state = self.state();
+        format!(
+            "founders: {founders}, T = {timeout:?}, links of {bandwidth} bytes a second, a state of up to {state} bytes, {disks}, {limits:?}"
+        )
+    }
+
     pub(super) fn timeout(&self) -> Duration {
         self.setup.options.election_timeout
     }

@@ -69,7 +69,7 @@ impl<'a> Run<'a> {
         }
         Run {
             operator: Operator::new(&cluster),
-            notes: vec![(0, format!("{plan:?}"))],
+            notes: vec![(0, plan.describe())],
             cluster,
             plan,
             dice,
