@@ -77,6 +77,18 @@ pub(crate) fn restore(raft: &mut Raft<impl Rng>, position: LogPosition, actions:
     }
 }
 
+/// A leader learns of the commit of an earlier leader.
+pub(crate) fn learn(raft: &mut Raft<impl Rng>, position: LogPosition, actions: &mut Actions) {
+    if matches!(raft.state.role, Role::Leader(_)) && position.term < raft.state.hard.current_term {
+        let (earlier, changed) = (raft.state.commit(), raft.state.membership.since());
+        restore(raft, position, actions);
+        if earlier < changed && changed <= raft.state.commit() {
+            removed::removal_committed(raft, actions);
+        }
+    }
+    debug_assert_eq!(raft.state.check(&raft.config), Ok(()));
+}
+
 /// Notes that a follower waits for the commit of an entry, and tells it the commit index if this is news.
 pub(crate) fn tell_commit(
     raft: &mut Raft<impl Rng>,

@@ -233,6 +233,14 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         self.actions.latest_step()
     }
 
+    /// Tells a leader that an entry of an earlier term is committed, for example because another member has a snapshot of it. The
+    /// leader can then write such a snapshot before it has a majority for an entry of its own. Other roles ignore this.
+    pub fn learn_commit(&mut self, position: crate::LogPosition) -> &[Action] {
+        self.begin_step();
+        crate::commit::learn(&mut self.raft, position, &mut self.actions);
+        self.actions.latest_step()
+    }
+
     #[inline]
     fn take(&mut self, event: Event) {
         self.begin_step();
