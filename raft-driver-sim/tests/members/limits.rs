@@ -439,3 +439,59 @@ fn a_follower_fetches_its_snapshot_as_soon_as_it_has_room() -> Result {
     }
     Ok(())
 }
+
+/// A follower's snapshot fills its disk. It has all entries. Returns the leader, that follower and the other.
+fn with_full_follower() -> Result<(Cluster<'static, Ledger>, [NodeId; 3])> {
+    let (mut cluster, leader) = with_small_disks(0)?;
+    let [small, other] = [1, 2].map(|place| NodeId((leader.0 + place) % 3));
+    cluster.call(leader, &Write::put(0, LEFT), WITHIN)??;
+    cluster.call(leader, &Write::put(1, 3 * LEFT), WITHIN)??;
+    cluster.run_for(3 * SECOND)?;
+    // It deletes its log first.
+    cluster.disk(small).fill(SEGMENT);
+    cluster.run_for(3 * SECOND)?;
+    cluster.heal(small);
+    cluster.disk(small).set_capacity(4 * LEFT as u64 + SEGMENT);
+    cluster.run_for(3 * SECOND)?;
+    Ok((cluster, [leader, small, other]))
+}
+
+#[test]
+fn a_new_leader_learns_of_the_commit_for_which_a_follower_has_deleted_its_state() -> Result {
+    let (mut cluster, [leader, small, other]) = with_full_follower()?;
+    cluster.crash(small, Crash::Kill);
+    cluster.call(leader, &Write::clear(), WITHIN)??;
+    cluster.call(leader, &Write::put(0, LEFT), WITHIN)??;
+    // Before it has stored these commits.
+    cluster.crash(other, Crash::PowerCut);
+    cluster.run_for(5 * SECOND)?;
+    cluster.start(small);
+    for _ in 0..2_000 {
+        if cluster.disk(small).used() > SEGMENT {
+            cluster.run_for(SECOND / 100)?;
+        }
+    }
+    assert!(cluster.disk(small).used() <= SEGMENT);
+    cluster.crash(leader, Crash::Kill);
+    cluster.crash(small, Crash::PowerCut);
+    cluster.start(small);
+    cluster.start(other);
+    assert_eq!(cluster.read(small, WITHIN)?.bytes(), LEFT);
+    Ok(())
+}
+
+#[test]
+fn a_follower_without_room_for_its_own_snapshot_catches_up_when_the_others_go_on() -> Result {
+    let (mut cluster, [leader, small, other]) = with_full_follower()?;
+    let capacity = 4 * LEFT as u64 + SEGMENT;
+    cluster.set_stalled(small, Lane::Image, true);
+    cluster.disk(small).set_capacity(u64::MAX);
+    cluster.run_for(3 * SECOND)?;
+    cluster.call(small, &Write::put(1, 0), WITHIN)??;
+    cluster.disk(small).set_capacity(capacity);
+    cluster.heal(small);
+    cluster.run_for(5 * SECOND)?;
+    cluster.call(other, &Write::put(1, VALUE), WITHIN)??;
+    assert_eq!(cluster.read(small, WITHIN)?.bytes(), LEFT + VALUE);
+    a_deletion_frees_all_disks(&mut cluster, leader)
+}

@@ -40,9 +40,36 @@ pub(crate) struct Snapshot {
     /// The length of the file.
     #[serde(skip)]
     pub(crate) length: u64,
-    /// The image is empty: the member has deleted its state, to have room for the leader's snapshot.
+    /// In a placeholder, whose image is empty: the leader's snapshot, for which the member has deleted its state.
     #[serde(skip)]
-    pub(crate) is_placeholder: bool,
+    pub(crate) awaits: Option<LogPosition>,
+}
+
+impl Snapshot {
+    pub(crate) fn is_placeholder(&self) -> bool {
+        self.awaits.is_some()
+    }
+
+    /// The first bytes of the file, and the header.
+    fn encode(&self) -> postcard::Result<(&[u8; 8], Vec<u8>)> {
+        Ok(match self.awaits {
+            None => (MAGIC, postcard::to_extend(self, Vec::new())?),
+            Some(awaits) => (
+                PLACEHOLDER,
+                postcard::to_extend(&(self, awaits), Vec::new())?,
+            ),
+        })
+    }
+
+    fn decode(magic: &[u8; 8], header: &[u8]) -> Option<Snapshot> {
+        let (snapshot, rest) = postcard::take_from_bytes(header).ok()?;
+        let awaits = match magic {
+            MAGIC => None,
+            PLACEHOLDER => Some(postcard::from_bytes(rest).ok()?),
+            _ => return None,
+        };
+        Some(Snapshot { awaits, ..snapshot })
+    }
 }
 
 fn name(LogPosition { term, index }: LogPosition, suffix: &str) -> String {
@@ -83,11 +110,8 @@ impl Snapshots {
                 1 << 16,
                 Writer::new(self.0.create(&temporary)?, 0).leaving(&self.0, floor),
             );
-            let header = postcard::to_extend(&snapshot, Vec::new()).map_err(io::Error::other)?;
-            file.write_all(match snapshot.is_placeholder {
-                true => PLACEHOLDER,
-                false => MAGIC,
-            })?;
+            let (magic, header) = snapshot.encode().map_err(io::Error::other)?;
+            file.write_all(magic)?;
             file.write_all(&(header.len() as u32).to_le_bytes())?;
             file.write_all(&crc32fast::hash(&header).to_le_bytes())?;
             file.write_all(&header)?;
@@ -233,10 +257,9 @@ impl Snapshots {
             }
             let mut header = vec![0; u32::from_le_bytes(length).min(MAX_HEADER) as usize];
             reader.read_exact(&mut header)?;
-            let is_whole = [MAGIC, PLACEHOLDER].contains(&&magic)
-                && crc32fast::hash(&header).to_le_bytes() == checksum;
+            let is_whole = crc32fast::hash(&header).to_le_bytes() == checksum;
             let snapshot = is_whole
-                .then(|| postcard::from_bytes(&header).ok())
+                .then(|| Snapshot::decode(&magic, &header))
                 .flatten();
             let snapshot = snapshot.ok_or(io::Error::new(
                 ErrorKind::InvalidData,
@@ -245,7 +268,6 @@ impl Snapshots {
             Ok((
                 Snapshot {
                     length: reader.file.length()?,
-                    is_placeholder: &magic == PLACEHOLDER,
                     ..snapshot
                 },
                 reader,
@@ -291,7 +313,7 @@ impl Incoming {
         let path = self.snapshots.0.path(&name);
         let finish = || {
             let snapshot = self.snapshots.check_file(&name)?;
-            if snapshot.position != self.position || snapshot.is_placeholder {
+            if snapshot.position != self.position || snapshot.is_placeholder() {
                 return Err(StoreError::SnapshotDamaged(
                     path,
                     "it has another position".to_owned(),

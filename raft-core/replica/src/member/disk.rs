@@ -160,7 +160,7 @@ impl Disk {
     fn change_snapshots(&mut self, task: ImageTask) -> Finished {
         match task {
             ImageTask::Write(snapshot, image, check) => {
-                let floor = if snapshot.is_placeholder {
+                let floor = if snapshot.is_placeholder() {
                     0
                 } else {
                     self.floor

@@ -212,7 +212,7 @@ fn load<S: Storage>(
     let mut unreadable = None;
     for position in snapshots.reaching(entries.base())? {
         let snapshot = snapshots.header(position)?;
-        if snapshot.is_placeholder {
+        if snapshot.is_placeholder() {
             return unreadable.map_or(Ok(Some(snapshot)), |error| Err(OpenError::State(error)));
         }
         let Err(error) = machine.load(&snapshot) else {

@@ -60,7 +60,7 @@ pub fn recover(
         .first()
         .map(|newest| snapshots.header(*newest))
         .transpose()?;
-    if newest.as_ref().is_some_and(|it| it.is_placeholder) {
+    if newest.as_ref().is_some_and(|it| it.is_placeholder()) {
         let error = "the node has deleted its outdated state to make room for a snapshot that has not arrived: choose another \
             survivor, or restore a backup";
         return Err(OpenError::Settings(error.to_owned()));

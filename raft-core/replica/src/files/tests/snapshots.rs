@@ -20,7 +20,7 @@ fn header(index: u64) -> Snapshot {
         members: members(),
         directory: b"addresses".to_vec(),
         length: 0,
-        is_placeholder: false,
+        awaits: None,
     }
 }
 
@@ -218,14 +218,16 @@ fn golden_placeholder() {
     let (_, snapshots) = folder();
     let whole = write(&snapshots, 9, "");
     let placeholder = Snapshot {
-        is_placeholder: true,
+        awaits: Some(at(3, 20)),
         ..header(9)
     };
     snapshots
         .write(placeholder, image(""), |_| Ok(()), 0)
         .unwrap();
     let file = snapshots.read(at(2, 9), 0, u64::MAX).unwrap();
-    assert_eq!(file, [b"raftgap1", &whole[8..]].concat());
-    assert!(snapshots.header(at(2, 9)).unwrap().is_placeholder);
+    let (header, image) = whole[16..].split_at(whole[8].into());
+    assert_eq!(file[..8], *b"raftgap1");
+    assert_eq!(file[16..], [header, &[3, 20], image].concat());
+    assert_eq!(snapshots.header(at(2, 9)).unwrap().awaits, Some(at(3, 20)));
     assert!(receive(&snapshots, &file, None).is_err());
 }

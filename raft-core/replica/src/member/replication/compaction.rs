@@ -24,7 +24,7 @@ pub(super) struct Compaction {
     newest: Option<Snapshot>,
     is_damaged: bool,
     /// See [`Compaction::discard_state`].
-    is_discarded: bool,
+    awaits: Option<LogPosition>,
     /// The latest snapshots that were found damaged.
     damaged: Vec<LogPosition>,
     /// An entry that the log has lost, and that a snapshot must hold.
@@ -71,7 +71,7 @@ impl Compaction {
     pub(super) fn newest(&self) -> Option<&Snapshot> {
         self.newest
             .as_ref()
-            .filter(|_| !self.is_damaged && !self.is_discarded)
+            .filter(|_| !self.is_damaged && !self.is_discarded())
     }
 
     /// The size of the newest snapshot.
@@ -165,19 +165,23 @@ impl Compaction {
     /// That snapshot must lie beyond this member's last entry. A majority then holds a committed entry that this member lacks, and
     /// all before it. Until it has installed a snapshot, the member takes no entries, so it cannot win an election. The position
     /// of its last entry stays, so it votes as before.
-    pub(super) fn discard_state(&mut self, cx: &Context) {
+    pub(super) fn discard_state(&mut self, cx: &Context, awaits: LogPosition) {
         let remedy = "give this member as much disk as the others: it has no copy until the leader's snapshot has arrived";
         warn!(event = "state_discarded", node = cx.id.0, remedy);
-        (self.is_discarded, self.retry) = (true, None);
+        (self.awaits, self.retry) = (Some(awaits), None);
     }
 
     pub(super) fn is_discarded(&self) -> bool {
-        self.is_discarded
+        self.awaits.is_some()
+    }
+
+    pub(super) fn awaits(&self) -> Option<LogPosition> {
+        self.awaits
     }
 
     /// The state machine goes on from this snapshot.
     pub(super) fn installed(&mut self, snapshot: Snapshot) {
-        self.is_discarded = snapshot.is_placeholder;
+        self.awaits = snapshot.awaits;
         (self.newest, self.is_damaged, self.grown, self.retry) = (Some(snapshot), false, 0, None);
     }
 
@@ -194,13 +198,13 @@ impl Compaction {
         let has_shrunk = self.shrunk.is_some_and(|at| cx.since(at) >= PAUSE);
         if (std::mem::take(&mut self.is_wanted)
             || self.is_damaged
-            || self.is_discarded
+            || self.is_discarded()
             || self.needed > self.newest().map_or(LogIndex(0), |it| it.position.index)
             || has_shrunk
             || self.grown >= due_at)
             && !self.is_busy()
             && !cx.is_joining()
-            && !self.newest.as_ref().is_some_and(|it| it.is_placeholder)
+            && !self.newest.as_ref().is_some_and(|it| it.is_placeholder())
             && not_before <= cx.now
             && self
                 .newest()
@@ -212,7 +216,7 @@ impl Compaction {
                 members,
                 directory: directory.store(),
                 length: 0,
-                is_placeholder: self.is_discarded,
+                awaits: self.awaits,
             };
             self.writing = Some(Attempt {
                 snapshot,
@@ -220,7 +224,7 @@ impl Compaction {
                 frees_space: false,
                 began: cx.now,
             });
-            if self.is_discarded {
+            if self.is_discarded() {
                 let empty: WriteImage = Box::new(|to| ChunkWriter::new(to)?.finish());
                 return self.image_taken(cx, empty, |_| Ok(()));
             }

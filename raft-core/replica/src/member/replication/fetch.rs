@@ -165,12 +165,13 @@ impl Fetch {
         self.size = (position, bytes);
     }
 
-    /// Once after each failure: the size of a snapshot beyond this member's last entry, for which the disk had no room.
-    pub(super) fn take_too_large(&mut self, cx: &Context) -> Option<u64> {
+    /// Once after each failure: the position and size of a snapshot beyond this member's last entry, for which the disk had no room.
+    pub(super) fn take_too_large(&mut self, cx: &Context) -> Option<(LogPosition, u64)> {
         let (position, bytes) = self.size;
         let has_failed =
             std::mem::take(&mut self.is_news) && self.lacked_room && position == self.failed;
-        (has_failed && self.download.is_none() && is_beyond_log(cx, position)).then_some(bytes)
+        (has_failed && self.download.is_none() && is_beyond_log(cx, position))
+            .then_some((position, bytes))
     }
 
     /// The disk has room again.

@@ -56,6 +56,8 @@ pub(super) enum Note {
     ChangeAt(MemberChange, u64),
     /// The size of an offered snapshot. Only a follower that has sent [`Note::NoRoom`] gets it, so no older release does.
     SnapshotSize { position: LogPosition, bytes: u64 },
+    /// The answer of a follower that has deleted its state: an earlier leader had a snapshot of this entry.
+    Committed(LogPosition),
     /// The answer to [`Note::FindMembers`] of a former voter.
     #[serde(skip)]
     Removed,

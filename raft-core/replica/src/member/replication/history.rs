@@ -28,6 +28,8 @@ pub(super) struct History {
     pub(super) fetch: Fetch,
     /// The free space that the leader's snapshot has lacked.
     awaited_room: Option<u64>,
+    /// The highest commit index in a leader's messages, also in those that were dropped for lack of room.
+    leader_commit: LogIndex,
 }
 
 impl History {
@@ -71,6 +73,7 @@ impl History {
         contents: &Contents,
     ) -> bool {
         self.fetch.hears(cx, message);
+        self.leader_commit = self.leader_commit.max(message.leader_commit);
         if !self.has_state() {
             return message.entries.count == 0
                 || message.prev_log.index > cx.state().last_log().index;
@@ -86,14 +89,28 @@ impl History {
         to: NodeId,
         at_least: LogPosition,
     ) {
-        if !self.space.follower_has_room(to)
-            && let Some(newest) = self.compaction.newest()
-        {
-            let (position, bytes) = (newest.position, newest.length);
+        if !self.space.follower_has_room(to) {
+            let newest = self.compaction.newest().map(|it| (it.position, it.length));
+            let (position, bytes) = newest.unwrap_or_default();
             links.send_note(cx, to, Note::SnapshotSize { position, bytes });
         }
         self.loans
             .offer(cx, links, &mut self.compaction, to, at_least);
+    }
+
+    pub(super) fn sized(
+        &mut self,
+        cx: &mut Context,
+        links: &mut Links,
+        leader: NodeId,
+        position: LogPosition,
+        bytes: u64,
+    ) {
+        self.fetch.sized(position, bytes);
+        // A new leader may not know of this commit, and may need this member for any other.
+        if let Some(awaited) = self.compaction.awaits().filter(|it| *it > position) {
+            links.send_note(cx, leader, Note::Committed(awaited));
+        }
     }
 
     pub(super) fn ask(
@@ -120,11 +137,14 @@ impl History {
         self.loans.begin(cx, &self.compaction, to, position, offset);
     }
 
-    /// A member without its state also needs a snapshot from a leader that still has the entries.
+    /// A member without its state, or without room for a snapshot of it, also needs a snapshot from a leader that still has the entries.
     pub(super) fn tick(&mut self, cx: &mut Context, links: &mut Links) {
         self.space.tick(cx);
-        if let Some(leader) = cx.known_leader().filter(|_| !self.has_state()) {
-            let mut at_least = cx.state().last_log();
+        let mut at_least = cx.state().last_log();
+        let is_stuck = !self.space.has_room()
+            && self.compaction.has_failed()
+            && self.leader_commit > at_least.index;
+        if let Some(leader) = cx.known_leader().filter(|_| is_stuck || !self.has_state()) {
             at_least.index.0 += 1;
             self.fetch.ask(cx, links, leader, at_least);
         }
@@ -145,7 +165,7 @@ impl History {
                 if let Some(new) = self.compaction.written(cx, written) {
                     let between = cx.settings.limits.log_after(self.compaction.length());
                     let position @ LogPosition { index, .. } = new.snapshot.position;
-                    if new.snapshot.is_placeholder {
+                    if new.snapshot.is_placeholder() {
                         let members = Box::new(new.snapshot.members);
                         cx.step(Event::SnapshotReceived { position, members });
                     }
@@ -193,6 +213,7 @@ impl History {
             loans,
             fetch,
             awaited_room,
+            ..
         } = self;
         let is_waiting = space.has_full_follower() || loans.is_stuck();
         compaction.look_for_shrinking(cx, log.bytes(), is_waiting);
@@ -227,12 +248,12 @@ impl History {
             && log.unsynced() == 0
             && applier.loading().is_empty();
         if is_settled
-            && let Some(bytes) = self.fetch.take_too_large(cx)
+            && let Some((position, bytes)) = self.fetch.take_too_large(cx)
             && log.free() < self.fetch.needed_room(cx)
             && self.has_state()
             && self.space.could_keep(cx, bytes)
         {
-            self.compaction.discard_state(cx);
+            self.compaction.discard_state(cx, position);
         }
         // The bulk may be entries whose commit this member has not heard of. It will never apply them, and the cluster has
         // committed their places. Only a change of members would have an effect if it counted as committed.

@@ -292,7 +292,10 @@ impl Replication {
             Note::ReadIndex { question } => self.reads.begin_for(cx, from, question),
             Note::ReadIndexIs { question, index } => self.reads.answered(cx, question, index),
             Note::NeedSnapshot { at_least } => self.history.offer(cx, links, from, at_least),
-            Note::SnapshotSize { position, bytes } => self.history.fetch.sized(position, bytes),
+            Note::SnapshotSize { position, bytes } => {
+                self.history.sized(cx, links, from, position, bytes)
+            }
+            Note::Committed(position) => _ = cx.node.learn_commit(position),
             Note::HaveSnapshot { position } => self.history.offered(cx, from, position),
             Note::SendSnapshot { position, offset } => {
                 self.history.lend(cx, from, position, offset)

@@ -199,7 +199,7 @@ fn an_unreadable_snapshot_blocks_no_start_while_the_log_has_its_entries() {
         members: state.membership().clone(),
         directory: Vec::new(),
         length: 0,
-        is_placeholder: false,
+        awaits: None,
     };
     let empty =
         Box::new(|to: &mut dyn std::io::Write| crate::image::ChunkWriter::new(to)?.finish());
