@@ -488,6 +488,9 @@ fn a_follower_without_room_for_its_own_snapshot_catches_up_when_the_others_go_on
     cluster.disk(small).set_capacity(u64::MAX);
     cluster.run_for(3 * SECOND)?;
     cluster.call(small, &Write::put(1, 0), WITHIN)??;
+    // The leader's snapshot lies within the follower's log.
+    cluster.run_for(5 * SECOND)?;
+    cluster.call(small, &Write::pad(0), WITHIN)??;
     cluster.disk(small).set_capacity(capacity);
     cluster.heal(small);
     cluster.run_for(5 * SECOND)?;
