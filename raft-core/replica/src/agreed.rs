@@ -42,6 +42,9 @@ pub(crate) struct Answers<A> {
     /// The owner has all answers below this number.
     pub(crate) answered: u64,
     pub(crate) answers: Numbered<A>,
+    /// The nonce of the request that opened the session, until its owner uses it. Older releases drop it, so no entry depends on it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    nonce: Option<u64>,
 }
 
 impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
@@ -73,7 +76,7 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
         if now - known.used > REMEMBERED {
             return None;
         }
-        known.used = now;
+        (known.used, known.nonce) = (now, None);
         known.answered = known.answered.max(answered);
         known.answers.remove_below(known.answered);
         Some(known)
@@ -86,6 +89,7 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
             used: self.time,
             answered: 0,
             answers: Numbered::new(),
+            nonce: Some(nonce),
         };
         self.sessions.insert(session, answers);
         Outcome::Opened {
@@ -93,6 +97,31 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
             session,
             version: self.version,
         }
+    }
+
+    /// The outcomes that the owner of a session may have missed, because a snapshot has replaced their entries.
+    pub(crate) fn recall(&self, session: Option<SessionId>, nonce: u64) -> Vec<Outcome<A>>
+    where
+        A: Clone,
+    {
+        let Some(session) = session else {
+            let mut sessions = self.sessions.iter();
+            let opened = sessions.rfind(|(_, it)| it.nonce == Some(nonce));
+            return Vec::from_iter(opened.map(|(session, _)| Outcome::Opened {
+                nonce,
+                session: *session,
+                version: self.version,
+            }));
+        };
+        let known = self.sessions.get(&session).into_iter();
+        known
+            .flat_map(|it| it.answers.iter())
+            .map(|(number, answer)| Outcome::Answered {
+                session,
+                number,
+                answer: answer.clone(),
+            })
+            .collect()
     }
 
     /// Makes room for a new session. Only the log's order and time decide, so all members forget the same ones.

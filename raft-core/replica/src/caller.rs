@@ -237,6 +237,17 @@ impl<S: StateMachine> Caller<S> {
         tickets
     }
 
+    /// Takes the outcomes in a snapshot that the replica has loaded, and repeats the other commands. To repeat all would not do: a
+    /// member that lags may get each repeat in a snapshot too.
+    pub(crate) fn reload(&mut self, replica: &Replica<S>) -> Vec<Ticket>
+    where
+        S: Storage,
+    {
+        let tickets = self.receive(&replica.recall(self.session.id(), self.session.nonce));
+        self.repeat();
+        tickets
+    }
+
     /// Takes the answer to a command. None if it may still arrive.
     pub fn answer(&mut self, ticket: Ticket) -> Option<Result<S::Answer, CommandError>> {
         let arrived = self.session.answer(ticket);

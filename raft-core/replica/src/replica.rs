@@ -104,6 +104,11 @@ impl<S: Storage> Replica<S> {
         self.progress.founded
     }
 
+    /// See [`Agreed::recall`].
+    pub(crate) fn recall(&self, session: Option<SessionId>, nonce: u64) -> Vec<Outcome<S::Answer>> {
+        self.progress.recall(session, nonce)
+    }
+
     /// Whether an entry was applied. Until then the state may differ from that of other founders, so answer no read.
     pub fn has_begun(&self) -> bool {
         self.progress.applied != LogPosition::default()

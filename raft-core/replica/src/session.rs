@@ -26,7 +26,7 @@ const MAX_REQUEST: usize = 1 << 20;
 pub struct Session<S: StateMachine> {
     id: Option<SessionId>,
     member: Option<NodeId>,
-    nonce: u64,
+    pub(crate) nonce: u64,
     /// Whether the next request opens the session.
     opens: bool,
     /// Whether the next request may be empty: a command waits for a newer version, and answers tell the version.

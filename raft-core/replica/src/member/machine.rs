@@ -101,14 +101,13 @@ impl<S: Storage> Machine<S> {
 
     /// Tells the caller the outcomes of a job, after the member has its [`Done`]. Returns the tickets that now have an answer.
     pub fn tell(&self, caller: &mut Caller<S>, outcomes: &Outcomes<S::Answer>) -> Vec<Ticket> {
-        let tickets = caller.receive(&outcomes.list);
+        let tickets = match outcomes.is_reloaded {
+            true => caller.reload(&self.replica),
+            false => caller.receive(&outcomes.list),
+        };
         caller.follow(&self.replica, self.members.iter().copied());
         if !self.has_failed {
             caller.alarm = self.replica.state().alarm();
-        }
-        if outcomes.is_reloaded {
-            // The answers may be in the snapshot.
-            caller.repeat();
         }
         tickets
     }

@@ -62,6 +62,8 @@ struct Hosts {
     cut: BTreeSet<u64>,
     /// Only datagrams reach these hosts.
     without_streams: BTreeSet<u64>,
+    /// No entry with a request reaches these hosts, as if they had no room for it.
+    without_entries: BTreeSet<u64>,
     /// As among members of a release without hellos, the cluster then gets no identity.
     drops_hellos: bool,
 }
@@ -230,7 +232,10 @@ impl Hosts {
 
     fn deliver(&mut self, from: NodeId, to: NodeId, packet: Packet) {
         let knows = |host: &Host, id| host.peers.iter().any(|peer| peer.id == id);
+        let has_request = |it: &[u8]| it.windows(8).any(|name| name == b"answered");
         let leaves = knows(&self.all[&from.0], to)
+            && !(self.without_entries.contains(&to.0)
+                && matches!(&packet, Packet::Frame(parts) if has_request(&parts.concat())))
             && (packet.channel() == Channel::Datagram || !self.without_streams.contains(&to.0))
             && !self.cut.contains(&from.0)
             && !self.cut.contains(&to.0);

@@ -136,3 +136,20 @@ fn a_leader_replaces_its_name_by_another_name_but_not_by_an_ip() {
         assert_eq!(hosts.log(1).members[0].address.as_deref(), Some(stored));
     }
 }
+
+#[test]
+fn a_follower_that_gets_nothing_but_snapshots_opens_a_session_and_answers() {
+    let mut hosts = Hosts::found(&[1, 2, 3]);
+    hosts.without_entries.insert(3);
+    let memory = hosts.all.remove(&3).unwrap().memory;
+    hosts.start(memory, settings(3, &[1, 2, 3], Start::Restart));
+    hosts.propose(3, "late");
+    let is_answered = (0..20).any(|_| {
+        hosts.compact(1);
+        hosts.pass(T);
+        let answer = hosts.host(3).member.next_answer();
+        answer.is_some_and(|(_, answer)| answer.is_ok())
+    });
+    assert!(is_answered);
+    assert_eq!(hosts.text(3).matches("late").count(), 1);
+}
