@@ -57,6 +57,23 @@ impl<K: Ranked, V: Clone> Map<K, V> {
         }
     }
 
+    /// Copies the shared nodes on the way, also for a missing key.
+    pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+        let mut node = &mut self.root;
+        loop {
+            match node {
+                Node::Branch(children) => {
+                    let at = children.floor(key);
+                    node = Arc::make_mut(children).at_mut(at);
+                }
+                Node::Leaf(entries) => {
+                    let at = entries.search(key).ok()?;
+                    return Some(Arc::make_mut(entries).at_mut(at));
+                }
+            }
+        }
+    }
+
     /// An entry with each of the first ranks, or one near it. The searches descend side by side, so their cache misses overlap.
     pub(crate) fn near(&self, ranks: &[u64]) -> [Option<&(K, V)>; ABREAST] {
         let (mut nodes, mut found) = ([&self.root; ABREAST], [None; ABREAST]);
@@ -78,17 +95,7 @@ impl<K: Ranked, V: Clone> Map<K, V> {
     }
 
     pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
-        self.insert_or(key, value, std::mem::replace)
-    }
-
-    /// Adds an entry, or calls `replace` with the old and the new value.
-    pub(crate) fn insert_or<R>(
-        &mut self,
-        key: K,
-        value: V,
-        replace: impl FnOnce(&mut V, V) -> R,
-    ) -> Option<R> {
-        let (old, right) = self.root.insert(key, value, replace);
+        let (old, right) = self.root.insert(key, value);
         if let Some(right) = right {
             let left = std::mem::replace(&mut self.root, Node::Leaf(Arc::default()));
             let children = Items::new(vec![(K::least(), left), right.with_key()]);
@@ -156,15 +163,10 @@ impl<K: Ranked, V: Clone> Map<K, V> {
 
 impl<K: Ranked, V: Clone> Node<K, V> {
     /// Also returns the right half if the node was full.
-    fn insert<R>(
-        &mut self,
-        key: K,
-        value: V,
-        replace: impl FnOnce(&mut V, V) -> R,
-    ) -> (Option<R>, Option<Self>) {
+    fn insert(&mut self, key: K, value: V) -> (Option<V>, Option<Self>) {
         match self {
             Node::Leaf(entries) => match (entries.search(&key), Arc::make_mut(entries)) {
-                (Ok(at), entries) => (Some(replace(entries.at_mut(at), value)), None),
+                (Ok(at), entries) => (Some(std::mem::replace(entries.at_mut(at), value)), None),
                 (Err(at), entries) => {
                     let right = entries.insert(at, (key, value));
                     (None, right.map(Arc::new).map(Node::Leaf))
@@ -173,7 +175,7 @@ impl<K: Ranked, V: Clone> Node<K, V> {
             Node::Branch(children) => {
                 let at = children.floor(&key);
                 let children = Arc::make_mut(children);
-                let (old, right) = children.at_mut(at).insert(key, value, replace);
+                let (old, right) = children.at_mut(at).insert(key, value);
                 let right =
                     right.and_then(|right| children.insert(at + 1, right.with_key()).map(Arc::new));
                 (old, right.map(Node::Branch))

@@ -172,23 +172,18 @@ impl Keys {
         if entry.due != NEVER {
             self.expiring.insert((entry.due, key.clone()), unix);
         }
-        let (due, index, place) = (entry.due, entry.index, place_of(&key));
-        let replace = |old: &mut Entry, new: Entry| {
-            let before = (old.memory(&key), old.due);
-            (old.due, old.index) = (due, index);
-            old.value.overwrite(new.value);
-            before
+        let Some(old) = self.entries.get_mut(&key) else {
+            Arc::make_mut(&mut self.created)[place_of(&key)] = entry.index;
+            self.entries.insert(key, entry);
+            return;
         };
-        match self.entries.insert_or(key.clone(), entry, replace) {
-            Some((memory, was_due)) => {
-                self.memory -= memory;
-                self.overdue -= usize::from(was_due < self.horizon);
-                if was_due != NEVER && was_due != due {
-                    self.expiring.remove(&(was_due, key));
-                }
-            }
-            None => Arc::make_mut(&mut self.created)[place] = index,
+        self.memory -= old.memory(&key);
+        self.overdue -= usize::from(old.due < self.horizon);
+        if old.due != NEVER && old.due != entry.due {
+            self.expiring.remove(&(old.due, key));
         }
+        (old.due, old.index) = (entry.due, entry.index);
+        old.value.overwrite(entry.value);
     }
 
     /// When a key expires, in milliseconds since 1970. 0 if it does not.
