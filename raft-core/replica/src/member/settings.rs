@@ -81,6 +81,7 @@ impl Settings {
 #[non_exhaustive]
 pub struct Limits {
     /// A snapshot is due when the log has grown by this, or by twice the latest snapshot (up to 1 GiB) if that is more. 32 MiB.
+    /// Members begin up to a quarter earlier, each at another time.
     pub log: u64,
     /// The entries in one packet, unless a single entry is larger, and a piece of a snapshot. 256 KiB.
     pub packet: usize,
@@ -102,7 +103,7 @@ impl Limits {
         self.segment() / 8
     }
 
-    /// The growth of the log at which the successor of a snapshot of this size is due.
+    /// The growth of the log at which the successor of a snapshot of this size is due at the latest.
     pub fn log_after(&self, snapshot: u64) -> u64 {
         self.log.max(snapshot.saturating_mul(2).min(1 << 30))
     }

@@ -185,6 +185,17 @@ impl Compaction {
         (self.newest, self.is_damaged, self.grown, self.retry) = (Some(snapshot), false, 0, None);
     }
 
+    /// The growth of the log at which a snapshot is due. Each member has another one, up to a quarter below the limit: if all
+    /// wrote their snapshots at the same time, every majority would be slow.
+    fn interval(&self, cx: &Context) -> u64 {
+        let (members, limit) = (
+            cx.state().membership(),
+            cx.settings.limits.log_after(self.length()),
+        );
+        let earlier = members.iter().filter(|id| *id < cx.id).count() as u64;
+        limit - limit / 4 / members.iter().count().max(1) as u64 * earlier
+    }
+
     /// Asks the state machine for an image as of `position`, the last entry that it was given.
     pub(super) fn begin_if_due(
         &mut self,
@@ -192,9 +203,7 @@ impl Compaction {
         directory: &Directory,
         position: LogPosition,
     ) {
-        let (not_before, due_at) = self
-            .retry
-            .unwrap_or((Duration::ZERO, cx.settings.limits.log_after(self.length())));
+        let (not_before, due_at) = self.retry.unwrap_or((Duration::ZERO, self.interval(cx)));
         let has_shrunk = self.shrunk.is_some_and(|at| cx.since(at) >= PAUSE);
         if (std::mem::take(&mut self.is_wanted)
             || self.is_damaged

@@ -93,3 +93,11 @@ fn an_urgent_job_follows_after_a_pause_or_for_a_reader() {
         assert!(hosts.host(2).jobs[1].is_urgent());
     }
 }
+
+#[test]
+fn members_write_their_snapshots_at_different_entries() {
+    let mut hosts = Hosts::found(&[1, 2, 3]);
+    hosts.compact(1);
+    let [first, second, third] = [1, 2, 3].map(|id| hosts.log(id).snapshot.0);
+    assert!(first > second && second > third && third >= first * 3 / 4);
+}
