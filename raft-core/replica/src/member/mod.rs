@@ -39,6 +39,7 @@ mod names;
 mod open;
 mod opening;
 mod packet;
+mod publisher;
 mod random;
 mod read_log;
 mod recover;

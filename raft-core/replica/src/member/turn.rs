@@ -24,6 +24,7 @@ use super::inbox::Inbox;
 use super::io::{Input, Notice, Output};
 use super::job::{Done, Finished};
 use super::packet::{Channel, LinkEvent, LinkOrder, Packet, Peer};
+use super::publisher::Publisher;
 use super::random::Random;
 use super::replication::Replication;
 use super::settings::Settings;
@@ -46,8 +47,7 @@ pub struct Member {
     admission: Option<Box<Admission>>,
     /// The pattern of a new log.
     empty_log: Option<FoundLog>,
-    /// The view that was published last.
-    view: View,
+    publisher: Publisher,
     is_paused: bool,
     is_fit: bool,
     next_tick: Duration,
@@ -112,11 +112,7 @@ impl Member {
             replication: found
                 .log
                 .map(|log| Box::new(Replication::new(&cx, log, seed))),
-            view: View {
-                term: state.current_term,
-                voted_for: state.voted_for,
-                ..View::default()
-            },
+            publisher: Publisher::new(state),
             is_paused: false,
             is_fit: true,
             next_tick: Duration::ZERO,
@@ -324,11 +320,7 @@ impl Member {
         if self.is_paused || !self.is_fit {
             cx.step(Event::Pause);
         }
-        self.view = View {
-            lost: self.handover.lost,
-            ..View::default()
-        };
-        cx.outputs.push_back(Output::Publish(self.view));
+        self.publisher.start_over(cx, &self.handover);
     }
 
     /// Takes the first input that is wanted now, or returns how long to wait for one.
@@ -552,12 +544,8 @@ impl Member {
         // At once: the next action may tell a peer that the lease has ended, or that an entry is committed.
         match action {
             Some(Action::Leadership(_)) => self.publish(),
-            Some(Action::Log(LogAction::Commit { through }))
-                if self.view.tenure.is_some_and(|it| it.term == through.term) =>
-            {
-                // A leader that has committed an entry of its own term knows all that is committed.
-                self.view.committed = Some((through.term, through.index));
-                cx.outputs.push_back(Output::Publish(self.view));
+            Some(Action::Log(LogAction::Commit { through })) => {
+                self.publisher.committed(cx, through)
             }
             _ => {}
         }
@@ -569,39 +557,19 @@ impl Member {
     }
 
     fn publish(&mut self) {
-        let mut view = View {
-            tenure: self.handover.tenure,
-            lost: self.handover.lost,
-            lease: self.cx.node.lease().term_and_end(),
-            handing_over: self.handover.is_under_way(),
-            removed: self.replication.as_ref().is_some_and(|it| it.is_removed()),
-            ..self.view
-        };
-        let state = self.cx.state();
-        if self.durable.holds(state.hard_state()) {
-            view.voted_for = state.voted_for();
-            (view.role, view.term, view.leader) = (
-                state.role().kind(),
-                state.current_term(),
-                self.cx.known_leader(),
-            );
-        }
-        if view != self.view {
-            self.counters.leader_is(view.term, view.leader);
-            self.view = view;
-            self.cx.outputs.push_back(Output::Publish(view));
-        }
+        let is_removed = self.replication.as_ref().is_some_and(|it| it.is_removed());
+        self.publisher.follow(
+            &mut self.cx,
+            &self.durable,
+            &self.handover,
+            &mut self.counters,
+            is_removed,
+        );
     }
 
     fn stop(&mut self, result: Result<(), Failure>) {
         self.has_stopped = true;
-        self.view = View {
-            tenure: None,
-            lease: None,
-            handing_over: false,
-            ..self.view
-        };
-        self.cx.outputs.push_back(Output::Publish(self.view));
+        self.publisher.stop(&mut self.cx);
         if self.runs_core()
             && let Some(replication) = &mut self.replication
         {
@@ -625,7 +593,7 @@ impl Member {
 
     /// The latest view.
     pub fn view(&self) -> &View {
-        &self.view
+        self.publisher.view()
     }
 
     /// The random name of this member's files. It changes when the member starts over as a new disk. `None` without a log.
@@ -699,7 +667,7 @@ impl fmt::Debug for Member {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Member")
             .field("id", &self.cx.id)
-            .field("view", &self.view)
+            .field("view", self.view())
             .finish_non_exhaustive()
     }
 }
