@@ -13,6 +13,7 @@
 mod calm;
 mod clients;
 mod dice;
+mod disaster;
 mod losses;
 mod majority;
 mod operator;
@@ -124,10 +125,13 @@ impl Swarm {
                 }
             }
             // Without a majority nothing heals, but nothing may be lost either.
-            if losses::choose_all_but_one(&mut run) {
-                storm::run(&mut run)?;
+            let heals = losses::choose_all_but_one(&mut run);
+            storm::run(&mut run)?;
+            if heals {
+                Ok(())
+            } else {
+                disaster::run(&mut run)
             }
-            Ok(())
         }));
         let result = rounds.unwrap_or_else(|_| {
             Err(run
