@@ -47,8 +47,9 @@ pub struct Settings {
     /// others, and votes as soon as it was [added](crate::Handle::change_members).
     #[cfg(feature = "replication")]
     pub join: bool,
-    /// How long the log may grow before a snapshot of the state replaces its beginning, in bytes. It grows to twice the size of the
-    /// latest snapshot in any case, or to 1 GiB if that is less. The log is in memory, too. The log leaves as much of the disk free, at most 64 MiB.
+    /// How long the log may grow before a snapshot of the state replaces its beginning, in bytes. The limit is at least twice the size of
+    /// the latest snapshot, or 1 GiB if that is less. Members begin up to a quarter earlier, each at another time. The log leaves
+    /// `max_log` of the disk free, at most 64 MiB.
     #[cfg(feature = "replication")]
     pub max_log: u64,
     /// Whether the node has a log. The log then decides who is a member.

@@ -107,7 +107,9 @@ where
 /// with the same backup and a new state directory. Later starts use [`replicate`].
 ///
 /// The members may be others than before. Give the cluster a new name or key, so that no old member is heard. Its time and version go
-/// on. **Terms and indexes begin anew**, so a resource that remembers fencing tokens must forget them.
+/// on, and its terms [begin above the old ones](raft_replica::term_after_loss). Indexes begin anew, so a fencing token must begin with the term.
+///
+/// The first founder in the log decides the state. A founder with another backup, or with none, stops: [`join`](Handle::join) tells why.
 ///
 /// # Errors
 ///

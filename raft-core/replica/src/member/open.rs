@@ -160,8 +160,9 @@ fn read<S: Storage>(
     let replica = &mut machine.replica;
     // A node that joins will get a snapshot.
     let replays_all = snapshot.is_none() && !entries.is_joining() && !replica.has_begun();
-    if !founds
-        && replays_all
+    // A founder that waits for the others keeps the state of its first start, which may be from a backup.
+    let waits = files.beginning == Beginning::Blank && backup.is_none();
+    if (waits || !founds && replays_all)
         && let Some(image) = founding::read(&**dir)?
     {
         replica.restore(image).map_err(OpenError::State)?;

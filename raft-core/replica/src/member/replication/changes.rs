@@ -194,7 +194,7 @@ fn add(
     match cx.node.raft().check_change(change, None) {
         Err(ChangeRefusal::Behind) if handover.contacts.get(id).is_none() => {
             return Step::Waiting(format!(
-                "node {id} at {address} has not answered: start it with --join"
+                "node {id} at {address} has not answered: start it with --join (Start::Join), unless it runs"
             ));
         }
         Err(reason) => return refusal(reason),

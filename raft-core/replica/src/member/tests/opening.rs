@@ -210,3 +210,21 @@ fn an_unreadable_snapshot_blocks_no_start_while_the_log_has_its_entries() {
     hosts.write(1, "second");
     assert_eq!(hosts.text(1), "firstsecond");
 }
+
+#[test]
+fn founders_that_restart_before_the_founding_keep_their_backup() {
+    let (mut backup, mut old) = (Vec::new(), Hosts::found(&[1]));
+    let image = old.host(1).member.machine().replica().image().unwrap();
+    image(&mut backup).unwrap();
+    let mut hosts = Hosts::default();
+    for id in [1, 2] {
+        let (memory, settings) = (Memory::default(), settings(id, &[1, 2], Start::Auto));
+        let (state, random) = (Text::default(), Box::new(split_mix::SplitMix64(id)));
+        let backup = Some((&mut &backup[..] as &mut dyn std::io::Read, T));
+        let parts = open_with_backup(settings.clone(), memory.dir(), state, backup, random, T);
+        Inline::new(parts.unwrap()).unwrap();
+        hosts.start(Memory::with(memory.durable()), settings);
+    }
+    hosts.write(1, "second");
+    assert_eq!(hosts.text(1), "firstsecond");
+}
