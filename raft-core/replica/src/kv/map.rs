@@ -57,8 +57,8 @@ impl<K: Ranked, V: Clone> Map<K, V> {
         }
     }
 
-    /// Copies the shared nodes on the way, also for a missing key.
-    pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+    /// The stored key and its value. Copies the shared nodes on the way, also for a missing key.
+    pub(crate) fn get_mut(&mut self, key: &K) -> Option<(&K, &mut V)> {
         let mut node = &mut self.root;
         loop {
             match node {
@@ -68,7 +68,7 @@ impl<K: Ranked, V: Clone> Map<K, V> {
                 }
                 Node::Leaf(entries) => {
                     let at = entries.search(key).ok()?;
-                    return Some(Arc::make_mut(entries).at_mut(at));
+                    return Some(Arc::make_mut(entries).item_mut(at));
                 }
             }
         }

@@ -92,6 +92,11 @@ impl<K: Ranked, T> Items<K, T> {
         &mut self.list[at].1
     }
 
+    pub(super) fn item_mut(&mut self, at: usize) -> (&K, &mut T) {
+        let (key, value) = &mut self.list[at];
+        (key, value)
+    }
+
     /// Returns the right half if the node was full.
     pub(super) fn insert(&mut self, at: usize, item: (K, T)) -> Option<Self> {
         if self.len() == FULL {

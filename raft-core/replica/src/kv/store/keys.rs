@@ -169,10 +169,13 @@ impl Keys {
     pub(super) fn put(&mut self, key: Key, entry: Entry, unix: u64) {
         self.memory += entry.memory(&key);
         self.overdue += usize::from(!self.is_live(&entry));
+        let found = self.entries.get_mut(&key);
         if entry.due != NEVER {
-            self.expiring.insert((entry.due, key.clone()), unix);
+            // Both maps share the memory of a long name.
+            let name = found.as_ref().map_or(&key, |(stored, _)| stored);
+            self.expiring.insert((entry.due, name.clone()), unix);
         }
-        let Some(old) = self.entries.get_mut(&key) else {
+        let Some((_, old)) = found else {
             Arc::make_mut(&mut self.created)[place_of(&key)] = entry.index;
             self.entries.insert(key, entry);
             return;
