@@ -484,9 +484,9 @@ fn a_new_leader_learns_of_the_commit_for_which_a_follower_has_deleted_its_state(
 fn a_follower_without_room_for_its_own_snapshot_catches_up_when_the_others_go_on() -> Result {
     let (mut cluster, [leader, small, other]) = with_full_follower()?;
     let capacity = 4 * LEFT as u64 + SEGMENT;
-    cluster.set_stalled(small, Lane::Image, true);
     cluster.disk(small).set_capacity(u64::MAX);
-    cluster.run_for(3 * SECOND)?;
+    cluster.run_for(5 * SECOND)?;
+    cluster.set_stalled(small, Lane::Image, true);
     cluster.call(small, &Write::put(1, 0), WITHIN)??;
     // The leader's snapshot lies within the follower's log.
     cluster.run_for(5 * SECOND)?;
@@ -497,4 +497,29 @@ fn a_follower_without_room_for_its_own_snapshot_catches_up_when_the_others_go_on
     cluster.call(other, &Write::put(1, VALUE), WITHIN)??;
     assert_eq!(cluster.read(small, WITHIN)?.bytes(), LEFT + VALUE);
     a_deletion_frees_all_disks(&mut cluster, leader)
+}
+
+#[test]
+fn a_full_follower_that_the_cluster_needs_writes_no_snapshot_for_each_entry() -> Result {
+    let mut setup = setup();
+    setup.limits.log = SEGMENT;
+    let mut cluster = Ledger::cluster(&setup, 1)?;
+    let leader = cluster.elect(WITHIN)?;
+    let small = NodeId((leader.0 + 1) % 3);
+    for key in 0..110 {
+        if key == 70 {
+            cluster.run_for(2 * SECOND)?;
+            cluster.crash(small, Crash::Kill);
+            cluster
+                .disk(small)
+                .set_capacity(140 * VALUE as u64 + SEGMENT / 2);
+        }
+        cluster.call(leader, &Write::put(key % 70, VALUE), WITHIN)??;
+    }
+    cluster.run_for(2 * SECOND)?;
+    cluster.crash(leader, Crash::Kill);
+    cluster.start(small);
+    cluster.set_job_time(small, Lane::Image, SECOND / 2..=SECOND / 2);
+    assert_eq!(cluster.read(small, WITHIN)?.count(), 110);
+    Ok(())
 }

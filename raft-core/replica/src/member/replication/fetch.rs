@@ -78,6 +78,10 @@ impl Fetch {
         }
     }
 
+    pub(super) fn is_under_way(&self) -> bool {
+        self.download.is_some()
+    }
+
     pub(super) fn unwritten(&self) -> usize {
         self.download
             .as_ref()

@@ -1,6 +1,8 @@
 //! How much of the past a member keeps on its disk: it connects the parts that write, lend and fetch snapshots with those that
 //! measure the room and delete entries.
 
+use std::time::Duration;
+
 use raft_core::{AppendEntries, Event, LogIndex, LogPosition, NodeId};
 
 use super::applier::Applier;
@@ -19,6 +21,9 @@ use crate::member::context::{Contents, Context};
 use crate::member::error::Failure;
 use crate::member::job::Finished;
 
+/// After so many snapshots of its own on the way to one commit index, a follower with little room asks for the leader's.
+const CRAWL: u32 = 2;
+
 #[derive(Default)]
 pub(super) struct History {
     pub(super) space: Space,
@@ -30,6 +35,10 @@ pub(super) struct History {
     awaited_room: Option<u64>,
     /// The highest commit index in a leader's messages, also in those that were dropped for lack of room.
     leader_commit: LogIndex,
+    /// How many snapshots were written for lack of room since that index rose.
+    forced: u32,
+    /// When the leader offered a snapshot whose room this member's own one was taking.
+    postponed: Option<Duration>,
 }
 
 impl History {
@@ -73,13 +82,30 @@ impl History {
         contents: &Contents,
     ) -> bool {
         self.fetch.hears(cx, message);
-        self.leader_commit = self.leader_commit.max(message.leader_commit);
+        if message.leader_commit > self.leader_commit {
+            (self.leader_commit, self.forced) = (message.leader_commit, 0);
+        }
         if !self.has_state() {
             return message.entries.count == 0
                 || message.prev_log.index > cx.state().last_log().index;
         }
+        if message.entries.count > 0 && self.saves_room_for_fetch(cx) {
+            return false;
+        }
         let bytes = contents.iter().flatten().map(|it| it.len() as u64).sum();
         self.space.accepts(cx, log, message, bytes)
+    }
+
+    /// Whether this follower writes a whole snapshot for every few entries that it catches up. The leader's commit index stands
+    /// still meanwhile, so the cluster may be waiting.
+    fn crawls(&self, cx: &Context) -> bool {
+        self.forced >= CRAWL && self.leader_commit > cx.state().last_log().index
+    }
+
+    /// Further entries would cause a snapshot, and the disk has no room for it beside the leader's.
+    fn saves_room_for_fetch(&self, cx: &Context) -> bool {
+        let is_recent = |at| cx.since(at) < 2 * cx.election_timeout();
+        self.crawls(cx) && (self.fetch.is_under_way() || self.postponed.is_some_and(is_recent))
     }
 
     pub(super) fn offer(
@@ -127,8 +153,10 @@ impl History {
     }
 
     pub(super) fn offered(&mut self, cx: &mut Context, from: NodeId, position: LogPosition) {
+        self.postponed = (self.crawls(cx) && self.compaction.is_busy()).then_some(cx.now);
         // The core does not install a snapshot whose last entry is in its log.
-        if self.has_state() || position.index > cx.state().last_log().index {
+        let is_of_use = self.has_state() || position.index > cx.state().last_log().index;
+        if is_of_use && self.postponed.is_none() {
             self.fetch.offered(cx, from, position);
         }
     }
@@ -137,14 +165,15 @@ impl History {
         self.loans.begin(cx, &self.compaction, to, position, offset);
     }
 
-    /// A member without its state, or without room for a snapshot of it, also needs a snapshot from a leader that still has the entries.
+    /// A member without its state, or without room to catch up by entries, also needs a snapshot from a leader that still has them.
     pub(super) fn tick(&mut self, cx: &mut Context, links: &mut Links) {
         self.space.tick(cx);
         let mut at_least = cx.state().last_log();
         let is_stuck = !self.space.has_room()
             && self.compaction.has_failed()
             && self.leader_commit > at_least.index;
-        if let Some(leader) = cx.known_leader().filter(|_| is_stuck || !self.has_state()) {
+        let needs_snapshot = is_stuck || self.crawls(cx) || !self.has_state();
+        if let Some(leader) = cx.known_leader().filter(|_| needs_snapshot) {
             at_least.index.0 += 1;
             self.fetch.ask(cx, links, leader, at_least);
         }
@@ -163,6 +192,7 @@ impl History {
             Finished::SnapshotWritten(written) => {
                 log.measure_again();
                 if let Some(new) = self.compaction.written(cx, written) {
+                    self.forced = self.forced.saturating_add(self.space.needs_room().into());
                     let between = cx.settings.limits.log_after(self.compaction.length());
                     let position @ LogPosition { index, .. } = new.snapshot.position;
                     if new.snapshot.is_placeholder() {
