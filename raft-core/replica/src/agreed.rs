@@ -45,9 +45,24 @@ pub(crate) struct Answers<A> {
     /// The nonce of the request that opened the session, until its owner uses it. Older releases drop it, so no entry depends on it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     nonce: Option<u64>,
+    /// The member that has opened it. Older releases drop this too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    member: Option<NodeId>,
 }
 
 impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
+    pub(crate) fn new() -> Self {
+        Agreed {
+            applied: LogPosition::default(),
+            time: Duration::ZERO,
+            version: 1,
+            known: BTreeMap::new(),
+            sessions: BTreeMap::new(),
+            founded: None,
+            least_term: None,
+        }
+    }
+
     pub(crate) fn read<S: StateMachine>(from: impl Read) -> io::Result<Self> {
         let progress: Self = value::read(from)?;
         if progress.version > S::VERSION {
@@ -79,10 +94,11 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
         (known.used, known.nonce) = (now, None);
         known.answered = known.answered.max(answered);
         known.answers.remove_below(known.answered);
-        Some(known)
+        // An owner that is alive after all must learn that its session was ended.
+        Some(known).filter(|known| known.answered < u64::MAX)
     }
 
-    pub(crate) fn open_session(&mut self, nonce: u64) -> Outcome<A> {
+    pub(crate) fn open_session(&mut self, nonce: u64, member: Option<NodeId>) -> Outcome<A> {
         self.forget_sessions();
         let session = SessionId(self.applied.index);
         let answers = Answers {
@@ -90,6 +106,7 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
             answered: 0,
             answers: Numbered::new(),
             nonce: Some(nonce),
+            member,
         };
         self.sessions.insert(session, answers);
         Outcome::Opened {
@@ -124,11 +141,33 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
             .collect()
     }
 
-    /// Makes room for a new session. Only the log's order and time decide, so all members forget the same ones.
-    fn forget_sessions(&mut self) {
+    /// The earlier sessions of a member that still have answers.
+    pub(crate) fn predecessors(&self, member: NodeId, of: SessionId) -> Vec<SessionId> {
+        let earlier = self.sessions.range(..of);
+        earlier
+            .filter(|(_, it)| it.member == Some(member) && !it.answers.is_empty())
+            .map(|(id, _)| *id)
+            .collect()
+    }
+
+    /// Goes to the time of an entry. An idle session counts as forgotten anyway, so it is enough to drop them once a minute.
+    pub(crate) fn advance(&mut self, time: Duration) {
+        let before = self.time;
+        self.time = time.max(before);
+        if self.time.as_secs() / 60 > before.as_secs() / 60 {
+            self.drop_idle_sessions();
+        }
+    }
+
+    fn drop_idle_sessions(&mut self) {
         let now = self.time;
         self.sessions
             .retain(|_, session| now - session.used <= REMEMBERED);
+    }
+
+    /// Makes room for a new session. Only the log's order and time decide, so all members forget the same ones.
+    fn forget_sessions(&mut self) {
+        self.drop_idle_sessions();
         if self.sessions.len() >= SESSIONS {
             let sessions = self.sessions.iter();
             let idle = sessions.min_by_key(|(id, session)| (session.used, **id));
@@ -136,5 +175,24 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
                 self.sessions.remove(&id);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_session_goes_when_it_is_ended_or_idle_for_an_hour() {
+        let mut agreed = Agreed::<()>::new();
+        let session = SessionId(agreed.applied.index);
+        agreed.open_session(7, None);
+        assert!(agreed.answers_of(session, 1).is_some());
+        assert!(agreed.answers_of(session, u64::MAX).is_none());
+        assert!(agreed.answers_of(session, 1).is_none());
+        agreed.advance(REMEMBERED);
+        assert_eq!(agreed.sessions.len(), 1);
+        agreed.advance(REMEMBERED + Duration::from_secs(60));
+        assert!(agreed.sessions.is_empty());
     }
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use raft_core::NodeId;
 
 use crate::error::{CommandError, Refusal};
-use crate::outcome::{Outcome, Ticket};
+use crate::outcome::{Outcome, SessionId, Ticket};
 use crate::replica::Replica;
-use crate::request::Prepared;
+use crate::request::{Prepared, Request};
 use crate::session::{Sent, Session};
 use crate::{StateMachine, Storage};
 
@@ -59,8 +59,10 @@ pub struct Caller<S: StateMachine> {
     full_until: Duration,
     /// The commands that have made way for a deletion. Their owners hear of it with its answer.
     displaced: Vec<Ticket>,
-    /// Whether the members still keep answers that have arrived here.
+    /// Whether the members still keep answers that have arrived here. These take room in memory and in each snapshot.
     holds_answers: bool,
+    /// The sessions of this member's earlier processes that have yet to be ended. `None` if the replica must be asked.
+    predecessors: Option<Vec<SessionId>>,
     /// Why no command is taken any more.
     end: Option<Refusal>,
 }
@@ -95,6 +97,7 @@ impl<S: StateMachine> Caller<S> {
             full_until: now,
             displaced: Vec::new(),
             holds_answers: false,
+            predecessors: None,
             end: None,
         }
     }
@@ -142,6 +145,12 @@ impl<S: StateMachine> Caller<S> {
         if self.end.is_some() {
             return None;
         }
+        if let Some(session) = self.predecessors.as_mut().and_then(Vec::pop) {
+            return Some(Request::ending(session));
+        }
+        if self.release_due().is_some_and(|due| due <= now) {
+            self.release_answers();
+        }
         self.repeat_if_late(now);
         self.under_way.retain_mut(|sent| self.session.awaits(sent));
         // An earlier request may be lost while this one arrives.
@@ -158,8 +167,24 @@ impl<S: StateMachine> Caller<S> {
         self.under_way.last().is_some_and(|sent| !sent.needs_check)
     }
 
-    /// When [`request`](Caller::request) repeats the requests that have no answer. None if no answer is awaited.
+    /// When [`request`](Caller::request) repeats the requests that have no answer, or lets the members forget the last answers. None
+    /// if neither will be due.
     pub fn deadline(&self) -> Option<Duration> {
+        self.repeat_due().or(self.release_due())
+    }
+
+    /// The next command would release the answers, but none may come.
+    fn release_due(&self) -> Option<Duration> {
+        let is_idle = self.holds_answers && self.end.is_none() && self.session.oldest().is_none();
+        is_idle.then(|| self.used.saturating_add(self.patience))
+    }
+
+    /// An empty request lets the members forget the answers that have arrived.
+    fn release_answers(&mut self) {
+        self.session.wants_stamp |= std::mem::take(&mut self.holds_answers);
+    }
+
+    fn repeat_due(&self) -> Option<Duration> {
         let (since, _) = self.awaited?;
         let on_the_wire = Duration::from_secs((self.session.waiting_bytes() / SLOW_LINK) as u64);
         Some(
@@ -175,7 +200,7 @@ impl<S: StateMachine> Caller<S> {
             (self.awaited, self.doublings) = (None, 0);
         } else if self.awaited.is_none_or(|(_, awaited)| awaited != oldest) {
             (self.awaited, self.doublings) = (Some((now, oldest)), 0);
-        } else if self.deadline().is_some_and(|deadline| deadline <= now) {
+        } else if self.repeat_due().is_some_and(|due| due <= now) {
             self.awaited = Some((now, oldest));
             self.doublings = MAX_DOUBLINGS.min(self.doublings + 1);
             if now < self.full_until {
@@ -196,7 +221,7 @@ impl<S: StateMachine> Caller<S> {
     /// Repeats all that has no answer: another node leads, or a snapshot has replaced the entries with the answers.
     pub fn repeat(&mut self) {
         // The new leader's disk may have room.
-        (self.full_until, self.awaited) = (Duration::ZERO, None);
+        (self.full_until, self.awaited, self.predecessors) = (Duration::ZERO, None, None);
         self.send_again();
     }
 
@@ -212,6 +237,9 @@ impl<S: StateMachine> Caller<S> {
         if can_upgrade != self.can_upgrade {
             (self.can_upgrade, self.session.wants_stamp) = (can_upgrade, can_upgrade);
         }
+        if let (Some(session), None) = (self.session.id(), &self.predecessors) {
+            self.predecessors = Some(replica.agreed().predecessors(self.member, session));
+        }
         // A late request of this member's previous program has told another version.
         if self.session.id().is_some() && replica.known_to([self.member]) != S::VERSION {
             self.session.renew();
@@ -224,7 +252,7 @@ impl<S: StateMachine> Caller<S> {
         let mut tickets = self.session.receive(outcomes);
         tickets.append(&mut self.displaced);
         if self.session.id() != session {
-            self.awaited = None;
+            (self.awaited, self.predecessors) = (None, None);
         }
         if !tickets.is_empty() {
             self.holds_answers = true;
@@ -243,7 +271,11 @@ impl<S: StateMachine> Caller<S> {
     where
         S: Storage,
     {
-        let tickets = self.receive(&replica.recall(self.session.id(), self.session.nonce));
+        let tickets = self.receive(
+            &replica
+                .agreed()
+                .recall(self.session.id(), self.session.nonce),
+        );
         self.repeat();
         tickets
     }
@@ -289,8 +321,7 @@ impl<S: StateMachine> Caller<S> {
     /// changes, unless they [shrink](StateMachine::shrinks) the state.
     pub fn disk_is_full(&mut self, now: Duration) {
         self.full_until = now + FULL;
-        // An empty request lets the members forget them: they take room in each snapshot.
-        self.session.wants_stamp |= std::mem::take(&mut self.holds_answers);
+        self.release_answers();
     }
 
     /// Refuses all further commands for this reason. Every ticket now has an [`answer`](Caller::answer).

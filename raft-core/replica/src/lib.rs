@@ -64,6 +64,7 @@
 //! may have run. For the second case there is a ticket to ask again. A caller that will not ask [abandons](Session::abandon) it.
 //!
 //! A [`Caller`] wraps the session of a member. It decides when to send and repeat requests, keeps commands in order, and limits them.
+//! The members keep its last answers, also in snapshots, until it is idle or its member has restarted. Other sessions go after an idle hour.
 //!
 //! # Images
 //!

@@ -1,8 +1,6 @@
 //! The member's side: it applies committed entries, and remembers the answers of all sessions.
 
 use std::any::Any;
-use std::collections::BTreeMap;
-
 use std::io::{self, Read, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -40,15 +38,7 @@ impl<S: Storage> Replica<S> {
     pub fn open(state: S) -> io::Result<Self> {
         let progress = match state.saved()? {
             Some(saved) => Agreed::read::<S>(&*saved)?,
-            None => Agreed {
-                applied: LogPosition::default(),
-                time: Duration::ZERO,
-                version: 1,
-                known: BTreeMap::new(),
-                sessions: BTreeMap::new(),
-                founded: None,
-                least_term: None,
-            },
+            None => Agreed::new(),
         };
         Ok(Replica {
             progress,
@@ -104,9 +94,8 @@ impl<S: Storage> Replica<S> {
         self.progress.founded
     }
 
-    /// See [`Agreed::recall`].
-    pub(crate) fn recall(&self, session: Option<SessionId>, nonce: u64) -> Vec<Outcome<S::Answer>> {
-        self.progress.recall(session, nonce)
+    pub(crate) fn agreed(&self) -> &Agreed<S::Answer> {
+        &self.progress
     }
 
     /// Whether an entry was applied. Until then the state may differ from that of other founders, so answer no read.
@@ -210,7 +199,7 @@ impl<S: Storage> Replica<S> {
             outcomes.push(Outcome::Upgraded { version });
         }
         progress.applied = position;
-        progress.time = progress.time.max(stamp.time);
+        progress.advance(stamp.time);
         let at = At {
             index,
             term: position.term,
@@ -231,7 +220,7 @@ impl<S: Storage> Replica<S> {
                 progress
                     .known
                     .extend(member.map(|member| (member, version)));
-                outcomes.push(progress.open_session(nonce));
+                outcomes.push(progress.open_session(nonce, member));
             }
         }
         Ok(outcomes)

@@ -48,6 +48,16 @@ pub(crate) enum Sender {
 }
 
 impl Request<()> {
+    /// Lets the members forget all answers of a session whose owner is gone. None of its commands runs after this.
+    pub(crate) fn ending(session: SessionId) -> Vec<u8> {
+        encode(&Request::<()> {
+            from: Sender::Session(session),
+            answered: u64::MAX,
+            strict: None,
+            commands: Vec::new(),
+        })
+    }
+
     /// Writes this request, which has no commands, with commands that are written already.
     pub(crate) fn with_commands(&self, commands: &[(u64, &[u8])]) -> Vec<u8> {
         let mut bytes = encode(self);

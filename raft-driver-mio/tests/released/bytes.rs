@@ -110,11 +110,28 @@ fn golden_image() {
             replayed.apply(position, &entry).expect("a readable entry");
         }
     }
-    for replica in [restored, replayed] {
+    let [restored, replayed] = [restored, replayed].map(|replica| {
         let mut written = Vec::new();
         replica.image().expect("an image")(&mut written).expect("room");
-        assert_eq!(text(&written), text(image));
+        written
+    });
+    assert_eq!(text(&restored), text(image));
+    let content = |image: &[u8]| image[16..image.len() - 8].to_vec();
+    let replayed = without_new_fields(content(&replayed));
+    assert_eq!(text(&replayed), text(&content(image)));
+}
+
+/// A session has gained two fields, which older members skip.
+fn without_new_fields(mut content: Vec<u8>) -> Vec<u8> {
+    for (name, value) in [(&b"\xa5nonce"[..], 9), (b"\xa6member", 1)] {
+        while let Some(at) = content.windows(name.len()).position(|it| it == name) {
+            content.drain(at..at + name.len() + value);
+            let first = content[..at].windows(5).rposition(|it| it == b"\xa4used");
+            // The number of fields.
+            content[first.expect("a session") - 1] -= 1;
+        }
     }
+    content
 }
 
 /// Two segments with every kind of record and of entry.

@@ -153,3 +153,27 @@ fn a_follower_that_gets_nothing_but_snapshots_opens_a_session_and_answers() {
     assert!(is_answered);
     assert_eq!(hosts.text(3).matches("late").count(), 1);
 }
+
+#[test]
+fn the_members_forget_the_answers_of_an_idle_caller_and_of_a_dead_one() {
+    let mut hosts = Hosts::found(&[1, 2, 3]);
+    let holds_answers = |hosts: &Hosts, member| {
+        let agreed = hosts.all[&1].member.machine().replica().agreed();
+        let latest = crate::SessionId(raft_core::LogIndex(u64::MAX));
+        !agreed.predecessors(NodeId(member), latest).is_empty()
+    };
+    for (member, restarts) in [(2, false), (3, true)] {
+        hosts.write(member, "large");
+        assert!(holds_answers(&hosts, member));
+        if restarts {
+            let memory = hosts.all.remove(&member).unwrap().memory;
+            hosts.start(memory, settings(member, &[1, 2, 3], Start::Restart));
+        }
+        hosts.until(|hosts| !holds_answers(hosts, member));
+        hosts.write(member, "more");
+    }
+    hosts.pass(10 * T);
+    let last = hosts.log(1).last;
+    hosts.pass(10 * T);
+    assert_eq!(hosts.log(1).last, last, "an idle cluster writes nothing");
+}
