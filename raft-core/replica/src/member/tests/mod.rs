@@ -233,9 +233,10 @@ impl Hosts {
     fn deliver(&mut self, from: NodeId, to: NodeId, packet: Packet) {
         let knows = |host: &Host, id| host.peers.iter().any(|peer| peer.id == id);
         let has_request = |it: &[u8]| it.windows(8).any(|name| name == b"answered");
+        let is_dropped = self.without_entries.contains(&to.0)
+            && matches!(&packet, Packet::Frame(parts) if has_request(&parts.concat()));
         let leaves = knows(&self.all[&from.0], to)
-            && !(self.without_entries.contains(&to.0)
-                && matches!(&packet, Packet::Frame(parts) if has_request(&parts.concat())))
+            && !is_dropped
             && (packet.channel() == Channel::Datagram || !self.without_streams.contains(&to.0))
             && !self.cut.contains(&from.0)
             && !self.cut.contains(&to.0);
