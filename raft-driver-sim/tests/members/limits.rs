@@ -502,17 +502,18 @@ fn a_follower_without_room_for_its_own_snapshot_catches_up_when_the_others_go_on
 #[test]
 fn a_full_follower_that_the_cluster_needs_writes_no_snapshot_for_each_entry() -> Result {
     let mut setup = setup();
-    setup.limits.log = SEGMENT;
+    (setup.limits.log, setup.limits.packet) = (SEGMENT, VALUE);
     let mut cluster = Ledger::cluster(&setup, 1)?;
     let leader = cluster.elect(WITHIN)?;
     let small = NodeId((leader.0 + 1) % 3);
-    for key in 0..110 {
-        if key == 70 {
-            cluster.run_for(2 * SECOND)?;
+    cluster
+        .disk(small)
+        .set_capacity(140 * VALUE as u64 + SEGMENT / 2);
+    // The leader keeps the entries that the follower misses, so nothing else makes it fetch a snapshot.
+    for key in 0..155 {
+        if key == 115 {
+            cluster.run_for(2 * WITHIN)?;
             cluster.crash(small, Crash::Kill);
-            cluster
-                .disk(small)
-                .set_capacity(140 * VALUE as u64 + SEGMENT / 2);
         }
         cluster.call(leader, &Write::put(key % 70, VALUE), WITHIN)??;
     }
@@ -520,6 +521,17 @@ fn a_full_follower_that_the_cluster_needs_writes_no_snapshot_for_each_entry() ->
     cluster.crash(leader, Crash::Kill);
     cluster.start(small);
     cluster.set_job_time(small, Lane::Image, SECOND / 2..=SECOND / 2);
-    assert_eq!(cluster.read(small, WITHIN)?.count(), 110);
+    assert_eq!(cluster.read(small, WITHIN)?.count(), 155);
+    Ok(())
+}
+
+#[test]
+fn a_removal_waits_while_a_full_follower_would_be_needed() -> Result {
+    let (mut cluster, [leader, _, other]) = with_full_follower()?;
+    let removal = cluster.change_members(leader, &MemberChange::Remove(other), 3 * SECOND);
+    let reason = removal.unwrap_err().explanation;
+    assert!(reason.contains("no majority has room"), "{reason}");
+    cluster.call(leader, &Write::clear(), WITHIN)??;
+    cluster.change_members(leader, &MemberChange::Remove(other), 2 * WITHIN)?;
     Ok(())
 }
