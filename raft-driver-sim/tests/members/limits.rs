@@ -499,8 +499,8 @@ fn a_follower_without_room_for_its_own_snapshot_catches_up_when_the_others_go_on
     a_deletion_frees_all_disks(&mut cluster, leader)
 }
 
-#[test]
-fn a_full_follower_that_the_cluster_needs_writes_no_snapshot_for_each_entry() -> Result {
+/// A full follower lacks many entries, and the leader has died. Returns that leader, that follower and the other.
+fn with_crawling_follower() -> Result<(Cluster<'static, Ledger>, [NodeId; 3])> {
     let mut setup = setup();
     (setup.limits.log, setup.limits.packet) = (SEGMENT, VALUE);
     let mut cluster = Ledger::cluster(&setup, 1)?;
@@ -521,8 +521,27 @@ fn a_full_follower_that_the_cluster_needs_writes_no_snapshot_for_each_entry() ->
     cluster.crash(leader, Crash::Kill);
     cluster.start(small);
     cluster.set_job_time(small, Lane::Image, SECOND / 2..=SECOND / 2);
+    Ok((cluster, [leader, small, NodeId((leader.0 + 2) % 3)]))
+}
+
+#[test]
+fn a_full_follower_that_the_cluster_needs_writes_no_snapshot_for_each_entry() -> Result {
+    let (mut cluster, [_, small, _]) = with_crawling_follower()?;
     assert_eq!(cluster.read(small, WITHIN)?.count(), 155);
     Ok(())
+}
+
+#[test]
+fn a_snapshot_that_entries_have_overtaken_gives_its_room_back() -> Result {
+    let (mut cluster, [former, small, next]) = with_crawling_follower()?;
+    cluster.set_job_time(next, Lane::Transfer, SECOND / 4..=SECOND / 4);
+    let is_half = |(name, bytes): &(String, u64)| name.ends_with(".part") && *bytes > 3 * SEGMENT;
+    let has_half = |it: &mut Cluster<'_, Ledger>| it.disk(small).files("").iter().any(is_half);
+    assert!(cluster.run_until(3 * WITHIN, has_half)?);
+    cluster.disk(small).set_capacity(u64::MAX);
+    cluster.start(former);
+    cluster.read(small, WITHIN)?;
+    a_deletion_frees_all_disks(&mut cluster, next)
 }
 
 #[test]

@@ -69,6 +69,10 @@ fn is_beyond_log(cx: &Context, position: LogPosition) -> bool {
     position.index > last.index && position.term >= last.term && !cx.is_joining()
 }
 
+fn is_needed(cx: &Context, snapshot: LogPosition) -> bool {
+    cx.is_joining() || snapshot.index > cx.state().commit()
+}
+
 impl Fetch {
     /// A crash may have come between the arrival of the `newest` snapshot and its install.
     pub(super) fn new(newest: Option<Snapshot>) -> Fetch {
@@ -139,6 +143,14 @@ impl Fetch {
 
     /// An open file keeps its room, even after it was removed.
     pub(super) fn tidy(&mut self, cx: &mut Context, is_full: bool) {
+        // Entries have overtaken the snapshot, and the leader sends no more of it.
+        if self
+            .download
+            .as_ref()
+            .is_some_and(|it| !is_needed(cx, it.position))
+        {
+            self.give_up();
+        }
         if self.download.is_none() && (self.is_open || is_full && !self.is_tidy) {
             (self.is_open, self.is_tidy) = (false, is_full);
             cx.run(Task::Transfer(self.attempt, TransferTask::Close(is_full)));
@@ -191,9 +203,8 @@ impl Fetch {
     }
 
     pub(super) fn offered(&mut self, cx: &mut Context, from: NodeId, position: LogPosition) {
-        let is_needed = cx.is_joining() || position.index > cx.state().commit();
         if self.download.is_none()
-            && is_needed
+            && is_needed(cx, position)
             && position >= cx.gate.since()
             && self.not_before <= cx.now
             && cx.state().leader() == Some(from)
