@@ -534,6 +534,9 @@ fn a_full_follower_that_the_cluster_needs_writes_no_snapshot_for_each_entry() ->
 #[test]
 fn a_snapshot_that_entries_have_overtaken_gives_its_room_back() -> Result {
     let (mut cluster, [former, small, next]) = with_crawling_follower()?;
+    // The first snapshot replaces entries that the leader has deleted.
+    let outdated = cluster.disk(small).files("snapshots/").remove(0);
+    cluster.run_until(WITHIN, |it| !it.disk(small).files("").contains(&outdated))?;
     cluster.set_job_time(next, Lane::Transfer, SECOND / 4..=SECOND / 4);
     let is_half = |(name, bytes): &(String, u64)| name.ends_with(".part") && *bytes > 3 * SEGMENT;
     let has_half = |it: &mut Cluster<'_, Ledger>| it.disk(small).files("").iter().any(is_half);
