@@ -509,7 +509,7 @@ fn with_crawling_follower() -> Result<(Cluster<'static, Ledger>, [NodeId; 3])> {
     cluster
         .disk(small)
         .set_capacity(140 * VALUE as u64 + SEGMENT / 2);
-    // The leader keeps the entries that the follower misses, so nothing else makes it fetch a snapshot.
+    // The others keep most of the entries that the follower misses, so it could catch up by these.
     for key in 0..155 {
         if key == 115 {
             cluster.run_for(2 * WITHIN)?;

@@ -50,19 +50,3 @@ fn a_value_that_an_image_shares_is_not_overwritten() {
     member.replica.restore(&image[..]).unwrap();
     assert!(member.ask(&mut connection, &["GET", "key"]).ends_with(&old));
 }
-
-#[test]
-fn a_key_that_gets_a_new_expiry_keeps_its_name_once() {
-    let mut member = Member::new();
-    let mut connection = member.connect();
-    let mut set_all = |seconds| {
-        for key in 0..100 {
-            let name = format!("{key:01000}");
-            member.ask(&mut connection, &["SET", &name, "v", "EX", seconds]);
-        }
-    };
-    set_all("100");
-    let used = measure(|| set_all("200"));
-    // The recent changes hold each name once more.
-    assert!(used.bytes_current < 150_000, "{used:?}");
-}

@@ -218,3 +218,24 @@ impl Keys {
 fn place_of(key: &Key) -> usize {
     key.hash() as usize % MISSING
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_that_gets_a_new_expiry_keeps_its_name_once() {
+        let mut keys = Keys::default();
+        for due in [1, 2] {
+            let (value, index) = (Bytes::default(), 0);
+            let key = Bytes::from(vec![b'k'; 1_000]).into();
+            keys.put(key, Entry { value, due, index }, 0);
+        }
+        let (stored, _) = keys.entries.iter().next().unwrap();
+        let ((due, expiring), _) = keys.expiring.iter().next().unwrap();
+        assert_eq!(
+            (*due, expiring.name().as_ptr()),
+            (2, stored.name().as_ptr())
+        );
+    }
+}
