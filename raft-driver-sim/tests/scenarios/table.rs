@@ -2,14 +2,18 @@
 
 use raft_driver_sim::scenario::bad_networks::Table;
 
-/// What `docs/scenarios.md` holds is what happens, to the digit.
+/// The table in `raft-core/docs/bad-networks.md` matches the simulation exactly.
 #[test]
 fn the_published_table_is_what_happens_and_the_defaults_are_as_good_as_the_best_known() {
     let table = Table::measure(10).expect("no invariant breaks");
-    let published = include_str!("../../docs/scenarios.md");
+    let published = std::fs::read_to_string(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../raft-core/docs/bad-networks.md"
+    ))
+    .expect("the document exists");
     assert!(
         published.contains(&table.to_string()),
-        "docs/scenarios.md is stale; `raft-sim scenarios` prints:\n{table}"
+        "raft-core/docs/bad-networks.md is stale; `raft-sim scenarios` prints:\n{table}"
     );
     let exceptions: Vec<&str> = table
         .rows
