@@ -1,4 +1,4 @@
-//! The scorecard: the claims of `docs/scorecard.md`, with fewer seeds.
+//! The scorecard: the claims of `raft-core/docs/comparison.md`, with fewer seeds.
 
 use std::sync::LazyLock;
 

@@ -87,7 +87,7 @@ pub struct Sizes {
 }
 
 impl Sizes {
-    /// The sizes of `docs/scorecard.md`.
+    /// The sizes of `raft-core/docs/comparison.md`.
     pub const FULL: Sizes = Sizes {
         crashes: 1_000,
         steady: 20,
