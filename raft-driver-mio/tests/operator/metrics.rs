@@ -46,7 +46,7 @@ fn samples(text: &str) -> BTreeMap<String, f64> {
 
 /// Whether the documentation names a metric, with or without labels.
 fn is_documented(name: &str) -> bool {
-    let text = include_str!("../../docs/operations.md");
+    let text = include_str!("../../docs/status.md");
     text.contains(&format!("`{name}`")) || text.contains(&format!("`{name}{{"))
 }
 
@@ -141,7 +141,7 @@ fn times_and_datagrams_are_counted() {
             .iter()
             .find_map(|end| name.strip_suffix(end))
             .unwrap_or(name);
-        assert!(is_documented(base), "docs/operations.md lacks {base}");
+        assert!(is_documented(base), "docs/status.md lacks {base}");
     }
     for (name, labels) in [
         ("state_fsync_seconds", ""),
