@@ -15,3 +15,5 @@ mod readme;
 mod released;
 mod store;
 mod threats;
+mod troubleshooting;
+mod tutorial;

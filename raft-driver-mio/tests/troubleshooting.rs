@@ -1,0 +1,84 @@
+//! Keeps docs/troubleshooting.md in step with the warnings and errors that a node can log.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+/// The code that runs in a node, relative to this crate.
+const SOURCES: [&str; 6] = [
+    "src",
+    "program",
+    "files/src",
+    "../raft-core/src",
+    "../raft-core/net/src",
+    "../raft-core/replica/src",
+];
+
+/// The logger writes this warning itself, without a macro.
+const LOGGER_EVENT: &str = "lines_dropped";
+
+/// The event names of the `warn!` and `error!` calls in `source`.
+fn events_in(source: &str) -> Vec<String> {
+    let is_code = |line: &&str| !line.trim_start().starts_with("//");
+    let code: String = source.lines().filter(is_code).collect();
+    let calls = ["warn!(", "error!("]
+        .iter()
+        .flat_map(|name| code.match_indices(name));
+    calls
+        .filter(|(at, _)| !code[..*at].ends_with("compile_"))
+        .map(|(at, name)| {
+            let arguments = code[at + name.len()..].trim_start();
+            let event = arguments.strip_prefix("event = \"");
+            let (event, _) = event
+                .and_then(|rest| rest.split_once('"'))
+                .unwrap_or_else(|| panic!("start with `event = \"name\"`: {name}{arguments:.80}"));
+            event.to_owned()
+        })
+        .collect()
+}
+
+fn logged_events() -> BTreeSet<String> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let mut paths = SOURCES.map(|folder| root.join(folder)).to_vec();
+    let mut events = BTreeSet::from([LOGGER_EVENT.to_owned()]);
+    while let Some(path) = paths.pop() {
+        if path.extension().is_some_and(|extension| extension == "rs") {
+            events.extend(events_in(&fs::read_to_string(path).expect("a file")));
+        } else if path.is_dir() {
+            let entries = fs::read_dir(path).expect("a directory");
+            paths.extend(entries.map(|entry| entry.expect("an entry").path()));
+        }
+    }
+    events
+}
+
+/// The events that have a cause and a fix in a table of events.
+fn documented_events() -> BTreeSet<String> {
+    let paragraphs = include_str!("../docs/troubleshooting.md").split("\n\n");
+    let tables = paragraphs.filter(|text| text.starts_with("| event | cause | fix |"));
+    let rows = tables.flat_map(|table| table.lines().skip(2));
+    rows.map(|row| {
+        let cells: Vec<&str> = row.trim_matches('|').split('|').map(str::trim).collect();
+        assert!(
+            cells.len() == 3 && !cells.contains(&""),
+            "incomplete: {row}"
+        );
+        cells[0].trim_matches('`').to_owned()
+    })
+    .collect()
+}
+
+#[test]
+fn every_warning_and_error_is_documented() {
+    let missing = &logged_events() - &documented_events();
+    assert!(
+        missing.is_empty(),
+        "add {missing:?} to docs/troubleshooting.md"
+    );
+}
+
+#[test]
+fn every_documented_event_can_be_logged() {
+    let stale = &documented_events() - &logged_events();
+    assert!(stale.is_empty(), "no `warn!` or `error!` logs {stale:?}");
+}
