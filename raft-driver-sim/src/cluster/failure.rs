@@ -10,9 +10,9 @@ use crate::time::Time;
 pub enum Promise {
     /// No term has two leaders, and no two members hold a lease at once.
     OneLeader,
-    /// A member that restarts has its term, its vote and the entries that it has acknowledged.
+    /// A member that restarts has its term, its vote and the entries that it has acknowledged. Only a leader commits entries.
     Durable,
-    /// All members have the same state after the same entry.
+    /// All members have the same state, members and incarnations after the same entry.
     EqualStates,
     /// A command runs once at most, and never after it was refused.
     ExactlyOnce,

@@ -10,6 +10,7 @@ use raft_replica::member::{
     View,
 };
 
+use super::agreement::Agreement;
 use super::dir::SimDir;
 use super::failure::{Failure, Promise};
 use super::host::{Counts, Crash, Host, Moment, NEVER};
@@ -38,6 +39,7 @@ pub struct Hosts<'a> {
     pub(super) safety: Safety,
     pub(super) names: Names,
     pub(super) waived: Vec<Promise>,
+    agreement: Agreement,
     observer: Option<&'a mut dyn Observer>,
     seed: u64,
     outputs: u32,
@@ -85,6 +87,7 @@ impl<'a> Hosts<'a> {
             safety: Safety::default(),
             names: Names::default(),
             waived: Vec::new(),
+            agreement: Agreement::default(),
             observer,
             seed,
             outputs: 0,
@@ -259,6 +262,7 @@ impl<'a> Hosts<'a> {
         self.transport
             .start(&mut self.wires, node.0 as usize, member);
         self.wires.wake(node.0 as usize);
+        self.agreement.started(node, member);
         if let Err(explanation) = self.safety.started(node, disk, member.state()) {
             self.fail(Promise::Durable, explanation);
         }
@@ -303,6 +307,7 @@ impl<'a> Hosts<'a> {
             }
             let output = process.next(now);
             self.hosts[index].disk = process.member().disk().unwrap_or_default();
+            self.check_agreement(node, process.member(), &output);
             match output {
                 Output::Send { to, packet } => self.send(node, to, packet),
                 Output::Link(order) => {
@@ -339,6 +344,18 @@ impl<'a> Hosts<'a> {
                     return;
                 }
             }
+        }
+    }
+
+    fn check_agreement(&mut self, node: NodeId, member: &Member, output: &Output) {
+        if let Err(explanation) = self.agreement.check_commit(node, member) {
+            self.fail(Promise::Durable, explanation);
+        }
+        // While a snapshot is half installed, the core is ahead of the records.
+        if matches!(output, Output::Wait(_))
+            && let Err(explanation) = self.agreement.compare(node, member)
+        {
+            self.fail(Promise::EqualStates, explanation);
         }
     }
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use raft_core::trace::What;
 use raft_core::{
-    Action, Event, HardState, Leadership, LogAction, LostReason, Message, Next, Node, NodeId,
-    Report, State,
+    Action, Event, HardState, Leadership, LogAction, LogIndex, LostReason, Message, Next, Node,
+    NodeId, Report, State,
 };
 use rand_core::Rng;
 use tracing::info;
@@ -633,6 +633,12 @@ impl Member {
     /// The bytes of the entries, requests and packets that the member holds. This walks through the log.
     pub fn memory(&self) -> usize {
         self.inbox.bytes() + self.replication.as_ref().map_or(0, |it| it.memory())
+    }
+
+    /// For the simulator: the last committed entry if it is later than `after`, and the encoded addresses and incarnations as of it.
+    #[doc(hidden)]
+    pub fn committed_record(&self, after: LogIndex) -> Option<(LogIndex, Vec<u8>)> {
+        self.replication.as_ref()?.committed_record(after)
     }
 
     /// Counters and sizes, for a status or for metrics.

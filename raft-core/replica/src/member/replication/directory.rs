@@ -72,6 +72,11 @@ impl Directory {
         postcard::to_extend(&self.committed, Vec::new()).unwrap_or_default()
     }
 
+    /// The last committed entry, and the record as of it.
+    pub(super) fn committed_record(&self) -> (LogIndex, Vec<u8>) {
+        (self.through, self.store())
+    }
+
     fn latest(&self) -> &Record {
         self.pending
             .back()

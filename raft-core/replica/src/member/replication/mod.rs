@@ -527,6 +527,12 @@ impl Replication {
         least > cx.state().current_term() && !cx.node.raise_term(least).is_empty()
     }
 
+    /// `None` for a placeholder, whose record is older than its position.
+    pub(super) fn committed_record(&self, after: LogIndex) -> Option<(LogIndex, Vec<u8>)> {
+        let is_new = self.directory.is_committed(LogIndex(after.0 + 1));
+        (is_new && self.history.has_state()).then(|| self.directory.committed_record())
+    }
+
     pub(super) fn is_installing(&self) -> bool {
         self.log.is_installing()
     }
