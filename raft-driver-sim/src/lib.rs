@@ -26,7 +26,8 @@
 //! ```
 //!
 //! An [`Observer`], such as [`Trace`], sees every event and action. A [`cluster`] runs whole members, with their files, snapshots
-//! and clients. [`check`] tests a replicated state machine of your own in one.
+//! and clients. [`check`] tests a replicated state machine of your own in one under random faults, and [`check_every_fault`] under
+//! each single fault in turn.
 
 mod checker;
 pub mod cluster;
@@ -47,6 +48,7 @@ mod world;
 pub use raft_core;
 
 pub use checker::{Invariant, Violation};
+pub use cluster::search::check_every_fault;
 pub use former::*;
 pub use linearizable::{NotLinearizable, Operation, linearizable};
 pub use random::{Chance, Random, Stream};

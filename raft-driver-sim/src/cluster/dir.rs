@@ -286,6 +286,11 @@ impl SimDir {
         volume.calls
     }
 
+    /// How many calls have changed or synced something.
+    pub(super) fn calls(&self) -> u64 {
+        self.volume().calls
+    }
+
     /// Whether an injected fault has failed a call since the last question.
     pub(super) fn take_refusal(&self) -> bool {
         std::mem::take(&mut self.volume().has_refused)

@@ -18,6 +18,7 @@ use super::names::Names;
 use super::packets::Packets;
 use super::safety::Safety;
 use super::setup::Setup;
+use super::traffic::Traffic;
 use super::transport::{Transport, Wires};
 use crate::random::{Random, Stream};
 use crate::time::Time;
@@ -39,6 +40,7 @@ pub struct Hosts<'a> {
     pub(super) safety: Safety,
     pub(super) names: Names,
     pub(super) waived: Vec<Promise>,
+    pub(super) traffic: Traffic,
     agreement: Agreement,
     observer: Option<&'a mut dyn Observer>,
     seed: u64,
@@ -87,6 +89,7 @@ impl<'a> Hosts<'a> {
             safety: Safety::default(),
             names: Names::default(),
             waived: Vec::new(),
+            traffic: Traffic::default(),
             agreement: Agreement::default(),
             observer,
             seed,
@@ -394,8 +397,7 @@ impl<'a> Hosts<'a> {
         }
         let to = self.names.machine(from, to);
         if to.0 < self.hosts.len() as u64 {
-            self.transport
-                .send(&mut self.wires, from.0 as usize, to.0 as usize, packet);
+            self.transmit(from, to, packet);
         }
         let host = self.host_mut(from);
         host.counts.requests += u64::from(is_request);

@@ -70,8 +70,12 @@ impl Ledger {
         observer: Option<&'a mut dyn Observer>,
     ) -> Result<Cluster<'a, Ledger>, ConfigError> {
         let mut cluster = Cluster::new(setup, seed, |_| Ledger::default(), observer)?;
-        cluster.compare_by(|replica| Ok(replica.state().chain ^ replica.state().bytes() as u64));
+        cluster.compare_by(|replica| Ok(replica.state().digest()));
         Ok(cluster)
+    }
+
+    pub(super) fn digest(&self) -> u64 {
+        self.chain ^ self.bytes() as u64
     }
 
     /// How many commands have run.

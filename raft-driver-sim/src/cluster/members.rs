@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use raft_core::{ConfigError, NodeId};
 use raft_replica::member::{
-    Admin, Inline, Input, Member, MemberChange, Output, Reply, Step, Token,
+    Admin, Inline, Input, Lane, Member, MemberChange, Output, Reply, Step, Token,
 };
 use raft_replica::{CommandError, Outcome, Refusal, Replica, Storage, Ticket};
 
@@ -29,6 +29,8 @@ pub struct Cluster<'a, S: Storage> {
     open: Box<dyn FnMut(NodeId) -> S + 'a>,
     digest: Digest<'a, S>,
     outcomes: Vec<Outcome<S::Answer>>,
+    /// The lane of the job that the latest step has run.
+    pub(super) last_lane: Option<Lane>,
     last_token: Token,
 }
 
@@ -77,6 +79,7 @@ impl<'a, S: Storage> Cluster<'a, S> {
             open: Box::new(open),
             digest: Box::new(|replica| Ok(hash(&image_of(replica)?))),
             outcomes: Vec::new(),
+            last_lane: None,
             last_token: Token(0),
         };
         (0..setup.founders as u64).for_each(|id| cluster.start(NodeId(id)));
@@ -149,13 +152,11 @@ impl<'a, S: Storage> Cluster<'a, S> {
             .hosts
             .next_turn(until)
             .map_or((None, None), |(node, job)| (Some(node), job));
+        self.last_lane = job.as_ref().map(|job| job.lane());
         if let Some(node) = node
             && let Some(member) = &mut self.members[node.0 as usize]
         {
-            let (lane, before) = (
-                job.as_ref().map(|job| job.lane()),
-                member.machine().replica().applied(),
-            );
+            let (lane, before) = (self.last_lane, member.machine().replica().applied());
             let mut run =
                 || self.outcomes = job.take().map(|job| member.run(job)).unwrap_or_default();
             if lane.is_none() || self.hosts.survives(node, lane, &mut run) {

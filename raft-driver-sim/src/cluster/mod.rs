@@ -2,7 +2,7 @@
 //!
 //! Each job runs after a drawn delay, so seeds reach the races between lanes. Packets travel only between members that know each
 //! other's address. Every step checks the [promises](Promise) `OneLeader`, `Durable`, `EqualStates` and `Runs`. The [`swarm`]
-//! checks all.
+//! and the [`search`] check more.
 //!
 //! ```
 //! use std::time::Duration;
@@ -34,8 +34,10 @@ mod members;
 mod names;
 mod packets;
 mod safety;
+pub mod search;
 mod setup;
 pub mod swarm;
+mod traffic;
 mod transport;
 #[cfg(feature = "wire")]
 mod wire;

@@ -23,6 +23,7 @@ const WRONG: u8 = 2;
 const MIB: u64 = 1 << 20;
 
 #[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("seeded").args(["walk", "members"]))]
 pub(crate) struct Arguments {
     /// The number of nodes.
     #[arg(long, value_name = "N", default_value_t = 3)]
@@ -85,8 +86,8 @@ pub(crate) struct Arguments {
     /// --nodes 5 --terms 20 --rounds 10.
     #[arg(long, value_name = "STEPS", conflicts_with_all = ["network", "no_symmetry", "no_forget", "max_states", "memory", "dump"])]
     walk: Option<u64>,
-    /// The seed of the random steps. The number of threads does not change them.
-    #[arg(long, value_name = "N", default_value_t = 1, requires = "walk")]
+    /// The seed of the random steps, or of the delays with --members. The number of threads does not change them.
+    #[arg(long, value_name = "N", default_value_t = 1, requires = "seeded")]
     seed: u64,
     /// Print one JSON object.
     #[arg(long)]
@@ -100,6 +101,8 @@ pub(crate) struct Arguments {
     /// Replay a trace instead of searching.
     #[arg(long, value_name = "FILE", value_parser = files::path(), exclusive = true)]
     replay: Option<PathBuf>,
+    #[command(flatten)]
+    search: crate::search::Members,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -148,6 +151,10 @@ impl Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> ExitCode {
     let outcome = match (&arguments.replay, arguments.walk) {
+        _ if arguments.search.members => {
+            let search = &arguments.search;
+            search.run(arguments.seed, arguments.threads(), arguments.json)
+        }
         (Some(file), _) => replay(file),
         (None, Some(steps)) => walk_for(arguments, steps),
         (None, None) => search(arguments),

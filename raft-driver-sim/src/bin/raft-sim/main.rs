@@ -15,6 +15,7 @@ mod members;
 mod run;
 mod scenarios;
 mod scorecard;
+mod search;
 mod swarm;
 mod view;
 
@@ -52,7 +53,7 @@ enum Command {
     /// Run random clusters under random faults, and check that they recover.
     #[command(after_help = EXIT_STATUS)]
     Swarm(swarm::Arguments),
-    /// Search every reachable state of a small cluster.
+    /// Search every reachable state of a small cluster, or with --members every fault in a scenario.
     #[command(after_help = explore::EXIT_STATUS)]
     Explore(explore::Arguments),
     /// Record a run and draw it.

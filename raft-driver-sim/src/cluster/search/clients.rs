@@ -1,0 +1,204 @@
+//! The commands and reads of a run, and the check of their history for any state machine.
+//!
+//! Commands are ordered by their first run on any node. The history is linearizable if each response belongs to a run of its own that
+//! came after the request, and each read sees every entry that any node had applied when the read began.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use raft_core::{LogIndex, NodeId};
+use raft_replica::member::Token;
+use raft_replica::{CommandError, Outcome, SessionId, Storage, Ticket};
+use serde::Serialize;
+
+use crate::cluster::{Cluster, Promise};
+
+type Broken = (Promise, String);
+
+#[derive(Default)]
+pub(super) struct Clients {
+    by_node: BTreeMap<NodeId, Client>,
+    /// How many commands were submitted, and how many of them were refused afterwards.
+    pub(super) submitted: usize,
+    refused: usize,
+    /// The latest command, in the order of submission, that was acknowledged.
+    pub(super) acknowledged: Option<usize>,
+    /// The commands that have run, and the place of each in that list.
+    runs: Vec<Run>,
+    places: BTreeMap<(SessionId, u64), usize>,
+    /// Whether the state machine submits commands of its own, so that runs cannot be counted.
+    has_alarms: bool,
+    /// The last request that any node has applied.
+    applied: LogIndex,
+}
+
+struct Run {
+    result: Vec<u8>,
+    is_acknowledged: bool,
+}
+
+/// The unfinished operations in one process.
+#[derive(Default)]
+struct Client {
+    commands: BTreeMap<Ticket, Command>,
+    /// Each with the entry that it must see.
+    reads: VecDeque<(Token, LogIndex)>,
+}
+
+struct Command {
+    number: usize,
+    /// How many commands had run when it was submitted.
+    runs_before: usize,
+}
+
+fn encode(result: &impl Serialize) -> Result<Vec<u8>, Broken> {
+    rmp_serde::to_vec_named(result).map_err(|error| (Promise::Answers, error.to_string()))
+}
+
+impl Clients {
+    /// Clients die with their process.
+    pub(super) fn forget(&mut self, node: NodeId) {
+        self.by_node.remove(&node);
+    }
+
+    /// A node on which a command or a read still waits.
+    pub(super) fn waiting(&self) -> Option<NodeId> {
+        let waits = |it: &Client| !it.commands.is_empty() || !it.reads.is_empty();
+        self.by_node.iter().find(|it| waits(it.1)).map(|it| *it.0)
+    }
+
+    /// Whether a command with this number or a later one waits on a node.
+    pub(super) fn waits_on(&self, node: NodeId, first: usize) -> bool {
+        let client = self.by_node.get(&node);
+        client.is_some_and(|it| it.commands.values().any(|it| it.number >= first))
+    }
+
+    pub(super) fn submit<S: Storage>(
+        &mut self,
+        cluster: &mut Cluster<'_, S>,
+        node: NodeId,
+        command: &S::Command,
+    ) {
+        if let Ok(ticket) = cluster.propose(node, command) {
+            let command = Command {
+                number: self.submitted,
+                runs_before: self.runs.len(),
+            };
+            let client = self.by_node.entry(node).or_default();
+            client.commands.insert(ticket, command);
+            self.submitted += 1;
+        }
+    }
+
+    /// Stops waiting for the commands on a node. They may still run.
+    pub(super) fn abandon<S: Storage>(&mut self, cluster: &mut Cluster<'_, S>, node: NodeId) {
+        let client = self.by_node.entry(node).or_default();
+        if let Some(member) = cluster.member_mut(node) {
+            for ticket in std::mem::take(&mut client.commands).into_keys() {
+                self.refused += usize::from(matches!(
+                    member.abandon(ticket),
+                    Err(CommandError::Refused(_))
+                ));
+            }
+        }
+    }
+
+    pub(super) fn read_everywhere<S: Storage>(&mut self, cluster: &mut Cluster<'_, S>) {
+        for node in cluster.node_ids() {
+            if let Some(token) = cluster.begin_read(node) {
+                let client = self.by_node.entry(node).or_default();
+                client.reads.push_back((token, self.applied));
+            }
+        }
+    }
+
+    /// Checks what a member has applied and returned in its turn.
+    pub(super) fn observe<S: Storage>(
+        &mut self,
+        cluster: &mut Cluster<'_, S>,
+        node: NodeId,
+    ) -> Result<(), Broken> {
+        for outcome in cluster.outcomes() {
+            if let Outcome::Answered {
+                session,
+                number,
+                answer,
+            } = outcome
+            {
+                self.ran((*session, *number), encode(answer)?)?;
+            }
+        }
+        while let Some((ticket, response)) = cluster.next_answer(node) {
+            let client = self.by_node.entry(node).or_default();
+            let twice = || (Promise::ExactlyOnce, "a command has two responses".into());
+            let command = client.commands.remove(&ticket).ok_or_else(twice)?;
+            match response {
+                Ok(result) => self.acknowledge(&command, &encode(&result)?)?,
+                Err(CommandError::Refused(_)) => self.refused += 1,
+                Err(CommandError::Unknown(_)) => {}
+            }
+        }
+        let (runs, allowed) = (self.runs.len(), self.submitted - self.refused);
+        if runs > allowed && !self.has_alarms {
+            let text = format!("{runs} commands have run, but only {allowed} were accepted");
+            return Err((Promise::ExactlyOnce, text));
+        }
+        self.observe_reads(cluster, node)
+    }
+
+    fn observe_reads<S: Storage>(
+        &mut self,
+        cluster: &Cluster<'_, S>,
+        node: NodeId,
+    ) -> Result<(), Broken> {
+        let Some(member) = cluster.member(node) else {
+            return Ok(());
+        };
+        let applied = member.machine().replica().applied().index;
+        self.applied = self.applied.max(applied);
+        let state = member.machine().state();
+        self.has_alarms |= state.is_ok_and(|it| it.alarm().is_some());
+        let reads = &mut self.by_node.entry(node).or_default().reads;
+        while let Some(&(token, needed)) = reads.front()
+            && let Some(result) = member.read(token)
+        {
+            reads.pop_front();
+            if result.is_ok() && applied < needed {
+                let text = format!(
+                    "a read on node {node} sees entry {applied}, but began after entry {needed} was applied"
+                );
+                return Err((Promise::Linearizable, text));
+            }
+        }
+        Ok(())
+    }
+
+    fn ran(&mut self, command: (SessionId, u64), result: Vec<u8>) -> Result<(), Broken> {
+        let place = *self.places.entry(command).or_insert(self.runs.len());
+        match self.runs.get(place) {
+            None => self.runs.push(Run {
+                result,
+                is_acknowledged: false,
+            }),
+            Some(first) if first.result == result => {}
+            Some(_) => {
+                let text = format!(
+                    "two results of command {place} differ: between nodes, or because it ran again"
+                );
+                return Err((Promise::ExactlyOnce, text));
+            }
+        }
+        Ok(())
+    }
+
+    /// Of several runs with this result it takes the earliest, which leaves the most choice to later responses.
+    fn acknowledge(&mut self, command: &Command, result: &[u8]) -> Result<(), Broken> {
+        let mut later = self.runs[command.runs_before..].iter_mut();
+        let Some(run) = later.find(|it| !it.is_acknowledged && it.result == result) else {
+            let text = format!("command {} has the result of another one", command.number);
+            return Err((Promise::Linearizable, text));
+        };
+        run.is_acknowledged = true;
+        self.acknowledged = self.acknowledged.max(Some(command.number));
+        Ok(())
+    }
+}

@@ -1,0 +1,293 @@
+//! A systematic search over whole members: every fault at every point of a small scenario.
+//!
+//! A member has too many states to hash, so the search replays instead. It runs a scenario once without faults, and notes each *point*
+//! at which the state of a member changes. Then it runs the scenario again for every fault at every point. For a second fault it does
+//! the same with each of those runs. `docs/explorer.md` lists the scenarios, the faults and the checks.
+//!
+//! ```
+//! use raft_driver_sim::cluster::search::Search;
+//!
+//! let coverage = Search::new("stop")?.only(&["power-cut"])?.run()?;
+//! assert!(coverage.runs > coverage.points);
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+
+mod clients;
+mod fault;
+mod outages;
+mod run;
+mod scenarios;
+mod script;
+
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use raft_replica::Storage;
+
+use super::{Cluster, Failure, Ledger, Write};
+use crate::CheckFailure;
+use crate::random::{Random, Stream};
+use crate::timeline::Recorder;
+use crate::world::Observer;
+use fault::{Injection, KINDS, parse_plan, plan_text};
+use run::{Commands, Run};
+use scenarios::{SCENARIOS, Scenario};
+
+/// Runs a state machine through every scenario of the [search](crate::cluster::search), with every single fault at every point.
+///
+/// It checks the same rules as [`check`](crate::check), and that reads are linearizable. That takes tens of thousands of short runs, so
+/// build it with optimizations, or choose a part with [`Search`].
+///
+/// ```no_run
+/// use raft_replica::{At, StateMachine};
+/// use serde::{Deserialize, Serialize};
+///
+/// #[derive(Clone, Default, Serialize, Deserialize)]
+/// struct Sum(u64);
+///
+/// impl StateMachine for Sum {
+///     type Command = u64;
+///     type Answer = u64;
+///
+///     fn apply(&mut self, amount: u64, _: &At) -> u64 {
+///         self.0 += amount;
+///         self.0
+///     }
+/// }
+///
+/// raft_driver_sim::check_every_fault(Sum::default(), |random| random.below(100)).unwrap();
+/// ```
+///
+/// # Errors
+///
+/// The first run that breaks a rule. Its text names the scenario and the plan for [`Search::replay`].
+pub fn check_every_fault<S: Storage + Clone>(
+    initial: S,
+    command: impl Fn(&mut Random) -> S::Command,
+) -> Result<(), CheckFailure> {
+    Search::all().try_for_each(|search| search.run_with(initial.clone(), &command).map(drop))
+}
+
+/// The search of one scenario. By default each run has one fault, of any kind.
+#[derive(Clone, Debug)]
+pub struct Search {
+    scenario: &'static Scenario,
+    seed: u64,
+    kinds: Vec<&'static str>,
+    /// The faults that every run begins with, and how many are added to them at most.
+    plan: Vec<Injection>,
+    faults: usize,
+}
+
+/// What a search has covered.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Coverage {
+    /// The points of the first run.
+    pub points: u64,
+    /// All runs.
+    pub runs: u64,
+    /// For each kind of fault, the runs in which it came last.
+    pub faults: BTreeMap<&'static str, u64>,
+}
+
+/// A state machine under test.
+struct Subject<'a, S: Storage> {
+    initial: &'a dyn Fn() -> S,
+    commands: Commands<'a, S>,
+    /// Compares states more quickly than by their images.
+    digest: Option<fn(&S) -> u64>,
+}
+
+impl Search {
+    /// The search of the scenario with this name.
+    ///
+    /// # Errors
+    ///
+    /// There is no such scenario. The text lists those that exist.
+    pub fn new(scenario: &str) -> Result<Search, String> {
+        let found = Search::all().find(|it| it.scenario() == scenario);
+        found.ok_or_else(|| {
+            let names: Vec<_> = SCENARIOS.iter().map(|it| it.name).collect();
+            let names = names.join(", ");
+            format!("there is no scenario {scenario:?}: choose one of {names}")
+        })
+    }
+
+    /// A search for each scenario.
+    pub fn all() -> impl Iterator<Item = Search> {
+        SCENARIOS.iter().map(|scenario| Search {
+            scenario,
+            seed: 1,
+            kinds: KINDS.to_vec(),
+            plan: Vec::new(),
+            faults: 1,
+        })
+    }
+
+    /// The name of the scenario.
+    pub fn scenario(&self) -> &'static str {
+        self.scenario.name
+    }
+
+    /// Tries all combinations of up to this many faults. Each further fault multiplies the runs by several hundred.
+    #[must_use]
+    pub fn faults(self, faults: usize) -> Search {
+        Search { faults, ..self }
+    }
+
+    /// Draws other delays for packets and jobs, and other commands. Default: 1.
+    #[must_use]
+    pub fn seed(self, seed: u64) -> Search {
+        Search { seed, ..self }
+    }
+
+    /// Injects only these kinds of faults, such as `power-cut` and `partition`.
+    ///
+    /// # Errors
+    ///
+    /// There is no such kind. The text lists those that exist.
+    pub fn only(self, kinds: &[impl AsRef<str>]) -> Result<Search, String> {
+        let find = |name: &str| {
+            KINDS.into_iter().find(|it| *it == name).ok_or_else(|| {
+                let names = KINDS.join(", ");
+                format!("there is no fault {name:?}: choose among {names}")
+            })
+        };
+        let kinds = kinds.iter().map(|it| find(it.as_ref()));
+        let kinds = kinds.collect::<Result<_, _>>()?;
+        Ok(Search { kinds, ..self })
+    }
+
+    /// Makes only the run with this plan, which the text of a failure names.
+    ///
+    /// # Errors
+    ///
+    /// The text is not a plan for this scenario.
+    pub fn replay(self, plan: &str) -> Result<Search, String> {
+        let (members, spares) = self.scenario.nodes;
+        let plan = parse_plan(plan, (members + spares) as u64)?;
+        Ok(Search { plan, ..self }.faults(0))
+    }
+
+    /// Searches with a [`Ledger`] as the state machine.
+    ///
+    /// # Errors
+    ///
+    /// The first run that breaks an invariant. No run with fewer faults breaks one.
+    pub fn run(&self) -> Result<Coverage, CheckFailure> {
+        let command = |number, bytes| {
+            let mut write = Write::put(0, bytes);
+            write.0 = number;
+            write
+        };
+        self.search(&Subject {
+            initial: &Ledger::default,
+            commands: &command,
+            digest: Some(Ledger::digest),
+        })
+    }
+
+    /// Searches with your own state machine. `command` makes a random command, as for [`check`](crate::check).
+    ///
+    /// # Errors
+    ///
+    /// The first run that breaks an invariant. No run with fewer faults breaks one.
+    pub fn run_with<S: Storage + Clone>(
+        &self,
+        initial: S,
+        command: impl Fn(&mut Random) -> S::Command,
+    ) -> Result<Coverage, CheckFailure> {
+        let random = |number| Random::new(super::hash(&(self.seed, number)), Stream::Script);
+        self.search(&Subject {
+            initial: &|| initial.clone(),
+            commands: &|number, _| command(&mut random(number)),
+            digest: None,
+        })
+    }
+
+    /// Breadth first, so that a failure has as few faults as possible. A level holds only the plans that the next one extends.
+    fn search<S: Storage>(&self, subject: &Subject<'_, S>) -> Result<Coverage, CheckFailure> {
+        let play = |plan: &[Injection]| {
+            let mut run = self.start(subject, plan, None);
+            match self.play(&mut run) {
+                Ok(()) => Ok((run.points, run.possible)),
+                Err(failure) => Err(self.explain(subject, plan, failure)),
+            }
+        };
+        let (points, possible) = play(&self.plan)?;
+        let mut coverage = Coverage {
+            points: points as u64,
+            runs: 1,
+            ..Coverage::default()
+        };
+        let mut level = vec![(self.plan.clone(), possible)];
+        for remaining in (0..self.faults).rev() {
+            for (plan, possible) in std::mem::take(&mut level) {
+                let is_next = |it: &Injection| {
+                    plan.last().is_none_or(|last| last < it) && self.kinds.contains(&it.1.kind())
+                };
+                for injection in possible.into_iter().filter(is_next) {
+                    let plan = [&plan[..], &[injection]].concat();
+                    let (_, possible) = play(&plan)?;
+                    coverage.runs += 1;
+                    *coverage.faults.entry(injection.1.kind()).or_default() += 1;
+                    level.extend((remaining > 0).then_some((plan, possible)));
+                }
+            }
+        }
+        Ok(coverage)
+    }
+
+    fn start<'a, S: Storage>(
+        &self,
+        subject: &Subject<'a, S>,
+        plan: &'a [Injection],
+        observer: Option<&'a mut dyn Observer>,
+    ) -> Run<'a, S> {
+        let (setup, initial) = (self.scenario.setup(), subject.initial);
+        let mut cluster = Cluster::new(&setup, self.seed, move |_| initial(), observer)
+            .expect("every scenario has a valid setup");
+        if let Some(digest) = subject.digest {
+            cluster.compare_by(move |replica| Ok(digest(replica.state())));
+        }
+        Run::new(cluster, subject.commands, plan)
+    }
+
+    fn play<S: Storage>(&self, run: &mut Run<'_, S>) -> Result<(), Failure> {
+        catch_unwind(AssertUnwindSafe(|| run.play(self.scenario)))
+            .unwrap_or_else(|_| Err(run.panicked()))
+    }
+
+    /// Repeats a failed run, and records it.
+    fn explain<S: Storage>(
+        &self,
+        subject: &Subject<'_, S>,
+        plan: &[Injection],
+        failure: Failure,
+    ) -> CheckFailure {
+        let (setup, seed, mut recorder) = (self.scenario.setup(), self.seed, Recorder::default());
+        let mut run = self.start(subject, plan, Some(&mut recorder));
+        run.notes = Some(Vec::new());
+        // A state machine that draws random numbers may fail in another way, or not at all.
+        let failure = self.play(&mut run).err().unwrap_or(failure);
+        run.note_members();
+        let (name, plan, mut header) = (self.scenario(), plan_text(plan), setup.header(seed));
+        let explanation = format!(
+            "{:?} is broken at {} s in scenario {name} with plan {plan}: {}",
+            failure.promise, failure.time, failure.explanation
+        );
+        header.notes = run.notes.take().unwrap_or_default();
+        header.failure = Some(explanation.clone());
+        header.command = Some(format!(
+            "raft-sim explore --members --scenario {name} --seed {seed} --plan {plan}"
+        ));
+        let end = run.cluster.now();
+        drop(run);
+        CheckFailure {
+            seed,
+            explanation,
+            recording: Box::new(recorder.finish(header, end)),
+        }
+    }
+}

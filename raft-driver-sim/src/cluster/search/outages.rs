@@ -1,0 +1,86 @@
+//! Conditions that last for a while, and when they end.
+//!
+//! A scenario's own outage and an injected one may together take the majority away. So every outage ends when the scenario has been
+//! stuck for a while, and only a scenario that is stuck without any outage is a failure.
+
+use raft_core::NodeId;
+use raft_replica::member::Lane;
+
+use super::fault::Nodes;
+use crate::cluster::{Crash, Hosts};
+use crate::time::Time;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outage {
+    /// The process is killed, and is not restarted.
+    Down(NodeId),
+    Paused(NodeId),
+    /// Another program has filled the disk.
+    Full(NodeId),
+    /// These nodes are cut off from the rest.
+    Split(Nodes),
+    Stalled(NodeId, Lane),
+}
+
+/// When an outage ends. A stuck scenario ends them in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Until {
+    Time(Time),
+    Stuck,
+    /// A step of the scenario ends it.
+    Step,
+}
+
+#[derive(Default)]
+pub(super) struct Outages(Vec<(Until, Outage)>);
+
+impl Outages {
+    pub(super) fn contains(&self, outage: Outage) -> bool {
+        self.0.iter().any(|it| it.1 == outage)
+    }
+
+    pub(super) fn begin(&mut self, hosts: &mut Hosts<'_>, outage: Outage, until: Until) {
+        self.0.push((until, outage));
+        self.apply(hosts, outage);
+    }
+
+    pub(super) fn end_if(&mut self, hosts: &mut Hosts<'_>, ends: impl Fn(Until, Outage) -> bool) {
+        let ended: Vec<_> = self.0.extract_if(.., |it| ends(it.0, it.1)).collect();
+        for (_, outage) in ended {
+            self.apply(hosts, outage);
+        }
+    }
+
+    /// Ends the outages that come first in the order of [`Until`]. Returns whether there were any.
+    pub(super) fn end_first(&mut self, hosts: &mut Hosts<'_>) -> bool {
+        let first = self.0.iter().map(|it| it.0).min();
+        self.end_if(hosts, |until, _| Some(until) == first);
+        first.is_some()
+    }
+
+    /// Brings the machines in line with the list, after this outage has begun or ended.
+    fn apply(&self, hosts: &mut Hosts<'_>, outage: Outage) {
+        let lasts = self.contains(outage);
+        match outage {
+            Outage::Down(node) if lasts => hosts.crash(node, Crash::Kill),
+            Outage::Down(_) => {}
+            Outage::Paused(node) => hosts.set_paused(node, lasts),
+            Outage::Full(node) if lasts => hosts.disk(node).fill(0),
+            Outage::Full(node) => hosts.disk(node).end_faults(),
+            Outage::Stalled(node, lane) => hosts.set_stalled(node, lane, lasts),
+            Outage::Split(_) => {
+                for from in hosts.node_ids() {
+                    for to in hosts.node_ids() {
+                        hosts.set_cut(from, to, self.separates(from, to));
+                    }
+                }
+            }
+        }
+    }
+
+    fn separates(&self, a: NodeId, b: NodeId) -> bool {
+        let separates =
+            |it| matches!(it, Outage::Split(side) if side.contains(a) != side.contains(b));
+        self.0.iter().any(|it| separates(it.1))
+    }
+}

@@ -1,0 +1,201 @@
+//! The scenarios of the search. Each is a short script, because the number of runs grows with its length.
+//!
+//! To add one, put it into [`SCENARIOS`] and into the table of `docs/explorer.md`. A new action is a [`Step`], which `script.rs` runs.
+
+use core::time::Duration;
+
+use raft_core::NodeId;
+
+use super::fault::Nodes;
+use super::outages::Outage::{self, Down, Full, Paused, Split};
+use crate::cluster::Setup;
+use Step::{
+    Add, Begin, Burst, Compact, End, Lead, Recover, Remove, Settle, Shrink, Stop, Submit, Wait,
+    Wipe, Write,
+};
+
+/// The election timeout of all scenarios.
+pub(super) const T: Duration = Duration::from_millis(500);
+
+const A: NodeId = NodeId(0);
+const B: NodeId = NodeId(1);
+const C: NodeId = NodeId(2);
+const D: NodeId = NodeId(3);
+
+/// An action of a client or an operator. The next step begins when this one is done.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Step {
+    /// Sends a command of about this size to a node, and waits for the response. If there is none, the leader gets another command.
+    Write(NodeId, usize),
+    /// Sends a command of about this size, and waits only until the node has taken it.
+    Submit(NodeId, usize),
+    /// Gives a node this many commands, each in an entry of its own, and abandons them.
+    Burst(NodeId, usize),
+    /// Writes commands of this size until the leader has deleted an entry that did not exist before this step.
+    Compact(usize),
+    /// Moves the leadership to this node.
+    Lead(NodeId),
+    /// Starts a spare node, and makes it a voter.
+    Add(NodeId),
+    /// Removes a node, and then turns it off.
+    Remove(NodeId),
+    /// Stops a node in good order. It stays [`Down`].
+    Stop(NodeId),
+    /// Restarts a node with an empty disk, as soon as the cluster can survive that.
+    Wipe(NodeId),
+    /// Limits the disk of a node to this many bytes, until the scenario ends.
+    Shrink(NodeId, u64),
+    /// Cuts the power of all nodes, recovers the one with the longest log, and gives the others empty disks.
+    Recover,
+    Begin(Outage),
+    End(Outage),
+    /// Waits for this many election timeouts.
+    Wait(u32),
+    /// Waits until all members vote and have applied the whole log, and all commands and reads have their responses.
+    Settle,
+    /// Ends all faults and outages.
+    Repair,
+    /// Cuts the power of all nodes.
+    Blackout,
+}
+
+#[derive(Debug)]
+pub(super) struct Scenario {
+    pub(super) name: &'static str,
+    /// The number of initial members, and of machines that may be added.
+    pub(super) nodes: (usize, usize),
+    /// How many bytes of entries cause a snapshot.
+    log_limit: u64,
+    /// Faults are injected during `steps` only, but may last through `after`.
+    pub(super) before: &'static [Step],
+    pub(super) steps: &'static [Step],
+    pub(super) after: &'static [Step],
+}
+
+/// Every run ends like this: the cluster must recover, and must then restart from its files alone.
+pub(super) const EPILOGUE: &[Step] = &[
+    Step::Repair,
+    Settle,
+    Step::Blackout,
+    Write(B, SMALL),
+    Settle,
+];
+
+/// The sizes of commands. With a limit of `SHORT_LOG`, every `LARGE` one causes a snapshot.
+const SMALL: usize = 8;
+const LARGE: usize = 600;
+const SHORT_LOG: u64 = 512;
+
+/// Three nodes that `A` leads, with a log that needs no snapshot.
+const RUNNING: Scenario = Scenario {
+    name: "",
+    nodes: (3, 0),
+    log_limit: 8_000,
+    before: &[Lead(A), Write(A, SMALL), Write(B, SMALL)],
+    steps: &[],
+    after: &[],
+};
+
+pub(super) const SCENARIOS: &[Scenario] = &[
+    Scenario {
+        name: "bootstrap",
+        before: &[],
+        steps: &[Write(A, SMALL)],
+        ..RUNNING
+    },
+    Scenario {
+        name: "failover",
+        steps: &[
+            Submit(B, SMALL),
+            Write(A, SMALL),
+            Begin(Down(A)),
+            Write(B, SMALL),
+            End(Down(A)),
+            Settle,
+        ],
+        ..RUNNING
+    },
+    // With five nodes, a deposed leader can keep a follower that still believes in it.
+    Scenario {
+        name: "paused-leader",
+        nodes: (5, 0),
+        steps: &[Begin(Paused(A)), Write(B, SMALL), End(Paused(A))],
+        after: &[Wait(2)],
+        ..RUNNING
+    },
+    Scenario {
+        name: "snapshot",
+        log_limit: SHORT_LOG,
+        before: &[Lead(A), Write(A, SMALL), Begin(Down(C)), Compact(LARGE)],
+        steps: &[End(Down(C)), Write(A, LARGE), Settle],
+        ..RUNNING
+    },
+    // A node that was cut off during the changes learns of them from a snapshot.
+    Scenario {
+        name: "membership",
+        nodes: (3, 1),
+        log_limit: SHORT_LOG,
+        before: &[Lead(A), Write(A, SMALL)],
+        steps: &[Add(D), Remove(C)],
+        after: &[Compact(LARGE)],
+    },
+    Scenario {
+        name: "healing",
+        steps: &[Wipe(C), Write(A, SMALL), Settle],
+        ..RUNNING
+    },
+    Scenario {
+        name: "full-disk",
+        steps: &[
+            Begin(Full(A)),
+            Submit(A, LARGE),
+            Write(B, LARGE),
+            End(Full(A)),
+            Settle,
+        ],
+        ..RUNNING
+    },
+    // A former leader has uncommitted entries, and no space for the new leader's snapshot beside its own files. It must keep these
+    // while the snapshot ends within its log, and may delete them only for a later one.
+    Scenario {
+        name: "small-disk",
+        before: &[
+            Lead(A),
+            Write(A, 12_500),
+            Begin(Split(Nodes::only(A))),
+            Burst(A, 16),
+            Wait(2),
+            Shrink(A, 42_500),
+            Compact(19_500),
+        ],
+        steps: &[End(Split(Nodes::only(A))), Wait(8)],
+        ..RUNNING
+    },
+    Scenario {
+        name: "stop",
+        steps: &[Submit(A, SMALL), Stop(A), End(Down(A)), Write(B, SMALL)],
+        ..RUNNING
+    },
+    Scenario {
+        name: "recovery",
+        steps: &[Write(A, SMALL), Recover, Write(A, SMALL), Settle],
+        ..RUNNING
+    },
+];
+
+impl Scenario {
+    pub(super) fn setup(&self) -> Setup {
+        let mut setup = Setup {
+            founders: self.nodes.0,
+            spares: self.nodes.1,
+            heals: true,
+            ..Setup::default()
+        };
+        setup.options.election_timeout = T;
+        setup.options.heartbeat_interval = T / 4;
+        setup.limits.log = self.log_limit;
+        // A snapshot travels in several pieces.
+        setup.limits.packet = self.log_limit as usize;
+        setup
+    }
+}

@@ -1,0 +1,302 @@
+//! Carries out the steps of a scenario.
+//!
+//! A fault may hit at any moment, so no step assumes who leads or who is up. Each one looks at the cluster again after every change, and
+//! repeats its request as a client or an operator would.
+
+use core::time::Duration;
+use std::sync::Arc;
+
+use raft_core::{LogIndex, LogPosition, NodeId};
+use raft_replica::Storage;
+use raft_replica::member::{self, Admin, MemberChange, OpenError, Reply, Token, Work, recover};
+
+use super::outages::{Outage, Until};
+use super::run::{Run, TICK};
+use super::scenarios::{Step, T};
+use crate::cluster::{Crash, Failure, Promise, address};
+use crate::random::{Random, Stream};
+use crate::time::Time;
+
+/// The size of each command of a burst.
+const BURST_BYTES: usize = 400;
+/// Enough for a leader to append a command, but not to commit it.
+const MOMENT: Duration = Duration::from_micros(100);
+
+/// What a step still waits for. `None` if it is done.
+type Missing = Option<String>;
+
+/// How far the present step is.
+pub(super) struct Progress {
+    began: Time,
+    is_first_look: bool,
+    /// The number of the first command of the present write, and when it was submitted.
+    write: Option<(usize, Time)>,
+    /// The last entry of any node when the step began.
+    last_entry: LogIndex,
+    /// The operator's latest request.
+    request: Option<Token>,
+}
+
+impl Progress {
+    pub(super) fn new<S: Storage>(run: &Run<'_, S>) -> Progress {
+        let members = run.members.iter().filter_map(|id| run.cluster.member(*id));
+        let last_entries = members.map(|it| it.member().state().last_log().index);
+        Progress {
+            began: run.cluster.now(),
+            is_first_look: true,
+            write: None,
+            last_entry: last_entries.max().unwrap_or_default(),
+            request: None,
+        }
+    }
+}
+
+impl Step {
+    /// How long the step waits before an outage ends for its sake.
+    pub(super) fn patience(self) -> Duration {
+        match self {
+            // Long enough to replace a silent disk while the outage lasts.
+            Step::Settle => 14 * T,
+            Step::Wait(timeouts) => (timeouts + 1) * T,
+            _ => 6 * T,
+        }
+    }
+
+    /// The invariant that is broken if the step never ends.
+    pub(super) fn promise(self) -> Promise {
+        match self {
+            Step::Lead(_) => Promise::Elects,
+            Step::Add(_) | Step::Remove(_) => Promise::ChangesMembers,
+            Step::Wipe(_) => Promise::Heals,
+            Step::Settle => Promise::CatchesUp,
+            Step::Stop(_) => Promise::Runs,
+            _ => Promise::Answers,
+        }
+    }
+}
+
+impl<S: Storage> Run<'_, S> {
+    pub(super) fn advance(
+        &mut self,
+        step: Step,
+        progress: &mut Progress,
+    ) -> Result<Missing, Failure> {
+        let is_first_look = std::mem::take(&mut progress.is_first_look);
+        match step {
+            Step::Write(node, bytes) => return Ok(self.write(node, bytes, progress)),
+            Step::Compact(bytes) => return Ok(self.compact(bytes, progress)),
+            Step::Lead(node) => return Ok(self.lead(node)),
+            Step::Add(node) => return Ok(self.add(node, progress)),
+            Step::Remove(node) => return Ok(self.remove(node, progress)),
+            Step::Settle => return Ok(self.unsettled()),
+            Step::Stop(node) if self.cluster.view(node).is_some() => {
+                if is_first_look {
+                    self.cluster.admin(node, Admin::ShutDown(Work::Ended));
+                }
+                return Ok(Some(format!("node {node} has not stopped")));
+            }
+            Step::Stop(node) => self.begin(Outage::Down(node)),
+            Step::Wait(timeouts) if self.cluster.now() < progress.began + timeouts * T => {
+                return Ok(Some("the wait is not over".to_owned()));
+            }
+            Step::Wait(_) => {}
+            Step::Wipe(node) if !self.may_wipe(node) => {
+                return Ok(Some(format!("nodes {:?} have not healed", self.wiped)));
+            }
+            Step::Wipe(node) => self.wipe(node),
+            Step::Submit(node, bytes) => {
+                self.submit(node, bytes);
+                self.pass(MOMENT)?;
+            }
+            Step::Burst(node, count) => self.burst(node, count)?,
+            Step::Shrink(node, bytes) => self.cluster.disk(node).set_capacity(bytes),
+            Step::Recover => self.recover()?,
+            Step::Begin(outage) => self.begin(outage),
+            Step::End(outage) => {
+                let ends = |until, other| until == Until::Step && other == outage;
+                self.outages.end_if(&mut self.cluster, ends);
+                self.restart_members();
+                // A leader that was paused has not looked at its clock yet.
+                self.clients.read_everywhere(&mut self.cluster);
+            }
+            Step::Repair => self.repair(),
+            Step::Blackout => {
+                self.cut_all_power();
+                self.restart_members();
+            }
+        }
+        Ok(None)
+    }
+
+    fn begin(&mut self, outage: Outage) {
+        self.outages.begin(&mut self.cluster, outage, Until::Step);
+    }
+
+    fn repair(&mut self) {
+        self.outages.end_if(&mut self.cluster, |_, _| true);
+        self.cluster.traffic.mishaps.clear();
+        for node in self.cluster.node_ids() {
+            self.cluster.heal(node);
+            self.cluster.disk(node).set_capacity(u64::MAX);
+        }
+    }
+
+    fn cut_all_power(&mut self) {
+        for node in self.cluster.node_ids() {
+            self.cluster.crash(node, Crash::PowerCut);
+        }
+    }
+
+    fn submit(&mut self, node: NodeId, bytes: usize) {
+        let command = (self.commands)(self.clients.submitted as u64, bytes);
+        self.clients.submit(&mut self.cluster, node, &command);
+    }
+
+    fn burst(&mut self, node: NodeId, count: usize) -> Result<(), Failure> {
+        for _ in 0..count {
+            self.submit(node, BURST_BYTES);
+            self.pass(MOMENT)?;
+            self.clients.abandon(&mut self.cluster, node);
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, node: NodeId, bytes: usize, progress: &mut Progress) -> Missing {
+        let now = self.cluster.now();
+        match progress.write {
+            None => {
+                progress.write = Some((self.clients.submitted, now));
+                self.submit(node, bytes);
+            }
+            Some((first, _)) if self.clients.acknowledged >= Some(first) => {
+                // Followers have not heard of this commit yet.
+                self.clients.read_everywhere(&mut self.cluster);
+                return None;
+            }
+            Some((first, at)) => {
+                if let Some(leader) = self.cluster.leader()
+                    && now.since(at) >= TICK
+                    && !self.clients.waits_on(leader, first)
+                    && !(self.clients.waits_on(node, first) && self.follows(node, leader))
+                {
+                    progress.write = Some((first, now));
+                    self.submit(leader, bytes);
+                }
+            }
+        }
+        Some("no command is acknowledged".to_owned())
+    }
+
+    fn follows(&self, node: NodeId, leader: NodeId) -> bool {
+        self.cluster.view(node).and_then(|it| it.leader) == Some(leader)
+    }
+
+    fn compact(&mut self, bytes: usize, progress: &mut Progress) -> Missing {
+        if let Some(leader) = self.cluster.leader() {
+            let log = self.cluster.member(leader)?.member().state().log();
+            if log.is_some_and(|log| log.base().index > progress.last_entry) {
+                return None;
+            }
+            // The pause gives the leader time for its snapshot.
+            let now = self.cluster.now();
+            let is_done = |(first, at): &mut (usize, Time)| {
+                self.clients.acknowledged >= Some(*first) && now.since(*at) >= T / 10
+            };
+            progress.write.take_if(is_done);
+            if progress
+                .write
+                .is_none_or(|(first, _)| self.clients.acknowledged < Some(first))
+            {
+                self.write(leader, bytes, progress);
+            }
+        }
+        Some("the leader has not compacted its log".to_owned())
+    }
+
+    fn lead(&mut self, node: NodeId) -> Missing {
+        match self.cluster.leader() {
+            Some(leader) if leader == node => return None,
+            Some(leader) => _ = self.cluster.admin(leader, Admin::Transfer(Some(node))),
+            None => {}
+        }
+        Some(format!("node {node} does not lead"))
+    }
+
+    fn add(&mut self, node: NodeId, progress: &mut Progress) -> Missing {
+        if self.members.insert(node) {
+            self.restart_members();
+        }
+        self.change(MemberChange::Add(node, address(node)), progress)
+    }
+
+    fn remove(&mut self, node: NodeId, progress: &mut Progress) -> Missing {
+        let missing = self.change(MemberChange::Remove(node), progress);
+        if missing.is_none() {
+            self.members.remove(&node);
+            self.wiped.remove(&node);
+            self.clients.forget(node);
+            self.cluster.crash(node, Crash::Kill);
+        }
+        missing
+    }
+
+    fn change(&mut self, change: MemberChange, progress: &mut Progress) -> Missing {
+        let reply = progress.request.and_then(|it| self.cluster.reply(it));
+        if reply == Some(Reply::Step(member::Step::Done)) {
+            return None;
+        }
+        let missing = format!("{change:?} is not done: {reply:?}");
+        if let Some(leader) = self.cluster.leader() {
+            progress.request = Some(self.cluster.admin(leader, Admin::ChangeMembers(change)));
+        }
+        Some(missing)
+    }
+
+    fn unsettled(&self) -> Missing {
+        let leader = self.cluster.leader();
+        let Some(leader) = leader.and_then(|id| self.cluster.member(id)) else {
+            return Some("there is no leader".to_owned());
+        };
+        let last = leader.member().state().last_log().index;
+        let applied = |id| self.cluster.member(id).map(|it| it.machine().applied());
+        if let Some(node) = self.members.iter().find(|id| applied(**id) != Some(last)) {
+            return Some(format!("node {node} has not applied entry {last}"));
+        }
+        if let Some(node) = self.clients.waiting() {
+            return Some(format!("a command or a read on node {node} still waits"));
+        }
+        let node = self.members.iter().find(|id| !self.votes(**id))?;
+        Some(format!("node {node} is not a voter"))
+    }
+
+    /// The longest log holds every committed entry, because at most a minority of the disks was wiped.
+    fn recover(&mut self) -> Result<(), Failure> {
+        self.cut_all_power();
+        let ids = self.members.clone();
+        ids.iter()
+            .for_each(|id| self.cluster.disk(*id).end_faults());
+        let position = |id: &NodeId| Some((self.try_recovery(*id, false).ok()?, *id));
+        let survivor = ids.iter().filter_map(position).max().map(|(_, id)| id);
+        let Some(survivor) = survivor.filter(|id| self.try_recovery(*id, true).is_ok()) else {
+            let text = "no node can be recovered".to_owned();
+            return Err(self.cluster.broken(Promise::Runs, text));
+        };
+        self.wiped.clear();
+        for node in ids.into_iter().filter(|id| *id != survivor) {
+            self.wipe(node);
+        }
+        self.restart_members();
+        Ok(())
+    }
+
+    /// Returns the last entry of a node. Only a confirmed recovery changes its files.
+    fn try_recovery(&self, node: NodeId, confirms: bool) -> Result<LogPosition, OpenError> {
+        let (disk, mut last) = (self.cluster.disk(node).clone(), LogPosition::default());
+        let random = Box::new(Random::new(node.0, Stream::Script));
+        recover(Arc::new(disk), random, Duration::ZERO, |survivor| {
+            last = survivor.last;
+            confirms
+        })?;
+        Ok(last)
+    }
+}
