@@ -15,6 +15,7 @@ mod released;
 mod replicated;
 mod scenarios;
 mod scorecard;
+mod search;
 mod swarm;
 mod walk;
 #[cfg(feature = "wire")]

@@ -27,6 +27,16 @@ fn a_clean_box_ends_with_status_0_and_its_counts_as_json() {
 }
 
 #[test]
+fn a_plan_for_whole_members_makes_one_run() {
+    let plan = "partition:0@3,power-cut:1+2@9";
+    let output = explore(&["--members", "--scenario", "stop", "--plan", plan, "--json"]);
+    assert_eq!(output.status.code(), Some(0));
+    let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("a JSON object");
+    assert_eq!(report["scenarios"][0]["name"], "stop");
+    assert_eq!(report["scenarios"][0]["runs"], 1);
+}
+
+#[test]
 fn a_search_that_stops_at_a_limit_ends_with_status_3() {
     let output = explore(&["--terms", "2", "--max-states", "100"]);
     assert_eq!(output.status.code(), Some(3));
@@ -44,6 +54,14 @@ fn an_error_ends_with_status_2_and_names_the_option_or_file() {
         (vec!["--nodes", "2", "--network", "two-way"], "network"),
         (vec!["--replay", missing], "no-such-trace.json"),
         (vec!["--dump", "/"], "/: "),
+        (vec!["--members", "--terms", "2"], "--terms"),
+        (vec!["--faults", "2"], "--members"),
+        (vec!["--members", "--scenario", "flood"], "failover"),
+        (vec!["--members", "--only", "flood"], "power-cut"),
+        (
+            vec!["--members", "--scenario", "stop", "--plan", "wipe:7@0"],
+            "wipe:7@0",
+        ),
     ] {
         let output = explore(&arguments);
         let error = String::from_utf8_lossy(&output.stderr).into_owned();

@@ -77,6 +77,8 @@ pub struct Search {
     /// The faults that every run begins with, and how many are added to them at most.
     plan: Vec<Injection>,
     faults: usize,
+    /// Faults are injected at the points whose numbers are multiples of this.
+    stride: usize,
 }
 
 /// What a search has covered.
@@ -122,6 +124,7 @@ impl Search {
             kinds: KINDS.to_vec(),
             plan: Vec::new(),
             faults: 1,
+            stride: 1,
         })
     }
 
@@ -134,6 +137,12 @@ impl Search {
     #[must_use]
     pub fn faults(self, faults: usize) -> Search {
         Search { faults, ..self }
+    }
+
+    /// Injects faults only at every `stride`-th point, beginning with the first. That is a sample, for a quick test.
+    #[must_use]
+    pub fn stride(self, stride: usize) -> Search {
+        Search { stride, ..self }
     }
 
     /// Draws other delays for packets and jobs, and other commands. Default: 1.
@@ -225,7 +234,9 @@ impl Search {
         for remaining in (0..self.faults).rev() {
             for (plan, possible) in std::mem::take(&mut level) {
                 let is_next = |it: &Injection| {
-                    plan.last().is_none_or(|last| last < it) && self.kinds.contains(&it.1.kind())
+                    plan.last().is_none_or(|last| last < it)
+                        && it.0.is_multiple_of(self.stride)
+                        && self.kinds.contains(&it.1.kind())
                 };
                 for injection in possible.into_iter().filter(is_next) {
                     let plan = [&plan[..], &[injection]].concat();

@@ -31,7 +31,7 @@ pub(super) enum Step {
     Submit(NodeId, usize),
     /// Gives a node this many commands, each in an entry of its own, and abandons them.
     Burst(NodeId, usize),
-    /// Writes commands of this size until the leader has deleted an entry that did not exist before this step.
+    /// Writes commands of this size until the leader has deleted an entry that was committed during this step.
     Compact(usize),
     /// Moves the leadership to this node.
     Lead(NodeId),
@@ -168,7 +168,12 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             Shrink(A, 42_500),
             Compact(19_500),
         ],
-        steps: &[End(Split(Nodes::only(A))), Wait(8)],
+        steps: &[
+            End(Split(Nodes::only(A))),
+            Wait(4),
+            Compact(19_500),
+            Wait(6),
+        ],
         ..RUNNING
     },
     Scenario {

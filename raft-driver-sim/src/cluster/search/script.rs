@@ -31,8 +31,8 @@ pub(super) struct Progress {
     is_first_look: bool,
     /// The number of the first command of the present write, and when it was submitted.
     write: Option<(usize, Time)>,
-    /// The last entry of any node when the step began.
-    last_entry: LogIndex,
+    /// The highest commit index when the step began.
+    commit: LogIndex,
     /// The operator's latest request.
     request: Option<Token>,
 }
@@ -40,12 +40,12 @@ pub(super) struct Progress {
 impl Progress {
     pub(super) fn new<S: Storage>(run: &Run<'_, S>) -> Progress {
         let members = run.members.iter().filter_map(|id| run.cluster.member(*id));
-        let last_entries = members.map(|it| it.member().state().last_log().index);
+        let commits = members.map(|it| it.member().state().commit());
         Progress {
             began: run.cluster.now(),
             is_first_look: true,
             write: None,
-            last_entry: last_entries.max().unwrap_or_default(),
+            commit: commits.max().unwrap_or_default(),
             request: None,
         }
     }
@@ -194,7 +194,7 @@ impl<S: Storage> Run<'_, S> {
     fn compact(&mut self, bytes: usize, progress: &mut Progress) -> Missing {
         if let Some(leader) = self.cluster.leader() {
             let log = self.cluster.member(leader)?.member().state().log();
-            if log.is_some_and(|log| log.base().index > progress.last_entry) {
+            if log.is_some_and(|log| log.base().index > progress.commit) {
                 return None;
             }
             // The pause gives the leader time for its snapshot.

@@ -69,6 +69,28 @@ fn two_foundings_never_mix() {
     }
 }
 
+/// `--init` on a wiped majority is outside the guarantees, so no search does this. The two clusters must still stay apart.
+#[test]
+fn members_without_a_cluster_id_ignore_each_other_if_they_know_different_disks() {
+    let mut hosts = started(3, Start::Found);
+    for promise in [Promise::OneLeader, Promise::EqualStates] {
+        hosts.waive(promise);
+    }
+    // B and A each commit a write with another disk of C, and never meet.
+    for (node, other) in [(B, A), (A, B)] {
+        hosts.crash(other, Crash::Kill);
+        hosts.excuse(C);
+        wipe(&mut hosts, C, Start::Found);
+        hosts.start(node);
+        assert_eq!(write(&mut hosts, node), 1);
+        hosts.crash(C, Crash::Kill);
+        pass(&mut hosts, 3);
+    }
+    hosts.start(B);
+    pass(&mut hosts, 12);
+    assert_eq!(hosts.leader(), None);
+}
+
 #[test]
 fn a_wiped_and_a_lagging_voter_erase_nothing() {
     // Beside a member without hellos there is no identity, and only the pins protect.

@@ -1,0 +1,122 @@
+//! The search over whole members: all of two scenarios, and a sample of every other one. `raft-sim explore --members` runs all of each.
+
+use std::cell::Cell;
+
+use raft_driver_sim::check_every_fault;
+use raft_driver_sim::cluster::search::Search;
+use raft_replica::{At, StateMachine};
+use serde::{Deserialize, Serialize};
+
+const EXHAUSTED: [&str; 2] = ["stop", "snapshot"];
+/// The sample has every fault at these points.
+const STRIDE: usize = 40;
+
+fn exhaust(scenario: &str) {
+    let coverage = Search::new(scenario).unwrap().run().unwrap();
+    assert_eq!(coverage.faults.len(), 9, "{coverage:?}");
+    assert_eq!(coverage.faults["power-cut"], 4 * coverage.points);
+}
+
+#[test]
+fn an_orderly_stop_survives_every_fault() {
+    exhaust(EXHAUSTED[0]);
+}
+
+#[test]
+fn a_snapshot_transfer_survives_every_fault() {
+    exhaust(EXHAUSTED[1]);
+}
+
+#[test]
+fn the_other_scenarios_survive_every_fault_at_some_points() {
+    for search in Search::all().filter(|it| !EXHAUSTED.contains(&it.scenario())) {
+        let coverage = search.stride(STRIDE).run().unwrap();
+        assert!(coverage.runs > 10, "{coverage:?}");
+    }
+}
+
+#[test]
+fn two_faults_are_tried_in_every_combination() {
+    // Only the first point: four power cuts, and the six pairs of them.
+    let search = Search::new("stop").unwrap().only(&["power-cut"]).unwrap();
+    let coverage = search.stride(usize::MAX).faults(2).run().unwrap();
+    assert_eq!(coverage.runs, 1 + 4 + 6);
+}
+
+#[test]
+fn the_documentation_lists_every_scenario() {
+    let document = include_str!("../docs/explorer.md");
+    for name in Search::all().map(|it| it.scenario()) {
+        assert!(document.contains(&format!("| `{name}` |")), "{name}");
+    }
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Sum(u64);
+
+impl StateMachine for Sum {
+    type Command = u64;
+    type Answer = ();
+
+    fn apply(&mut self, amount: u64, _: &At) {
+        self.0 += amount;
+    }
+}
+
+#[test]
+fn a_sound_state_machine_passes_every_scenario() {
+    for search in Search::all() {
+        let command = |random: &mut raft_driver_sim::Random| random.below(100);
+        search.faults(0).run_with(Sum::default(), command).unwrap();
+    }
+}
+
+/// It counts its commands in a field that a snapshot lacks.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Forgetful {
+    #[serde(skip)]
+    count: u64,
+}
+
+impl StateMachine for Forgetful {
+    type Command = ();
+    type Answer = u64;
+
+    fn apply(&mut self, (): (), _: &At) -> u64 {
+        self.count += 1;
+        self.count
+    }
+}
+
+#[test]
+fn a_failure_names_a_plan_that_repeats_it() {
+    let search = Search::new("snapshot").unwrap();
+    let failure = search.run_with(Forgetful::default(), |_| ()).unwrap_err();
+    let command = failure.recording.header.command.as_deref().unwrap();
+    let plan = command.rsplit(' ').next().unwrap();
+    let named = format!("scenario snapshot with plan {plan}");
+    assert!(failure.explanation.contains(&named), "{failure}");
+    let replay = search.replay(plan).unwrap();
+    let again = replay.run_with(Forgetful::default(), |_| ()).unwrap_err();
+    assert!(again.recording == failure.recording);
+}
+
+/// Its result depends on how many commands all its copies have run.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Shared;
+
+impl StateMachine for Shared {
+    type Command = ();
+    type Answer = u64;
+
+    fn apply(&mut self, (): (), _: &At) -> u64 {
+        thread_local!(static RUNS: Cell<u64> = const { Cell::new(0) });
+        RUNS.replace(RUNS.get() + 1)
+    }
+}
+
+#[test]
+fn results_that_differ_between_nodes_are_found() {
+    let failure = check_every_fault(Shared, |_| ()).unwrap_err();
+    assert!(failure.explanation.contains("differ"), "{failure}");
+}
