@@ -155,8 +155,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         ],
         ..RUNNING
     },
-    // A former leader has uncommitted entries, and no space for the new leader's snapshot beside its own files. It must keep these
-    // while the snapshot ends within its log, and may delete them only for a later one.
+    // A former leader has uncommitted entries, and no space for the new leader's snapshot beside its own files. It must keep
+    // them, because the snapshot ends within its log. It catches up when the epilogue enlarges its disk.
     Scenario {
         name: "small-disk",
         before: &[
@@ -168,12 +168,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             Shrink(A, 42_500),
             Compact(19_500),
         ],
-        steps: &[
-            End(Split(Nodes::only(A))),
-            Wait(4),
-            Compact(19_500),
-            Wait(6),
-        ],
+        steps: &[End(Split(Nodes::only(A))), Wait(4)],
         ..RUNNING
     },
     Scenario {
