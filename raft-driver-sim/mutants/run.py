@@ -23,7 +23,9 @@ ROOT = HERE.parent.parent
 WORK = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "mutants"
 SOURCE, BUILD = WORK / "source", WORK / "build"
 NONE = "none"
-BUGS = {bug["name"]: bug for file in ["bugs.toml", "member.toml"] for bug in tomllib.loads((HERE / file).read_text())["bug"]}
+# For each file of bugs, how many layers must notice each one.
+FILES = {"bugs.toml": 2, "member.toml": 1}
+BUGS = {bug["name"]: bug | {"least": least} for file, least in FILES.items() for bug in tomllib.loads((HERE / file).read_text())["bug"]}
 
 CORE = ["-p", "raft-core"]
 SIM = ["-p", "raft-driver-sim"]
@@ -42,6 +44,7 @@ LAYERS = {
     "lab-4": (SIM + ["--test", "all"], ["lab_4"]),
     "member": (["-p", "raft-replica", "--lib"], ["member::", "files::"]),
     "simulated-member": (SIM + ["--test", "all"], ["members::"]),
+    "searched-member": (SIM + ["--test", "all"], ["search::"]),
     "figure2": (FUZZ, ["figure2"]),
     "fuzz": (FUZZ, ["--skip", "figure2"]),
 }
@@ -65,7 +68,7 @@ def plant():
     roots = [core / "lib.rs", ROOT / "raft-core" / "replica" / "src" / "lib.rs"]
     changed = {root: root.read_text() + PLANTED for root in roots}
     for name, bug in BUGS.items():
-        if len(bug["layers"]) < (1 if bug["layers"][0].endswith("member") else 2) or not set(bug["layers"]) <= set(LAYERS):
+        if len(bug["layers"]) < bug["least"] or not set(bug["layers"]) <= set(LAYERS):
             fail(f"bugs.toml: {name}: name two of the layers {', '.join(LAYERS)}")
         for edit in bug["edit"]:
             path, find = (core / edit["file"]).resolve(), edit["find"]
