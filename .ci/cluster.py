@@ -1,6 +1,7 @@
 """Members of the program `raft` on loopback, and a client of their store. For `freeze` and `upgrade`."""
 
 import os
+import shutil
 import signal
 import socket
 import subprocess
@@ -14,6 +15,7 @@ ROOT = Path(__file__).resolve().parent.parent
 # In seconds. No machine that works takes so long.
 PATIENCE = 120
 PORT = 7400
+STORE_VERSION = b"store_version:2\r\n"
 ENVIRONMENT = {k: v for k, v in os.environ.items() if not k.startswith("RAFT_")}
 
 
@@ -58,6 +60,9 @@ class Client:
         if line.startswith(b"$") and int(line[1:]) >= 0:
             return line + self.stream.read(int(line[1:]) + 2)
         return line
+
+    def has_latest_version(self) -> bool:
+        return STORE_VERSION in self.ask("INFO server")
 
     def questions(self) -> list[str]:
         """The reads that show the whole store. No key may contain a line break."""
@@ -138,6 +143,15 @@ class Cluster:
         removed = self.succeeds(asked, "remove", str(member))
         require(removed, f"member {member} was not removed")
         self.stop(member)
+
+    def heal(self, member: int, program: str) -> None:
+        """Wipes a member's data directory, and lets it rejoin with --auto."""
+        self.heals = True
+        self.stop(member, signal.SIGKILL)
+        shutil.rmtree(self.state(member))
+        self.start(member, program)
+        is_ready = self.succeeds(member, "wait", "--ready", f"--timeout={PATIENCE}s")
+        require(is_ready, f"member {member} is not ready")
 
 
 @contextmanager

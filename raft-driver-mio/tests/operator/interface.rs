@@ -13,9 +13,10 @@ use crate::common::hosts::{Hosts, Node, Process, raft, said};
 use crate::common::{PATIENCE, wait_until};
 
 /// Each release adds a list.
-const LISTS: [&str; 2] = [
+const LISTS: [&str; 3] = [
     include_str!("interface/first.txt"),
     include_str!("interface/second.txt"),
+    include_str!("interface/third.txt"),
 ];
 
 /// The owners and names in the lines `KIND OWNER: NAME NAME`.

@@ -1,4 +1,4 @@
-//! Today's code writes the bytes of c35adea, so a member of that release reads them in a mixed cluster.
+//! Today's code writes the bytes of 0.1.0, so a member of that release reads them in a mixed cluster.
 
 use std::fs;
 use std::time::Duration;
@@ -11,10 +11,10 @@ use raft_driver_mio::raft_replica::log::{Batch, DiskLog, MemoryFiles};
 use raft_driver_mio::raft_replica::{At, Outcome, Replica, Session, Stamp, StateMachine};
 use serde::{Deserialize, Serialize};
 
-use super::frozen;
+use super::V0_1_0;
 
 fn read(name: &str) -> Vec<u8> {
-    fs::read(frozen(name)).expect("a file")
+    fs::read(V0_1_0.file(name)).expect("a file")
 }
 
 fn text(bytes: &[u8]) -> String {

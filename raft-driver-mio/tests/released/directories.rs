@@ -1,29 +1,15 @@
-//! State directories and backups that the program of c35adea wrote (`.ci/freeze`).
+//! State directories and backups that the released binaries wrote (`.ci/freeze`).
 
-use std::fs::{self, DirBuilder};
+use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use raft_driver_mio::raft_core::Term;
 
-use super::frozen;
+use super::{Release, V0_1_0, V0_1_1, copy};
 use crate::common::PATIENCE;
 use crate::common::hosts::{Hosts, Node, leader, raft, said};
-
-fn copy(from: &Path, to: &Path) {
-    if from.is_file() {
-        fs::copy(from, to).expect("a copy");
-        return;
-    }
-    let made = DirBuilder::new().mode(0o700).create(to);
-    made.expect("a directory");
-    for entry in from.read_dir().expect("a directory") {
-        let name = entry.expect("an entry").file_name();
-        copy(&from.join(&name), &to.join(&name));
-    }
-}
 
 /// Starts a member. `--peer` replaces every address in the log by an address of this test.
 fn start(hosts: &Hosts, id: u64) -> Node {
@@ -74,13 +60,11 @@ fn assert_same_backup(hosts: &Hosts, id: u64, released: &Path) {
     let file = hosts.dir.path().join("backup");
     run(hosts, id, "backup", &file);
     let [new, old] = [&file, released].map(|path| fs::read_to_string(path).expect("a backup"));
-    let (new, _) = new
-        .rsplit_once(",\"term\":")
-        .expect("a term in the last line");
-    assert!(
-        format!("{new}}}\n") == old,
-        "the backup of member {id} differs"
-    );
+    // The last line of a backup of 0.1.1 ends with the fencing term, which grows with each election.
+    let term = ",\"term\":";
+    let (new, _) = new.rsplit_once(term).expect("a term in the last line");
+    let (old, _) = (old.rsplit_once(term).or(old.rsplit_once('}'))).expect("a last line");
+    assert!(new == old, "the backup of member {id} differs");
 }
 
 /// Compares all keys with their values, expiries and indexes, the history of changes, and the answers of `RAFT ONCE`.
@@ -99,8 +83,8 @@ fn assert_whole(hosts: &Hosts, id: u64, stored: &Path) {
 }
 
 /// `ever` is the highest id that was a member.
-fn opens_whole(name: &str, ever: u64, voters: &[u64]) {
-    let (hosts, stored) = (Hosts::new(ever), frozen(name));
+fn opens_whole(release: Release, name: &str, ever: u64, voters: &[u64]) {
+    let (hosts, stored) = (Hosts::new(ever), release.file(name));
     for id in voters {
         copy(&stored.join(id.to_string()), &hosts.state_dir(*id));
     }
@@ -111,6 +95,10 @@ fn opens_whole(name: &str, ever: u64, voters: &[u64]) {
             assert_whole(&hosts, node.id, &stored);
             let status = node.status().expect("a status");
             assert!(status.term > Term(1), "the stored term is kept");
+            if release != V0_1_0 {
+                let info = Client::of(&hosts, node.id).ask("INFO server");
+                assert!(info.contains(r"store_version:2\r\n"), "{info}");
+            }
             let members = status.log.expect("a log").members;
             assert!(members.iter().all(|member| member.votes));
             let ids: Vec<u64> = members.iter().map(|member| member.id.0).collect();
@@ -130,25 +118,36 @@ fn opens_whole(name: &str, ever: u64, voters: &[u64]) {
 
 #[test]
 fn a_log_opens_whole() {
-    opens_whole("log", 1, &[1]);
+    opens_whole(V0_1_0, "log", 1, &[1]);
+    opens_whole(V0_1_1, "log", 1, &[1]);
 }
 
 #[test]
 fn a_snapshot_and_the_log_after_it_open_whole() {
-    opens_whole("snapshot", 2, &[1]);
+    opens_whole(V0_1_0, "snapshot", 2, &[1]);
+    opens_whole(V0_1_1, "snapshot", 2, &[1]);
 }
 
-/// Member 2 took a snapshot, 3 has only its log, and 4 received the snapshot when it replaced 1.
+/// Member 4 received a snapshot when it replaced 1. In 0.1.0, member 2 took a snapshot and 3 has only its log.
 #[test]
 fn a_cluster_with_changed_members_opens_whole() {
-    opens_whole("members", 4, &[2, 3, 4]);
+    opens_whole(V0_1_0, "members", 4, &[2, 3, 4]);
+    opens_whole(V0_1_1, "members", 4, &[2, 3, 4]);
+}
+
+/// Member 2 was wiped and has rejoined, so it is in its second incarnation.
+#[test]
+fn a_cluster_with_a_healed_member_opens_whole() {
+    opens_whole(V0_1_1, "healed", 3, &[1, 2, 3]);
 }
 
 #[test]
 fn a_backup_is_restored_and_written_again_with_the_same_lines() {
-    let (hosts, backup) = (Hosts::new(1), frozen("snapshot/backup.jsonl"));
-    let node = start(&hosts, 1);
-    run(&hosts, 1, "restore", &backup);
-    assert!(node.status().expect("a status").term > Term(1_000_000));
-    assert_same_backup(&hosts, 1, &backup);
+    for release in [V0_1_0, V0_1_1] {
+        let (hosts, backup) = (Hosts::new(1), release.file("snapshot/backup.jsonl"));
+        let node = start(&hosts, 1);
+        run(&hosts, 1, "restore", &backup);
+        assert!(node.status().expect("a status").term > Term(1_000_000));
+        assert_same_backup(&hosts, 1, &backup);
+    }
 }
