@@ -99,7 +99,7 @@ impl Shared {
     }
 
     /// Asks the latest view. The clock is read after the lock was taken: the wait for it must not extend the lease.
-    pub(crate) fn judge<T>(&self, question: fn(&View, Duration) -> T) -> T {
+    pub(crate) fn judge<T>(&self, question: impl FnOnce(&View, Duration) -> T) -> T {
         let view = lock(&self.view);
         question(&view, Instant::now().since_start())
     }

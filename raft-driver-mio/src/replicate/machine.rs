@@ -234,7 +234,7 @@ where
 
     fn notify(&self, notice: Notice) {
         match notice {
-            Notice::Read(token, index) => self.shared.readers.release(token, index),
+            Notice::Read(token, index) => self.shared.readers.set_read_index(token, index),
             Notice::Caller(News::Tick) if !self.shared.calls.has_deadline() => {}
             Notice::Caller(news) => _ = self.shared.give(Order::Tell(news)),
             _ => {}

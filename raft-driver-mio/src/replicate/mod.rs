@@ -18,7 +18,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::LogIndex;
-use raft_replica::member::{Input, View};
 use raft_replica::{CommandError, Prepared, Refusal, Replica, StateMachine, Storage, Ticket};
 
 use crate::command::Turn;
@@ -264,8 +263,7 @@ impl<S: Storage> Replicated<S> {
     /// Whether this member leads and its state includes everything that was committed. Nobody else can have committed more while it
     /// has a lease.
     pub(crate) fn is_latest(&self) -> bool {
-        let needed = self.node.shared().judge(View::read_index);
-        needed.is_some_and(|needed| needed <= self.applied())
+        self.shared.readers.is_latest(self.node.shared())
     }
 
     /// Waits until this member's state includes every command that was answered before this call. Then [`peek`](Replicated::peek).
@@ -282,9 +280,11 @@ impl<S: Storage> Replicated<S> {
         &self,
         turn: Turn,
     ) -> impl Future<Output = Result<LogIndex, Refusal>> + Send + use<S> {
-        let (token, applied) = self.shared.readers.begin_read();
-        self.node.requests().leave(Input::Read(token));
-        self.node.requests().cause(turn);
+        let (applied, input) = self.shared.readers.begin_read(self.node.shared());
+        if let Some(input) = input {
+            self.node.requests().leave(input);
+            self.node.requests().cause(turn);
+        }
         let readers = Arc::clone(&self.shared.readers);
         async move { applied.await.ok_or_else(|| readers.refusal()) }
     }

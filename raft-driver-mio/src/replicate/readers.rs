@@ -1,4 +1,4 @@
-//! The progress of the state machine, as other threads see it.
+//! Wakes the threads and tasks that wait for the state machine. [`PendingReads`] decides when a read may proceed.
 
 use std::mem::take;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 
 use raft_core::LogIndex;
 use raft_replica::Refusal;
-use raft_replica::member::Token;
+use raft_replica::member::{Input, PendingReads, Token};
 
 use super::promise::{Promise, Supplier, promise};
+use crate::shared::Shared;
 
 /// How far the state machine is, and the threads and tasks that wait for it.
 #[derive(Default)]
@@ -20,9 +21,9 @@ type Waiting<K> = Vec<(K, Supplier<LogIndex>)>;
 struct Reached {
     applied: LogIndex,
     waiting: Waiting<LogIndex>,
-    /// The reads whose entry the member has not named yet.
+    pending: PendingReads,
+    /// The readers that are not ready, in the order of their tokens.
     reads: Waiting<Token>,
-    last_read: u64,
     time: Duration,
     /// When the last entry with a time was applied, or when this node began to lead: the time stands still while nobody leads.
     at: Option<Instant>,
@@ -36,6 +37,18 @@ fn push<K>(waiting: &mut Waiting<K>, key: K, supplier: Supplier<LogIndex>) {
         waiting.reserve(waiting.len());
     }
     waiting.push((key, supplier));
+}
+
+/// Wakes `ready`, and the readers that may proceed. The lock is released first, because a waker may poll its task at once.
+fn wake_ready(mut reached: MutexGuard<'_, Reached>, mut ready: Vec<Supplier<LogIndex>>) {
+    let Reached { pending, reads, .. } = &mut *reached;
+    let count = reads.partition_point(|(token, _)| pending.is_ready(*token));
+    ready.extend(reads.drain(..count).map(|(_, supplier)| supplier));
+    let applied = reached.applied;
+    drop(reached);
+    for supplier in ready {
+        supplier.supply(applied);
+    }
 }
 
 impl Readers {
@@ -64,42 +77,38 @@ impl Readers {
 
     /// Promises the index of the last applied entry, once that is `index` or a later one.
     pub(super) fn reaches(&self, index: LogIndex) -> Promise<LogIndex> {
-        let (supplier, promise) = promise();
-        self.supply_at(index, supplier);
-        promise
-    }
-
-    /// The same for the entry that the member will name for this token.
-    pub(super) fn begin_read(&self) -> (Token, Promise<LogIndex>) {
         let ((supplier, promise), mut reached) = (promise(), self.lock());
-        reached.last_read += 1;
-        let token = Token(reached.last_read);
-        if reached.end.is_none() {
-            push(&mut reached.reads, token, supplier);
-        }
-        (token, promise)
-    }
-
-    pub(super) fn release(&self, through: Token, index: LogIndex) {
-        let named: Vec<_> = self
-            .lock()
-            .reads
-            .extract_if(.., |(token, _)| *token <= through)
-            .collect();
-        for (_, supplier) in named {
-            self.supply_at(index, supplier);
-        }
-    }
-
-    fn supply_at(&self, index: LogIndex, supplier: Supplier<LogIndex>) {
-        let mut reached = self.lock();
-        let applied = reached.applied;
-        if applied >= index {
-            drop(reached);
-            supplier.supply(applied);
+        if reached.applied >= index {
+            supplier.supply(reached.applied);
         } else if reached.end.is_none() {
             push(&mut reached.waiting, index, supplier);
         }
+        promise
+    }
+
+    /// Whether a linearizable read may proceed at once.
+    pub(super) fn is_latest(&self, node: &Shared) -> bool {
+        let reached = self.lock();
+        node.judge(|view, now| reached.pending.is_latest(view, now))
+    }
+
+    /// Begins a linearizable read. Returns a promise of the applied index, and perhaps an input for the member.
+    pub(super) fn begin_read(&self, node: &Shared) -> (Promise<LogIndex>, Option<Input>) {
+        let ((supplier, promise), mut reached) = (promise(), self.lock());
+        if reached.end.is_some() {
+            return (promise, None);
+        }
+        // The view is taken under the lock. An older view could release the read of another thread that began after it.
+        let (token, input) = node.judge(|view, now| reached.pending.begin(view, now));
+        push(&mut reached.reads, token, supplier);
+        wake_ready(reached, Vec::new());
+        (promise, input)
+    }
+
+    pub(super) fn set_read_index(&self, token: Token, index: LogIndex) {
+        let mut reached = self.lock();
+        reached.pending.set_read_index(token, index);
+        wake_ready(reached, Vec::new());
     }
 
     pub(super) fn set(&self, applied: LogIndex, time: Duration) {
@@ -107,15 +116,12 @@ impl Readers {
         if time != reached.time {
             reached.at = Some(Instant::now());
         }
-        (reached.applied, reached.time) = (applied, time);
-        let ready: Vec<_> = reached
-            .waiting
-            .extract_if(.., |(index, _)| *index <= applied)
-            .collect();
-        drop(reached);
-        for (_, supplier) in ready {
-            supplier.supply(applied);
-        }
+        reached.applied = applied;
+        reached.time = time;
+        reached.pending.set_applied(applied);
+        let arrived = reached.waiting.extract_if(.., |(at, _)| *at <= applied);
+        let arrived = arrived.map(|(_, supplier)| supplier).collect();
+        wake_ready(reached, arrived);
     }
 
     pub(super) fn stop(&self, reason: Refusal) {

@@ -1,10 +1,9 @@
 //! All parts of a member on one thread.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_core::LogIndex;
 use rand_core::Rng;
 
 use super::admin::{Admin, MemberChange, Reply, Step, Token};
@@ -14,6 +13,7 @@ use super::io::{Input, News, Notice, Output};
 use super::job::{Job, Lane};
 use super::machine::Machine;
 use super::open::{Parts, open};
+use super::pending_reads::PendingReads;
 use super::settings::Settings;
 use super::turn::Member;
 use crate::files::Dir;
@@ -34,10 +34,7 @@ pub struct Inline<S: StateMachine> {
     /// The commands without an answer, and those whose answer the host has not taken.
     waiting: Numbered<()>,
     answers: Numbered<Result<S::Answer, CommandError>>,
-    /// The latest read, and for each entry that is not applied yet the latest read that waits for it.
-    last_read: Token,
-    reads: BTreeMap<LogIndex, Token>,
-    readable: Token,
+    reads: PendingReads,
     /// The latest read that `next_read` has returned.
     returned: Token,
     /// The unfinished change of members, and when its next step is due.
@@ -73,6 +70,8 @@ impl<S: Storage> Inline<S> {
             machine,
             caller,
         } = parts;
+        let mut reads = PendingReads::default();
+        reads.set_applied(machine.applied());
         Ok(Inline {
             member,
             disk: files.accept()?,
@@ -81,9 +80,7 @@ impl<S: Storage> Inline<S> {
             deferred: BTreeSet::new(),
             waiting: Numbered::new(),
             answers: Numbered::new(),
-            last_read: Token(0),
-            reads: BTreeMap::new(),
-            readable: Token(0),
+            reads,
             returned: Token(0),
             change: None,
             end: None,
@@ -114,7 +111,9 @@ impl<S: Storage> Inline<S> {
         loop {
             match self.member.next(&now) {
                 Output::Run(job) if !self.deferred.contains(&job.lane()) => _ = self.run(job),
-                Output::Notice(Notice::Read(token, index)) => self.await_entry(token, index),
+                Output::Notice(Notice::Read(token, index)) => {
+                    self.reads.set_read_index(token, index)
+                }
                 Output::Notice(Notice::Caller(News::Removed)) => self.stop(Refusal::Removed),
                 Output::Notice(Notice::Caller(news)) => news.pass_to(&mut self.caller, now()),
                 Output::Notice(Notice::Reply(token, Reply::Step(step))) => {
@@ -155,7 +154,7 @@ impl<S: Storage> Inline<S> {
                 self.answers.insert(ticket.0, answer);
             }
         }
-        self.release_reads();
+        self.reads.set_applied(self.machine.applied());
         outcomes.list
     }
 
@@ -207,17 +206,22 @@ impl<S: Storage> Inline<S> {
 
     /// Begins a linearizable [read](Inline::read). A read that is given up costs nothing.
     pub fn begin_read(&mut self, now: Duration) -> Token {
-        self.last_read.0 += 1;
-        match self.member.view().read_index(now) {
-            Some(index) => self.await_entry(self.last_read, index),
-            None => self.member.handle(Input::Read(self.last_read)),
+        let (token, input) = self.reads.begin(self.member.view(), now);
+        if let Some(input) = input {
+            self.member.handle(input);
         }
-        self.last_read
+        token
+    }
+
+    /// Whether a linearizable read may proceed at once.
+    #[cfg(feature = "kv")]
+    pub(crate) fn is_latest(&self, now: Duration) -> bool {
+        self.reads.is_latest(self.member.view(), now)
     }
 
     /// The state, once it includes every command that was answered before the read began. The error tells that it never will.
     pub fn read(&self, token: Token) -> Option<Result<&S, Refusal>> {
-        if token <= self.readable {
+        if self.reads.is_ready(token) {
             Some(self.machine.state())
         } else {
             self.end.map(Err)
@@ -227,7 +231,7 @@ impl<S: Storage> Inline<S> {
     /// Takes the next [read](Inline::read) that has ended. Reads end in the order in which they began.
     pub fn next_read(&mut self) -> Option<(Token, Result<&S, Refusal>)> {
         let next = Token(self.returned.0 + 1);
-        if next > self.last_read || self.read(next).is_none() {
+        if !self.reads.has_begun(next) || self.read(next).is_none() {
             return None;
         }
         self.returned = next;
@@ -263,22 +267,6 @@ impl<S: Storage> Inline<S> {
     /// The state machine, which may lag behind the others.
     pub fn machine(&self) -> &Machine<S> {
         &self.machine
-    }
-
-    fn await_entry(&mut self, token: Token, index: LogIndex) {
-        let latest = self.reads.entry(index).or_default();
-        *latest = token.max(*latest);
-        self.release_reads();
-    }
-
-    fn release_reads(&mut self) {
-        while let Some(first) = self
-            .reads
-            .first_entry()
-            .filter(|first| *first.key() <= self.machine.applied())
-        {
-            self.readable = self.readable.max(first.remove());
-        }
     }
 
     fn stop(&mut self, reason: Refusal) {

@@ -85,8 +85,7 @@ impl Host for Inline<Store> {
     }
 
     fn is_latest(&self, now: Duration) -> bool {
-        let needed = self.member().view().read_index(now);
-        needed.is_some_and(|needed| needed <= self.machine().applied())
+        Inline::is_latest(self, now)
     }
 
     fn begin_read(&mut self, now: Duration) -> Token {
