@@ -7,6 +7,7 @@ use std::time::Duration;
 use raft_driver_mio::kv::{Server, Settings, Store, serve};
 use raft_driver_mio::{MemberChange, Replicated, Step, replicate};
 
+use super::linearizable::{History, check_under_faults};
 use crate::common::cluster::Cluster;
 use crate::common::wait_until;
 
@@ -79,6 +80,24 @@ fn every_member_serves_the_same_store() {
         "{}",
         answers[4]
     );
+}
+
+#[test]
+fn concurrent_clients_see_a_linearizable_history() {
+    let (_cluster, members) = three();
+    let stores: Vec<_> = members.iter().map(|(store, _)| store.clone()).collect();
+    let number = |response: String| match response.as_str() {
+        "$-1" => Some(0),
+        error if error.starts_with('-') => None,
+        number => Some(number.trim_start_matches(':').parse().expect("a number")),
+    };
+    check_under_faults(&stores, |writer, reader| {
+        let [mut writer, mut reader] = [writer, reader].map(|at| Client::of(&members[at].1));
+        move |history: &History| {
+            history.increment(|| number(writer.ask("INCR visits")));
+            history.read(|| number(reader.ask("GET visits")));
+        }
+    });
 }
 
 /// The first server shares the thread of the state machine.

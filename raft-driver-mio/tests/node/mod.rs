@@ -11,6 +11,8 @@ mod impostor;
 #[cfg(feature = "kv")]
 mod kv;
 #[cfg(feature = "replication")]
+mod linearizable;
+#[cfg(feature = "replication")]
 mod members;
 #[cfg(all(feature = "cli", target_os = "linux"))]
 mod mistakes;
