@@ -1,6 +1,6 @@
 //! The instance is dead before another starts, whatever happens to supervisor, keeper and network.
 
-use raft_driver_mio::control::Request;
+use raft_driver_mio::control::{Request, client};
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 
 use super::ledger::Active;
@@ -65,6 +65,42 @@ fn a_stopped_keeper_does_not_keep_the_instance_alive() {
         leader.ask(&Request::Isolate { on: true });
     });
     of(&mut members, &first).wait_for_log("event=keeper_overdue");
+}
+
+/// Causes a fault at a leader whose instance has been asked to stop, ignores that, and has an hour left. The ledger shows whether it
+/// outlives the lease.
+fn during_a_stop(fault: impl FnOnce(&mut Node)) {
+    let hosts = Hosts::new(3);
+    let script = "trap 'touch $TEST_LEDGER.asked' TERM; \
+                  (trap '' TERM; exec \"$0\" --exact exec::instance --nocapture) & while :; do wait; done";
+    let ourselves = std::env::current_exe().expect("a path");
+    let program = ["sh", "-c", script, ourselves.to_str().expect("UTF-8")];
+    let start = |id| hosts.start_program(id, &["--stop-timeout=1h"], &program);
+    let mut members = ready((1..=3).map(start));
+    let first = hosts.active_after(0);
+    let leader = of(&mut members, &first);
+    leader.signal(Signal::TERM);
+    // On a busy machine the lease may have ended before.
+    wait_until("the instance is asked to stop", || {
+        std::path::Path::new(&hosts.path("ledger.asked")).exists() || hosts.instances().len() > 1
+    });
+    fault(leader);
+    let second = hosts.active_after(first.term);
+    wait_until("the successor has run beyond its first line", || {
+        let latest = hosts.instances().pop().expect("an instance");
+        latest.last > second.first + 100_000_000
+    });
+}
+
+#[test]
+fn the_lease_ends_an_orderly_stop_when_the_supervisor_hangs() {
+    during_a_stop(|leader| leader.signal(Signal::STOP));
+}
+
+#[test]
+fn the_lease_ends_an_orderly_stop_when_the_leader_is_cut_off() {
+    // It fails if the member has already exited.
+    during_a_stop(|leader| _ = client::ask(&leader.state_dir, &Request::Isolate { on: true }));
 }
 
 /// A program with two children, one of which leaves the process group. It writes the process ids to the ledger.

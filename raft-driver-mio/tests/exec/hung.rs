@@ -12,6 +12,8 @@ use nix::libc::{SYS_fdatasync, SYS_fsync, SYS_pwrite64, SYS_write};
 use nix::sys::ptrace;
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid as NixPid;
+use raft_driver_mio::StoreError;
+use raft_files::StateDir;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::members::runs;
@@ -38,21 +40,22 @@ fn waited(process: Pid, thread: NixPid) -> bool {
     number.is_some_and(|number| WAITS.contains(&number)) && call.split(' ').nth(2) != Some("0x81")
 }
 
+fn find_thread(process: Pid, name: &str) -> Option<fs::DirEntry> {
+    let tasks = fs::read_dir(format!("/proc/{process}/task")).expect("/proc");
+    tasks.flatten().find(|task| {
+        fs::read_to_string(task.path().join("comm")).is_ok_and(|comm| comm.trim() == name)
+    })
+}
+
 /// A thread that stands still, `raft-node` or `raft-log`, until this is dropped. Only the thread that stopped it can do that.
 struct Stopped(NixPid);
 
 impl Stopped {
     fn new(process: Pid, thread: &str) -> Stopped {
-        let has_name = |task: &fs::DirEntry| {
-            fs::read_to_string(task.path().join("comm")).is_ok_and(|name| name.trim() == thread)
-        };
         let mut found = None;
         // A thread gets its name when it begins to run.
         wait_until("the thread runs", || {
-            let mut tasks = fs::read_dir(format!("/proc/{process}/task"))
-                .expect("/proc")
-                .flatten();
-            found = tasks.find(has_name);
+            found = find_thread(process, thread);
             found.is_some()
         });
         let task = found.expect("a thread").file_name();
@@ -224,6 +227,33 @@ fn the_log_is_synced_after_each_write() {
             [(SYS_pwrite64, file.clone()), (SYS_fdatasync, file.clone())]
         );
     }
+}
+
+/// The next process must not open the log while this one can still write it.
+#[test]
+fn the_data_directory_stays_locked_until_the_log_is_closed() {
+    let hosts = Hosts::new(1);
+    let mut member = hosts.start(1, &["--kv=127.0.0.1:0"]);
+    let mut client = client_of(&member);
+    client.write_all(b"SET key value\r\n").expect("sent");
+    expect_ok(&mut client);
+    let disk = Stopped::new(member.pid(), "raft-log");
+    member.signal(Signal::TERM);
+    wait_until("the node waits only for its disk", || {
+        find_thread(member.pid(), "raft-state").is_none()
+    });
+    let is_locked = || {
+        matches!(
+            StateDir::open(&member.state_dir),
+            Err(StoreError::Locked(_))
+        )
+    };
+    assert!(is_locked());
+    // Closing the log stores the commit index, and then syncs it.
+    let mut calls = std::iter::repeat_with(|| disk.call().0).inspect(|_| assert!(is_locked()));
+    assert!(calls.any(|call| call == SYS_fdatasync));
+    drop(disk);
+    assert_eq!(member.wait(), Some(0));
 }
 
 /// The log will begin after the snapshot, so a crash must not take its name away.
