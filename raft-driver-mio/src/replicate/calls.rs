@@ -23,6 +23,7 @@ pub(crate) struct Calls<S: StateMachine> {
     /// The caller's time counts from here.
     began: Instant,
     has_deadline: AtomicBool,
+    is_removed: AtomicBool,
 }
 
 struct State<S: StateMachine> {
@@ -46,12 +47,18 @@ impl<S: StateMachine> Calls<S> {
             requests,
             began: Instant::now(),
             has_deadline: true.into(),
+            is_removed: false.into(),
         }
     }
 
     /// Whether the caller needs the time to repeat a request.
     pub(super) fn has_deadline(&self) -> bool {
         self.has_deadline.load(Ordering::Relaxed)
+    }
+
+    /// Refuses new commands from now on. Earlier ones may still get their results from the state machine's thread.
+    pub(super) fn refuse_as_removed(&self) {
+        self.is_removed.store(true, Ordering::SeqCst);
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut State<S>, Duration) -> T) -> T {
@@ -88,6 +95,9 @@ impl<S: StateMachine> Calls<S> {
         waits: bool,
         turn: Turn,
     ) -> Result<Call<S>, Refusal> {
+        if self.is_removed.load(Ordering::SeqCst) {
+            return Err(Refusal::Removed);
+        }
         self.change_with(turn, |state, now| {
             let had_room = state.caller.has_room();
             if !had_room && !waits {

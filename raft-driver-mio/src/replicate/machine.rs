@@ -236,6 +236,11 @@ where
         match notice {
             Notice::Read(token, index) => self.shared.readers.set_read_index(token, index),
             Notice::Caller(News::Tick) if !self.shared.calls.has_deadline() => {}
+            Notice::Caller(News::Removed) => {
+                // The status shows the removal at once, but the state machine's thread may lag.
+                self.shared.calls.refuse_as_removed();
+                self.shared.give(Order::Tell(News::Removed));
+            }
             Notice::Caller(news) => _ = self.shared.give(Order::Tell(news)),
             _ => {}
         }

@@ -6,9 +6,10 @@ use raft_driver_mio::raft_core::NodeId;
 use raft_driver_mio::raft_replica::{CommandError, Refusal};
 use raft_driver_mio::{MemberChange, Replicated, Settings, Step, replicate};
 
+use super::linearizable::Stall;
 use super::replicated::{Visits, start, three};
 use crate::common::cluster::Cluster;
-use crate::common::wait_until;
+use crate::common::{PATIENCE, wait_until};
 
 /// A fourth host, which knows the address of one member.
 fn join(cluster: &Cluster, id: u64) -> (Replicated<Visits>, String) {
@@ -82,6 +83,25 @@ fn a_member_joins_and_another_leaves() {
         .collect();
     assert_eq!(voters.len(), 3);
     assert!(!voters.contains(&leader) && voters.contains(&NodeId(4)));
+}
+
+#[test]
+fn a_member_that_reports_its_removal_refuses_commands_although_its_state_machine_lags() {
+    let (_cluster, members) = three();
+    let (stays, leaves) = (&members[0], &members[1]);
+    assert_eq!(leaves.propose("home".to_owned()), Ok(1));
+    let stall = Stall::after_next_entry(leaves);
+    assert_eq!(stays.propose("home".to_owned()), Ok(2));
+    stall.wait();
+    change(stays, &MemberChange::Remove(leaves.id()));
+    wait_until("the node learns that it was removed", || {
+        let log = leaves.status().expect("a running node").log;
+        log.is_some_and(|log| log.removed)
+    });
+    let proposal = leaves.try_propose("home".to_owned()).expect("free space");
+    drop(stall);
+    let refused = Err(CommandError::Refused(Refusal::Removed));
+    assert_eq!(proposal.wait(PATIENCE), refused);
 }
 
 #[test]
