@@ -337,7 +337,9 @@ fn watch_prints_every_change_and_ends_with_the_node() {
         let change = next().expect("a change");
         assert_ne!(change, last, "a line that tells of nothing");
         assert!(change.seq >= last.seq && change.term >= last.term);
-        assert!(!change.active);
+        // The leader stays active while its successor receives the rest of the log.
+        let is_catching_up = change.handing_over && change.term == before.term;
+        assert!(!change.active || is_catching_up, "{change:?}");
         last = change;
     }
     let lost = last.lost.expect("the end of its leadership");
