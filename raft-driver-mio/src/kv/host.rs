@@ -8,7 +8,6 @@ use raft_core::LogIndex;
 use raft_replica::kv::{Command, Host, Reply, Store};
 use raft_replica::{CommandError, Refusal};
 
-use crate::command::Turn;
 use crate::replicate::{Proposal, Replicated};
 
 type Applied = Pin<Box<dyn Future<Output = Result<LogIndex, Refusal>> + Send>>;
@@ -57,7 +56,7 @@ impl Host for Member {
     type Read = Applied;
 
     fn propose(&mut self, command: Command, _: Duration) -> Self::Proposal {
-        self.store.propose_here(&command)
+        self.store.proposal(command).in_any_order()
     }
 
     fn answer(
@@ -76,7 +75,7 @@ impl Host for Member {
     }
 
     fn begin_read(&mut self, _: Duration) -> Applied {
-        Box::pin(self.store.catch_up_with(Turn::Here))
+        Box::pin(self.store.catch_up())
     }
 
     fn caught_up(&mut self, read: &mut Applied) -> Option<Result<(), Refusal>> {

@@ -61,12 +61,8 @@ impl<S: StateMachine> Calls<S> {
         self.is_removed.store(true, Ordering::SeqCst);
     }
 
-    fn change<T>(&self, change: impl FnOnce(&mut State<S>, Duration) -> T) -> T {
-        self.change_with(Turn::There, change)
-    }
-
     /// Changes the state, and sends the requests that are then due. The lock keeps them in order.
-    fn change_with<T>(&self, turn: Turn, change: impl FnOnce(&mut State<S>, Duration) -> T) -> T {
+    fn change<T>(&self, change: impl FnOnce(&mut State<S>, Duration) -> T) -> T {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let (now, mut has_sent) = (self.began.elapsed(), false);
         let result = change(&mut state, now);
@@ -78,7 +74,7 @@ impl<S: StateMachine> Calls<S> {
             .store(state.caller.deadline().is_some(), Ordering::Relaxed);
         drop(state);
         if has_sent {
-            self.requests.cause(turn);
+            self.requests.cause(Turn::There);
         }
         result
     }
@@ -89,16 +85,11 @@ impl<S: StateMachine> Calls<S> {
     }
 
     /// Without room, the command is [`Refusal::Busy`] unless its owner `waits`.
-    pub(super) fn submit(
-        &self,
-        command: Prepared<S>,
-        waits: bool,
-        turn: Turn,
-    ) -> Result<Call<S>, Refusal> {
+    pub(super) fn submit(&self, command: Prepared<S>, waits: bool) -> Result<Call<S>, Refusal> {
         if self.is_removed.load(Ordering::SeqCst) {
             return Err(Refusal::Removed);
         }
-        self.change_with(turn, |state, now| {
+        self.change(|state, now| {
             let had_room = state.caller.has_room();
             if !had_room && !waits {
                 return Err(Refusal::Busy);

@@ -176,24 +176,10 @@ impl<S: Storage> Replicated<S> {
     /// The command, if 16 MiB of commands wait on this member.
     pub fn try_propose(&self, command: S::Command) -> Result<Proposal<S>, S::Command> {
         let calls = &self.shared.calls;
-        match Prepared::new(&command)
-            .and_then(|prepared| calls.submit(prepared, false, Turn::There))
-        {
+        match Prepared::new(&command).and_then(|prepared| calls.submit(prepared, false)) {
             Err(Refusal::Busy) => Err(command),
             call => Ok(Proposal::submitted(Arc::clone(calls), call)),
         }
-    }
-
-    /// Proposes a command in any order, and sends it from this thread.
-    #[cfg_attr(
-        not(feature = "kv"),
-        allow(dead_code, reason = "only the store calls it")
-    )]
-    pub(crate) fn propose_here(&self, command: &S::Command) -> Proposal<S> {
-        let calls = &self.shared.calls;
-        let call =
-            Prepared::new(command).and_then(|it| calls.submit(it.in_any_order(), true, Turn::Here));
-        Proposal::submitted(Arc::clone(calls), call)
     }
 
     /// Runs a loop on the thread of the state machine. Returns the loop if another one runs there.
@@ -273,17 +259,10 @@ impl<S: Storage> Replicated<S> {
     ///
     /// [`Refusal::Stopped`], [`Refusal::Removed`].
     pub fn catch_up(&self) -> impl Future<Output = Result<LogIndex, Refusal>> + Send + use<S> {
-        self.catch_up_with(Turn::There)
-    }
-
-    pub(crate) fn catch_up_with(
-        &self,
-        turn: Turn,
-    ) -> impl Future<Output = Result<LogIndex, Refusal>> + Send + use<S> {
         let (applied, input) = self.shared.readers.begin_read(self.node.shared());
         if let Some(input) = input {
             self.node.requests().leave(input);
-            self.node.requests().cause(turn);
+            self.node.requests().cause(Turn::There);
         }
         let readers = Arc::clone(&self.shared.readers);
         async move { applied.await.ok_or_else(|| readers.refusal()) }

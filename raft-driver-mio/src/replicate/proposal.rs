@@ -10,7 +10,6 @@ use raft_replica::{Caller, CommandError, Prepared, Refusal, StateMachine};
 
 use super::calls::{Answer, Call, Calls, Conclude};
 use super::promise::wait;
-use crate::command::Turn;
 
 /// The answer to a command: a future for any runtime. [`wait`](Proposal::wait) needs none.
 ///
@@ -116,7 +115,7 @@ impl<S: StateMachine> Future for Proposal<S> {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let mut call = match self.take_stage() {
-            Stage::New(command) => self.calls.submit(command, true, Turn::There),
+            Stage::New(command) => self.calls.submit(command, true),
             Stage::Proposed(call) => Ok(call),
             Stage::Refused(refusal) => Err(refusal),
         };
