@@ -299,7 +299,11 @@ impl Driver {
                 }
                 Output::Publish(view) => self.publish(view),
                 Output::Notice(notice) => self.notify(notice),
-                Output::Wait(time) => return self.turn.due = now() + time,
+                Output::Wait(time) => {
+                    // Packets may already show a commit to the peers. A reader with an older view would miss it.
+                    debug_assert_eq!(self.shared.judge(|view, _| *view), *self.member.view());
+                    return self.turn.due = now() + time;
+                }
                 Output::Stop(result) => self.turn.end = Some(result.map_err(NodeError::from)),
             }
         }
