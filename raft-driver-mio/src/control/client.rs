@@ -149,9 +149,14 @@ impl Watch {
             }
         }
         self.heard = true;
-        let answer = serde_json::from_slice(&self.line);
-        self.line.clear();
-        answer.map(Some).map_err(|_| AskError::Incomprehensible)
+        let line = std::mem::take(&mut self.line);
+        serde_json::from_slice(&line).map(Some).map_err(|_| {
+            let response: Value = serde_json::from_slice(&line).unwrap_or_default();
+            match response["error"].as_str() {
+                Some(error) => AskError::Refused(error.to_owned()),
+                None => AskError::Incomprehensible,
+            }
+        })
     }
 }
 

@@ -25,8 +25,11 @@ pub const SOCKET_NAME: &str = "control.sock";
 
 /// The longest request, in bytes.
 const MAX_LINE: usize = 1024;
-/// Maximum number of clients. A new client replaces the one that was silent longest.
-const MAX_CLIENTS: usize = 16;
+/// Maximum number of clients that watch. They are never replaced, because they would conclude that the node has stopped.
+const MAX_WATCHERS: usize = 64;
+/// How many places are always left for other clients. A new client replaces the one of them that was silent longest.
+const RESERVED: usize = 16;
+const MAX_CLIENTS: usize = MAX_WATCHERS + RESERVED;
 /// Maximum number of steps for a client in one turn of the loop.
 const STEPS_A_TURN: usize = 16;
 
@@ -154,6 +157,17 @@ impl Control {
 
     /// Serves the clients that are ready, for a bounded time.
     pub(crate) fn serve(&mut self, mut answer: impl FnMut(&[u8]) -> Answer) {
+        let clients = self.clients.iter().flatten();
+        let mut watchers = clients.filter(|client| client.watching.is_some()).count();
+        let mut answer = |line: &[u8]| match answer(line) {
+            Answer::Watch if watchers == MAX_WATCHERS => Answer::Line(refusal(&format!(
+                "{MAX_WATCHERS} clients already watch this node, which is the limit: end one of them"
+            ))),
+            answer => {
+                watchers += usize::from(answer == Answer::Watch);
+                answer
+            }
+        };
         for slot in &mut self.clients {
             let Some(client) = slot else {
                 continue;
@@ -184,9 +198,9 @@ impl Control {
         self.acceptable = true;
     }
 
-    /// Accepts waiting clients, at most as many as there are places.
+    /// Accepts waiting clients, at most as many as there are reserved places.
     pub(crate) fn accept(&mut self, registry: &Registry) {
-        for _ in 0..MAX_CLIENTS {
+        for _ in 0..RESERVED {
             if !self.acceptable {
                 break;
             }
@@ -209,9 +223,12 @@ impl Control {
     }
 
     fn free_slot(&self) -> usize {
-        let since = |slot: &Option<Client>| slot.as_ref().map(|client| client.last_active);
+        let since = |slot: &Option<Client>| {
+            slot.as_ref()
+                .map(|client| (client.watching.is_some(), client.last_active))
+        };
         let slots = self.clients.iter().enumerate();
-        // Free places come first.
+        // Free places come first, and watchers last.
         slots
             .min_by_key(|(_, slot)| since(slot))
             .map_or(0, |(index, _)| index)

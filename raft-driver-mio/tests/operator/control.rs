@@ -352,6 +352,24 @@ fn watch_prints_every_change_and_ends_with_the_node() {
 }
 
 #[test]
+fn watchers_are_never_replaced_and_one_too_many_is_told_the_limit() {
+    let hosts = Hosts::steady(1);
+    let node = hosts.start(1, &[]);
+    node.line(&["event=lease_gained"]);
+    let watchers = [(); 64].map(|()| {
+        let mut watch = client::watch(&node.state_dir).expect("a socket");
+        watch.next(None).expect("the first state");
+        watch
+    });
+    let (code, _, words) = hosts.ask(1, &["watch"]);
+    assert!(code != Some(0) && words.contains("64 clients"), "{words}");
+    node.ask(&Request::Pause);
+    for mut watch in watchers {
+        while !watch.next(None).expect("a node").expect("a change").paused {}
+    }
+}
+
+#[test]
 fn a_slow_watcher_gets_the_latest_state_and_blocks_nobody() {
     let hosts = Hosts::steady(1);
     let node = hosts.start(1, &[]);
