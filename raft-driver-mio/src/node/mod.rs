@@ -301,7 +301,10 @@ impl Driver {
                 Output::Notice(notice) => self.notify(notice),
                 Output::Wait(time) => {
                     // Packets may already show a commit to the peers. A reader with an older view would miss it.
-                    debug_assert_eq!(self.shared.judge(|view, _| *view), *self.member.view());
+                    debug_assert_eq!(
+                        self.shared.judge(|view, _| view.read_index(Duration::ZERO)),
+                        self.member.view().read_index(Duration::ZERO)
+                    );
                     return self.turn.due = now() + time;
                 }
                 Output::Stop(result) => self.turn.end = Some(result.map_err(NodeError::from)),
