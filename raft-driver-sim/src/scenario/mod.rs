@@ -22,7 +22,8 @@ use crate::world::World;
 pub use crate::former::in_scenario::*;
 pub(crate) use fault::check_script;
 pub use fault::{Fault, NodeFault, Nodes, Step};
-use units::{Span, Spans};
+pub(crate) use units::Span;
+use units::Spans;
 
 macro_rules! named {
     ($($name:literal),* $(,)?) => {

@@ -25,7 +25,7 @@ const PERCENT: u32 = 10_000;
 
 /// A duration, such as `50ms`, `1.5s` or `1m30s`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Span(pub(super) Duration);
+pub(crate) struct Span(pub(crate) Duration);
 
 /// A range of durations, such as `1ms..5ms`, or a single one.
 #[derive(Clone, Debug, PartialEq, Eq)]

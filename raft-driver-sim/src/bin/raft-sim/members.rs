@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
-use std::{fs, io};
+use std::{fs, io, panic};
 
 use raft_driver_sim::cluster::Failure;
 use raft_driver_sim::cluster::swarm::{StoreSwarm, Swarm, Totals};
 use raft_driver_sim::timeline::{Recording, Timeline};
 use raft_driver_sim::{Observer, Time, Trace};
 use serde_json::json;
+
+use crate::files::{in_file, quoted, read_text};
 
 type Outcome = (Totals, Result<(), Failure>);
 
@@ -18,6 +20,7 @@ type Outcome = (Totals, Result<(), Failure>);
 pub(crate) struct Mode {
     run: fn(u64, Option<&mut dyn Observer>) -> Outcome,
     record: fn(u64) -> Recording,
+    shrink: fn(u64) -> Option<String>,
     flags: &'static str,
 }
 
@@ -25,12 +28,14 @@ impl Mode {
     pub(crate) const LEDGER: Mode = Mode {
         run: |seed, observer| Swarm::new(seed).run(observer),
         record: |seed| Swarm::new(seed).record(),
+        shrink: |seed| Swarm::new(seed).shrink(),
         flags: "--members",
     };
     #[cfg(feature = "wire")]
     pub(crate) const WIRE: Option<Mode> = Some(Mode {
         run: |seed, observer| Swarm::new(seed).on_wire().run(observer),
         record: |seed| Swarm::new(seed).on_wire().record(),
+        shrink: |seed| Swarm::new(seed).on_wire().shrink(),
         flags: "--members --wire",
     });
     #[cfg(not(feature = "wire"))]
@@ -38,6 +43,7 @@ impl Mode {
     pub(crate) const STORE: Mode = Mode {
         run: |seed, observer| StoreSwarm::new(seed).run(observer),
         record: |seed| StoreSwarm::new(seed).record(),
+        shrink: |_| None,
         flags: "--members --kv",
     };
 }
@@ -47,7 +53,7 @@ impl Mode {
 pub(crate) struct Campaign {
     runs: u64,
     totals: Totals,
-    /// The seeds that broke each promise.
+    /// The seeds that violated each invariant.
     failed: BTreeMap<String, Vec<u64>>,
 }
 
@@ -60,10 +66,15 @@ impl Campaign {
         self.failed.is_empty()
     }
 
-    pub(crate) fn run(&mut self, mode: Mode, seed: u64, trace: bool) {
-        let mut trace = trace.then(|| Trace::new(io::BufWriter::new(io::stderr().lock())));
-        let (totals, result) = (mode.run)(seed, trace.as_mut().map(|it| it as _));
-        drop(trace);
+    /// Runs one seed. The first failure is shrunk and written to `file`.
+    pub(crate) fn run(
+        &mut self,
+        mode: Mode,
+        seed: u64,
+        trace: bool,
+        file: &Path,
+    ) -> Result<(), String> {
+        let (totals, result) = traced(trace, |observer| (mode.run)(seed, observer));
         self.runs += 1;
         self.totals.add(totals);
         if let Err(failure) = result {
@@ -73,12 +84,14 @@ impl Campaign {
                     "to see it: raft-sim swarm {} --seed {seed} --html failure.html",
                     mode.flags
                 );
+                shrink(mode, seed, file)?;
             }
             self.failed
                 .entry(format!("{:?}", failure.promise))
                 .or_default()
                 .push(seed);
         }
+        Ok(())
     }
 
     pub(crate) fn report(&self, first_seed: u64, cpu: Option<Duration>, as_json: bool) {
@@ -131,13 +144,56 @@ impl Campaign {
     }
 }
 
-/// Prints the phases and faults of a run, and writes its timeline.
+fn traced(trace: bool, run: impl FnOnce(Option<&mut dyn Observer>) -> Outcome) -> Outcome {
+    let mut trace = trace.then(|| Trace::new(io::BufWriter::new(io::stderr().lock())));
+    run(trace.as_mut().map(|it| it as _))
+}
+
+fn shrink(mode: Mode, seed: u64, file: &Path) -> Result<(), String> {
+    // If the failure is a panic, hundreds of runs would print it again.
+    let hook = panic::take_hook();
+    panic::set_hook(Box::new(|_| {}));
+    let script = (mode.shrink)(seed);
+    panic::set_hook(hook);
+    if let Some(script) = script {
+        fs::write(file, &script).map_err(|error| in_file(file, &error))?;
+        eprintln!("The shortest run found with the same failure:\n{script}");
+        eprintln!("to repeat it: {}", replay_command(file));
+    }
+    Ok(())
+}
+
+fn replay_command(file: &Path) -> String {
+    format!("raft-sim swarm --members --replay {}", quoted(file))
+}
+
+/// Runs the file of a shrunk failure, and returns whether the run passes.
+pub(crate) fn replay(file: &Path, trace: bool, page: Option<&Path>) -> Result<bool, String> {
+    let swarm = Swarm::from_script(&read_text(file)?).map_err(|error| {
+        let remedy = "name a file that `raft-sim swarm --members` of this release wrote";
+        in_file(file, &format!("{error}: {remedy}"))
+    })?;
+    if let Some(page) = page {
+        write_timeline(swarm.record(), replay_command(file), page)?;
+    }
+    let (_, result) = traced(trace, |observer| swarm.run(observer));
+    match &result {
+        Ok(()) => say!("all invariants hold"),
+        Err(failure) => say!("FAILED: {failure}"),
+    }
+    Ok(result.is_ok())
+}
+
+/// Prints the steps of a seed, and writes its timeline.
 pub(crate) fn explain(mode: Mode, seed: u64, page: &Path) -> Result<(), String> {
-    let mut recording = (mode.record)(seed);
-    recording.header.command = Some(format!("raft-sim swarm {} --seed {seed}", mode.flags));
+    let command = format!("raft-sim swarm {} --seed {seed}", mode.flags);
+    write_timeline((mode.record)(seed), command, page)
+}
+
+fn write_timeline(mut recording: Recording, command: String, page: &Path) -> Result<(), String> {
+    recording.header.command = Some(command);
     for (time, note) in &recording.header.notes {
         eprintln!("{} {note}", Time::from_nanos(*time));
     }
-    fs::write(page, Timeline::new(&recording).page())
-        .map_err(|error| format!("{}: {error}", page.display()))
+    fs::write(page, Timeline::new(&recording).page()).map_err(|error| in_file(page, &error))
 }

@@ -12,7 +12,7 @@ use raft_driver_sim::swarm::{Failure, Passed, Swarm};
 use serde_json::json;
 
 use crate::files::{self, in_file, quoted, read_json};
-use crate::members::{Campaign, Mode, explain};
+use crate::members::{self, Campaign, Mode, explain};
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
@@ -31,14 +31,14 @@ pub(crate) struct Arguments {
     /// Print one JSON object.
     #[arg(long)]
     json: bool,
-    /// The file for the first failure, which is shortened first.
-    #[arg(long, value_name = "FILE", value_parser = files::path(), default_value = "raft-sim-failure.json")]
-    failure: PathBuf,
+    /// The file for the first failure, which is shortened first. Default: raft-sim-failure.json, or with --members raft-sim-failure.toml.
+    #[arg(long, value_name = "FILE", value_parser = files::path())]
+    failure: Option<PathBuf>,
     /// Repeat the run of such a file.
-    #[arg(long, value_name = "FILE", value_parser = files::path(), conflicts_with_all = ["seed", "runs", "nodes", "json", "failure"])]
+    #[arg(long, value_name = "FILE", value_parser = files::path(), conflicts_with_all = ["seed", "runs", "nodes", "json", "failure", "hours", "wire", "kv"])]
     replay: Option<PathBuf>,
     /// Run whole members, with files, snapshots and clients, in place of bare cores.
-    #[arg(long, conflicts_with_all = ["nodes", "failure", "replay"])]
+    #[arg(long, conflicts_with = "nodes")]
     members: bool,
     /// With --members: use the real transport. It needs a build with --features wire.
     #[arg(long, requires = "members", conflicts_with = "kv")]
@@ -46,16 +46,19 @@ pub(crate) struct Arguments {
     /// With --members: run seeds until N cluster-hours are simulated.
     #[arg(long, value_name = "N", requires = "members", conflicts_with = "runs")]
     hours: Option<u32>,
-    /// With --members: print the faults of one seed, and write its timeline to a page.
+    /// With --members: print the steps of one seed or file, and write its timeline to a page.
     #[arg(long, value_name = "FILE", value_parser = files::path(), requires = "members", conflicts_with_all = ["runs", "hours"])]
     html: Option<PathBuf>,
     /// With --members: run the key/value store, with clients of Redis.
-    #[arg(long, requires = "members")]
+    #[arg(long, requires = "members", conflicts_with = "failure")]
     kv: bool,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> ExitCode {
     let passed = match &arguments.replay {
+        Some(file) if arguments.members => {
+            members::replay(file, arguments.trace, arguments.html.as_deref())
+        }
         Some(file) => replay(file, arguments.trace),
         None if arguments.members => campaign_of_members(arguments),
         None => campaign(arguments),
@@ -81,9 +84,18 @@ fn campaign_of_members(arguments: &Arguments) -> Result<bool, String> {
     if let Some(page) = &arguments.html {
         explain(mode, arguments.seed, page)?;
     }
+    let file = arguments
+        .failure
+        .as_deref()
+        .unwrap_or("raft-sim-failure.toml".as_ref());
     let (mut campaign, mut runs) = (Campaign::default(), 0);
     while runs < arguments.runs || campaign.hours() < arguments.hours.unwrap_or(0).into() {
-        campaign.run(mode, arguments.seed.wrapping_add(runs), arguments.trace);
+        campaign.run(
+            mode,
+            arguments.seed.wrapping_add(runs),
+            arguments.trace,
+            file,
+        )?;
         runs += 1;
     }
     campaign.report(arguments.seed, cpu_time(), arguments.json);
@@ -124,7 +136,12 @@ fn campaign(arguments: &Arguments) -> Result<bool, String> {
             Err(failure) => {
                 eprintln!("FAILED: {failure}");
                 if sum.failed.is_empty() {
-                    shrink(&swarm, &failure, &arguments.failure)?;
+                    let file = arguments.failure.as_deref();
+                    shrink(
+                        &swarm,
+                        &failure,
+                        file.unwrap_or("raft-sim-failure.json".as_ref()),
+                    )?;
                 }
                 sum.failed.push(seed);
             }

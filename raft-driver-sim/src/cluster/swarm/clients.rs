@@ -19,6 +19,8 @@ pub(super) struct Clients {
     commands: Vec<Command>,
     /// How many commands have run.
     pub(super) count: u64,
+    /// How many more had run before a recovery that may have lost some.
+    pub(super) forgotten: u64,
     pub(super) reads: u64,
     /// The members that have answered a command, and those that have served a read.
     pub(super) have_answered: BTreeSet<NodeId>,
@@ -86,6 +88,11 @@ impl Clients {
         self.client(cluster, node)
             .reads
             .extend(token.map(|token| (token, count)));
+    }
+
+    /// Later operations need not see the commands so far.
+    pub(super) fn accept_loss(&mut self) {
+        self.forgotten += std::mem::take(&mut self.count);
     }
 
     /// The clients of a member stop waiting for their commands.

@@ -1,73 +1,115 @@
-//! The last phase: all machines lose power in a storm, and the cluster goes on from the longest log alone.
+//! Disaster recovery: all machines lose power, and the cluster continues from the longest log alone.
 
 use core::time::Duration;
 use std::sync::Arc;
 
-use raft_core::{LogPosition, NodeId};
-use raft_replica::member::{OpenError, recover};
+use raft_core::NodeId;
+use raft_replica::member::{MemberChange, OpenError, Survivor, recover};
 
+use super::plan::Disks;
 use super::run::{CRASHES, Run};
+use super::step::Load;
 use crate::cluster::{Failure, Promise, Write};
 use crate::random::{Random, Stream};
 
-/// How many election timeouts the survivor has for its first answer.
-const ANSWER: u32 = 30;
-/// More file calls than a recovery makes.
-const CALLS: u64 = 40;
+/// How many election timeouts the survivor has for its first response.
+const RESPOND: u32 = 30;
 
-pub(super) fn run(run: &mut Run<'_>) -> Result<(), Failure> {
-    for node in run.cluster.node_ids() {
-        run.cluster.crash(node, run.dice.pick(&CRASHES[1..]));
-        run.cluster.heal(node);
-        run.cluster.disk(node).undo_damage();
-        run.cluster.disk(node).set_capacity(u64::MAX);
-    }
-    let Some(survivor) = choose_survivor(run) else {
-        return Ok(());
-    };
-    run.note(format!("node {survivor} is recovered"));
-    run.cluster
-        .disk(survivor)
-        .die_after(Some(run.dice.below(CALLS)));
-    // The operator repeats a recovery that was interrupted.
-    let is_done = try_recovery(run, survivor, true).is_ok();
-    run.cluster.disk(survivor).die_after(None);
-    run.cluster.crash(survivor, run.dice.pick(&CRASHES));
-    if !is_done && let Err(error) = try_recovery(run, survivor, true) {
-        let text = format!("node {survivor} cannot be recovered: {error}");
-        return Err(run.cluster.broken(Promise::Runs, text));
-    }
-    run.start(survivor);
-    let within = run.plan.timeout() * ANSWER;
-    match run.cluster.call(survivor, &Write::pad(0), within)? {
-        Ok(receipt) if receipt.count > run.clients.count => Ok(()),
-        Ok(receipt) => {
-            let lost = run.clients.count + 1 - receipt.count;
-            let text = format!("the recovery of the longest log has lost {lost} commands");
-            Err(run.cluster.broken(Promise::Durable, text))
+impl Run<'_> {
+    pub(super) fn recover(&mut self, calls: u64) -> Result<(), Failure> {
+        self.set_load(Load::None);
+        for node in self.cluster.node_ids() {
+            self.cluster.crash(node, self.dice.pick(&CRASHES[1..]));
+            self.cluster.heal(node);
+            self.cluster.disk(node).undo_damage();
         }
-        Err(error) => {
-            let text = format!("node {survivor} answers nothing after its recovery: {error}");
-            Err(run.cluster.broken(Promise::Answers, text))
+        let Some(survivor) = self.choose_survivor() else {
+            return Ok(());
+        };
+        let node = survivor.id;
+        self.note(format!("node {node} is recovered"));
+        self.cluster.disk(node).set_capacity(u64::MAX);
+        self.cluster.disk(node).die_after(Some(calls));
+        let is_done = self.run_recover(node, true).is_ok();
+        self.cluster.disk(node).die_after(None);
+        self.cluster.crash(node, self.dice.pick(&CRASHES));
+        // The operator repeats a recovery that was interrupted.
+        if !is_done && let Err(error) = self.run_recover(node, true) {
+            let text = format!("node {node} cannot be recovered: {error}");
+            return Err(self.cluster.broken(Promise::Runs, text));
         }
+        self.replace_others(&survivor);
+        self.expect_first_response(node)
     }
-}
 
-/// The member with the largest position. `None` if a member does not tell its position, because it has no state.
-fn choose_survivor(run: &Run<'_>) -> Option<NodeId> {
-    let position = |id| Some((try_recovery(run, id, false).ok()?, id));
-    let members = run.operator.members().into_iter();
-    let positions: Vec<_> = members.map(position).collect::<Option<_>>()?;
-    positions.into_iter().max().map(|(_, id)| id)
-}
+    /// The member with the longest log. `None` if a voter with an intact disk reports no position, because it has no state.
+    fn choose_survivor(&self) -> Option<Survivor> {
+        let mut survivors = Vec::new();
+        for node in self.operator.members() {
+            match self.run_recover(node, false) {
+                Ok(survivor) => survivors.extend(survivor),
+                Err(_) if self.victims.contains(&node) => {}
+                Err(_) => return None,
+            }
+        }
+        survivors.into_iter().max_by_key(|it| (it.last, it.id))
+    }
 
-/// Returns the survivor's last entry. Only a confirmed recovery changes its files.
-fn try_recovery(run: &Run<'_>, node: NodeId, confirms: bool) -> Result<LogPosition, OpenError> {
-    let (disk, mut last) = (run.cluster.disk(node).clone(), LogPosition::default());
-    let random = Box::new(Random::new(run.cluster.now().as_nanos(), Stream::Script));
-    recover(Arc::new(disk), random, Duration::ZERO, |survivor| {
-        last = survivor.last;
-        confirms
-    })?;
-    Ok(last)
+    /// Only a confirmed recovery changes the files.
+    fn run_recover(&self, node: NodeId, confirms: bool) -> Result<Option<Survivor>, OpenError> {
+        let (disk, mut found) = (self.cluster.disk(node).clone(), None);
+        let random = Box::new(Random::new(self.cluster.now().as_nanos(), Stream::Script));
+        recover(Arc::new(disk), random, Duration::ZERO, |survivor| {
+            found = Some(survivor.clone());
+            confirms
+        })?;
+        Ok(found)
+    }
+
+    /// The operator wipes all other machines. In a cluster that heals, the voters among them must rejoin by themselves.
+    fn replace_others(&mut self, survivor: &Survivor) {
+        if std::mem::take(&mut self.is_majority_at_risk) {
+            // Acknowledged writes and membership changes may be lost, and other entries take their indexes.
+            self.cluster.waive(Promise::EqualStates);
+            self.clients.accept_loss();
+            self.operator
+                .voters
+                .retain(|id| survivor.others.contains(id));
+            self.operator.spares.clear();
+        }
+        for node in self.node_ids() {
+            self.remove_twin(node, false);
+            if node != survivor.id && !self.operator.spares.contains(&node) {
+                self.wipe(node);
+                self.add_victim(node);
+            }
+        }
+        let (operator, heals) = (&mut self.operator, self.plan.heals());
+        let change = operator.cancel_change();
+        operator.removed.clear();
+        operator
+            .voters
+            .retain(|id| heals && *id != survivor.id && change != Some(MemberChange::Remove(*id)));
+        operator.voters.insert(0, survivor.id);
+        self.victims.retain(|_| heals);
+    }
+
+    /// The clients' check of linearizability notices if the survivor has lost a command.
+    fn expect_first_response(&mut self, node: NodeId) -> Result<(), Failure> {
+        self.start(node);
+        self.forget_commands()?;
+        let write = if self.plan.disks == Disks::Ample {
+            Write::pad(0)
+        } else {
+            Write::clear()
+        };
+        for _ in 0..2 * RESPOND {
+            if self.has_responded(node, &write) {
+                return Ok(());
+            }
+            self.pass(self.plan.timeout() / 2)?;
+        }
+        let text = format!("node {node} completes no command after its recovery");
+        Err(self.cluster.broken(Promise::Answers, text))
+    }
 }

@@ -1,85 +1,60 @@
-//! The lasting faults of a minority, and the time that the others get for their progress.
+//! The lasting faults of a minority in the recovery phase, and the time that the majority gets to make progress.
 
 use core::time::Duration;
 
 use raft_core::{LogIndex, NodeId};
 use raft_replica::member::MemberChange;
 
-use super::plan::ENTRY;
-use super::run::{CRASHES, Load, Run, heal, revive};
+use super::run::{Phase, Run};
+use super::step::{Lasting, Load};
 use crate::cluster::{Crash, Failure, Promise};
 
 /// How many election timeouts of a wait may pass without a leader.
 const ELECT: u32 = 30;
-/// The limit of each wait with the flow of data.
+/// The limit of each wait, including the time in which data flows.
 const AT_MOST: u32 = 600;
 /// A member measures its disk and repeats a failed write once a second.
 const HOUSEKEEPING: Duration = Duration::from_secs(3);
-/// How many snapshots a member may fetch from one leader: an old one that was under way, a damaged one, and a sound one.
+/// How many snapshots a member may receive from one leader: an old one that was under way, a corrupt one, and an intact one.
 pub(super) const SNAPSHOTS: u64 = 3;
 
-/// A fault that lasts for the whole phase.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Lasting {
-    Down,
-    Suspended,
-    Isolated,
-    Deaf,
-    Mute,
-    HangingDisk,
-    FilledDisk,
-    /// The node is down at first. It returns over a link that carries the load barely, or not at all.
-    SlowLink,
-}
-
-pub(super) struct Majority<'r, 'a> {
-    pub(super) run: &'r mut Run<'a>,
+#[derive(Default)]
+pub(super) struct Minority {
     pub(super) faulty: Vec<NodeId>,
     /// The faulty nodes that will return over a slow link.
     pub(super) slow: Vec<NodeId>,
-    pub(super) counts_snapshots: bool,
-    /// The number of leaders so far, and how many snapshots each node had fetched when the last was elected.
-    fetched: (usize, Vec<u64>),
+    /// The number of leaders so far, and how many snapshots each node had received when the last one was elected.
+    received: Option<(usize, Vec<u64>)>,
 }
 
-impl<'r, 'a> Majority<'r, 'a> {
-    pub(super) fn new(run: &'r mut Run<'a>) -> Self {
-        Majority {
-            run,
-            faulty: Vec::new(),
-            slow: Vec::new(),
-            counts_snapshots: true,
-            fetched: (usize::MAX, Vec::new()),
-        }
-    }
-
-    /// The voters without a fault, but for one that is being removed.
+impl Run<'_> {
+    /// The voters without a fault, except one that is being removed.
     pub(super) fn healthy(&self) -> Vec<NodeId> {
-        let operator = &self.run.operator;
+        let operator = &self.operator;
         let is_healthy = |id: &NodeId| {
-            !self.faulty.contains(id) && operator.change != Some(MemberChange::Remove(*id))
+            !self.minority.faulty.contains(id) && operator.change != Some(MemberChange::Remove(*id))
         };
         operator.voters.iter().copied().filter(is_healthy).collect()
     }
 
     pub(super) fn applied(&self, node: NodeId) -> LogIndex {
-        self.run
-            .cluster
+        self.cluster
             .member(node)
             .map_or(LogIndex(0), |it| it.machine().applied())
     }
 
     fn last(&self, node: NodeId) -> LogIndex {
-        self.run
-            .cluster
+        self.cluster
             .member(node)
             .map_or(LogIndex(0), |it| it.member().state().last_log().index)
     }
 
     /// A leader without a fault whom all healthy members follow.
     pub(super) fn leader(&self) -> Option<NodeId> {
-        let cluster = &self.run.cluster;
-        let leader = cluster.leader().filter(|id| !self.faulty.contains(id))?;
+        let cluster = &self.cluster;
+        let leader = cluster
+            .leader()
+            .filter(|id| !self.minority.faulty.contains(id))?;
         let follows = |id: &NodeId| {
             cluster
                 .view(*id)
@@ -88,116 +63,111 @@ impl<'r, 'a> Majority<'r, 'a> {
         self.healthy().iter().all(follows).then_some(leader)
     }
 
-    pub(super) fn heal_all(&mut self) {
-        self.slow.clear();
-        self.fetched.0 = usize::MAX;
-        let run = &mut *self.run;
-        run.note(format!(
-            "a calm begins, voters {:?}, change {:?}",
-            run.operator.voters, run.operator.change
-        ));
-        run.cluster
-            .set_conditions(run.plan.setup.network, run.plan.setup.network);
-        run.cluster.partition(&[]);
-        for node in run.operator.members() {
-            heal(run, node);
+    pub(super) fn repair_all(&mut self) {
+        self.minority = Minority::default();
+        self.cluster
+            .set_conditions(self.plan.network(), self.plan.network());
+        self.cluster.partition(&[]);
+        for node in self.operator.members() {
+            self.repair(node);
         }
-        for &node in &run.operator.removed {
-            run.cluster.heal(node);
-            run.cluster.set_bandwidth(node, run.plan.setup.bandwidth);
-            if run.dice.one_in(2) {
-                run.cluster.crash(node, Crash::Kill);
+        for &node in &self.operator.removed {
+            self.cluster.heal(node);
+            self.cluster.set_bandwidth(node, self.plan.bandwidth());
+            if self.dice.one_in(2) {
+                self.cluster.crash(node, Crash::Kill);
             }
         }
-        run.set_load(Load::Light(1));
+        self.set_load(Load::Light(1));
     }
 
-    /// Ends all faults. After a pause of some election timeouts, other nodes get lasting ones.
-    pub(super) fn choose_minority(&mut self, pause: u32) -> Result<(), Failure> {
-        let former = std::mem::take(&mut self.faulty);
-        self.heal_all();
-        let run = &mut *self.run;
-        run.pass(run.plan.timeout() * pause)?;
-        for _ in 0..run.dice.below(4) {
-            let any = run.dice.pick(&run.operator.voters);
-            let leader = run
-                .cluster
-                .leader()
-                .filter(|id| run.operator.voters.contains(id));
-            let node = leader.filter(|_| run.dice.one_in(2)).unwrap_or(any);
-            if !self.faulty.contains(&node)
-                && !former.contains(&node)
-                && run
-                    .operator
-                    .can_spare(&[&self.faulty[..], &[node]].concat())
-            {
-                self.faulty.push(node);
-                self.slow
-                    .extend((afflict(run, node) == Lasting::SlowLink).then_some(node));
+    pub(super) fn inject_lasting(&mut self, node: NodeId, fault: Lasting) -> Result<(), Failure> {
+        if self.phase == Phase::Faults {
+            self.end_faults()?;
+        }
+        self.phase = Phase::Recovering;
+        self.minority.faulty.push(node);
+        let cluster = &mut self.cluster;
+        match fault {
+            Lasting::Down(crash) => cluster.crash(node, crash),
+            Lasting::SlowLink(crash) => {
+                cluster.crash(node, crash);
+                self.minority.slow.push(node);
+            }
+            Lasting::Suspended => cluster.set_paused(node, true),
+            Lasting::HangingDisk => cluster.stall_disk(node),
+            Lasting::FilledDisk(bytes) => cluster.disk(node).fill(bytes),
+            Lasting::Isolated | Lasting::Deaf | Lasting::Mute => {
+                for peer in cluster.node_ids() {
+                    if fault != Lasting::Deaf {
+                        cluster.set_cut(node, peer, true);
+                    }
+                    if fault != Lasting::Mute {
+                        cluster.set_cut(peer, node, true);
+                    }
+                }
             }
         }
         Ok(())
     }
 
-    /// Checks the snapshots, and restarts a member that a fault of the storm has stopped only now.
+    /// Counts the snapshots, and restarts a member that a fault of the fault phase has stopped only now.
     pub(super) fn supervise(&mut self) -> Result<(), Failure> {
-        let (run, fetched) = (&mut *self.run, &mut self.fetched);
-        if fetched.0 != run.cluster.leaders().len() {
-            let counts = run
+        let leaders = self.cluster.leaders().len();
+        let before = match self.minority.received.take() {
+            Some((known, counts)) if known == leaders => counts,
+            _ => self
                 .cluster
                 .node_ids()
-                .map(|id| run.cluster.counts(id).snapshots);
-            *fetched = (run.cluster.leaders().len(), counts.collect());
-        }
-        for node in run
-            .operator
-            .members()
-            .into_iter()
-            .filter(|id| !self.faulty.contains(id))
-        {
-            revive(run, node);
-            let count = run.cluster.counts(node).snapshots - fetched.1[node.0 as usize];
-            if count > SNAPSHOTS && self.counts_snapshots {
-                return Err(run.cluster.broken(
-                    Promise::FewSnapshots,
-                    format!("node {node} has fetched {count} snapshots from one leader"),
-                ));
+                .map(|id| self.cluster.counts(id).snapshots)
+                .collect(),
+        };
+        for node in self.operator.members() {
+            if self.minority.faulty.contains(&node) {
+                continue;
+            }
+            self.revive(node);
+            let count = self.cluster.counts(node).snapshots - before[node.0 as usize];
+            if count > SNAPSHOTS && self.phase != Phase::Faults {
+                let text = format!("node {node} has received {count} snapshots from one leader");
+                return Err(self.cluster.broken(Promise::FewSnapshots, text));
             }
         }
+        self.minority.received = Some((leaders, before));
         Ok(())
     }
 
-    /// Waits until nothing is `missing`. The limit does not count the time of elections, or in which data flows to a member that lags.
+    /// Waits until nothing is `missing`. The limit does not count the time of elections, or in which a lagging member receives data.
     pub(super) fn wait(
         &mut self,
         promise: Promise,
         timeouts: u32,
         missing: &mut dyn FnMut(&mut Self) -> Option<String>,
     ) -> Result<(), Failure> {
-        let (timeout, began) = (self.run.plan.timeout(), self.run.cluster.now());
+        let (timeout, began) = (self.plan.timeout(), self.cluster.now());
         let limit = timeout * timeouts + HOUSEKEEPING;
         let (mut idle, mut before, mut leaderless) = (Duration::ZERO, Vec::new(), Duration::ZERO);
-        self.run.note(format!("waiting for {promise:?}"));
+        self.note(format!("waiting for {promise:?}"));
         while let Some(text) = missing(self) {
-            let waited = self.run.cluster.now().since(began);
+            let waited = self.cluster.now().since(began);
             if idle > limit
                 || leaderless > timeout * ELECT + HOUSEKEEPING
                 || waited > timeout * AT_MOST
             {
-                return Err(self.run.cluster.broken(
+                return Err(self.cluster.broken(
                     promise,
                     format!("{text} after {waited:?}, with T = {timeout:?}"),
                 ));
             }
-            self.run.pass(timeout / 2)?;
+            self.pass(timeout / 2)?;
             self.supervise()?;
-            let mut members = self.run.operator.members();
-            members.retain(|id| !self.faulty.contains(id));
+            let mut members = self.operator.members();
+            members.retain(|id| !self.minority.faulty.contains(id));
             let places: Vec<_> = members
                 .iter()
                 .map(|id| {
                     (
-                        self.run.cluster.counts(*id).pieces,
+                        self.cluster.counts(*id).pieces,
                         self.last(*id),
                         self.applied(*id),
                     )
@@ -215,7 +185,7 @@ impl<'r, 'a> Majority<'r, 'a> {
     }
 }
 
-/// Whether a member has received a piece of something long, or has advanced and still lacks entries that another had before.
+/// Whether a member has received a piece of something long, or has advanced and still lags behind where another was before.
 /// A place is a member's count of pieces, its last entry, and its last applied entry.
 fn has_flowed(before: &[(u64, LogIndex, LogIndex)], after: &[(u64, LogIndex, LogIndex)]) -> bool {
     let end = before.iter().map(|it| it.1).max().unwrap_or_default();
@@ -223,41 +193,4 @@ fn has_flowed(before: &[(u64, LogIndex, LogIndex)], after: &[(u64, LogIndex, Log
         .iter()
         .zip(after)
         .any(|(old, new)| new.0 > old.0 || new != old && new.1 < end)
-}
-
-fn afflict(run: &mut Run<'_>, node: NodeId) -> Lasting {
-    use Lasting::{Deaf, Down, FilledDisk, HangingDisk, Isolated, Mute, SlowLink, Suspended};
-
-    let fault = run.dice.pick(&[
-        Down,
-        Down,
-        Down,
-        Suspended,
-        Isolated,
-        Deaf,
-        Mute,
-        HangingDisk,
-        FilledDisk,
-        SlowLink,
-        SlowLink,
-    ]);
-    run.note_fault(&fault, node);
-    let cluster = &mut run.cluster;
-    match fault {
-        Down | SlowLink => cluster.crash(node, run.dice.pick(&CRASHES)),
-        Suspended => cluster.set_paused(node, true),
-        HangingDisk => cluster.stall_disk(node),
-        FilledDisk => cluster.disk(node).fill(run.dice.below(2 * ENTRY)),
-        Isolated | Deaf | Mute => {
-            for peer in cluster.node_ids() {
-                if fault != Deaf {
-                    cluster.set_cut(node, peer, true);
-                }
-                if fault != Mute {
-                    cluster.set_cut(peer, node, true);
-                }
-            }
-        }
-    }
-    fault
 }

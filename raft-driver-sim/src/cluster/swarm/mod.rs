@@ -1,7 +1,7 @@
 //! Random clusters of whole members under random faults. `docs/campaign.md` describes the method and states the limits.
 //!
-//! A run alternates between *storms*, in which any fault may happen, and *calms*, in which only a minority has faults and the
-//! others must make progress.
+//! A run alternates between a *fault phase*, in which any fault may happen, and a *recovery phase*, in which only a minority has faults
+//! and the others must make progress.
 //!
 //! ```
 //! use raft_driver_sim::cluster::swarm::Swarm;
@@ -10,42 +10,47 @@
 //! assert!(result.is_ok() && totals.commands > 0);
 //! ```
 
-mod calm;
 mod clients;
 mod dice;
 mod disaster;
-mod losses;
+mod draw;
+mod faults;
+mod healing;
+mod liveness;
 mod majority;
 mod operator;
+mod perform;
 mod plan;
 mod run;
+mod script;
+mod shrink;
+mod step;
 #[cfg(feature = "kv")]
 mod store;
-mod storm;
+mod syntax;
+#[cfg(test)]
+mod tests;
 mod totals;
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-
-use super::failure::{Failure, Promise};
+use super::failure::Failure;
 use crate::timeline::{Recorder, Recording};
 use crate::world::Observer;
 use dice::Dice;
+use draw::Draw;
 use plan::Plan;
 use run::Run;
+use script::Script;
 #[cfg(feature = "kv")]
 pub use store::StoreSwarm;
 pub use totals::Totals;
 
-/// How many storms a run has, and a brief one.
-const ROUNDS: usize = 6;
-const BRIEF_ROUNDS: usize = 2;
-
 /// A run of a random cluster.
 #[derive(Clone, Debug)]
 pub struct Swarm {
-    seed: u64,
-    dice: Dice,
-    plan: Plan,
+    script: Script,
+    /// Draws the steps, unless they come from a file.
+    dice: Option<Dice>,
+    is_brief: bool,
 }
 
 impl Swarm {
@@ -59,10 +64,23 @@ impl Swarm {
         Swarm::with_dice(0, Dice::new(0, Some(choices))).brief()
     }
 
-    /// A run with two storms and without long calms, for tests that are not optimized.
+    /// The run that [`shrink`](Self::shrink) has described in this text.
+    ///
+    /// # Errors
+    ///
+    /// The text is not such a description. The error names the setting or the step that is wrong.
+    pub fn from_script(text: &str) -> Result<Self, String> {
+        Ok(Swarm {
+            script: Script::parse(text)?,
+            dice: None,
+            is_brief: false,
+        })
+    }
+
+    /// A run with fewer and shorter phases, for tests that are not optimized.
     #[must_use]
     pub fn brief(mut self) -> Self {
-        self.plan.is_brief = true;
+        self.is_brief = true;
         self
     }
 
@@ -71,36 +89,38 @@ impl Swarm {
     #[cfg(feature = "wire")]
     #[must_use]
     pub fn on_wire(mut self) -> Self {
-        let least = (64 << 10) * 1_000 / self.plan.timeout().as_millis() as u64;
-        let setup = &mut self.plan.setup;
-        setup.twins = 0;
-        (setup.wire, setup.bandwidth) = (true, setup.bandwidth.max(least));
+        self.script.plan.real_transport = true;
         self
     }
 
     /// Whether this run loses and heals disks.
     pub fn heals(&self) -> bool {
-        self.plan.heals
+        self.script.plan.heals()
     }
 
     fn with_dice(seed: u64, mut dice: Dice) -> Self {
+        let (plan, steps) = (Plan::draw(&mut dice), Vec::new());
         Swarm {
-            seed,
-            plan: Plan::draw(&mut dice).draw_healing(&mut dice),
-            dice,
+            script: Script { seed, plan, steps },
+            dice: Some(dice),
+            is_brief: false,
         }
     }
 
-    /// Runs to the end, or to the first broken promise.
+    /// Runs to the end, or to the first violated invariant.
     pub fn run(&self, observer: Option<&mut dyn Observer>) -> (Totals, Result<(), Failure>) {
         let (run, result) = self.play(observer.map(|it| it as _));
         (run.totals(), result)
     }
 
-    /// Runs and records everything, for a [timeline](crate::timeline). The notes of the header name the phases and the faults.
+    /// Runs and records everything, for a [timeline](crate::timeline). The notes of the header name the steps.
     pub fn record(&self) -> Recording {
-        let (mut recorder, mut header) = (Recorder::default(), self.plan.setup.header(self.seed));
-        let (run, result) = self.play(Some(&mut recorder));
+        let Script { seed, plan, .. } = &self.script;
+        let (mut recorder, mut header) = (Recorder::default(), plan.setup().header(*seed));
+        let (mut run, result) = self.play(Some(&mut recorder));
+        if result.is_err() {
+            run.note_members();
+        }
         let end = run.cluster.now();
         header.notes.clone_from(&run.notes);
         header.failure = result.err().map(|failure| failure.to_string());
@@ -108,39 +128,24 @@ impl Swarm {
         recorder.finish(header, end)
     }
 
+    /// If this run fails, searches for a shorter one that fails in the same way, and returns it as TOML for
+    /// [`from_script`](Self::from_script). The search may take a minute.
+    pub fn shrink(&self) -> Option<String> {
+        let (run, result) = self.play(None);
+        let script = Script {
+            steps: run.steps,
+            ..self.script.clone()
+        };
+        let (script, failure) = shrink::shrink(script, result.err()?);
+        let comment = failure.to_string().replace('\n', "\n# ");
+        Some(format!("# {comment}\n{}", script.print()))
+    }
+
     fn play<'a>(&self, observer: Option<&'a mut dyn Observer>) -> (Run<'a>, Result<(), Failure>) {
-        let mut run = Run::new(self.plan.clone(), self.dice.clone(), self.seed, observer);
-        let rounds = catch_unwind(AssertUnwindSafe(|| {
-            for _ in 0..if self.plan.is_brief {
-                BRIEF_ROUNDS
-            } else {
-                ROUNDS
-            } {
-                losses::choose_victims(&mut run);
-                storm::run(&mut run)?;
-                losses::settle(&mut run)?;
-                calm::run(&mut run)?;
-                if run.dice.is_used_up() {
-                    return Ok(());
-                }
-            }
-            // Without a majority nothing heals, but nothing may be lost either.
-            let heals = losses::choose_all_but_one(&mut run);
-            storm::run(&mut run)?;
-            if heals {
-                Ok(())
-            } else {
-                disaster::run(&mut run)
-            }
-        }));
-        let result = rounds.unwrap_or_else(|_| {
-            Err(run
-                .cluster
-                .broken(Promise::Runs, "the run has panicked".to_owned()))
-        });
-        if result.is_err() {
-            run.note_members();
+        match self.dice.clone() {
+            Some(dice) => Run::new(&self.script, observer)
+                .play(|run| Draw::new(run, dice, self.is_brief).all_phases()),
+            None => self.script.replay(observer),
         }
-        (run, result)
     }
 }

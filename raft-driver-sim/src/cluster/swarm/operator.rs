@@ -7,7 +7,7 @@ use super::dice::Dice;
 use crate::cluster::{Cluster, Ledger, address};
 
 pub(super) struct Operator {
-    /// The voters before the unfinished change.
+    /// The voters before the pending change.
     pub(super) voters: Vec<NodeId>,
     pub(super) change: Option<MemberChange>,
     /// The removed nodes that may not know it yet.
@@ -48,35 +48,32 @@ impl Operator {
         voters
     }
 
-    /// Whether the others are a majority, before and after the unfinished change.
+    /// Whether the others are a majority, before and after the pending change.
     pub(super) fn can_spare(&self, faulty: &[NodeId]) -> bool {
-        let is_minority = |voters: &[NodeId]| {
-            2 * voters.iter().filter(|id| faulty.contains(id)).count() < voters.len()
-        };
-        is_minority(&self.voters) && is_minority(&self.next_voters())
+        is_minority(faulty, &self.voters) && is_minority(faulty, &self.next_voters())
     }
 
-    /// May begin a change that leaves a majority without the `faulty` nodes.
-    pub(super) fn begin(
-        &mut self,
-        cluster: &mut Cluster<'_, Ledger>,
-        dice: &mut Dice,
-        faulty: &[NodeId],
-    ) {
-        if self.change.is_some() {
-            return;
+    /// Whether a majority without the `faulty` nodes remains.
+    pub(super) fn can_remove(&self, node: NodeId, faulty: &[NodeId]) -> bool {
+        let mut rest = self.voters.clone();
+        rest.retain(|id| *id != node);
+        self.voters.contains(&node) && self.can_spare(faulty) && is_minority(faulty, &rest)
+    }
+
+    pub(super) fn add(&mut self, cluster: &mut Cluster<'_, Ledger>, dice: &mut Dice) {
+        if let Some(id) = self.spares.pop() {
+            self.change = Some(MemberChange::Add(id, address(id)));
+            self.start(cluster, dice, id);
         }
-        if self.voters.len() as u64 <= 1 + dice.below(4) {
-            if let Some(id) = self.spares.pop() {
-                self.change = Some(MemberChange::Add(id, address(id)));
-                self.start(cluster, dice, id);
-            }
-        } else {
-            self.change = Some(MemberChange::Remove(dice.pick(&self.voters)));
-            if !self.can_spare(faulty) {
-                self.change = None;
-            }
-        }
+    }
+
+    pub(super) fn remove(&mut self, node: NodeId) {
+        self.change = Some(MemberChange::Remove(node));
+    }
+
+    pub(super) fn cancel_change(&mut self) -> Option<MemberChange> {
+        self.asked = None;
+        self.change.take()
     }
 
     /// Looks at the latest reply, and repeats the request at this node.
@@ -108,4 +105,8 @@ impl Operator {
         }
         cluster.start(node);
     }
+}
+
+fn is_minority(nodes: &[NodeId], voters: &[NodeId]) -> bool {
+    2 * voters.iter().filter(|id| nodes.contains(id)).count() < voters.len()
 }

@@ -1,196 +1,299 @@
-//! The drawn cluster and load of a run, and the bounds that follow from them.
+//! The cluster and the load of a run, and the resource bounds that follow from them.
 
 use core::time::Duration;
 
-use raft_core::Options;
+use raft_core::{NodeId, Options};
 use raft_replica::member::Limits;
+use serde::{Deserialize, Serialize};
 
 use super::dice::Dice;
 use crate::cluster::setup::Setup;
 use crate::settings::Conditions;
 
-/// More than the bytes of an entry beside its value.
+/// An upper bound on the bytes of an entry, without its value.
 pub(super) const ENTRY: u64 = 200;
-/// How many commands of one member wait at a time.
+/// How many commands of one member are pending at a time.
 pub(super) const WAITING: usize = 3;
+/// The log limit on small disks. Their reserve must hold a few entries and votes.
+const SMALL_DISK_LOG: u64 = 1 << 15;
 
-#[derive(Clone, Debug)]
+/// Sizes are in bytes. The default is the simplest cluster, which the shrinker aims for.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Plan {
-    pub(super) setup: Setup,
-    pub(super) keys: u64,
-    /// The largest value.
-    pub(super) value: u64,
-    /// The size of a large write. 0 if there are none.
-    pub(super) large: u64,
-    /// The bytes that busy clients write in an election timeout. Every link and disk can carry them.
-    pub(super) rate: u64,
+    pub(super) initial_members: usize,
+    /// Machines for new members. Without any, the membership never changes.
+    pub(super) spares: usize,
+    pub(super) healing: Healing,
     pub(super) disks: Disks,
-    /// A bit for each machine whose disk is like that. The others are ample.
-    pub(super) limited: u64,
-    /// A bit for each kind of fault in the storms.
-    pub(super) faults: u64,
-    pub(super) changes_members: bool,
-    /// Whether disks are lost and healed. Unless the setup heals, the members begin like a release without hellos.
-    pub(super) heals: bool,
-    /// Whether leaders give way to node 0.
-    pub(super) takes_back: bool,
-    /// Whether the long phases of steady load and of silence are left out.
-    pub(super) is_brief: bool,
+    /// The only node that has such a disk, if the others have ample ones.
+    pub(super) small_disk_on: Option<u64>,
+    /// Whether leaders transfer leadership to node 0.
+    pub(super) prefers_node_0: bool,
+    pub(super) real_transport: bool,
+    election_timeout_ms: u64,
+    heartbeats_per_timeout: u32,
+    entries_in_flight: u32,
+    /// The longest network delay and the longest job, as fractions of the election timeout.
+    delays_per_timeout: u32,
+    jobs_per_timeout: u32,
+    log_limit: u64,
+    /// The other limits, relative to the log limit.
+    packets_per_log: u64,
+    backlog_in_logs: u64,
+    uncommitted_in_logs: u64,
+    window_in_packets: u64,
+    /// What a link carries in an election timeout.
+    link_in_logs: u64,
+    values_per_log: u64,
+    pub(super) keys: u64,
+    /// The size of a large write, in election timeouts on a link.
+    large_write_timeouts: u64,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Healing {
+    Off,
+    /// The nodes begin with empty disks and bootstrap by themselves.
+    FromBootstrap,
+    /// The nodes begin like a release without handshakes.
+    AfterUpgrade,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "kebab-case")]
 pub(super) enum Disks {
     Ample,
-    /// They hold the state twice, but not the log that is usual beside it.
+    /// They hold the state twice, but not the log that usually comes with it.
     Small,
     /// The state outgrows them.
     TooSmall,
 }
 
-impl Plan {
-    pub(super) fn draw(dice: &mut Dice) -> Plan {
-        let millis = dice.pick(&[500, 500, 1_000, 2_000, 4_000, 8_000]);
-        let timeout = Duration::from_millis(millis);
-        let disks = if dice.one_in(4) {
-            dice.pick(&[Disks::Small, Disks::TooSmall])
-        } else {
-            Disks::Ample
-        };
-        let mut limits = Limits::default();
-        // The reserve of a small disk must hold a few entries and votes.
-        limits.log = if disks == Disks::Ample {
-            1 << (10 + dice.below(5))
-        } else {
-            1 << 15
-        };
-        limits.packet = (limits.log >> dice.below(4)) as usize;
-        limits.backlog = (limits.log << dice.below(3)) as usize;
-        limits.uncommitted = (limits.log << dice.below(3)) as usize;
-        // In bytes for each election timeout.
-        let link = (limits.log + 2_048) * dice.pick(&[1, 2, 8, 1_000]);
-        let delay = timeout / dice.pick(&[50, 200, 1_000]);
-        let job = (timeout / dice.pick(&[50, 200, 1_000])).min(Duration::from_millis(50));
-        let changes_members = dice.one_in(2);
-        let value = limits.log
-            / if disks == Disks::Ample {
-                dice.pick(&[2, 2, 4, 16])
-            } else {
-                8
-            };
+impl Default for Plan {
+    fn default() -> Self {
         Plan {
-            setup: Setup {
-                founders: dice.pick(&[1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5]),
-                spares: if changes_members { 4 } else { 0 },
-                options: Options {
-                    election_timeout: timeout,
-                    heartbeat_interval: timeout / dice.pick(&[4, 4, 5]),
-                    window: dice.pick(&[8, 64, 4_096]),
-                    ..Options::default()
-                },
-                limits,
-                network: Conditions::delay(delay / 10..=delay),
-                bandwidth: link * 1_000 / millis,
-                window: limits.packet << dice.below(3),
-                jobs: job / 20..=job,
-                ..Setup::default()
-            },
-            keys: if disks == Disks::Ample {
-                dice.pick(&[1, 8, 32])
-            } else {
-                48
-            },
-            value,
-            large: if disks == Disks::Ample && dice.one_in(4) {
-                (link * (1 + dice.below(6))).min(1 << 17)
+            initial_members: 3,
+            spares: 0,
+            healing: Healing::Off,
+            disks: Disks::Ample,
+            small_disk_on: None,
+            prefers_node_0: false,
+            real_transport: false,
+            election_timeout_ms: 1_000,
+            heartbeats_per_timeout: 4,
+            entries_in_flight: 4_096,
+            delays_per_timeout: 200,
+            jobs_per_timeout: 200,
+            log_limit: 1 << 14,
+            packets_per_log: 1,
+            backlog_in_logs: 1,
+            uncommitted_in_logs: 1,
+            window_in_packets: 1,
+            link_in_logs: 1_000,
+            values_per_log: 8,
+            keys: 8,
+            large_write_timeouts: 0,
+        }
+    }
+}
+
+impl Plan {
+    /// Draws each feature independently of the others. Only the sizes depend on the disks, which must be able to fill up.
+    pub(super) fn draw(dice: &mut Dice) -> Plan {
+        use Disks::{Ample, Small, TooSmall};
+        use Healing::{AfterUpgrade, FromBootstrap};
+
+        let disks = dice.pick(&[Small, TooSmall, Ample, Ample, Ample, Ample, Ample, Ample]);
+        let healing = dice.pick(&[FromBootstrap, FromBootstrap, AfterUpgrade]);
+        let mut plan = Plan {
+            initial_members: dice.pick(&[1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5]),
+            spares: dice.pick(&[4, 0]),
+            healing: dice.pick(&[healing, Healing::Off, Healing::Off]),
+            disks,
+            small_disk_on: None,
+            prefers_node_0: dice.one_in(10),
+            real_transport: false,
+            election_timeout_ms: dice.pick(&[500, 500, 1_000, 2_000, 4_000, 8_000]),
+            heartbeats_per_timeout: dice.pick(&[4, 4, 5]),
+            entries_in_flight: dice.pick(&[8, 64, 4_096]),
+            delays_per_timeout: dice.pick(&[50, 200, 1_000]),
+            jobs_per_timeout: dice.pick(&[50, 200, 1_000]),
+            log_limit: 1 << (10 + dice.below(5)),
+            packets_per_log: 1 << dice.below(4),
+            backlog_in_logs: 1 << dice.below(3),
+            uncommitted_in_logs: 1 << dice.below(3),
+            window_in_packets: 1 << dice.below(3),
+            link_in_logs: dice.pick(&[1, 2, 8, 1_000]),
+            values_per_log: dice.pick(&[2, 2, 4, 16]),
+            keys: dice.pick(&[1, 8, 32]),
+            large_write_timeouts: u64::from(dice.one_in(4)) * (1 + dice.below(6)),
+        };
+        if disks != Ample {
+            (plan.log_limit, plan.values_per_log, plan.keys) = (SMALL_DISK_LOG, 8, 48);
+            plan.small_disk_on = dice.pick(&[None, None, None, Some(0), Some(1), Some(2)]);
+        }
+        plan
+    }
+
+    pub(super) fn to_table(&self) -> toml::Table {
+        toml::Table::try_from(self).expect("TOML can hold numbers and strings")
+    }
+
+    /// Accepts the ranges that [`draw`](Self::draw) covers, because the bounds of the checks assume them.
+    pub(super) fn validate(&self) -> Result<(), String> {
+        let is_ample = self.disks == Disks::Ample;
+        let if_ample = |ample, small| if is_ample { ample } else { small..=small };
+        let table = self.to_table();
+        for (key, range) in [
+            ("initial_members", 1..=5),
+            ("spares", 0..=4),
+            ("election_timeout_ms", 500..=8_000),
+            ("heartbeats_per_timeout", 4..=5),
+            ("entries_in_flight", 8..=4_096),
+            ("delays_per_timeout", 50..=1_000),
+            ("jobs_per_timeout", 50..=1_000),
+            (
+                "log_limit",
+                if_ample(1 << 10..=1 << 14, SMALL_DISK_LOG as i64),
+            ),
+            ("packets_per_log", 1..=8),
+            ("backlog_in_logs", 1..=4),
+            ("uncommitted_in_logs", 1..=4),
+            ("window_in_packets", 1..=4),
+            ("link_in_logs", 1..=1_000),
+            ("values_per_log", if_ample(2..=16, 8)),
+            ("keys", if_ample(1..=32, 48)),
+            ("large_write_timeouts", 0..=6),
+        ] {
+            if !table[key]
+                .as_integer()
+                .is_some_and(|it| range.contains(&it))
+            {
+                let (least, most) = range.into_inner();
+                return Err(format!("`{key}` must be from {least} to {most}"));
+            }
+        }
+        if self.real_transport && !cfg!(feature = "wire") {
+            return Err("`real_transport` needs a build with --features wire".to_owned());
+        }
+        Ok(())
+    }
+
+    pub(super) fn setup(&self) -> Setup {
+        let (timeout, limits) = (self.timeout(), self.limits());
+        let job = (timeout / self.jobs_per_timeout).min(Duration::from_millis(50));
+        Setup {
+            founders: self.initial_members,
+            spares: self.spares,
+            twins: if self.heals() && !self.real_transport {
+                2
             } else {
                 0
             },
-            rate: (link / 2)
-                .min(6 * (value + ENTRY))
-                .min(4 * limits.packet as u64),
-            disks,
-            limited: if dice.one_in(2) {
-                u64::MAX
-            } else {
-                1 << dice.below(3)
+            heals: self.healing == Healing::FromBootstrap,
+            options: Options {
+                election_timeout: timeout,
+                heartbeat_interval: timeout / self.heartbeats_per_timeout,
+                window: self.entries_in_flight as _,
+                ..Options::default()
             },
-            faults: (0..32).map(|bit| dice.below(2) << bit).sum(),
-            heals: false,
-            changes_members,
-            takes_back: dice.one_in(10),
-            is_brief: false,
+            limits,
+            network: self.network(),
+            bandwidth: self.bandwidth(),
+            window: limits.packet * self.window_in_packets as usize,
+            #[cfg(feature = "wire")]
+            wire: self.real_transport,
+            jobs: job / 20..=job,
+            ..Setup::default()
         }
     }
 
-    /// Every third cluster with ample disks heals.
-    pub(super) fn draw_healing(mut self, dice: &mut Dice) -> Plan {
-        self.heals = self.disks == Disks::Ample && dice.one_in(3);
-        if self.heals {
-            (self.setup.twins, self.setup.heals) = (2, !dice.one_in(3));
-        }
-        self
+    pub(super) fn limits(&self) -> Limits {
+        let mut limits = Limits::default();
+        limits.log = self.log_limit;
+        limits.packet = (self.log_limit / self.packets_per_log) as usize;
+        limits.backlog = (self.log_limit * self.backlog_in_logs) as usize;
+        limits.uncommitted = (self.log_limit * self.uncommitted_in_logs) as usize;
+        limits
     }
 
-    pub(super) fn describe(&self) -> String {
-        let (
-            Setup {
-                founders,
-                bandwidth,
-                limits,
-                ..
-            },
-            timeout,
-        ) = (&self.setup, self.timeout());
-        let disks = match (self.capacity(), self.limited) {
-            (u64::MAX, _) if self.heals => "ample disks that get lost and heal".to_owned(),
-            (u64::MAX, _) => "ample disks".to_owned(),
-            (bytes, u64::MAX) => format!("disks of {bytes} bytes"),
-            (bytes, node) => format!("a disk of {bytes} bytes on node {}", node.ilog2()),
-        };
-        let state = self.state();
-        format!(
-            "founders: {founders}, T = {timeout:?}, links of {bandwidth} bytes a second, a state of up to {state} bytes, {disks}, {limits:?}"
-        )
+    pub(super) fn network(&self) -> Conditions {
+        let delay = self.timeout() / self.delays_per_timeout;
+        Conditions::delay(delay / 10..=delay)
+    }
+
+    pub(super) fn heals(&self) -> bool {
+        self.healing != Healing::Off
     }
 
     pub(super) fn timeout(&self) -> Duration {
-        self.setup.options.election_timeout
+        Duration::from_millis(self.election_timeout_ms)
+    }
+
+    /// The bytes that a link carries in an election timeout.
+    fn link(&self) -> u64 {
+        (self.log_limit + 2_048) * self.link_in_logs
+    }
+
+    /// In bytes per second. QUIC's datagrams do not shrink with the limits of the members, so the real transport needs a minimum.
+    pub(super) fn bandwidth(&self) -> u64 {
+        let least = if self.real_transport { 64 << 10 } else { 0 };
+        self.link().max(least) * 1_000 / self.election_timeout_ms
+    }
+
+    /// The size of the largest value.
+    pub(super) fn value(&self) -> u64 {
+        self.log_limit / self.values_per_log
+    }
+
+    pub(super) fn large_write(&self) -> u64 {
+        (self.link() * self.large_write_timeouts).min(1 << 17)
+    }
+
+    /// The bytes that busy clients write in an election timeout. Every link and disk can carry them.
+    pub(super) fn rate(&self) -> u64 {
+        (self.link() / 2)
+            .min(6 * (self.value() + ENTRY))
+            .min(4 * self.limits().packet as u64)
     }
 
     /// The size of the largest state.
     pub(super) fn state(&self) -> u64 {
-        self.keys * (self.value + 8)
+        self.keys * (self.value() + 8)
     }
 
     /// Whether the log between two snapshots evens out the bursts of the load, and heartbeats take little of a link.
     pub(super) fn has_even_load(&self) -> bool {
-        self.disks == Disks::Ample && self.keys >= 32 && self.rate >= 4_096
+        self.disks == Disks::Ample && self.keys >= 32 && self.rate() >= 4_096
     }
 
-    pub(super) fn capacity(&self) -> u64 {
-        let segment = self.setup.limits.segment();
+    pub(super) fn capacity(&self, node: NodeId) -> u64 {
+        let segment = self.limits().segment();
         match self.disks {
+            _ if self.small_disk_on.is_some_and(|only| only != node.0) => u64::MAX,
             Disks::Ample => u64::MAX,
             Disks::Small => 2 * self.state() + 2 * segment,
             Disks::TooSmall => self.state() / 2 + 2 * segment,
         }
     }
 
-    /// The bytes in a member's queues. Each takes a request more than its limit.
+    /// The bytes in a member's queues. Each may exceed its limit by one request.
     fn queues(&self) -> u64 {
-        let limits = self.setup.limits;
-        let request = WAITING as u64 * (self.value + ENTRY) + self.large;
+        let limits = self.limits();
+        let request = WAITING as u64 * (self.value() + ENTRY) + self.large_write();
         (4 * limits.backlog + 2 * limits.uncommitted) as u64 + 6 * request
     }
 
-    /// The bound of a member's memory, if no snapshot is larger than this.
+    /// The bound on a member's memory, if no snapshot is larger than this.
     pub(super) fn memory(&self, snapshot: u64) -> u64 {
-        2 * self.setup.limits.log_after(snapshot) + self.queues()
+        2 * self.limits().log_after(snapshot) + self.queues()
     }
 
     /// The same for its files. A third more covers the headers of small entries.
     pub(super) fn disk(&self, snapshot: u64, members: u64) -> u64 {
-        let limits = self.setup.limits;
+        let limits = self.limits();
         (limits.log_after(snapshot) * 7 / 2 + self.queues()) * 4 / 3
             + limits.segment()
             + (1 + members) * snapshot

@@ -2,77 +2,88 @@
 
 use core::time::Duration;
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use raft_core::NodeId;
 use raft_replica::member::Admin;
 
 use super::clients::Clients;
 use super::dice::Dice;
+use super::majority::Minority;
 use super::operator::Operator;
-use super::plan::{ENTRY, Plan};
+use super::plan::{ENTRY, Healing, Plan};
+use super::script::Script;
+use super::step::{Load, Step};
 use super::totals::Totals;
 use crate::cluster::{Cluster, Crash, Failure, Ledger, Promise, Write};
 use crate::time::Time;
 use crate::world::Observer;
 
-/// The commands of the clients. They read as often as they write.
+pub(super) const CRASHES: [Crash; 3] = [Crash::Kill, Crash::PowerCut, Crash::TornPowerCut];
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Load {
-    None,
-    /// Commands that store nothing, one in about this many election timeouts.
-    Light(u32),
-    Busy,
+pub(super) enum Phase {
+    /// Any node may have any fault.
+    Faults,
+    /// Only a minority has faults.
+    Recovering,
+    /// The other members also have a leader, and have caught up.
+    Recovered,
 }
 
 pub(super) struct Run<'a> {
     pub(super) cluster: Cluster<'a, Ledger>,
     pub(super) plan: Plan,
+    /// Decides the details that a step leaves open.
     pub(super) dice: Dice,
+    /// The steps so far, without those that were skipped.
+    pub(super) steps: Vec<Step>,
+    pub(super) phase: Phase,
+    pub(super) minority: Minority,
     pub(super) clients: Clients,
     pub(super) operator: Operator,
     pub(super) notes: Vec<(u64, String)>,
     /// The members that get no load.
     pub(super) avoided: Vec<NodeId>,
-    /// The nodes that may lose their disks in this storm, and the machines that run as their twins.
+    /// The nodes that may have lost their disks, and the machines that run as their twins.
     pub(super) victims: Vec<NodeId>,
     pub(super) twins: Vec<NodeId>,
-    /// The disk id of each voter when the cluster was whole last.
+    pub(super) is_majority_at_risk: bool,
+    /// The disk id of each voter when the cluster was last complete.
     pub(super) disks: BTreeMap<NodeId, u64>,
     pub(super) healed: u64,
     load: Load,
-    /// The load takes none of a fuzzer's choices.
+    /// Separate, so that removing a step does not change the load.
     load_dice: Dice,
     next_command: Time,
     /// The count of commands when the bounds were checked.
     checked: u64,
-    faults: BTreeMap<String, u64>,
+    pub(super) faults: BTreeMap<String, u64>,
 }
 
 impl<'a> Run<'a> {
-    pub(super) fn new(
-        plan: Plan,
-        dice: Dice,
-        seed: u64,
-        observer: Option<&'a mut dyn Observer>,
-    ) -> Self {
-        let mut cluster =
-            Ledger::observed(&plan.setup, seed, observer).expect("every drawn setup is valid");
+    pub(super) fn new(script: &Script, observer: Option<&'a mut dyn Observer>) -> Self {
+        let (plan, seed) = (script.plan.clone(), script.seed);
+        let mut cluster = Ledger::observed(&plan.setup(), seed, observer)
+            .expect("every valid plan has a valid setup");
         for node in cluster.node_ids() {
-            cluster.set_drops_hellos(node, plan.heals && !plan.setup.heals);
-            if plan.limited >> node.0 & 1 == 1 {
-                cluster.disk(node).set_capacity(plan.capacity());
-            }
+            cluster.set_drops_hellos(node, plan.healing == Healing::AfterUpgrade);
+            cluster.disk(node).set_capacity(plan.capacity(node));
             cluster
                 .settings_mut(node)
                 .take_back
-                .extend(plan.takes_back.then_some(NodeId(0)));
+                .extend(plan.prefers_node_0.then_some(NodeId(0)));
         }
         Run {
             operator: Operator::new(&cluster),
-            notes: vec![(0, plan.describe())],
+            notes: vec![(0, format!("{plan:?}"))],
             cluster,
             plan,
-            dice,
+            dice: Dice::new(seed ^ 1 << 63, None),
+            steps: Vec::new(),
+            phase: Phase::Faults,
+            minority: Minority::default(),
+            is_majority_at_risk: false,
             clients: Clients::default(),
             avoided: Vec::new(),
             victims: Vec::new(),
@@ -87,13 +98,35 @@ impl<'a> Run<'a> {
         }
     }
 
-    pub(super) fn note(&mut self, text: String) {
-        self.notes.push((self.cluster.now().as_nanos(), text));
+    /// Performs steps, and turns a panic into a failure.
+    pub(super) fn play(
+        mut self,
+        steps: impl FnOnce(&mut Self) -> Result<(), Failure>,
+    ) -> (Self, Result<(), Failure>) {
+        let result = catch_unwind(AssertUnwindSafe(|| steps(&mut self))).unwrap_or_else(|panic| {
+            let text = panic.downcast_ref::<String>().map(String::as_str);
+            let text = text
+                .or(panic.downcast_ref::<&str>().copied())
+                .unwrap_or_default();
+            Err(self
+                .cluster
+                .broken(Promise::Runs, format!("the run has panicked: {text}")))
+        });
+        (self, result)
     }
 
-    pub(super) fn note_fault(&mut self, fault: &dyn core::fmt::Debug, node: NodeId) {
-        self.note(format!("node {node}: {fault:?}"));
-        *self.faults.entry(format!("{fault:?}")).or_default() += 1;
+    /// The machines that may be running.
+    pub(super) fn machines(&self) -> Vec<NodeId> {
+        [
+            &self.operator.members()[..],
+            &self.operator.removed,
+            &self.twins,
+        ]
+        .concat()
+    }
+
+    pub(super) fn note(&mut self, text: String) {
+        self.notes.push((self.cluster.now().as_nanos(), text));
     }
 
     pub(super) fn note_members(&mut self) {
@@ -116,7 +149,7 @@ impl<'a> Run<'a> {
                 .collect();
             let (role, term, files) = (view.role, view.term, self.cluster.disk(node).files(""));
             self.note(format!(
-                "node {node}: {role:?} in term {term}, last {}, commit {}, applied {}, room {}, members {members:?}, peers {peers:?}, {files:?}, {:?}",
+                "node {node}: {role:?} in term {term}, last {}, commit {}, applied {}, free space {}, members {members:?}, peers {peers:?}, {files:?}, {:?}",
                 log.last, log.commit, log.applied, log.has_room, log.waits_for
             ));
         }
@@ -124,6 +157,25 @@ impl<'a> Run<'a> {
 
     pub(super) fn start(&mut self, node: NodeId) {
         self.operator.start(&mut self.cluster, &mut self.dice, node);
+    }
+
+    /// Starts a node. Corruption stays unless it prevents the start.
+    pub(super) fn revive(&mut self, node: NodeId) {
+        self.start(node);
+        if self.cluster.view(node).is_none() {
+            self.cluster.disk(node).undo_damage();
+            self.start(node);
+        }
+    }
+
+    /// Ends the faults of a node, and starts it.
+    pub(super) fn repair(&mut self, node: NodeId) {
+        self.cluster.heal(node);
+        self.cluster.set_bandwidth(node, self.plan.bandwidth());
+        self.revive(node);
+        // A leader that was suspended has not looked at its clock yet.
+        self.clients.read(&mut self.cluster, node);
+        self.cluster.admin(node, Admin::SetPaused(false));
     }
 
     pub(super) fn set_load(&mut self, load: Load) {
@@ -143,7 +195,7 @@ impl<'a> Run<'a> {
                 let heard = self.clients.hear(&mut self.cluster, node);
                 heard.map_err(|(promise, text)| self.cluster.broken(promise, text))?;
             }
-            if self.clients.count >= self.checked + 8 {
+            if self.clients.count.abs_diff(self.checked) >= 8 {
                 self.checked = self.clients.count;
                 self.check_bounds()?;
             }
@@ -159,12 +211,12 @@ impl<'a> Run<'a> {
         members.retain(|id| !self.avoided.contains(id));
         members.extend(&self.twins);
         let (write, pause) = if let Load::Light(timeouts) = self.load {
-            (Write::pad(0), plan.timeout() * timeouts)
+            (Write::pad(0), plan.timeout() * timeouts.max(1))
         } else {
-            let size = plan.value - dice.below(plan.value / 2);
+            let size = plan.value() - dice.below(plan.value() / 2);
             (
                 Write::put(dice.below(plan.keys), size as usize),
-                plan.timeout() * (size + ENTRY) as u32 / plan.rate as u32,
+                plan.timeout() * (size + ENTRY) as u32 / plan.rate() as u32,
             )
         };
         self.next_command = self.cluster.now() + dice.up_to(2 * pause);
@@ -215,7 +267,7 @@ impl<'a> Run<'a> {
     pub(super) fn totals(&self) -> Totals {
         Totals {
             simulated: self.cluster.now().since(Time::default()),
-            commands: self.clients.count,
+            commands: self.clients.count + self.clients.forgotten,
             reads: self.clients.reads,
             leaderships: self.cluster.leaders().len() as u64,
             snapshots: self
@@ -228,25 +280,4 @@ impl<'a> Run<'a> {
             faults: self.faults.clone(),
         }
     }
-}
-
-pub(super) const CRASHES: [Crash; 3] = [Crash::Kill, Crash::PowerCut, Crash::TornPowerCut];
-
-/// Starts a node. Damage stays unless it prevents the start.
-pub(super) fn revive(run: &mut Run<'_>, node: NodeId) {
-    run.start(node);
-    if run.cluster.view(node).is_none() {
-        run.cluster.disk(node).undo_damage();
-        run.start(node);
-    }
-}
-
-/// Ends the faults of a node, and starts it.
-pub(super) fn heal(run: &mut Run<'_>, node: NodeId) {
-    run.cluster.heal(node);
-    run.cluster.set_bandwidth(node, run.plan.setup.bandwidth);
-    revive(run, node);
-    // A leader that was suspended has not looked at its clock yet.
-    run.clients.read(&mut run.cluster, node);
-    run.cluster.admin(node, Admin::SetPaused(false));
 }

@@ -19,7 +19,7 @@ pub struct Totals {
     pub snapshots: u64,
     /// The finished changes of members.
     pub changes: u64,
-    /// The voters that had another disk after a storm.
+    /// The voters that had another disk after a fault phase.
     pub healed: u64,
     /// The faults, by kind.
     pub faults: BTreeMap<String, u64>,

@@ -24,8 +24,8 @@ use history::{Access, Age, History, Request};
 use servers::Servers;
 
 /// How long faults happen, and within which time after the last one all clients have their replies.
-const STORM: Duration = Duration::from_secs(30);
-const CALM: Duration = Duration::from_secs(10);
+const FAULT_PHASE: Duration = Duration::from_secs(30);
+const RECOVERY_PHASE: Duration = Duration::from_secs(10);
 
 /// `#` stands for a digit.
 const OTHERS: [&str; 15] = [
@@ -156,16 +156,17 @@ impl<'a> Run<'a> {
     }
 
     fn play(&mut self) -> Result<(), Failure> {
-        catch_unwind(AssertUnwindSafe(|| self.storm().and_then(|()| self.calm()))).unwrap_or_else(
-            |_| {
-                Err(self
-                    .cluster
-                    .broken(Promise::Runs, "the run has panicked".to_owned()))
-            },
-        )
+        catch_unwind(AssertUnwindSafe(|| {
+            self.fault_phase().and_then(|()| self.recovery_phase())
+        }))
+        .unwrap_or_else(|_| {
+            Err(self
+                .cluster
+                .broken(Promise::Runs, "the run has panicked".to_owned()))
+        })
     }
 
-    fn storm(&mut self) -> Result<(), Failure> {
+    fn fault_phase(&mut self) -> Result<(), Failure> {
         use Fault::{Crash, HandOver, Isolation, Pause, Restart, RestartOfAll, ShutDown};
         let all = [
             HandOver,
@@ -178,7 +179,7 @@ impl<'a> Run<'a> {
         ];
         let faults = [(); 3].map(|()| self.dice.pick(&all));
         let pause = Duration::from_secs(self.dice.pick(&[2, 4, 8]));
-        while self.age.now < Time::default() + STORM {
+        while self.age.now < Time::default() + FAULT_PHASE {
             self.work(pause)?;
             let fault = self.dice.pick(&faults);
             self.inject(fault);
@@ -188,7 +189,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    fn calm(&mut self) -> Result<(), Failure> {
+    fn recovery_phase(&mut self) -> Result<(), Failure> {
         self.await_replies()?;
         let checked = self.history.check_counters();
         checked.map_err(|text| self.cluster.broken(Promise::Linearizable, text))?;
@@ -198,15 +199,15 @@ impl<'a> Run<'a> {
     }
 
     fn await_replies(&mut self) -> Result<(), Failure> {
-        let end = self.age.now + CALM;
+        let end = self.age.now + RECOVERY_PHASE;
         while self.clients.iter().any(Client::is_waiting) {
             if self.age.now >= end {
                 return Err(self.cluster.broken(
                     Promise::Answers,
-                    format!("a client has no reply within {CALM:?}"),
+                    format!("a client has no reply within {RECOVERY_PHASE:?}"),
                 ));
             }
-            self.pass(CALM / 20)?;
+            self.pass(RECOVERY_PHASE / 20)?;
             // A shutdown may have ended meanwhile.
             self.heal();
         }

@@ -1,0 +1,285 @@
+//! Draws the steps of a run.
+//!
+//! Each step runs before the next is drawn, so a choice can depend on the current members. Running a step never uses these dice, which
+//! is why the recorded steps replay exactly.
+
+use core::time::Duration;
+
+use raft_core::NodeId;
+use raft_replica::member::{Lane, Work};
+
+use super::dice::Dice;
+use super::plan::{Disks, ENTRY};
+use super::run::{CRASHES, Run};
+use super::step::{Check, Fault, File, Lasting, Load, Loss, Network, Step, Target, Transfer};
+use crate::cluster::Failure;
+use crate::cluster::host::LANES;
+
+/// The number of fault phases before the last one, in a full run and in a brief one.
+const ROUNDS: usize = 6;
+const BRIEF_ROUNDS: usize = 2;
+/// The number of kinds that [`Draw::fault`] knows.
+const FAULT_KINDS: u64 = 25;
+/// More file calls than `recover` makes.
+const RECOVER_CALLS: u64 = 40;
+
+pub(super) struct Draw<'r, 'a> {
+    run: &'r mut Run<'a>,
+    dice: Dice,
+    /// A bit for each kind of fault that this run uses. Leaving out about half of them lets the others go deeper.
+    kinds: u64,
+    /// Whether the long periods of steady load and of idleness are left out.
+    is_brief: bool,
+}
+
+impl<'r, 'a> Draw<'r, 'a> {
+    pub(super) fn new(run: &'r mut Run<'a>, mut dice: Dice, is_brief: bool) -> Self {
+        let kinds = (0..FAULT_KINDS).map(|bit| dice.below(2) << bit).sum();
+        Draw {
+            run,
+            dice,
+            kinds,
+            is_brief,
+        }
+    }
+
+    pub(super) fn all_phases(&mut self) -> Result<(), Failure> {
+        let (heals, has_spares) = (self.run.plan.heals(), self.run.plan.spares > 0);
+        for _ in 0..if self.is_brief { BRIEF_ROUNDS } else { ROUNDS } {
+            self.fault_phase()?;
+            // Any other cluster would spend the rest of the run with one member.
+            if (heals || has_spares) && self.dice.one_in(12) {
+                self.recover()?;
+            }
+            self.recovery_phase()?;
+            if self.dice.is_used_up() {
+                return Ok(());
+            }
+        }
+        self.run.perform(Step::RiskMajority)?;
+        self.fault_phase()?;
+        self.recover()?;
+        self.run.perform(Step::Expect(Check::Responses))
+    }
+
+    fn recover(&mut self) -> Result<(), Failure> {
+        self.run
+            .perform(Step::Recover(self.dice.below(RECOVER_CALLS)))
+    }
+
+    fn fault_phase(&mut self) -> Result<(), Failure> {
+        let load = self.dice.pick(&[Load::Busy, Load::Busy, Load::Light(1)]);
+        self.run.perform(Step::Load(load))?;
+        let pause = self.run.plan.timeout() * self.dice.pick(&[1, 4, 8]) / 4;
+        for _ in 0..self.dice.pick(&[0, 5, 15, 50]) {
+            let nodes = self.run.machines();
+            let (node, other) = (self.dice.pick(&nodes), self.dice.pick(&nodes));
+            let kind = self.dice.below(FAULT_KINDS);
+            if self.run.plan.heals() && self.dice.one_in(4) {
+                self.run.perform(Step::Upgrade(node))?;
+                self.loss()?;
+            } else if self.kinds >> kind & 1 == 1 {
+                let step = self.fault(kind, node, other);
+                self.run.perform(step)?;
+            } else {
+                self.run.perform(Step::Repair(node))?;
+            }
+            if self.dice.one_in(20) {
+                self.begin_change()?;
+            }
+            self.run.perform(Step::RequestChange(other))?;
+            self.run.perform(Step::Wait(self.dice.up_to(pause)))?;
+        }
+        Ok(())
+    }
+
+    fn fault(&mut self, kind: u64, node: NodeId, other: NodeId) -> Step {
+        let (dice, plan) = (&mut self.dice, &self.run.plan);
+        let (crash, lane, calls) = (dice.pick(&CRASHES), dice.pick(&LANES), dice.below(8));
+        let work = dice.pick(&[Work::Ended, Work::MayRun]);
+        let fault = match kind {
+            0 => Fault::Crash(crash),
+            1 => Fault::CrashInJob(crash, lane, calls),
+            2 => Fault::CrashInStart(dice.pick(&CRASHES), crash, dice.below(12)),
+            3 => Fault::CrashAfterSend(crash, calls),
+            4 => {
+                Fault::KillThenPowerCut(lane, dice.pick(&[1, 4, calls]), dice.up_to(plan.timeout()))
+            }
+            5 => Fault::PowerCutOfAll,
+            6 => Fault::Restart(crash),
+            7 => Fault::Pause,
+            8 => Fault::Drift(dice.pick(&[99, 100, 101])),
+            9 => Fault::Partition(other),
+            10 => Fault::OneWayCut(other),
+            11 => Fault::Disconnect(other),
+            12 => Fault::DiskStall,
+            13 => Fault::SlowLane(lane),
+            14 => Fault::DiskFull(dice.below(2 * plan.limits().log)),
+            15 => Fault::DiskError(dice.below(30)),
+            16 => Fault::SnapshotDamage,
+            17 => {
+                Fault::FileDamage(dice.pick(&[File::Log, File::Log, File::State, File::Bootstrap]))
+            }
+            18 => Fault::HandOver(
+                dice.pick(&[Transfer::Requested, Transfer::Voluntary(work)]),
+                dice.pick(&[None, Some(other)]),
+            ),
+            19 => Fault::ShutDown(Some(work).filter(|_| !dice.one_in(4))),
+            20 => Fault::NoCampaigns,
+            21 => Fault::LargeWrite,
+            22 => Fault::DeleteAll,
+            23 => Fault::ClientsLeave,
+            _ => {
+                let [lost, copies, late] = [(); 3].map(|()| dice.below(25) as u32);
+                return Step::Network(Network::BadNetwork(lost, copies, late));
+            }
+        };
+        let hits_leader = self.run.cluster.leader().is_some() && dice.one_in(3);
+        Step::Fault(
+            if hits_leader {
+                Target::Leader
+            } else {
+                Target::Node(node)
+            },
+            fault,
+        )
+    }
+
+    fn loss(&mut self) -> Result<(), Failure> {
+        let (dice, run) = (&mut self.dice, &mut *self.run);
+        let mut candidates = run.operator.voters.clone();
+        candidates.retain(|id| run.may_lose_disk(*id));
+        if candidates.is_empty() {
+            return Ok(());
+        }
+        // Most senders reach the same of the two machines.
+        let odds = dice.pick(&[1, 4, 4]);
+        let senders = run
+            .cluster
+            .node_ids()
+            .map(|id| u64::from(dice.below(5) < odds) << id.0)
+            .sum();
+        let loss = match dice.below(6) {
+            0 => Loss::Wipe,
+            1 => Loss::DamageAndRestart(dice.pick(&[File::Log, File::Snapshot, File::State])),
+            2 => Loss::Twin(senders),
+            3 | 4 => Loss::Reroute(senders),
+            _ => Loss::CrashInHealing(
+                dice.pick(&CRASHES),
+                dice.pick(&[Lane::Log, Lane::State]),
+                dice.below(40),
+            ),
+        };
+        run.perform(Step::Loss(dice.pick(&candidates), loss))?;
+        // The next fault hits a bootstrap within its few round trips, or a healing close to its steps.
+        let (least, more) = dice.pick(&[(0, 1), (0, 20), (200, 60), (200, 400)]);
+        let unit = run.plan.timeout() / 20;
+        run.perform(Step::Wait(unit * least + dice.up_to(unit * more)))
+    }
+
+    fn begin_change(&mut self) -> Result<(), Failure> {
+        let voters = &self.run.operator.voters;
+        if self.run.plan.spares == 0 {
+            Ok(())
+        } else if voters.len() as u64 <= 1 + self.dice.below(4) {
+            self.run.perform(Step::AddMember)
+        } else {
+            self.run.perform(Step::RemoveMember(self.dice.pick(voters)))
+        }
+    }
+
+    fn recovery_phase(&mut self) -> Result<(), Failure> {
+        for node in self.run.victims.clone() {
+            if self.dice.one_in(2) {
+                self.run.perform(Step::KeepTwin(node))?;
+            }
+        }
+        // The lasting faults may begin while members catch up.
+        let pause = self.dice.pick(&[0, 0, 1, 2]);
+        self.choose_minority(pause)?;
+        self.run.perform(Step::Expect(Check::Responses))?;
+        for _ in 0..self
+            .dice
+            .below(4)
+            .max(self.run.operator.change.is_some().into())
+        {
+            self.begin_change()?;
+            let node = self.dice.pick(&self.run.healthy());
+            self.run.perform(Step::Expect(Check::Change(node)))?;
+        }
+        if !self.run.minority.faulty.is_empty() && self.dice.one_in(2) {
+            // The members that have missed all this are needed at once.
+            self.choose_minority(0)?;
+        }
+        for node in self.run.operator.removed.clone() {
+            if self.dice.one_in(2) {
+                self.run.perform(Step::Expect(Check::Removal(node)))?;
+            }
+        }
+        self.stable_leader()?;
+        if self.dice.one_in(6) {
+            self.run.perform(Step::Expect(Check::FreeSpace))?;
+        }
+        Ok(())
+    }
+
+    /// Ends all faults. After a pause of some election timeouts, other nodes get lasting ones.
+    fn choose_minority(&mut self, pause: u32) -> Result<(), Failure> {
+        let (dice, run) = (&mut self.dice, &mut *self.run);
+        let former = run.minority.faulty.clone();
+        run.perform(Step::EndFaults)?;
+        run.perform(Step::Wait(run.plan.timeout() * pause))?;
+        for _ in 0..dice.below(4) {
+            let any = dice.pick(&run.operator.voters);
+            let node = run
+                .cluster
+                .leader()
+                .filter(|_| dice.one_in(2))
+                .unwrap_or(any);
+            let fault = match dice.below(11) {
+                0..3 => Lasting::Down(dice.pick(&CRASHES)),
+                3 => Lasting::Suspended,
+                4 => Lasting::Isolated,
+                5 => Lasting::Deaf,
+                6 => Lasting::Mute,
+                7 => Lasting::HangingDisk,
+                8 => Lasting::FilledDisk(dice.below(2 * ENTRY)),
+                _ => Lasting::SlowLink(dice.pick(&CRASHES)),
+            };
+            if !former.contains(&node) {
+                run.perform(Step::Lasting(node, fault))?;
+            }
+        }
+        // A small disk has no space for the entries that busy clients write during a snapshot transfer.
+        let load = self.steady_load(self.run.plan.disks == Disks::Ample);
+        self.run.perform(Step::Expect(Check::CatchUp(load)))
+    }
+
+    fn steady_load(&mut self, may_be_busy: bool) -> Load {
+        if may_be_busy && self.dice.one_in(2) {
+            Load::Busy
+        } else {
+            Load::Light(4)
+        }
+    }
+
+    fn stable_leader(&mut self) -> Result<(), Failure> {
+        let load = self.steady_load(self.run.plan.disks != Disks::TooSmall);
+        let percent = self.dice.pick(&[6, 12, 50, 115, 115]);
+        let periods = if self.is_brief {
+            1
+        } else if self.run.minority.slow.is_empty() {
+            self.dice.pick(&[1, 2, 4, 16])
+        } else {
+            self.dice.pick(&[8, 40])
+        };
+        let idle = if !self.is_brief && self.dice.one_in(3) {
+            self.dice.up_to(600 * self.run.plan.timeout())
+        } else {
+            Duration::ZERO
+        };
+        self.run.perform(Step::Expect(Check::StableLeader(
+            load, periods, percent, idle,
+        )))
+    }
+}

@@ -1,0 +1,125 @@
+//! Injects the faults of the fault phase, in which any fault may hit any number of nodes and no progress is expected.
+
+use core::time::Duration;
+
+use raft_core::NodeId;
+use raft_replica::member::Admin;
+
+use super::run::{CRASHES, Run};
+use super::step::{Fault, File, Network, Transfer};
+use crate::cluster::{Crash, Failure, Moment, Write};
+use crate::random::Chance;
+use crate::world::ClockRate;
+
+impl Run<'_> {
+    pub(super) fn may_inject(&self, node: NodeId, fault: Fault) -> bool {
+        let machines = self.machines();
+        machines.contains(&node)
+            && match fault {
+                Fault::Partition(other)
+                | Fault::OneWayCut(other)
+                | Fault::Disconnect(other)
+                | Fault::HandOver(_, Some(other)) => machines.contains(&other),
+                // A member that heals gives up a corrupt disk.
+                Fault::SnapshotDamage | Fault::FileDamage(_) => {
+                    !self.plan.heals() || self.may_lose_disk(node)
+                }
+                Fault::Drift(percent) => percent > 0,
+                _ => true,
+            }
+    }
+
+    pub(super) fn inject(&mut self, node: NodeId, fault: Fault) -> Result<(), Failure> {
+        let cluster = &mut self.cluster;
+        match fault {
+            Fault::Crash(crash) => cluster.crash(node, crash),
+            Fault::CrashInJob(crash, lane, calls) => {
+                cluster.crash_at(node, Moment::InJob(lane, calls), crash)
+            }
+            Fault::CrashAfterSend(crash, sends) => {
+                cluster.crash_at(node, Moment::AfterSends(sends), crash)
+            }
+            Fault::CrashInStart(first, second, calls) => {
+                cluster.crash(node, first);
+                cluster.crash_at(node, Moment::InStart(calls), second);
+                self.start(node);
+            }
+            Fault::KillThenPowerCut(lane, calls, time) => {
+                cluster.crash_at(node, Moment::InJob(lane, calls), Crash::Kill);
+                return self.cut_power_after_restart(node, time);
+            }
+            Fault::PowerCutOfAll => {
+                for node in self.operator.members() {
+                    self.cluster.crash(node, self.dice.pick(&CRASHES[1..]));
+                    self.start(node);
+                }
+            }
+            Fault::Restart(crash) => {
+                cluster.crash(node, crash);
+                self.start(node);
+            }
+            Fault::Pause => cluster.set_paused(node, true),
+            Fault::Drift(percent) => {
+                cluster.set_clock_rate(node, ClockRate::millionths(percent * 10_000))
+            }
+            Fault::Partition(other) => cluster.partition(&[node, other]),
+            Fault::OneWayCut(other) => cluster.set_cut(node, other, true),
+            Fault::Disconnect(other) => cluster.disconnect(node, other),
+            Fault::DiskStall => cluster.stall_disk(node),
+            Fault::SlowLane(lane) => {
+                cluster.set_job_time(node, lane, Duration::ZERO..=self.plan.timeout())
+            }
+            Fault::DiskFull(bytes) => cluster.disk(node).fill(bytes),
+            Fault::DiskError(calls) => cluster.disk(node).fail_after(calls),
+            Fault::SnapshotDamage => self.corrupt(node, File::Snapshot),
+            Fault::FileDamage(file) => self.corrupt(node, file),
+            Fault::HandOver(Transfer::Requested, to) => {
+                _ = cluster.admin(node, Admin::Transfer(to))
+            }
+            Fault::HandOver(Transfer::Voluntary(work), to) => {
+                _ = cluster.admin(node, Admin::HandOver(to, work))
+            }
+            Fault::ShutDown(work) => {
+                _ = cluster.admin(node, work.map_or(Admin::Abort, Admin::ShutDown))
+            }
+            Fault::NoCampaigns => _ = cluster.admin(node, Admin::SetPaused(true)),
+            Fault::LargeWrite => {
+                self.clients
+                    .write(cluster, node, Write::pad(self.plan.large_write() as usize))
+            }
+            Fault::DeleteAll => self.clients.write(cluster, node, Write::clear()),
+            Fault::ClientsLeave => self.clients.abandon(cluster, node)?,
+        }
+        Ok(())
+    }
+
+    pub(super) fn corrupt(&mut self, node: NodeId, file: File) {
+        if self.plan.heals() {
+            self.add_victim(node);
+        }
+        self.cluster.disk(node).flip_bit(file.prefix());
+    }
+
+    pub(super) fn degrade_network(&mut self, Network::BadNetwork(lost, copies, late): Network) {
+        let network = self
+            .plan
+            .network()
+            .with_loss(Chance::percent(lost))
+            .with_duplication(Chance::percent(copies))
+            .with_stragglers(Chance::percent(late), 3 * self.plan.timeout());
+        self.cluster.set_conditions(network, network);
+    }
+
+    fn cut_power_after_restart(&mut self, node: NodeId, time: Duration) -> Result<(), Failure> {
+        for _ in 0..32 {
+            if self.cluster.view(node).is_some() {
+                self.pass(self.plan.timeout() / 8)?;
+            }
+        }
+        self.start(node);
+        self.pass(time)?;
+        self.cluster.crash(node, Crash::PowerCut);
+        self.start(node);
+        Ok(())
+    }
+}

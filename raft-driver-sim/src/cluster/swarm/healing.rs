@@ -1,0 +1,221 @@
+//! Lost disks, twins and upgrades in a cluster that heals.
+//!
+//! A *victim* is a node that may have lost its disk since the cluster was last complete. A *twin* is a second machine that runs under a
+//! victim's node id with another disk.
+
+use raft_core::NodeId;
+use raft_replica::member::{Admin, MemberChange, Start};
+
+use super::plan::Healing;
+use super::run::Run;
+use super::step::Loss;
+use crate::cluster::{Crash, Failure, Moment, Promise, SimDir, address};
+
+/// The time limit for healing, in election timeouts. The leader's wait doubles with each earlier healing.
+const HEAL: u32 = 2_000;
+/// The cluster must stay complete for this many election timeouts, within which delayed packets arrive.
+const STAY_COMPLETE: u32 = 5;
+
+impl Run<'_> {
+    pub(super) fn may_lose_disk(&self, node: NodeId) -> bool {
+        let is_spared = || {
+            self.operator.voters.contains(&node)
+                && self
+                    .operator
+                    .can_spare(&[&self.victims[..], &[node]].concat())
+        };
+        self.plan.heals() && (self.victims.contains(&node) || is_spared())
+    }
+
+    pub(super) fn add_victim(&mut self, node: NodeId) {
+        if !self.victims.contains(&node) {
+            self.victims.push(node);
+        }
+    }
+
+    pub(super) fn risk_majority(&mut self) {
+        self.is_majority_at_risk = true;
+        for node in self.operator.voters.clone().into_iter().skip(1) {
+            self.add_victim(node);
+        }
+    }
+
+    pub(super) fn may_be_bootstrapping(&self) -> bool {
+        self.plan.healing == Healing::FromBootstrap && self.disks.is_empty()
+    }
+
+    pub(super) fn lose_disk(&mut self, node: NodeId, loss: Loss) {
+        self.add_victim(node);
+        self.upgrade(node);
+        let mut twin_machines = self.cluster.node_ids().skip(self.node_ids().count());
+        let existing = self.twin_of(node);
+        let twin = existing.or_else(|| twin_machines.find(|id| !self.twins.contains(id)));
+        match (loss, twin) {
+            (Loss::Twin(senders) | Loss::Reroute(senders), Some(twin)) => {
+                if matches!(loss, Loss::Twin(_)) || existing.is_none() {
+                    self.cluster.make_twin(twin, node);
+                    self.cluster
+                        .disk(twin)
+                        .set_capacity(self.plan.capacity(node));
+                    self.cluster.set_drops_hellos(twin, false);
+                    self.twins.extend(existing.is_none().then_some(twin));
+                }
+                self.repair(twin);
+                for sender in self.cluster.node_ids() {
+                    let reaches_twin = senders >> sender.0 & 1 == 1;
+                    self.cluster
+                        .route(sender, if reaches_twin { twin } else { node });
+                }
+            }
+            (Loss::DamageAndRestart(file), _) => {
+                self.cluster.crash(node, Crash::Kill);
+                self.corrupt(node, file);
+            }
+            (Loss::CrashInHealing(crash, lane, calls), _) => {
+                self.cluster
+                    .crash_at(node, Moment::InJob(lane, calls), crash)
+            }
+            _ => _ = self.wipe(node),
+        }
+        self.start(node);
+    }
+
+    /// Gives a machine an empty disk of the same size, and returns the former one.
+    pub(super) fn wipe(&mut self, node: NodeId) -> SimDir {
+        let former = self.cluster.wipe(node);
+        self.cluster
+            .disk(node)
+            .set_capacity(self.plan.capacity(node));
+        former
+    }
+
+    pub(super) fn twin_of(&self, node: NodeId) -> Option<NodeId> {
+        let mut twins = self.twins.iter().copied();
+        twins.find(|twin| self.cluster.names.number(*twin) == node)
+    }
+
+    /// Switches a node's twin off, if it has one. One of their two disks stays with the node.
+    pub(super) fn remove_twin(&mut self, node: NodeId, keeps_its_disk: bool) {
+        let Some(twin) = self.twin_of(node) else {
+            return;
+        };
+        self.twins.retain(|other| *other != twin);
+        let disk = self.wipe(twin);
+        if keeps_its_disk {
+            self.cluster.swap_disk(node, disk);
+        }
+        for sender in self.cluster.node_ids() {
+            self.cluster.route(sender, node);
+        }
+    }
+
+    /// Restarts a node that behaved like a release without handshakes, and lets it heal.
+    pub(super) fn upgrade(&mut self, node: NodeId) {
+        if self.cluster.host(node).drops_hellos {
+            let was_up = self.cluster.view(node).is_some();
+            self.cluster.crash(node, Crash::Kill);
+            self.cluster.set_drops_hellos(node, false);
+            self.cluster.settings_mut(node).start = Start::Auto;
+            self.list_all_peers(node);
+            if was_up {
+                self.start(node);
+            }
+        }
+    }
+
+    /// The ids of all machines but those for twins.
+    pub(super) fn node_ids(&self) -> impl Iterator<Item = NodeId> + use<> {
+        self.cluster
+            .node_ids()
+            .take(self.plan.initial_members + self.plan.spares)
+    }
+
+    fn list_all_peers(&mut self, node: NodeId) {
+        let others = self.node_ids().filter(|id| *id != node);
+        self.cluster.settings_mut(node).peers = others.map(|id| (id, address(id))).collect();
+        let peers = self.cluster.host(node).settings.peers.clone();
+        self.cluster.admin(node, Admin::SetAddresses(peers));
+    }
+
+    /// Ends all faults and switches the twins off. The cluster must then get all its voters back by itself.
+    pub(super) fn expect_healing(&mut self) -> Result<(), Failure> {
+        // A disk that was replaced before it learned the cluster id waits for an operator.
+        let keeps_twins = self.plan.healing == Healing::AfterUpgrade && self.disks.is_empty();
+        for node in self.node_ids() {
+            self.remove_twin(node, keeps_twins);
+            // A corrupt directory never bootstraps, so in a cluster that has never run the operator empties it.
+            if self.cluster.leaders().is_empty() && self.cluster.disk(node).is_damaged() {
+                self.wipe(node);
+            }
+        }
+        self.node_ids().for_each(|node| self.upgrade(node));
+        self.wait_until_complete()?;
+        for node in self.node_ids() {
+            self.cluster.disk(node).undo_damage();
+            self.list_all_peers(node);
+        }
+        let voters = self.operator.voters.iter();
+        let disks = voters
+            .map(|id| (*id, self.cluster.host(*id).disk))
+            .collect();
+        for (node, before) in std::mem::replace(&mut self.disks, disks) {
+            if self.disks.get(&node).is_some_and(|disk| *disk != before) {
+                self.healed += 1;
+                if !self.victims.contains(&node) {
+                    let text = format!("node {node} has given up an intact disk");
+                    return Err(self.cluster.broken(Promise::Heals, text));
+                }
+            }
+        }
+        self.victims.clear();
+        Ok(())
+    }
+
+    fn wait_until_complete(&mut self) -> Result<(), Failure> {
+        self.repair_all();
+        let mut in_a_row = 0;
+        for _ in 0..HEAL {
+            self.pass(self.plan.timeout())?;
+            for node in self.operator.members() {
+                self.revive(node);
+            }
+            in_a_row = if self.is_complete() == Some(true) {
+                in_a_row + 1
+            } else {
+                0
+            };
+            if in_a_row == STAY_COMPLETE {
+                return Ok(());
+            }
+        }
+        let text = format!("{:?} are not the voters of one cluster", self.healthy());
+        Err(self.cluster.broken(Promise::Heals, text))
+    }
+
+    fn is_complete(&self) -> Option<bool> {
+        let leader = self.cluster.member(self.leader()?)?.member();
+        let is_ready = |id: &NodeId| {
+            let member = self.cluster.member(*id)?.member();
+            let votes = leader
+                .state()
+                .membership()
+                .voters()
+                .any(|voter| voter == *id);
+            if !votes && self.operator.change == Some(MemberChange::Remove(*id)) {
+                return Some(true);
+            }
+            Some(
+                votes
+                    && member.view().leader.is_some()
+                    && member.identity()? == leader.identity()?
+                    && member.stats().log?.waits_for.is_none(),
+            )
+        };
+        Some(
+            self.operator
+                .voters
+                .iter()
+                .all(|id| is_ready(id) == Some(true)),
+        )
+    }
+}

@@ -1,0 +1,290 @@
+//! The liveness checks of the recovery phase, in which only a minority has faults and the others must make progress.
+
+use core::time::Duration;
+
+use raft_core::NodeId;
+
+use super::majority::SNAPSHOTS;
+use super::plan::{Disks, ENTRY};
+use super::run::{Phase, Run};
+use super::step::{Check, Load};
+use crate::cluster::{Crash, Failure, Promise, Write};
+
+/// Time limits in election timeouts, for [`Run::wait`].
+const CATCH_UP: u32 = 8;
+const RESPOND: u32 = 20;
+const CHANGE: u32 = 40;
+const LEARN: u32 = 12;
+const FREE_SPACE: Duration = Duration::from_secs(10);
+const QUIET: Load = Load::Light(4);
+
+impl Run<'_> {
+    pub(super) fn end_faults(&mut self) -> Result<(), Failure> {
+        if self.phase == Phase::Faults && self.plan.heals() {
+            self.expect_healing()?;
+        }
+        if self.phase == Phase::Faults && self.plan.disks == Disks::TooSmall {
+            // A member whose disk cannot hold the state counts as faulty, so the state shrinks before other faults begin.
+            self.repair_all();
+            self.elect()?;
+            self.delete_all()?;
+            self.catch_up(QUIET)?;
+        }
+        self.repair_all();
+        self.phase = Phase::Recovering;
+        Ok(())
+    }
+
+    /// First establishes what the time limit of the check assumes.
+    pub(super) fn check(&mut self, check: Check) -> Result<(), Failure> {
+        if self.phase == Phase::Faults {
+            self.end_faults()?;
+        }
+        if self.phase == Phase::Recovering {
+            self.elect()?;
+            self.catch_up(if let Check::CatchUp(load) = check {
+                load
+            } else {
+                QUIET
+            })?;
+            self.phase = Phase::Recovered;
+        }
+        match check {
+            Check::CatchUp(_) => Ok(()),
+            Check::Responses => self.expect_responses(),
+            Check::Change(node) => self.complete_change(Some(node)),
+            Check::Removal(node) => {
+                self.complete_change(None)?;
+                self.expect_removal_known(node)
+            }
+            Check::StableLeader(load, periods, percent, idle) => {
+                self.complete_change(None)?;
+                self.expect_stable_leader(load, periods, percent, idle)
+            }
+            Check::FreeSpace => {
+                self.complete_change(None)?;
+                self.expect_free_space()
+            }
+        }
+    }
+
+    fn elect(&mut self) -> Result<(), Failure> {
+        self.wait(Promise::Elects, 0, &mut |it| {
+            it.leader()
+                .is_none()
+                .then(|| format!("{:?} have no healthy leader", it.healthy()))
+        })
+    }
+
+    fn catch_up(&mut self, load: Load) -> Result<(), Failure> {
+        self.set_load(load);
+        let applied = self.cluster.node_ids().map(|id| self.applied(id));
+        let goal = applied.max().unwrap_or_default();
+        self.wait(Promise::CatchesUp, CATCH_UP, &mut |it| {
+            let node = it.healthy().into_iter().find(|id| it.applied(*id) < goal)?;
+            Some(format!("node {node} has not applied entry {goal}"))
+        })
+    }
+
+    /// Clients stop waiting for the commands of the fault phase, whose retries have become rare.
+    pub(super) fn forget_commands(&mut self) -> Result<(), Failure> {
+        for node in self.operator.members() {
+            self.clients.abandon(&mut self.cluster, node)?;
+        }
+        self.clients.have_answered.clear();
+        self.clients.have_read.clear();
+        Ok(())
+    }
+
+    /// Sends a command unless one is pending, and returns whether the node has completed any.
+    pub(super) fn has_responded(&mut self, node: NodeId, write: &Write) -> bool {
+        let has_responded = self.clients.have_answered.contains(&node);
+        if !has_responded && self.clients.is_idle(&self.cluster, node) {
+            self.clients.write(&mut self.cluster, node, write.clone());
+        }
+        has_responded
+    }
+
+    /// Every healthy member completes a command and a read.
+    fn expect_responses(&mut self) -> Result<(), Failure> {
+        self.forget_commands()?;
+        self.wait(Promise::Answers, RESPOND, &mut |it| {
+            let mut missing = None;
+            for node in it.healthy() {
+                if !it.clients.have_read.contains(&node) {
+                    it.clients.read(&mut it.cluster, node);
+                    missing = Some(format!("node {node} has served no read"));
+                }
+                if !it.has_responded(node, &Write::pad(0)) {
+                    missing = Some(format!("node {node} has completed no command"));
+                }
+            }
+            missing
+        })
+    }
+
+    /// Runs one command through any healthy member, without other load.
+    fn call(&mut self, write: &Write, name: &str) -> Result<(), Failure> {
+        self.set_load(Load::None);
+        self.forget_commands()?;
+        let healthy = self.healthy();
+        let node = self.dice.pick(&healthy);
+        self.wait(Promise::Answers, RESPOND, &mut |it| {
+            // A follower whose disk cannot hold the state applies nothing, so it cannot open a session.
+            let log = it
+                .cluster
+                .member(node)
+                .and_then(|it| it.member().stats().log);
+            let is_stuck = log.is_some_and(|log| !log.has_room) && it.plan.small_disk_on.is_some();
+            let node = it.leader().filter(|_| is_stuck).unwrap_or(node);
+            (!it.has_responded(node, write))
+                .then(|| format!("node {node} has not completed {name}"))
+        })
+    }
+
+    fn delete_all(&mut self) -> Result<(), Failure> {
+        self.call(&Write::clear(), "a deletion")
+    }
+
+    /// Repeats the pending membership change at the `preferred` node, or else at another healthy one.
+    fn complete_change(&mut self, preferred: Option<NodeId>) -> Result<(), Failure> {
+        if self.operator.change.is_none() {
+            return Ok(());
+        }
+        let healthy = self.healthy();
+        let node = preferred
+            .filter(|id| healthy.contains(id))
+            .unwrap_or(healthy[0]);
+        self.wait(Promise::ChangesMembers, CHANGE, &mut |it| {
+            it.operator.ask(&mut it.cluster, node);
+            Some(format!("{:?} is not done", it.operator.change.as_ref()?))
+        })
+    }
+
+    /// A removed node restarts. It learns of its removal if it has the address of a healthy member.
+    fn expect_removal_known(&mut self, node: NodeId) -> Result<(), Failure> {
+        self.cluster.disk(node).undo_damage();
+        self.start(node);
+        self.wait(Promise::LearnsRemoval, LEARN, &mut |it| {
+            let peers = &it.cluster.host(node).peers;
+            let can_ask = it.healthy().iter().any(|id| peers.contains(id));
+            // A node with an empty log has never been a member.
+            let has_log = it.cluster.member(node)?.member().state().log()?.has_base();
+            (can_ask && has_log && !it.cluster.view(node)?.removed)
+                .then(|| format!("node {node} does not know that it was removed"))
+        })?;
+        self.cluster.crash(node, Crash::Kill);
+        self.operator.removed.retain(|id| *id != node);
+        if self.plan.heals() {
+            // Its node id may be used again.
+            self.wipe(node);
+            self.disks.remove(&node);
+            self.operator.spares.push(node);
+        }
+        Ok(())
+    }
+
+    /// Neither load, nor a large write, nor idleness, nor a slow follower causes an election.
+    fn expect_stable_leader(
+        &mut self,
+        load: Load,
+        periods: u32,
+        percent: u32,
+        idle: Duration,
+    ) -> Result<(), Failure> {
+        // Delayed packets and leadership transfers of the fault phase end meanwhile.
+        self.set_load(QUIET);
+        self.pass(4 * self.plan.timeout())?;
+        self.supervise()?;
+        self.elect()?;
+        let leaders = self.cluster.leaders().len();
+        // A small disk may refuse a large write.
+        if self.plan.large_write() > 0 && self.plan.disks == Disks::Ample {
+            self.call(
+                &Write::pad(self.plan.large_write() as usize),
+                "a large write",
+            )?;
+        }
+        self.bear_load(load, periods, percent)?;
+        if !idle.is_zero() {
+            self.set_load(Load::Light(50));
+            self.pass(idle)?;
+        }
+        match self.cluster.leaders().len() - leaders {
+            more @ 1.. if !self.plan.prefers_node_0 => Err(self.cluster.broken(
+                Promise::KeepsLeader,
+                format!("{more} elections without a fault"),
+            )),
+            _ => self.expect_responses(),
+        }
+    }
+
+    /// Lets the clients write, while the slow members return over links that carry this percentage of the load.
+    fn bear_load(&mut self, load: Load, periods: u32, percent: u32) -> Result<(), Failure> {
+        self.set_load(load);
+        let (slow, timeout) = (self.minority.slow.clone(), self.plan.timeout());
+        self.avoided.clone_from(&slow);
+        let received = |it: &Self| {
+            slow.first()
+                .map_or(0, |id| it.cluster.counts(*id).snapshots)
+        };
+        let before = received(self);
+        for period in 0..periods {
+            if period == periods / 4 && !self.plan.prefers_node_0 {
+                let bandwidth =
+                    self.plan.rate() * 10 * u64::from(percent) / timeout.as_millis() as u64;
+                for &node in &slow {
+                    self.cluster.set_bandwidth(node, bandwidth.max(1));
+                    self.start(node);
+                }
+            }
+            self.pass(4 * timeout)?;
+            self.supervise()?;
+        }
+        self.avoided.clear();
+        let count = received(self) - before;
+        if count > SNAPSHOTS && percent > 100 && self.plan.has_even_load() {
+            let text = format!(
+                "node {} has received {count} snapshots over a link that carries the load",
+                slow[0]
+            );
+            return Err(self.cluster.broken(Promise::FewSnapshots, text));
+        }
+        Ok(())
+    }
+
+    /// After all values are deleted, two segments and a snapshot remain.
+    fn expect_free_space(&mut self) -> Result<(), Failure> {
+        let largest_state = |it: &Self| {
+            let members = it
+                .healthy()
+                .into_iter()
+                .filter_map(|id| it.cluster.member(id));
+            members
+                .map(|it| it.machine().replica().state().bytes())
+                .max()
+        };
+        let before = largest_state(self);
+        self.delete_all()?;
+        self.catch_up(QUIET)?;
+        self.set_load(Load::None);
+        self.pass(FREE_SPACE)?;
+        if before == Some(0) || largest_state(self) != Some(0) {
+            return Ok(());
+        }
+        let bound = 2 * self.plan.limits().segment() + self.empty_snapshot() + 4 * ENTRY;
+        let used = self
+            .healthy()
+            .into_iter()
+            .map(|id| (self.cluster.disk(id).used(), id));
+        match used.max() {
+            Some((used, node)) if used > bound => {
+                let text = format!(
+                    "node {node} holds {used} bytes for an empty state, and the bound is {bound}"
+                );
+                Err(self.cluster.broken(Promise::FreesSpace, text))
+            }
+            _ => Ok(()),
+        }
+    }
+}

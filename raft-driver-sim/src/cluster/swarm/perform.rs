@@ -1,0 +1,124 @@
+//! Runs one step and records it, or skips it if it would make the test unfair.
+
+use core::fmt::Debug;
+
+use super::run::{Phase, Run};
+use super::step::{Check, Step, Target};
+use super::syntax;
+use crate::cluster::Failure;
+
+impl Run<'_> {
+    pub(super) fn perform(&mut self, step: Step) -> Result<(), Failure> {
+        if !self.is_possible(step) {
+            return Ok(());
+        }
+        self.steps.push(step);
+        if !matches!(step, Step::Wait(_) | Step::RequestChange(_)) {
+            self.note(syntax::print(&step));
+        }
+        self.count_fault(step);
+        if is_disruptive(step) {
+            self.phase = Phase::Faults;
+            self.minority = Default::default();
+        }
+        match step {
+            Step::Wait(time) => self.pass(time)?,
+            Step::Load(load) => self.set_load(load),
+            Step::Fault(Target::Node(node), fault) => self.inject(node, fault)?,
+            Step::Fault(Target::Leader, fault) => {
+                if let Some(leader) = self.cluster.leader() {
+                    self.inject(leader, fault)?;
+                }
+            }
+            Step::Network(network) => self.degrade_network(network),
+            Step::Loss(node, loss) => self.lose_disk(node, loss),
+            Step::Upgrade(node) => self.upgrade(node),
+            Step::KeepTwin(node) => self.remove_twin(node, true),
+            Step::RiskMajority => self.risk_majority(),
+            Step::Repair(node) => self.repair(node),
+            Step::AddMember => self.operator.add(&mut self.cluster, &mut self.dice),
+            Step::RemoveMember(node) => self.operator.remove(node),
+            Step::RequestChange(node) => self.operator.ask(&mut self.cluster, node),
+            Step::EndFaults => self.end_faults()?,
+            Step::Lasting(node, fault) => self.inject_lasting(node, fault)?,
+            Step::Expect(check) => self.check(check)?,
+            Step::Recover(calls) => self.recover(calls)?,
+        }
+        Ok(())
+    }
+
+    fn is_possible(&self, step: Step) -> bool {
+        let operator = &self.operator;
+        // Until the cluster has bootstrapped, its nodes list only the initial members.
+        let may_change = operator.change.is_none() && !self.may_be_bootstrapping();
+        let is_live = !self.is_majority_at_risk;
+        match step {
+            Step::Wait(time) => !time.is_zero(),
+            Step::Load(_) | Step::Network(_) => true,
+            Step::Fault(Target::Node(node), fault) => self.may_inject(node, fault),
+            Step::Fault(Target::Leader, fault) => self
+                .cluster
+                .leader()
+                .is_some_and(|it| self.may_inject(it, fault)),
+            Step::Loss(node, _) => operator.voters.contains(&node) && self.may_lose_disk(node),
+            Step::Upgrade(node) => {
+                self.machines().contains(&node) && self.cluster.host(node).drops_hellos
+            }
+            Step::KeepTwin(node) => self.twin_of(node).is_some(),
+            Step::RiskMajority => self.plan.heals() && is_live,
+            Step::Repair(node) => self.machines().contains(&node),
+            Step::AddMember => may_change && !operator.spares.is_empty(),
+            Step::RemoveMember(node) => {
+                may_change
+                    && operator
+                        .can_remove(node, &[&self.victims[..], &self.minority.faulty].concat())
+            }
+            Step::RequestChange(node) => {
+                operator.change.is_some() && self.machines().contains(&node)
+            }
+            Step::Lasting(node, _) => {
+                let faulty = &self.minority.faulty;
+                is_live
+                    && operator.voters.contains(&node)
+                    && !faulty.contains(&node)
+                    && operator.can_spare(&[&faulty[..], &[node]].concat())
+            }
+            Step::Expect(Check::Change(_)) => is_live && operator.change.is_some(),
+            Step::Expect(Check::Removal(node)) => {
+                is_live && operator.removed.contains(&node) && !self.minority.faulty.contains(&node)
+            }
+            Step::Expect(Check::FreeSpace) => is_live && self.minority.slow.is_empty(),
+            Step::EndFaults | Step::Expect(_) => is_live,
+            // Nothing heals before all members have recorded each other's disks.
+            Step::Recover(_) => !self.plan.heals() || !self.disks.is_empty(),
+        }
+    }
+
+    fn count_fault(&mut self, step: Step) {
+        let fault: &dyn Debug = match &step {
+            Step::Fault(_, fault) => fault,
+            Step::Network(fault) => fault,
+            Step::Loss(_, fault) => fault,
+            Step::Lasting(_, fault) => fault,
+            Step::Upgrade(_) | Step::Recover(_) => &step,
+            _ => return,
+        };
+        let mut kind = format!("{fault:?}");
+        kind.truncate(kind.find('(').unwrap_or(kind.len()));
+        *self.faults.entry(kind).or_default() += 1;
+    }
+}
+
+/// Whether a step begins a fault phase, which the next liveness check must end first.
+fn is_disruptive(step: Step) -> bool {
+    !matches!(
+        step,
+        Step::Wait(_)
+            | Step::AddMember
+            | Step::RemoveMember(_)
+            | Step::RequestChange(_)
+            | Step::EndFaults
+            | Step::Lasting(..)
+            | Step::Expect(_)
+    )
+}

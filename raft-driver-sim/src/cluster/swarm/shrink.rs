@@ -1,0 +1,155 @@
+//! Shortens a failing run: fewer steps, a simpler cluster, less waiting.
+//!
+//! Removing a step shifts all later timing, which can hide a race even though the step was irrelevant. So when no step can go, the
+//! search tries again with other seeds.
+
+use super::plan::Plan;
+use super::script::Script;
+use super::step::{Check, Load, Step};
+use crate::cluster::Failure;
+
+/// The work that the search may spend, in simulated election timeouts. This is about a minute in a release build.
+const BUDGET: u64 = 1_000_000;
+/// What starting a run costs, in the same unit.
+const COST_OF_RUN: u64 = 20;
+/// How many other seeds a candidate gets in the second round.
+const OTHER_SEEDS: u64 = 6;
+
+/// `failure` is the failure of `script`. Returns a shorter script with a similar failure.
+pub(super) fn shrink(script: Script, failure: Failure) -> (Script, Failure) {
+    let mut search = Search {
+        best: script,
+        failure,
+        other_seeds: 0,
+        budget: BUDGET,
+    };
+    for other_seeds in [0, OTHER_SEEDS] {
+        search.other_seeds = other_seeds;
+        loop {
+            let before = search.best.clone();
+            search.fewer_steps();
+            search.simpler_cluster();
+            search.simpler_steps();
+            if search.best == before {
+                break;
+            }
+        }
+    }
+    (search.best, search.failure)
+}
+
+struct Search {
+    best: Script,
+    failure: Failure,
+    other_seeds: u64,
+    budget: u64,
+}
+
+impl Search {
+    /// Runs a changed script, and keeps it if it fails in the same way. Steps that were skipped or never reached are dropped.
+    fn keeps(&mut self, change: impl FnOnce(&mut Script)) -> bool {
+        let mut script = self.best.clone();
+        change(&mut script);
+        if script == self.best || script.plan.validate().is_err() {
+            return false;
+        }
+        for seed in std::iter::once(script.seed).chain(1..=self.other_seeds) {
+            if self.budget == 0 {
+                break;
+            }
+            script.seed = seed;
+            let (run, result) = script.replay(None);
+            let timeouts = run
+                .totals()
+                .simulated
+                .div_duration_f64(script.plan.timeout());
+            self.budget = self.budget.saturating_sub(COST_OF_RUN + timeouts as u64);
+            if let Some(failure) = result.err().filter(|it| is_similar(it, &self.failure)) {
+                script.steps = run.steps;
+                (self.best, self.failure) = (script, failure);
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Removes half of the steps, a quarter, and so on down to single steps.
+    fn fewer_steps(&mut self) {
+        let mut group = self.best.steps.len() / 2;
+        while group > 0 {
+            let mut begin = 0;
+            while begin < self.best.steps.len() {
+                let end = (begin + group).min(self.best.steps.len());
+                if !self.keeps(|it| drop(it.steps.drain(begin..end))) {
+                    begin += group;
+                }
+            }
+            group = (group / 2).min(self.best.steps.len());
+        }
+    }
+
+    /// Resets all settings to their defaults, or else one at a time.
+    fn simpler_cluster(&mut self) {
+        self.keeps(|it| it.plan = Plan::default());
+        for key in self.best.plan.to_table().keys() {
+            let mut table = self.best.plan.to_table();
+            table.remove(key);
+            if let Ok(plan) = table.try_into() {
+                self.keeps(|it| it.plan = plan);
+            }
+        }
+    }
+
+    fn simpler_steps(&mut self) {
+        let mut index = 0;
+        while let Some(&step) = self.best.steps.get(index) {
+            if let (Step::Wait(first), Some(&Step::Wait(second))) =
+                (step, self.best.steps.get(index + 1))
+                && self.keeps(|it| {
+                    drop(
+                        it.steps
+                            .splice(index..index + 2, [Step::Wait(first + second)]),
+                    )
+                })
+            {
+                continue;
+            }
+            if !simpler(step)
+                .into_iter()
+                .any(|step| self.keeps(|it| it.steps[index] = step))
+            {
+                index += 1;
+            }
+        }
+    }
+}
+
+/// Each of these is strictly simpler than `step`, so that the search ends.
+fn simpler(step: Step) -> Vec<Step> {
+    use core::time::Duration;
+
+    let whole_millis = |time: Duration| Duration::from_millis(time.as_millis() as u64);
+    match step {
+        Step::Wait(time) => [time / 2, time]
+            .map(|it| Step::Wait(whole_millis(it)))
+            .into(),
+        Step::Load(Load::Busy) => vec![Step::Load(Load::Light(1))],
+        Step::Expect(Check::StableLeader(load, periods, percent, idle)) => {
+            let shorter = [(periods, Duration::ZERO), (periods / 2, idle)];
+            let check =
+                |(periods, idle)| Step::Expect(Check::StableLeader(load, periods, percent, idle));
+            shorter.map(check).into()
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// Whether two failures differ only in node ids, indexes and times.
+fn is_similar(a: &Failure, b: &Failure) -> bool {
+    let words = |failure: &Failure| -> Vec<String> {
+        let words = failure.explanation.split_whitespace();
+        let without_numbers = words.filter(|word| !word.contains(|it: char| it.is_ascii_digit()));
+        without_numbers.map(str::to_owned).collect()
+    };
+    a.promise == b.promise && words(a) == words(b)
+}

@@ -1,0 +1,165 @@
+//! The steps of a run, as data.
+//!
+//! Every sequence of steps must be a fair test, so that the shrinker can drop any of them. A step whose precondition does not hold is
+//! skipped, and a liveness check first ends the faults that would excuse the cluster.
+
+use core::time::Duration;
+
+use raft_core::NodeId;
+use raft_replica::member::{Lane, Work};
+
+use crate::cluster::Crash;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    Wait(Duration),
+    Load(Load),
+    Fault(Target, Fault),
+    Network(Network),
+    /// A disk loss in a cluster that heals. Only a minority loses disks, until [`Step::RiskMajority`].
+    Loss(NodeId, Loss),
+    /// Restarts a node that behaved like a release without handshakes.
+    Upgrade(NodeId),
+    /// The twin's disk replaces that of this node, and the twin is switched off.
+    KeepTwin(NodeId),
+    /// From now on all voters but the first may lose their disks, so nothing is live until [`Step::Recover`].
+    RiskMajority,
+    /// Ends the faults of one node, and starts it.
+    Repair(NodeId),
+    AddMember,
+    RemoveMember(NodeId),
+    /// The operator repeats the pending membership change at this node.
+    RequestChange(NodeId),
+    /// Begins the recovery phase.
+    EndFaults,
+    /// A fault that a minority keeps throughout the recovery phase.
+    Lasting(NodeId, Lasting),
+    Expect(Check),
+    /// Cuts the power of all machines, and runs `recover` on the longest log. Its first attempt dies after this many file calls.
+    Recover(u64),
+}
+
+/// Naming the leader by its role keeps a step meaningful when the shrinker changes who wins an election.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Target {
+    Leader,
+    Node(NodeId),
+}
+
+/// The commands of the clients. They read as often as they write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Load {
+    None,
+    /// Commands that store nothing, one in about this many election timeouts.
+    Light(u32),
+    Busy,
+}
+
+/// The names of the variants of this and the next enums are keys in the JSON report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    Crash(Crash),
+    /// After this many file calls.
+    CrashInJob(Crash, Lane, u64),
+    /// The first crash ends the running process, and the second one interrupts the next start.
+    CrashInStart(Crash, Crash, u64),
+    CrashAfterSend(Crash, u64),
+    /// A process dies in a job and restarts from the page cache. The power fails this much later.
+    KillThenPowerCut(Lane, u64, Duration),
+    PowerCutOfAll,
+    Restart(Crash),
+    Pause,
+    /// The clock rate in percent.
+    Drift(u32),
+    Partition(NodeId),
+    OneWayCut(NodeId),
+    Disconnect(NodeId),
+    DiskStall,
+    SlowLane(Lane),
+    /// Another program takes all but this many bytes.
+    DiskFull(u64),
+    /// After this many file calls.
+    DiskError(u64),
+    SnapshotDamage,
+    FileDamage(File),
+    HandOver(Transfer, Option<NodeId>),
+    /// `None` aborts.
+    ShutDown(Option<Work>),
+    NoCampaigns,
+    LargeWrite,
+    DeleteAll,
+    ClientsLeave,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Network {
+    /// The percentages of lost, duplicated and late datagrams.
+    BadNetwork(u32, u32, u32),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Loss {
+    Wipe,
+    DamageAndRestart(File),
+    /// A second machine with an empty disk starts under the same node id. The senders in this bit set reach it.
+    Twin(u64),
+    /// The same, but an existing twin keeps its disk.
+    Reroute(u64),
+    CrashInHealing(Crash, Lane, u64),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lasting {
+    Down(Crash),
+    Suspended,
+    Isolated,
+    Deaf,
+    Mute,
+    HangingDisk,
+    FilledDisk(u64),
+    /// The node is down at first. It returns over a link that carries the load barely, or not at all.
+    SlowLink(Crash),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Transfer {
+    /// An operator asks for it.
+    Requested,
+    /// The leader's host steps down.
+    Voluntary(Work),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum File {
+    Log,
+    Snapshot,
+    State,
+    Bootstrap,
+}
+
+impl File {
+    pub(super) fn prefix(self) -> &'static str {
+        match self {
+            File::Log => "log/",
+            File::Snapshot => "snapshots/",
+            File::State => "state",
+            File::Bootstrap => "founding",
+        }
+    }
+}
+
+/// A liveness check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Check {
+    /// A leader is elected, and the healthy members catch up under this load.
+    CatchUp(Load),
+    Responses,
+    /// The pending membership change completes through this node.
+    Change(NodeId),
+    /// This removed node restarts and learns of its removal.
+    Removal(NodeId),
+    /// No election happens during this many periods of load, in which slow links carry this percentage of it, nor in the idle time
+    /// after them.
+    StableLeader(Load, u32, u32, Duration),
+    FreeSpace,
+}

@@ -1,0 +1,190 @@
+//! The text form of steps. One table drives both printing and parsing, so the two cannot disagree.
+
+use core::time::Duration;
+
+use raft_core::NodeId;
+use raft_replica::member::{Lane, Work};
+
+use super::step::{Check, Fault, File, Lasting, Load, Loss, Network, Step, Target, Transfer};
+use crate::cluster::Crash;
+use crate::scenario::Span;
+
+/// The longest duration in a step. It keeps an edited file from overflowing the clock.
+const LONGEST: Duration = Duration::from_secs(24 * 3_600);
+
+pub(super) fn print(step: &Step) -> String {
+    let mut words = Vec::new();
+    step.write(&mut words);
+    words.join(" ")
+}
+
+pub(super) fn parse(line: &str) -> Option<Step> {
+    let words: Vec<_> = line.split_whitespace().collect();
+    let mut rest = &words[..];
+    Step::read(&mut rest).filter(|_| rest.is_empty())
+}
+
+trait Words: Sized {
+    fn write(&self, words: &mut Vec<String>);
+    /// Takes a value from the front of `words`.
+    fn read(words: &mut &[&str]) -> Option<Self>;
+}
+
+/// Each rule maps a pattern to its keywords and fields. The first rule that matches a text wins.
+macro_rules! syntax {
+    ($($type:ty { $(($($value:tt)*) = [$($part:tt)*],)* })*) => {$(
+        impl Words for $type {
+            fn write(&self, words: &mut Vec<String>) {
+                match *self {
+                    $($($value)* => { $(syntax!(@write words $part);)* })*
+                }
+            }
+
+            fn read(words: &mut &[&str]) -> Option<Self> {
+                let rules: &[fn(&mut &[&str]) -> Option<Self>] = &[$(|rest| {
+                    $(syntax!(@read rest $part);)*
+                    Some($($value)*)
+                }),*];
+                rules.iter().find_map(|rule| {
+                    let mut rest = *words;
+                    rule(&mut rest).inspect(|_| *words = rest)
+                })
+            }
+        }
+    )*};
+    (@write $words:ident $keyword:literal) => { $words.push($keyword.to_owned()) };
+    (@write $words:ident $field:ident) => { $field.write($words) };
+    (@read $rest:ident $keyword:literal) => { *$rest = $rest.strip_prefix(&[$keyword])? };
+    (@read $rest:ident $field:ident) => { let $field = Words::read($rest)?; };
+}
+
+syntax! {
+    Step {
+        (Step::Wait(time)) = ["wait" time],
+        (Step::Load(load)) = ["load" load],
+        (Step::Fault(target, fault)) = [target fault],
+        (Step::Network(Network::BadNetwork(lost, copies, late))) = ["network" "percent" "lost" lost "duplicated" copies "late" late],
+        (Step::Loss(node, loss)) = ["node" node loss],
+        (Step::Upgrade(node)) = ["node" node "upgrade"],
+        (Step::KeepTwin(node)) = ["node" node "keep-twin"],
+        (Step::RiskMajority) = ["risk-majority"],
+        (Step::Repair(node)) = ["node" node "repair"],
+        (Step::AddMember) = ["add-member"],
+        (Step::RemoveMember(node)) = ["remove-member" node],
+        (Step::RequestChange(node)) = ["request-change" "at" node],
+        (Step::EndFaults) = ["end-faults"],
+        (Step::Lasting(node, fault)) = ["node" node "stays" fault],
+        (Step::Expect(check)) = ["expect" check],
+        (Step::Recover(calls)) = ["recover" "crash-after-calls" calls],
+    }
+    Target {
+        (Target::Leader) = ["leader"],
+        (Target::Node(node)) = ["node" node],
+    }
+    Load {
+        (Load::None) = ["none"],
+        (Load::Light(timeouts)) = ["light" timeouts],
+        (Load::Busy) = ["busy"],
+    }
+    Fault {
+        (Fault::CrashInJob(crash, lane, calls)) = [crash "in-job" lane "after-calls" calls],
+        (Fault::CrashInStart(first, second, calls)) = [first "then" second "in-start" "after-calls" calls],
+        (Fault::CrashAfterSend(crash, sends)) = [crash "after-sends" sends],
+        (Fault::Restart(crash)) = [crash "and-restart"],
+        (Fault::Crash(crash)) = [crash],
+        (Fault::KillThenPowerCut(lane, calls, time)) = ["restart-in-job" lane "after-calls" calls "power-cut-after" time],
+        (Fault::PowerCutOfAll) = ["and-all-others" "lose-power"],
+        (Fault::Pause) = ["pause"],
+        (Fault::Drift(percent)) = ["clock-percent" percent],
+        (Fault::Partition(other)) = ["partition-with" other],
+        (Fault::OneWayCut(other)) = ["cut-to" other],
+        (Fault::Disconnect(other)) = ["disconnect" other],
+        (Fault::DiskStall) = ["disk-stall"],
+        (Fault::SlowLane(lane)) = ["slow-lane" lane],
+        (Fault::DiskFull(bytes)) = ["disk-full" "leaving" bytes],
+        (Fault::DiskError(calls)) = ["disk-error" "after-calls" calls],
+        (Fault::SnapshotDamage) = ["corrupt" "snapshot"],
+        (Fault::FileDamage(file)) = ["corrupt" file],
+        (Fault::HandOver(kind, Some(to))) = [kind "to" to],
+        (Fault::HandOver(kind, None)) = [kind],
+        (Fault::ShutDown(Some(work))) = ["shut-down" work],
+        (Fault::ShutDown(None)) = ["abort"],
+        (Fault::NoCampaigns) = ["no-campaigns"],
+        (Fault::LargeWrite) = ["large-write"],
+        (Fault::DeleteAll) = ["delete-all"],
+        (Fault::ClientsLeave) = ["clients-leave"],
+    }
+    Loss {
+        (Loss::Wipe) = ["wipe"],
+        (Loss::DamageAndRestart(file)) = ["restart-with-corrupt" file],
+        (Loss::Twin(senders)) = ["new-twin" "for-senders" senders],
+        (Loss::Reroute(senders)) = ["twin" "for-senders" senders],
+        (Loss::CrashInHealing(crash, lane, calls)) = ["while-healing" crash "in-job" lane "after-calls" calls],
+    }
+    Lasting {
+        (Lasting::Down(crash)) = ["down" "after" crash],
+        (Lasting::Suspended) = ["paused"],
+        (Lasting::Isolated) = ["isolated"],
+        (Lasting::Deaf) = ["deaf"],
+        (Lasting::Mute) = ["mute"],
+        (Lasting::HangingDisk) = ["stalled"],
+        (Lasting::FilledDisk(bytes)) = ["full" "leaving" bytes],
+        (Lasting::SlowLink(crash)) = ["slow" "after" crash],
+    }
+    Check {
+        (Check::CatchUp(load)) = ["catch-up" "load" load],
+        (Check::Responses) = ["responses"],
+        (Check::Change(node)) = ["change" "at" node],
+        (Check::Removal(node)) = ["removal-known" "at" node],
+        (Check::StableLeader(load, periods, percent, idle)) =
+            ["stable-leader" "load" load "periods" periods "slow-link-percent" percent "idle" idle],
+        (Check::FreeSpace) = ["free-space"],
+    }
+    Transfer {
+        (Transfer::Requested) = ["transfer"],
+        (Transfer::Voluntary(work)) = ["step-down" work],
+    }
+    Work {
+        (Work::Ended) = ["work-ended"],
+        (Work::MayRun) = ["work-may-run"],
+    }
+    File {
+        (File::Log) = ["log"],
+        (File::Snapshot) = ["snapshot"],
+        (File::State) = ["state"],
+        (File::Bootstrap) = ["bootstrap-record"],
+    }
+    Crash {
+        (Crash::Kill) = ["kill"],
+        (Crash::PowerCut) = ["power-cut"],
+        (Crash::TornPowerCut) = ["torn-power-cut"],
+    }
+}
+
+/// A value that is a single word.
+macro_rules! word {
+    ($($type:ty: $print:expr, $parse:expr;)*) => {$(
+        impl Words for $type {
+            fn write(&self, words: &mut Vec<String>) {
+                let print: fn(Self) -> String = $print;
+                words.push(print(*self));
+            }
+
+            fn read(words: &mut &[&str]) -> Option<Self> {
+                let parse: fn(&str) -> Option<Self> = $parse;
+                parse(words.split_off_first()?)
+            }
+        }
+    )*};
+}
+
+// The narrower types keep the arithmetic on these numbers from overflowing.
+word! {
+    u32: |it| it.to_string(), |word| word.parse::<u16>().ok().filter(|it| *it <= 1_000).map(u32::from);
+    u64: |it| it.to_string(), |word| word.parse::<u32>().ok().map(u64::from);
+    NodeId: |it| it.0.to_string(), |word| word.parse().ok().map(NodeId);
+    Duration: |it| Span(it).to_string(), |word| word.parse().ok().map(|Span(it)| it).filter(|it| *it <= LONGEST);
+    Lane: |it| format!("{it:?}").to_lowercase(), |word| {
+        crate::cluster::host::LANES.into_iter().find(|it| format!("{it:?}").eq_ignore_ascii_case(word))
+    };
+}
