@@ -6,15 +6,17 @@
 use raft_core::NodeId;
 use raft_replica::member::{Admin, MemberChange, Start};
 
-use super::plan::Healing;
+use super::plan::{Disks, Healing};
 use super::run::Run;
 use super::step::Loss;
-use crate::cluster::{Crash, Failure, Moment, Promise, SimDir, address};
+use crate::cluster::{Crash, Failure, Moment, Promise, SimDir, Write, address};
 
 /// The time limit for healing, in election timeouts. The leader's wait doubles with each earlier healing.
 const HEAL: u32 = 2_000;
 /// The cluster must stay complete for this many election timeouts, within which delayed packets arrive.
 const STAY_COMPLETE: u32 = 5;
+/// How many election timeouts the operator waits before deleting data on disks that are too small.
+const DELETE_EVERY: u32 = 50;
 
 impl Run<'_> {
     pub(super) fn may_lose_disk(&self, node: NodeId) -> bool {
@@ -174,7 +176,16 @@ impl Run<'_> {
     fn wait_until_complete(&mut self) -> Result<(), Failure> {
         self.repair_all();
         let mut in_a_row = 0;
-        for _ in 0..HEAL {
+        for timeouts in 0..HEAL {
+            // A replacement disk that cannot hold the state never catches up, so the operator deletes data.
+            if self.plan.disks == Disks::TooSmall
+                && timeouts % DELETE_EVERY == DELETE_EVERY - 1
+                && let Some(leader) = self.cluster.leader()
+            {
+                self.forget_commands()?;
+                self.clients
+                    .write(&mut self.cluster, leader, Write::clear());
+            }
             self.pass(self.plan.timeout())?;
             for node in self.operator.members() {
                 self.revive(node);

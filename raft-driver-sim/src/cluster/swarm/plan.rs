@@ -248,8 +248,13 @@ impl Plan {
         self.log_limit / self.values_per_log
     }
 
+    /// An entry that exceeds the reserve of a full follower blocks the deletions behind it, until the operator enlarges that disk.
     pub(super) fn large_write(&self) -> u64 {
-        (self.link() * self.large_write_timeouts).min(1 << 17)
+        let largest = match self.disks {
+            Disks::Ample | Disks::Small => 1 << 17,
+            Disks::TooSmall => self.limits().segment() / 2,
+        };
+        (self.link() * self.large_write_timeouts).min(largest)
     }
 
     /// The bytes that busy clients write in an election timeout. Every link and disk can carry them.
