@@ -26,6 +26,12 @@ fn random_clusters_keep_all_promises() {
         totals.leaderships > 16 && totals.snapshots > 2 && totals.changes > 0,
         "{totals:?}"
     );
+    // Each run counts a marker once, and a few brief runs take only some of the rare branches.
+    let runs = || totals.markers.values();
+    assert!(
+        runs().any(|it| *it > 0) && runs().any(|it| *it == 0) && runs().all(|it| *it <= 8),
+        "{totals:?}"
+    );
 }
 
 #[test]

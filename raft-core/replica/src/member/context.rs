@@ -1,5 +1,6 @@
 //! The core, the time and the outputs, which every part of a member uses.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use super::gate::Gate;
 use super::hello::Hellos;
 use super::io::{Notice, Output};
 use super::job::{Job, Task};
+use super::markers::Marker;
 use super::packet::Packet;
 use super::settings::Settings;
 
@@ -31,11 +33,17 @@ pub(super) struct Context {
     pub(super) gate: Gate,
     pub(super) hellos: Hellos,
     pub(super) outputs: VecDeque<Output>,
+    /// A bit for each [`Marker`] that this process has reached.
+    pub(super) markers: Cell<u64>,
 }
 
 impl Context {
     pub(super) fn state(&self) -> &State {
         self.node.raft().state()
+    }
+
+    pub(super) fn mark(&self, marker: Marker) {
+        self.markers.set(self.markers.get() | 1 << marker as u32);
     }
 
     pub(super) fn election_timeout(&self) -> Duration {

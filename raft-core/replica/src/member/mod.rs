@@ -35,6 +35,7 @@ mod io;
 mod job;
 mod log_files;
 mod machine;
+mod markers;
 mod names;
 mod open;
 mod opening;

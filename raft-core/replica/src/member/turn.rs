@@ -98,6 +98,7 @@ impl Member {
             gate: Default::default(),
             hellos: Default::default(),
             outputs: Default::default(),
+            markers: Default::default(),
         };
         cx.trace(|| What::Started {});
         let mut member = Member {
@@ -122,6 +123,12 @@ impl Member {
         };
         member.announce_peers();
         Ok(member)
+    }
+
+    /// For the simulator: the names of the rare branches, and a bit for each one that this member has taken. Not a stable interface.
+    #[doc(hidden)]
+    pub fn markers(&self) -> (&'static [&'static str], u64) {
+        (super::markers::NAMES, self.cx.markers.get())
     }
 
     /// Takes any input at any time. It has its effect in the following calls of [`next`](Member::next).

@@ -15,6 +15,9 @@ use crate::files::{in_file, quoted, read_text};
 
 type Outcome = (Totals, Result<(), Failure>);
 
+/// A campaign of this many cluster-hours fails unless it reaches every marker. A shorter one may miss the rarest by chance.
+const FULL_CAMPAIGN_HOURS: f64 = 500.0;
+
 /// A kind of swarm.
 #[derive(Clone, Copy)]
 pub(crate) struct Mode {
@@ -64,6 +67,15 @@ impl Campaign {
 
     pub(crate) fn has_passed(&self) -> bool {
         self.failed.is_empty()
+            && (self.hours() < FULL_CAMPAIGN_HOURS || self.unreached().is_empty())
+    }
+
+    fn unreached(&self) -> Vec<&'static str> {
+        let markers = self.totals.markers.iter();
+        markers
+            .filter(|(_, runs)| **runs == 0)
+            .map(|(name, _)| *name)
+            .collect()
     }
 
     /// Runs one seed. The first failure is shrunk and written to `file`.
@@ -79,7 +91,7 @@ impl Campaign {
         self.totals.add(totals);
         if let Err(failure) = result {
             eprintln!("FAILED: {failure}");
-            if self.has_passed() {
+            if self.failed.is_empty() {
                 eprintln!(
                     "to see it: raft-sim swarm {} --seed {seed} --html failure.html",
                     mode.flags
@@ -103,6 +115,7 @@ impl Campaign {
             changes,
             healed,
             faults,
+            markers,
             ..
         } = &self.totals;
         let (runs, hours, minutes) = (
@@ -116,6 +129,7 @@ impl Campaign {
                 "seed": first_seed, "runs": runs, "failed": failed, "failed_by_promise": self.failed,
                 "cluster_hours": hours, "cpu_minutes": minutes, "commands": commands, "reads": reads,
                 "leaderships": leaderships, "snapshots_sent": snapshots, "changes_of_members": changes, "healed": healed, "faults": faults,
+                "markers": markers,
             });
             say!("{report}");
             return;
@@ -127,6 +141,22 @@ impl Campaign {
         say!(
             "{leaderships} leaderships, {snapshots} snapshots sent, {changes} changes of members, {healed} voters healed"
         );
+        match (
+            self.unreached(),
+            markers.iter().min_by_key(|(_, runs)| **runs),
+        ) {
+            (_, None) => {}
+            (unreached, Some((name, runs))) if unreached.is_empty() => {
+                say!(
+                    "all {} markers reached; the rarest is {name}, in {runs} runs",
+                    markers.len()
+                )
+            }
+            (unreached, _) => say!(
+                "markers not reached, which fails a campaign of {FULL_CAMPAIGN_HOURS} hours: {}",
+                unreached.join(", ")
+            ),
+        }
         for (promise, seeds) in &self.failed {
             say!(
                 "{promise} is broken in {} runs, first with seed {}",

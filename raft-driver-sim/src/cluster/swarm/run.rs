@@ -52,6 +52,8 @@ pub(super) struct Run<'a> {
     /// The disk id of each voter when the cluster was last complete.
     pub(super) disks: BTreeMap<NodeId, u64>,
     pub(super) healed: u64,
+    /// The names of the member's rare branches, and a bit for each one that any member has taken.
+    markers: (&'static [&'static str], u64),
     load: Load,
     /// Separate, so that removing a step does not change the load.
     load_dice: Dice,
@@ -90,6 +92,7 @@ impl<'a> Run<'a> {
             twins: Vec::new(),
             disks: BTreeMap::new(),
             healed: 0,
+            markers: (&[], 0),
             load: Load::None,
             load_dice: Dice::new(!seed, None),
             next_command: Time::default(),
@@ -192,6 +195,11 @@ impl<'a> Run<'a> {
                 end.min(self.next_command)
             };
             while let Some(node) = self.cluster.step(until)? {
+                if let Some((names, bits)) =
+                    self.cluster.member(node).map(|it| it.member().markers())
+                {
+                    self.markers = (names, self.markers.1 | bits);
+                }
                 let heard = self.clients.hear(&mut self.cluster, node);
                 heard.map_err(|(promise, text)| self.cluster.broken(promise, text))?;
             }
@@ -265,6 +273,7 @@ impl<'a> Run<'a> {
     }
 
     pub(super) fn totals(&self) -> Totals {
+        let (names, bits) = self.markers;
         Totals {
             simulated: self.cluster.now().since(Time::default()),
             commands: self.clients.count + self.clients.forgotten,
@@ -278,6 +287,10 @@ impl<'a> Run<'a> {
             changes: self.operator.finished,
             healed: self.healed,
             faults: self.faults.clone(),
+            markers: (0..)
+                .zip(names)
+                .map(|(bit, name)| (*name, bits >> bit & 1))
+                .collect(),
         }
     }
 }

@@ -23,6 +23,9 @@ pub struct Totals {
     pub healed: u64,
     /// The faults, by kind.
     pub faults: BTreeMap<String, u64>,
+    /// For each marked rare branch of the member, how many runs have taken it. Empty for the key/value store. The names may change
+    /// in any release.
+    pub markers: BTreeMap<&'static str, u64>,
 }
 
 impl Totals {
@@ -35,6 +38,9 @@ impl Totals {
         self.snapshots += other.snapshots;
         self.changes += other.changes;
         self.healed += other.healed;
+        for (name, runs) in other.markers {
+            *self.markers.entry(name).or_default() += runs;
+        }
         for (kind, count) in other.faults {
             *self.faults.entry(kind).or_default() += count;
         }

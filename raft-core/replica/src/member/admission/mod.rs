@@ -18,6 +18,7 @@ use super::context::Context;
 use super::durable::Durable;
 use super::error::Failure;
 use super::hello::{Hello, listed, names_majority};
+use super::markers::Marker;
 use super::random::Random;
 use super::replication::{Claim, Claims, Directory};
 use super::settings::Start;
@@ -180,6 +181,7 @@ impl Admission {
         if let Some((_, attempt)) = self.outbid.take_if(|(at, _)| *at <= cx.now)
             && own(cx, &self.standing).log != Held::Entries
         {
+            cx.mark(Marker::BootstrapOutbid);
             let mut blank = Standing::new(Phase::Blank, self.random.next());
             blank.bid.attempt = attempt.saturating_add(1);
             self.save(cx, durable, blank);
@@ -274,7 +276,10 @@ impl Admission {
                 self.end = Some(StoreError::Retired(self.path.clone()));
                 return Some(NewCore(None));
             }
-            Verdict::Removed => directory.removed(cx),
+            Verdict::Removed => {
+                cx.mark(Marker::RemovalLearnedFromHandshake);
+                directory.removed(cx);
+            }
             Verdict::Stranger => {}
         }
         None
@@ -288,6 +293,7 @@ impl Admission {
         directory: &Directory,
         error: StoreError,
     ) -> NewCore {
+        cx.mark(Marker::DiskGivenUp);
         let mut lost = self.standing.lost(self.random.next());
         if lost.identity.is_none() && own(cx, &self.standing).log != Held::Entries {
             lost.roll = Roll::default();

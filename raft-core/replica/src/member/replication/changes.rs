@@ -12,6 +12,7 @@ use crate::member::admin::{MemberChange, Step, TransferError};
 use crate::member::context::Context;
 use crate::member::handover::Handover;
 use crate::member::hello::{listed, names_majority};
+use crate::member::markers::Marker;
 use crate::member::packet::Channel;
 use crate::member::seats::{Leaving, Origin, Seat};
 use crate::member::stats::MemberStatus;
@@ -235,6 +236,7 @@ fn remove(
         if let Err(reason) = cx.state().membership().check(change) {
             return refusal(reason);
         }
+        cx.mark(Marker::LeaderAskedToRemoveItself);
         // A leader does not remove itself. Its successor does.
         return match handover.transfer(cx, None) {
             Ok(_) | Err(TransferError::Refused(_)) => {
@@ -247,6 +249,7 @@ fn remove(
         return refusal(reason);
     }
     if is_voter && !space.is_stored_without(cx, id) {
+        cx.mark(Marker::RemovalWaitsForFollowers);
         return refusal(ChangeRefusal::NoMajority);
     }
     let addresses = directory.addresses(cx);

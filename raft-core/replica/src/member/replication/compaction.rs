@@ -12,6 +12,7 @@ use crate::files::snapshots::{CheckImage, Snapshot};
 use crate::image::ChunkWriter;
 use crate::member::context::Context;
 use crate::member::job::{ApplyTask, ImageTask, Task};
+use crate::member::markers::Marker;
 use crate::storage::WriteImage;
 
 /// How long a snapshot waits after the state has shrunk, because more deletions may follow, and at least after a failure.
@@ -132,6 +133,7 @@ impl Compaction {
     /// The log cannot be read at this entry, which was applied.
     pub(super) fn must_cover(&mut self, cx: &Context, index: LogIndex, error: &StoreError) {
         if index > self.needed {
+            cx.mark(Marker::CorruptEntriesReplaced);
             self.needed = index;
             let (error, remedy) = (
                 cause(error),
@@ -149,6 +151,7 @@ impl Compaction {
             .newest()
             .is_some_and(|newest| newest.position == position)
         {
+            cx.mark(Marker::CorruptSnapshotReplaced);
             self.is_damaged = true;
             let error = cause(error);
             warn!(
@@ -168,6 +171,7 @@ impl Compaction {
     pub(super) fn discard_state(&mut self, cx: &Context, awaits: LogPosition) {
         let remedy = "give this member as much disk as the others: it has no copy until the leader's snapshot has arrived";
         warn!(event = "state_discarded", node = cx.id.0, remedy);
+        cx.mark(Marker::StateDiscarded);
         (self.awaits, self.retry) = (Some(awaits), None);
     }
 
@@ -279,6 +283,7 @@ impl Compaction {
             .as_ref()
             .is_some_and(|newest| newest.position.index > index)
         {
+            cx.mark(Marker::OwnSnapshotOvertaken);
             return None;
         }
         let grown = self.grown.saturating_sub(attempt.covers);
@@ -288,6 +293,7 @@ impl Compaction {
     }
 
     fn failed(&mut self, cx: &Context, attempt: &Attempt, error: &io::Error) {
+        cx.mark(Marker::SnapshotWriteFailed);
         let due_at = self.grown + cx.settings.limits.log_after(self.length()) / 8;
         if attempt.frees_space {
             self.peak = u64::MAX;

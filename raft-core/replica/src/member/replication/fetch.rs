@@ -14,6 +14,7 @@ use crate::files::{StoreError, is_full};
 use crate::member::context::Context;
 use crate::member::error::Failure;
 use crate::member::job::{Fetched, Task, TransferTask};
+use crate::member::markers::Marker;
 use crate::member::packet::Packet;
 
 /// A sender may be silent for two election timeouts. Each silence in a row doubles this, because its disk or the link may be slow.
@@ -106,6 +107,7 @@ impl Fetch {
             .as_ref()
             .is_some_and(|it| it.position < at_least)
         {
+            cx.mark(Marker::DownloadOutdated);
             self.give_up();
         }
         // A newer snapshot may be smaller.
@@ -118,6 +120,7 @@ impl Fetch {
             waits && cx.since(download.moved) > cx.election_timeout() * (2 << self.silences)
         };
         if self.download.take_if(is_silent).is_some() {
+            cx.mark(Marker::DownloadTimedOut);
             self.silences = MAX_DOUBLINGS.min(self.silences + 1);
         }
         if self.download.is_none() && self.not_before <= cx.now {
@@ -149,6 +152,7 @@ impl Fetch {
             .as_ref()
             .is_some_and(|it| !is_needed(cx, it.position))
         {
+            cx.mark(Marker::DownloadOvertakenByEntries);
             self.give_up();
         }
         if self.download.is_none() && (self.is_open || is_full && !self.is_tidy) {
@@ -264,6 +268,9 @@ impl Fetch {
         download.moved = cx.now;
         match fetched {
             Ok(Fetched::Begun(offset)) => {
+                if offset > 0 {
+                    cx.mark(Marker::DownloadResumed);
+                }
                 download.stage = Stage::Asked(bulk_header(position, offset));
                 links.send_note(cx, download.from, Note::SendSnapshot { position, offset });
             }
@@ -283,6 +290,7 @@ impl Fetch {
                 return Err(Failure::Lost(error));
             }
             Err(error) => {
+                cx.mark(Marker::DownloadFailed);
                 // The core asks again.
                 self.download = None;
                 (self.failed, self.is_news) = (position, true);

@@ -10,6 +10,7 @@ use super::directory::Directory;
 use crate::files::standing::{DiskId, Standing};
 use crate::member::contacts::Contacts;
 use crate::member::context::Context;
+use crate::member::markers::Marker;
 use crate::member::seats::{Leaving, Origin, Seat, Seats};
 
 /// How many election timeouts a holder must be silent before it loses its seat.
@@ -148,9 +149,16 @@ impl Healer {
             Some(Change::Remove(_)) => {
                 let (at, count) = self.taken.entry(id).or_default();
                 (*at, *count) = (cx.now, *count + 1);
+                cx.mark(match count {
+                    1 => Marker::PreviousDiskRemoved,
+                    _ => Marker::PreviousDiskRemovedAgain,
+                });
                 "seat_vacated"
             }
-            Some(Change::Promote(_)) => "seat_healed",
+            Some(Change::Promote(_)) => {
+                cx.mark(Marker::ReplacementPromoted);
+                "seat_healed"
+            }
             Some(Change::AddLearner(_)) | None => {
                 self.given.insert(id, cx.now);
                 "seat_given"

@@ -11,6 +11,7 @@ use crate::log::Batch;
 use crate::member::context::{Contents, Context};
 use crate::member::durable::Durable;
 use crate::member::job::{ImageTask, LogResult, LogTask, Task, Wanted};
+use crate::member::markers::Marker;
 use crate::member::timings::Timings;
 
 /// How long a write waits for its mark, how long a full disk is left alone, and how old a measurement of the free
@@ -262,6 +263,7 @@ impl Log {
             (self.free, self.measured) = (free, (cx.now, 0));
         }
         if !result.is_done {
+            cx.mark(Marker::LogWriteRetried);
             // Nothing was acknowledged, and the log is as before. The member falls silent like one whose disk hangs, and goes on
             // when there is room.
             self.not_before = cx.now + PAUSE;

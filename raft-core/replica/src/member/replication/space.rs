@@ -24,6 +24,7 @@ use super::log::Log;
 use crate::member::context::Context;
 use crate::member::handover::Handover;
 use crate::member::io::{News, Notice};
+use crate::member::markers::Marker;
 
 /// After this many election timeouts, a full leader tries again to give way.
 const REST: u32 = 3;
@@ -211,6 +212,7 @@ impl Space {
         self.awaited = None;
         // A full follower must store all entries before a deletion.
         if self.lacks_majority && !shrinks() {
+            cx.mark(Marker::MajorityIsFull);
             self.refused += 1;
             return Admission::Refuse;
         }
@@ -226,6 +228,7 @@ impl Space {
             return Admission::Wait;
         }
         if log.free() >= limits.floor() / 4 + bytes && shrinks() {
+            cx.mark(Marker::DeletionUsesReserve);
             return Admission::Take;
         }
         self.refused += 1;
@@ -285,6 +288,7 @@ impl Space {
             has_counted_all
         };
         if may_exceed && !self.expects_room && log.free() >= left + size {
+            cx.mark(Marker::FollowerUsesReserve);
             return true;
         }
         // The leader may have a smaller snapshot by now.
@@ -360,6 +364,7 @@ impl Space {
     /// Gives way to a follower that has room, if this leader still has none.
     pub(super) fn give_way(&mut self, cx: &mut Context, handover: &mut Handover, to: NodeId) {
         if self.is_full && self.gave_way.is_none() && handover.transfer(cx, Some(to)).is_ok() {
+            cx.mark(Marker::FullLeaderTransfers);
             self.gave_way = Some(cx.now);
             info!(event = "giving_way", node = cx.id.0, to = to.0);
         }

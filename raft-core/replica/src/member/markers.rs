@@ -1,0 +1,48 @@
+//! Names for rare branches, so that the simulator can tell whether its faults reach them.
+//!
+//! A campaign that never takes a branch says nothing about it, and passes all the same. Each branch sets one bit with
+//! `Context::mark`, and a long campaign fails unless every bit was set in some run. No decision depends on these bits.
+
+macro_rules! markers {
+    ($($name:ident,)*) => {
+        #[derive(Clone, Copy)]
+        pub(super) enum Marker {
+            $($name,)*
+        }
+
+        /// In the order of the bits.
+        pub(super) const NAMES: &[&str] = &[$(stringify!($name),)*];
+    };
+}
+
+markers! {
+    // Snapshots.
+    DownloadResumed,
+    DownloadOutdated,
+    DownloadTimedOut,
+    DownloadFailed,
+    DownloadOvertakenByEntries,
+    OwnSnapshotOvertaken,
+    SnapshotWriteFailed,
+    CorruptSnapshotReplaced,
+    CorruptEntriesReplaced,
+    // Full disks.
+    LogWriteRetried,
+    StateDiscarded,
+    MajorityIsFull,
+    DeletionUsesReserve,
+    FollowerUsesReserve,
+    FullLeaderTransfers,
+    // Membership changes.
+    LeaderAskedToRemoveItself,
+    RemovalWaitsForFollowers,
+    // Bootstrap and healing.
+    BootstrapOutbid,
+    DiskGivenUp,
+    PreviousDiskRemoved,
+    PreviousDiskRemovedAgain,
+    ReplacementPromoted,
+    RemovalLearnedFromHandshake,
+}
+
+const _: () = assert!(NAMES.len() <= u64::BITS as usize);
