@@ -15,8 +15,8 @@ use crate::cluster::{Crash, Failure, Moment, Promise, SimDir, Write, address};
 const HEAL: u32 = 2_000;
 /// The cluster must stay complete for this many election timeouts, within which delayed packets arrive.
 const STAY_COMPLETE: u32 = 5;
-/// How many election timeouts the operator waits before deleting data on disks that are too small.
-const DELETE_EVERY: u32 = 50;
+/// How many election timeouts the operator waits before each attempt to make space on disks that are too small.
+const PATIENCE: u32 = 50;
 
 impl Run<'_> {
     pub(super) fn may_lose_disk(&self, node: NodeId) -> bool {
@@ -177,14 +177,8 @@ impl Run<'_> {
         self.repair_all();
         let mut in_a_row = 0;
         for timeouts in 0..HEAL {
-            // A replacement disk that cannot hold the state never catches up, so the operator deletes data.
-            if self.plan.disks == Disks::TooSmall
-                && timeouts % DELETE_EVERY == DELETE_EVERY - 1
-                && let Some(leader) = self.cluster.leader()
-            {
-                self.forget_commands()?;
-                self.clients
-                    .write(&mut self.cluster, leader, Write::clear());
+            if self.plan.disks == Disks::TooSmall && timeouts > 0 && timeouts % PATIENCE == 0 {
+                self.make_space(timeouts > PATIENCE)?;
             }
             self.pass(self.plan.timeout())?;
             for node in self.operator.members() {
@@ -201,6 +195,26 @@ impl Run<'_> {
         }
         let text = format!("{:?} are not the voters of one cluster", self.healthy());
         Err(self.cluster.broken(Promise::Heals, text))
+    }
+
+    /// A replacement disk that cannot hold the state never catches up, so the operator deletes data. That needs a majority, which full
+    /// disks and lost ones together may prevent. Then only larger disks help.
+    fn make_space(&mut self, has_tried_deleting: bool) -> Result<(), Failure> {
+        for node in self.operator.members() {
+            let log = self
+                .cluster
+                .member(node)
+                .and_then(|it| it.member().stats().log);
+            if has_tried_deleting && log.is_some_and(|log| !log.has_room) {
+                self.cluster.disk(node).set_capacity(u64::MAX);
+            }
+        }
+        self.forget_commands()?;
+        if let Some(leader) = self.cluster.leader() {
+            self.clients
+                .write(&mut self.cluster, leader, Write::clear());
+        }
+        Ok(())
     }
 
     fn is_complete(&self) -> Option<bool> {
