@@ -70,6 +70,9 @@ impl<'r, 'a> Draw<'r, 'a> {
     fn fault_phase(&mut self) -> Result<(), Failure> {
         let load = self.dice.pick(&[Load::Busy, Load::Busy, Load::Light(1)]);
         self.run.perform(Step::Load(load))?;
+        if load == Load::Busy && !self.is_brief && self.dice.one_in(16) {
+            self.overtake_snapshot()?;
+        }
         let pause = self.run.plan.timeout() * self.dice.pick(&[1, 4, 8]) / 4;
         for _ in 0..self.dice.pick(&[0, 5, 15, 50]) {
             let nodes = self.run.machines();
@@ -91,6 +94,22 @@ impl<'r, 'a> Draw<'r, 'a> {
             self.run.perform(Step::Wait(self.dice.up_to(pause)))?;
         }
         Ok(())
+    }
+
+    /// A member's snapshot write hangs while it falls behind and installs the leader's snapshot. Single faults almost never line up so.
+    fn overtake_snapshot(&mut self) -> Result<(), Failure> {
+        let (node, plan) = (self.dice.pick(&self.run.operator.voters), &self.run.plan);
+        let between_snapshots = plan.limits().log_after(plan.state()).div_ceil(plan.rate());
+        let interval = plan.timeout() * between_snapshots as u32;
+        for (fault, time) in [
+            (Fault::LaneStall(Lane::Image), interval / 2),
+            (Fault::Partition(node), interval * 3),
+            (Fault::Reconnect, interval / 2),
+        ] {
+            self.run.perform(Step::Fault(Target::Node(node), fault))?;
+            self.run.perform(Step::Wait(time))?;
+        }
+        self.run.perform(Step::Repair(node))
     }
 
     fn fault(&mut self, kind: u64, node: NodeId, other: NodeId) -> Step {

@@ -65,6 +65,8 @@ impl Run<'_> {
             Fault::Partition(other) => cluster.partition(&[node, other]),
             Fault::OneWayCut(other) => cluster.set_cut(node, other, true),
             Fault::Disconnect(other) => cluster.disconnect(node, other),
+            Fault::Reconnect => cluster.partition(&[]),
+            Fault::LaneStall(lane) => cluster.set_stalled(node, lane, true),
             Fault::DiskStall => cluster.stall_disk(node),
             Fault::SlowLane(lane) => {
                 cluster.set_job_time(node, lane, Duration::ZERO..=self.plan.timeout())

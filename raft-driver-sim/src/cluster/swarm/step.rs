@@ -74,7 +74,10 @@ pub(super) enum Fault {
     Partition(NodeId),
     OneWayCut(NodeId),
     Disconnect(NodeId),
+    /// Restores all links, and leaves the other faults.
+    Reconnect,
     DiskStall,
+    LaneStall(Lane),
     SlowLane(Lane),
     /// Another program takes all but this many bytes.
     DiskFull(u64),

@@ -99,6 +99,8 @@ syntax! {
         (Fault::Partition(other)) = ["partition-with" other],
         (Fault::OneWayCut(other)) = ["cut-to" other],
         (Fault::Disconnect(other)) = ["disconnect" other],
+        (Fault::Reconnect) = ["and-all-others" "reconnect"],
+        (Fault::LaneStall(lane)) = ["stall-lane" lane],
         (Fault::DiskStall) = ["disk-stall"],
         (Fault::SlowLane(lane)) = ["slow-lane" lane],
         (Fault::DiskFull(bytes)) = ["disk-full" "leaving" bytes],
