@@ -15,7 +15,7 @@ use crate::cluster::{Crash, Failure, Moment, Promise, SimDir, Write, address};
 const HEAL: u32 = 2_000;
 /// The cluster must stay complete for this many election timeouts, within which delayed packets arrive.
 const STAY_COMPLETE: u32 = 5;
-/// How many election timeouts the operator waits before each attempt to make space on disks that are too small.
+/// How many election timeouts the operator waits before each intervention in a cluster with small disks.
 const PATIENCE: u32 = 50;
 
 impl Run<'_> {
@@ -177,8 +177,12 @@ impl Run<'_> {
         self.repair_all();
         let mut in_a_row = 0;
         for timeouts in 0..HEAL {
-            if self.plan.disks == Disks::TooSmall && timeouts > 0 && timeouts % PATIENCE == 0 {
-                self.make_space(timeouts > PATIENCE)?;
+            if self.plan.disks != Disks::Ample && timeouts > 0 && timeouts % PATIENCE == 0 {
+                // While a client retries a write that fits on no disk, the leadership moves too often for any leader to heal.
+                self.forget_commands()?;
+                if self.plan.disks == Disks::TooSmall {
+                    self.make_space(timeouts > PATIENCE);
+                }
             }
             self.pass(self.plan.timeout())?;
             for node in self.operator.members() {
@@ -199,7 +203,7 @@ impl Run<'_> {
 
     /// A replacement disk that cannot hold the state never catches up, so the operator deletes data. That needs a majority, which full
     /// disks and lost ones together may prevent. Then only larger disks help.
-    fn make_space(&mut self, has_tried_deleting: bool) -> Result<(), Failure> {
+    fn make_space(&mut self, has_tried_deleting: bool) {
         for node in self.operator.members() {
             let log = self
                 .cluster
@@ -209,12 +213,10 @@ impl Run<'_> {
                 self.cluster.disk(node).set_capacity(u64::MAX);
             }
         }
-        self.forget_commands()?;
         if let Some(leader) = self.cluster.leader() {
             self.clients
                 .write(&mut self.cluster, leader, Write::clear());
         }
-        Ok(())
     }
 
     fn is_complete(&self) -> Option<bool> {
