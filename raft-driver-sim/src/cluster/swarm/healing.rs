@@ -152,6 +152,7 @@ impl Run<'_> {
         }
         self.node_ids().for_each(|node| self.upgrade(node));
         self.wait_until_complete()?;
+        let were_lists_short = self.may_be_bootstrapping() && self.plan.spares > 0;
         for node in self.node_ids() {
             self.cluster.disk(node).undo_damage();
             self.list_all_peers(node);
@@ -170,6 +171,10 @@ impl Run<'_> {
             }
         }
         self.victims.clear();
+        if were_lists_short {
+            // A leader refuses a change by the list that it last heard, so no node may fall silent before it has sent the new one.
+            self.pass(self.plan.timeout())?;
+        }
         Ok(())
     }
 
