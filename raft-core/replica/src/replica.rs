@@ -24,6 +24,17 @@ pub struct Replica<S: StateMachine> {
     progress: Agreed<S::Answer>,
     state: S,
     stopped: Option<ApplyError>,
+    durability: Durability,
+}
+
+/// Whether the state machine's own files have everything that was applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Durability {
+    /// It has never saved anything.
+    InMemory,
+    Saved,
+    /// Its transaction is open, so another reader of its files would miss commands.
+    Unsaved,
 }
 
 impl<S: Storage> Replica<S> {
@@ -36,14 +47,15 @@ impl<S: Storage> Replica<S> {
     ///
     /// An error of the state machine's files.
     pub fn open(state: S) -> io::Result<Self> {
-        let progress = match state.saved()? {
-            Some(saved) => Agreed::read::<S>(&*saved)?,
-            None => Agreed::new(),
+        let (progress, durability) = match state.saved()? {
+            Some(saved) => (Agreed::read::<S>(&*saved)?, Durability::Saved),
+            None => (Agreed::new(), Durability::InMemory),
         };
         Ok(Replica {
             progress,
             state,
             stopped: None,
+            durability,
         })
     }
 
@@ -57,23 +69,31 @@ impl<S: Storage> Replica<S> {
     ///
     /// The state cannot be written, or an entry was applied.
     pub fn found(&mut self) -> io::Result<()> {
+        self.check_unused()?;
+        self.save_all()?;
+        self.progress.founded = self.state.fingerprint()?;
+        Ok(())
+    }
+
+    fn check_unused(&self) -> io::Result<()> {
         if self.has_begun() {
             return Err(io::Error::other(
                 "it has applied entries of another log: remove the progress that it has saved",
             ));
         }
-        self.progress.founded = self.state.fingerprint()?;
         Ok(())
     }
 
     /// The same with the state of an image of another cluster. Its time and version go on, because the state may depend on them.
     pub(crate) fn found_from(&mut self, image: &mut dyn Read, unix: Duration) -> io::Result<()> {
         // First, so that a state machine on disk keeps the data of another log.
-        self.found()?;
+        self.check_unused()?;
         let mut chunks = ChunkReader::new(image)?;
         let old = Agreed::<S::Answer>::read::<S>(&mut chunks)?;
         self.state.restore(&mut chunks)?;
         io::copy(&mut chunks, &mut io::sink())?;
+        self.changed();
+        self.save_all()?;
         (self.progress.time, self.progress.version) = (old.time, old.version);
         self.progress.least_term = Some(term_after_loss(old.applied.term, unix));
         // Founders with equal states from different times would differ later.
@@ -167,6 +187,7 @@ impl<S: Storage> Replica<S> {
         if position.index <= self.progress.applied.index {
             return Ok(Vec::new());
         }
+        self.changed();
         let outcomes = self.apply_new(position, entry);
         self.stopped = outcomes.as_ref().err().cloned();
         outcomes
@@ -280,6 +301,8 @@ impl<S: Storage> Replica<S> {
 
     /// Takes an image of the replica. Write it on another thread, and the log goes on meanwhile.
     ///
+    /// [Save](Replica::save) a state machine on disk first, or its image may miss the latest commands.
+    ///
     /// # Errors
     ///
     /// An error of the state machine's files, or the [`ApplyError`] that stopped the replica.
@@ -311,6 +334,7 @@ impl<S: Storage> Replica<S> {
         }
         self.progress = progress;
         self.stopped = None;
+        self.changed();
         self.save()?;
         Ok(())
     }
@@ -330,11 +354,50 @@ impl<S: Storage> Replica<S> {
     /// An error of the state machine's files, or the [`ApplyError`] that stopped the replica.
     pub fn save(&mut self) -> io::Result<bool> {
         self.check()?;
-        match self.progress.write() {
-            Ok(progress) => self.state.save(&progress),
-            // An answer cannot be stored. The log has its command, and the session's next request ends the need for it.
-            Err(_) => Ok(false),
+        // A response cannot be stored. The log has its command, and the session's next request ends the need for it.
+        let Ok(progress) = self.progress.write() else {
+            return Ok(false);
+        };
+        let is_saved = self.state.save(&progress)?;
+        if is_saved {
+            self.durability = Durability::Saved;
         }
+        Ok(is_saved)
+    }
+
+    /// Saves, and fails if a state machine on disk declines.
+    fn save_all(&mut self) -> io::Result<()> {
+        self.save()?;
+        self.check_saved()
+    }
+
+    /// Fails if an image or a fingerprint could miss commands.
+    pub(crate) fn check_saved(&self) -> io::Result<()> {
+        if !self.has_unsaved_commands() {
+            return Ok(());
+        }
+        self.progress.write()?;
+        let error = "the state machine has not saved its latest commands, so an image could miss them: \
+            Storage::save must commit and return true";
+        Err(io::Error::new(io::ErrorKind::InvalidData, error))
+    }
+
+    fn changed(&mut self) {
+        if self.durability == Durability::Saved {
+            self.durability = Durability::Unsaved;
+        }
+    }
+
+    /// Whether a state machine on disk has changed since its latest save. For the drivers.
+    #[doc(hidden)]
+    pub fn has_unsaved_commands(&self) -> bool {
+        self.durability == Durability::Unsaved
+    }
+
+    /// The progress and the state's [fingerprint](Storage::fingerprint), which all members have in common. For the simulator.
+    #[doc(hidden)]
+    pub fn fingerprint(&self) -> io::Result<(Vec<u8>, Option<u64>)> {
+        Ok((self.progress.write()?, self.state.fingerprint()?))
     }
 
     /// The state may be half changed after an error.

@@ -18,6 +18,8 @@ pub trait Storage: StateMachine {
     /// Takes an image of the state. This is quick, or the members wait: clone the state, or begin to read a version of it that no
     /// command changes.
     ///
+    /// A member calls this only when all commands are [saved](Storage::save), so a read transaction on another connection sees them.
+    ///
     /// # Errors
     ///
     /// An error of its files.
@@ -42,7 +44,8 @@ pub trait Storage: StateMachine {
     /// A number that is the same for equal states, by which founders compare theirs. With None they are not compared.
     ///
     /// The default counts the bytes of an image and ignores their order, because an image may list a `HashMap`. Replace it for an exact
-    /// comparison, or if images of equal states can have different bytes.
+    /// comparison, or if images of equal states can have different bytes. Like [`image`](Storage::image), it is called only when all
+    /// commands are saved.
     ///
     /// # Errors
     ///
@@ -54,7 +57,7 @@ pub trait Storage: StateMachine {
     }
 
     /// Makes the state durable, together with the progress of the replica: after a crash there are both or neither. Returns whether it
-    /// has done so. A state machine in memory does not.
+    /// has done so. A state machine in memory does not. One on disk that returns false gets no snapshot and no backup until it saves.
     ///
     /// # Errors
     ///

@@ -10,10 +10,10 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use getrandom::SysRng;
-use raft_core::Term;
+use raft_core::{LogIndex, Term};
 use raft_files::StateDir;
 use raft_replica::member::{self, Job, Machine, News, Notice, View};
-use raft_replica::{Refusal, StateMachine, Storage};
+use raft_replica::{Refusal, StateMachine, Storage, WriteImage};
 use rand_core::UnwrapErr;
 
 use super::calls::Calls;
@@ -156,6 +156,20 @@ impl<S: StateMachine> SharedState<S> {
     fn stop(&self, reason: Refusal) {
         self.calls.stop(reason);
         self.readers.stop(reason);
+    }
+}
+
+impl<S: Storage> SharedState<S> {
+    /// An image for a backup, and its last entry. Readers wait only if a state machine on disk must save first.
+    pub(super) fn image(&self) -> Result<(std::io::Result<WriteImage>, LogIndex), Refusal> {
+        let machine = self.machine();
+        machine.state()?;
+        if !machine.replica().has_unsaved_commands() {
+            return Ok((machine.replica().image(), machine.applied()));
+        }
+        drop(machine);
+        let mut machine = self.machine.write().unwrap_or_else(PoisonError::into_inner);
+        Ok((machine.image(), machine.applied()))
     }
 }
 

@@ -236,10 +236,8 @@ impl<S: Storage> Replicated<S> {
     /// Those of [`read`](Replicated::read), or of the file.
     pub fn backup(&self, path: impl AsRef<Path>) -> Result<LogIndex, BackupError> {
         self.read(|_| ())?;
-        let (path, machine) = (path.as_ref(), self.shared.machine());
-        machine.state()?;
-        let (image, applied) = (machine.replica().image(), machine.applied());
-        drop(machine);
+        let path = path.as_ref();
+        let (image, applied) = self.shared.image()?;
         image
             .and_then(|image| backup::write(path, image, |image| Replica::<S>::check_image(image)))
             .map_err(|error| BackupError::Write(path.to_owned(), error))?;

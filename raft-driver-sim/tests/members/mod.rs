@@ -1,5 +1,6 @@
 //! Whole members keep their promises under random faults.
 
+mod database;
 mod dir;
 mod healing;
 mod limits;

@@ -259,6 +259,16 @@ impl<S: Storage> Inline<S> {
         None
     }
 
+    /// Takes an image of the state for a backup, as [`Machine::image`] does. After a [read](Inline::begin_read), it has every command
+    /// that was acknowledged before that read.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Machine::image`].
+    pub fn image(&mut self) -> std::io::Result<crate::WriteImage> {
+        self.machine.image()
+    }
+
     /// The member, for its view and its figures.
     pub fn member(&self) -> &Member {
         &self.member

@@ -10,7 +10,9 @@ use tracing::{error, info};
 use super::error::Failure;
 use super::job::{Applied, ApplyTask, Committed, Done, Finished, Job, Renew, Task};
 use crate::files::snapshots::{Snapshot, Snapshots};
-use crate::{ApplyError, Caller, Outcome, Refusal, Replica, StateMachine, Storage, Ticket};
+use crate::{
+    ApplyError, Caller, Outcome, Refusal, Replica, StateMachine, Storage, Ticket, WriteImage,
+};
 
 /// The state machine of a member. It runs the jobs of [`Lane::Apply`](super::Lane::Apply).
 pub struct Machine<S: StateMachine> {
@@ -20,9 +22,17 @@ pub struct Machine<S: StateMachine> {
     /// The last entry of the latest job, and the members as of it.
     through: LogIndex,
     members: Vec<NodeId>,
-    /// After a failure no job runs: entries must not follow a snapshot that was not loaded.
-    has_failed: bool,
-    has_panicked: bool,
+    health: Health,
+    /// False after a panic, and while a snapshot replaces a dropped state. Nobody may read the state then.
+    is_intact: bool,
+}
+
+enum Health {
+    Running,
+    /// A save for a backup has failed, and may have rolled commands back. The next job reports it.
+    Failing(Failure),
+    /// No job runs any more: entries must not follow a snapshot that was not loaded.
+    Failed,
 }
 
 /// The results of a job for the member's [`Caller`]. Give them to [`Machine::tell`].
@@ -41,8 +51,8 @@ impl<S: Storage> Machine<S> {
             snapshots,
             through: LogIndex(0),
             members: Vec::new(),
-            has_failed: false,
-            has_panicked: false,
+            health: Health::Running,
+            is_intact: true,
         }
     }
 
@@ -57,11 +67,31 @@ impl<S: Storage> Machine<S> {
     ///
     /// [`Refusal::Stopped`] after a panic, which may have left it half changed.
     pub fn state(&self) -> Result<&S, Refusal> {
-        if self.has_panicked {
-            Err(Refusal::Stopped)
-        } else {
+        if self.is_intact {
             Ok(self.replica.state())
+        } else {
+            Err(Refusal::Stopped)
         }
+    }
+
+    /// Takes an image of the state as of [`applied`](Machine::applied), for a backup. A state machine on disk is saved first.
+    ///
+    /// # Errors
+    ///
+    /// The state machine has stopped, does not save, or has an error of its files. A failed save also stops the member.
+    pub fn image(&mut self) -> io::Result<WriteImage> {
+        if !matches!(self.health, Health::Running) {
+            return Err(io::Error::other(Refusal::Stopped));
+        }
+        if self.replica.has_unsaved_commands()
+            && let Err(failure) = self.guarded(|it| it.replica.save().map_err(Failure::State))
+        {
+            let error = io::Error::other(failure.to_string());
+            (self.health, self.is_intact) = (Health::Failing(failure), false);
+            return Err(error);
+        }
+        self.replica.check_saved()?;
+        self.replica.image()
     }
 
     /// The last entry that readers may rely on. They wait for the first request, at which the founders compare their states.
@@ -84,19 +114,28 @@ impl<S: Storage> Machine<S> {
             Task::Renew(Renew::Drain(_)) => return (Done(Finished::Renewed), outcomes),
             _ => return (Done::wrong_lane(), outcomes),
         };
-        if self.has_failed {
-            return (Done(Finished::Nothing), outcomes);
+        let result = match std::mem::replace(&mut self.health, Health::Failed) {
+            Health::Running => self.guarded(|it| it.carry_out(task, &mut outcomes)),
+            Health::Failing(failure) => Err(failure),
+            Health::Failed => return (Done(Finished::Nothing), outcomes),
+        };
+        if result.is_ok() {
+            self.health = Health::Running;
         }
-        // `apply` catches its panics. Others come from the traits that the state derives.
-        let result = catch_unwind(AssertUnwindSafe(|| self.carry_out(task, &mut outcomes)))
-            .unwrap_or_else(|_| {
-                self.has_panicked = true;
-                Err(Failure::State(io::Error::other(
-                    "the state machine panicked outside of `apply`",
-                )))
-            });
-        self.has_failed = result.is_err();
         (Done(result.unwrap_or_else(Finished::Failed)), outcomes)
+    }
+
+    /// `apply` catches its own panics. This catches those of the state machine's other methods.
+    fn guarded<T>(
+        &mut self,
+        work: impl FnOnce(&mut Self) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        catch_unwind(AssertUnwindSafe(|| work(self))).unwrap_or_else(|_| {
+            self.is_intact = false;
+            Err(Failure::State(io::Error::other(
+                "the state machine panicked outside of `apply`",
+            )))
+        })
     }
 
     /// Tells the caller the outcomes of a job, after the member has its [`Done`]. Returns the tickets that now have an answer.
@@ -106,7 +145,7 @@ impl<S: Storage> Machine<S> {
             false => caller.receive(&outcomes.list),
         };
         caller.follow(&self.replica, self.members.iter().copied());
-        if !self.has_failed {
+        if matches!(self.health, Health::Running) {
             caller.alarm = self.replica.state().alarm();
         }
         tickets
@@ -122,16 +161,23 @@ impl<S: Storage> Machine<S> {
                 Finished::Applied(self.apply(committed, &mut outcomes.list)?)
             }
             ApplyTask::TakeImage => {
-                Finished::ImageTaken(self.replica.image().map_err(Failure::State)?, |image| {
-                    Replica::<S>::check_image(image)
-                })
+                if self.replica.has_unsaved_commands() {
+                    self.replica.save().map_err(Failure::State)?;
+                }
+                let image: WriteImage = match self.replica.check_saved() {
+                    Ok(()) => self.replica.image().map_err(Failure::State)?,
+                    // This snapshot fails, and the log stays until a later one succeeds.
+                    Err(error) => Box::new(|_| Err(error)),
+                };
+                Finished::ImageTaken(image, |image| Replica::<S>::check_image(image))
             }
             ApplyTask::Load(snapshot) => {
                 // Two states may not fit into the memory. If the load fails, nobody may read the empty one.
-                self.has_panicked =
-                    self.replica.applied() < snapshot.position && self.replica.drop_state();
+                if self.replica.applied() < snapshot.position && self.replica.drop_state() {
+                    self.is_intact = false;
+                }
                 self.load(&snapshot).map_err(Failure::State)?;
-                self.has_panicked = false;
+                self.is_intact = true;
                 outcomes.is_reloaded = true;
                 Finished::Applied(self.progress())
             }
@@ -217,7 +263,7 @@ impl<S: Storage> Machine<S> {
     /// Keeps the command that made the state machine panic in a file.
     fn refuse(&mut self, error: ApplyError) -> Failure {
         if let ApplyError::Panicked { at, command, .. } = &error {
-            self.has_panicked = true;
+            self.is_intact = false;
             let (dir, name) = (&self.snapshots.0, format!("panicked-{}", at.index));
             let path = dir.path(&name);
             match dir.create(&name).and_then(|file| file.write_at(0, command)) {
