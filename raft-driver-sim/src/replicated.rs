@@ -21,6 +21,8 @@ const TURN: Duration = Duration::from_millis(75);
 /// How many turns have commands and faults, and how many more the last answers may take.
 const TURNS: u32 = 200;
 const QUIET_TURNS: u32 = 2_000;
+/// The time in which all members save the last command, so that their final states are compared.
+const LAST_SAVE: Duration = Duration::from_secs(3);
 
 /// Runs a state machine on [simulated clusters](crate::cluster) of real members, one for each seed, while nodes crash, disks lose
 /// writes and the network loses, repeats and reorders messages. It checks that
@@ -75,7 +77,8 @@ pub fn check<S: Storage + Clone>(
     command: impl Fn(&mut Random) -> S::Command,
     seeds: Range<u64>,
 ) -> Result<(), CheckFailure> {
-    check_on_disk(|(): &mut ()| initial.clone(), command, seeds)
+    let open = |(): &mut ()| initial.clone();
+    check_by(Comparison::Image, open, command, seeds)
 }
 
 /// [`check`] for a state machine that keeps itself on disk.
@@ -83,6 +86,9 @@ pub fn check<S: Storage + Clone>(
 /// `D` is the disk of a node, such as a temporary directory. Each run begins with empty ones. `open` starts the state machine from its disk,
 /// also after a crash. Nodes save at any entry and crash at any other, so a crash may come between any two steps. The state must then be the
 /// one that was [saved](Storage::save) last.
+///
+/// States are compared by their [fingerprint](Storage::fingerprint), whenever they are saved or restored: the files of equal databases
+/// often differ. The default fingerprint ignores the order of bytes, so supply an exact one.
 ///
 /// # Errors
 ///
@@ -92,12 +98,52 @@ pub fn check_on_disk<D: Default, S: Storage>(
     command: impl Fn(&mut Random) -> S::Command,
     seeds: Range<u64>,
 ) -> Result<(), CheckFailure> {
+    check_by(Comparison::Fingerprint, open, command, seeds)
+}
+
+/// What makes two states equal.
+#[derive(Clone, Copy)]
+enum Comparison {
+    Image,
+    Fingerprint,
+}
+
+impl Comparison {
+    fn digest<S: Storage>(self, replica: &Replica<S>) -> Result<u64, String> {
+        Ok(match self {
+            Comparison::Image => hash(&image_of(replica)?),
+            Comparison::Fingerprint => hash(&replica.fingerprint().map_err(|it| it.to_string())?),
+        })
+    }
+
+    /// Checks that an image of the replica restores `empty` to a state with this digest.
+    fn read_back<S: Storage>(self, empty: S, image: &[u8], digest: u64) -> Result<(), String> {
+        let unreadable = |error| format!("does not read back: {error}");
+        let mut other = Replica::open(empty).map_err(unreadable)?;
+        other.restore(image).map_err(unreadable)?;
+        if self.digest(&other)? == digest {
+            return Ok(());
+        }
+        Err(match self {
+            Comparison::Image => "reads back differently: does it skip a field, or hold a HashMap? Its order changes, that of a BTreeMap does not",
+            Comparison::Fingerprint => "reads back differently: does the image skip a part of the state, or does the fingerprint depend on the host?",
+        }
+        .to_owned())
+    }
+}
+
+fn check_by<D: Default, S: Storage>(
+    comparison: Comparison,
+    open: impl Fn(&mut D) -> S,
+    command: impl Fn(&mut Random) -> S::Command,
+    seeds: Range<u64>,
+) -> Result<(), CheckFailure> {
     for seed in seeds {
-        let Err((explanation, end)) = run(&open, &command, seed, None) else {
+        let Err((explanation, end)) = run(comparison, &open, &command, seed, None) else {
             continue;
         };
         let mut recorder = Recorder::default();
-        let again = run(&open, &command, seed, Some(&mut recorder));
+        let again = run(comparison, &open, &command, seed, Some(&mut recorder));
         // A state machine that draws random numbers may fail in another way, or not at all.
         let (explanation, end) = again.err().unwrap_or((explanation, end));
         let mut recording = recorder.finish(setup(seed).header(seed), end);
@@ -154,6 +200,7 @@ fn setup(seed: u64) -> Setup {
 }
 
 fn run<D: Default, S: Storage>(
+    comparison: Comparison,
     open: &dyn Fn(&mut D) -> S,
     command: &dyn Fn(&mut Random) -> S::Command,
     seed: u64,
@@ -164,23 +211,16 @@ fn run<D: Default, S: Storage>(
     let mut cluster =
         Cluster::new(&setup(seed), seed, start, observer.map(|it| it as _)).expect("a valid setup");
     cluster.compare_by(|replica| {
-        let (index, image) = (replica.applied().index, image_of(replica)?);
+        let (index, digest) = (replica.applied().index, comparison.digest(replica)?);
         if seen.insert(index) {
-            read_back(open(&mut D::default()), &image)
+            comparison
+                .read_back(open(&mut D::default()), &image_of(replica)?, digest)
                 .map_err(|error| format!("an image of the state after entry {index} {error}"))?;
         }
-        Ok(hash(&image))
+        Ok(digest)
     });
-    drive(&mut cluster, command, Random::new(seed, Stream::Script))
-        .map_err(|explanation| (explanation, cluster.now()))
-}
-
-fn read_back<S: Storage>(empty: S, image: &[u8]) -> Result<(), String> {
-    let restored = Replica::open(empty).and_then(|mut other| other.restore(image).map(|()| other));
-    if image_of(&restored.map_err(|error| format!("does not read back: {error}"))?)? == image {
-        return Ok(());
-    }
-    Err("reads back differently: does it skip a field, or hold a HashMap? Its order changes, that of a BTreeMap does not".to_owned())
+    let result = drive(&mut cluster, command, Random::new(seed, Stream::Script));
+    result.map_err(|explanation| (explanation, cluster.now()))
 }
 
 fn drive<S: Storage>(
@@ -222,7 +262,7 @@ fn drive<S: Storage>(
             }
             disturb(cluster, node, &mut random);
         } else if history.waiting.is_empty() {
-            return Ok(());
+            return cluster.run_for(LAST_SAVE).map_err(|it| it.explanation);
         }
         // Callers die with their process.
         history

@@ -125,8 +125,10 @@ impl StateMachine for OnDisk {
 }
 
 impl Storage for OnDisk {
+    /// Like a read transaction on another connection, it sees only what was saved.
     fn image(&self) -> io::Result<WriteImage> {
-        let bytes: Vec<u8> = self.list.iter().flat_map(|it| it.to_le_bytes()).collect();
+        let saved = &self.file.borrow().0;
+        let bytes: Vec<u8> = saved.iter().flat_map(|it| it.to_le_bytes()).collect();
         Ok(Box::new(move |to| to.write_all(&bytes)))
     }
 
@@ -154,6 +156,56 @@ fn a_state_machine_on_disk_survives_crashes_between_any_two_steps() {
     if let Err(failure) = check_on_disk(OnDisk::open, command, 0..2) {
         panic!("{failure}");
     }
+}
+
+/// Its image also has a counter that differs between hosts, like the header of a database file.
+struct WithHeader(OnDisk, u8);
+
+impl StateMachine for WithHeader {
+    type Command = u64;
+    type Answer = ();
+
+    fn apply(&mut self, number: u64, at: &At) {
+        self.0.apply(number, at);
+    }
+}
+
+impl Storage for WithHeader {
+    fn image(&self) -> io::Result<WriteImage> {
+        let (header, list) = (self.1, self.0.image()?);
+        Ok(Box::new(move |to| to.write_all(&[header]).and(list(to))))
+    }
+
+    fn restore(&mut self, image: &mut dyn io::Read) -> io::Result<()> {
+        self.1 = self.1.wrapping_add(1);
+        image.read_exact(&mut [0]).and(self.0.restore(image))
+    }
+
+    fn fingerprint(&self) -> io::Result<Option<u64>> {
+        self.0.fingerprint()
+    }
+
+    fn save(&mut self, progress: &[u8]) -> io::Result<bool> {
+        self.0.save(progress)
+    }
+
+    fn saved(&self) -> io::Result<Option<Vec<u8>>> {
+        self.0.saved()
+    }
+}
+
+#[test]
+fn states_on_disk_are_compared_by_their_fingerprints() {
+    let open = |file: &mut _| WithHeader(OnDisk::open(file), 0);
+    check_on_disk(open, |random| random.below(9), 0..1).unwrap();
+    // Each start adds an item, which no response shows.
+    let differing = |file: &mut _| {
+        let mut state = open(file);
+        state.0.list.push(1);
+        state
+    };
+    let failure = check_on_disk(differing, |random| random.below(9), 0..4).unwrap_err();
+    assert!(failure.to_string().contains("differ"), "{failure}");
 }
 
 /// It writes every change to its file at once.

@@ -55,6 +55,12 @@ pub(crate) fn image_of<S: Storage>(replica: &Replica<S>) -> Result<Vec<u8>, Stri
     Ok(image)
 }
 
+/// The last applied entry, if the state can be compared now. The image of a state machine on disk may miss unsaved commands.
+fn comparable_at<S: Storage>(replica: &Replica<S>) -> Option<raft_core::LogPosition> {
+    let is_settled = replica.stopped().is_none() && !replica.has_unsaved_commands();
+    (is_settled && replica.has_begun()).then(|| replica.applied())
+}
+
 pub(crate) fn hash(value: &impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
@@ -156,12 +162,13 @@ impl<'a, S: Storage> Cluster<'a, S> {
         if let Some(node) = node
             && let Some(member) = &mut self.members[node.0 as usize]
         {
-            let (lane, before) = (self.last_lane, member.machine().replica().applied());
+            let lane = self.last_lane;
+            let before = comparable_at(member.machine().replica());
             let mut run =
                 || self.outcomes = job.take().map(|job| member.run(job)).unwrap_or_default();
             if lane.is_none() || self.hosts.survives(node, lane, &mut run) {
                 let replica = member.machine().replica();
-                if replica.applied() != before && replica.stopped().is_none() {
+                if comparable_at(replica).is_some_and(|position| Some(position) != before) {
                     self.hosts
                         .compare(replica.applied().index, (self.digest)(replica), false);
                 }
