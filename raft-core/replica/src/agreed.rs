@@ -32,6 +32,9 @@ pub(crate) struct Agreed<A> {
     /// After a restore: a term above those of the lost cluster. Each founder has its own, and no entry depends on it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) least_term: Option<Term>,
+    /// Only in the progress that a state machine saves, never in an image: the disk id of its data directory. 0.1.1 saved none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) disk: Option<u64>,
 }
 
 /// The answers that the owner of a session may still ask for.
@@ -60,6 +63,7 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
             sessions: BTreeMap::new(),
             founded: None,
             least_term: None,
+            disk: None,
         }
     }
 

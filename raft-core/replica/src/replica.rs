@@ -25,6 +25,8 @@ pub struct Replica<S: StateMachine> {
     state: S,
     stopped: Option<ApplyError>,
     durability: Durability,
+    /// The disk id that the saved progress names.
+    disk: Option<u64>,
 }
 
 /// Whether the state machine's own files have everything that was applied.
@@ -35,6 +37,8 @@ enum Durability {
     Saved,
     /// Its transaction is open, so another reader of its files would miss commands.
     Unsaved,
+    /// It may hold another cluster's data, and an image will replace it. Until then its files stay as they are.
+    Foreign,
 }
 
 impl<S: Storage> Replica<S> {
@@ -47,11 +51,12 @@ impl<S: Storage> Replica<S> {
     ///
     /// An error of the state machine's files.
     pub fn open(state: S) -> io::Result<Self> {
-        let (progress, durability) = match state.saved()? {
+        let (mut progress, durability) = match state.saved()? {
             Some(saved) => (Agreed::read::<S>(&*saved)?, Durability::Saved),
             None => (Agreed::new(), Durability::InMemory),
         };
         Ok(Replica {
+            disk: progress.disk.take(),
             progress,
             state,
             stopped: None,
@@ -100,6 +105,26 @@ impl<S: Storage> Replica<S> {
         let origin = crc32fast::hash(&encode(&(old.applied, old.time, old.version)));
         self.progress.founded = Some(self.state.fingerprint()?.unwrap_or(0) ^ u64::from(origin));
         Ok(())
+    }
+
+    pub(crate) fn disk(&self) -> Option<u64> {
+        self.disk
+    }
+
+    /// From now on the saved progress names this disk id.
+    pub(crate) fn set_disk(&mut self, disk: Option<u64>) {
+        self.disk = disk;
+    }
+
+    /// Forgets the progress, so that the next image replaces the state, however far that was.
+    pub(crate) fn disown(&mut self) {
+        self.progress = Agreed {
+            founded: self.progress.founded,
+            ..Agreed::new()
+        };
+        if self.durability != Durability::InMemory {
+            self.durability = Durability::Foreign;
+        }
     }
 
     /// The term that a restore asks for.
@@ -332,7 +357,10 @@ impl<S: Storage> Replica<S> {
             Some(images) => self.state = (images.read)(&mut chunks)?,
             None => self.state.restore(&mut chunks)?,
         }
-        self.progress = progress;
+        self.progress = Agreed {
+            disk: None,
+            ..progress
+        };
         self.stopped = None;
         self.changed();
         self.save()?;
@@ -354,8 +382,14 @@ impl<S: Storage> Replica<S> {
     /// An error of the state machine's files, or the [`ApplyError`] that stopped the replica.
     pub fn save(&mut self) -> io::Result<bool> {
         self.check()?;
+        if self.durability == Durability::Foreign {
+            return Ok(false);
+        }
+        self.progress.disk = self.disk;
+        let progress = self.progress.write();
+        self.progress.disk = None;
         // A response cannot be stored. The log has its command, and the session's next request ends the need for it.
-        let Ok(progress) = self.progress.write() else {
+        let Ok(progress) = progress else {
             return Ok(false);
         };
         let is_saved = self.state.save(&progress)?;
@@ -383,7 +417,7 @@ impl<S: Storage> Replica<S> {
     }
 
     fn changed(&mut self) {
-        if self.durability == Durability::Saved {
+        if self.durability != Durability::InMemory {
             self.durability = Durability::Unsaved;
         }
     }

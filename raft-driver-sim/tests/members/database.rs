@@ -3,14 +3,19 @@
 use std::cell::RefCell;
 use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::{LogIndex, NodeId};
-use raft_driver_sim::cluster::{Cluster, Setup};
+use raft_driver_sim::cluster::{Cluster, Crash, Setup, SimDir, address};
+use raft_driver_sim::{Random, Stream};
+use raft_replica::member::{Lane, MemberChange, Start, open_with_backup, recover};
 use raft_replica::{At, Replica, StateMachine, Storage, WriteImage};
 
 const WITHIN: Duration = Duration::from_secs(30);
 const A: NodeId = NodeId(0);
+const C: NodeId = NodeId(2);
+const D: NodeId = NodeId(3);
 
 /// The committed contents of a database.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -122,4 +127,122 @@ fn a_database_that_does_not_save_gets_no_snapshot_and_no_backup() {
     hosts.run_for(WITHIN / 10).unwrap();
     insert(&mut hosts, 7, 10);
     assert!(snapshot(&hosts, A) > LogIndex(0));
+}
+
+/// The database of another cluster, which is further than the one of the test will get, in index and in term.
+fn foreign() -> Contents {
+    let (mut hosts, files) = cluster(2);
+    for _ in 0..4 {
+        let leader = hosts.elect(WITHIN).unwrap();
+        hosts.crash(leader, Crash::Kill);
+        hosts.start(leader);
+        insert(&mut hosts, 9, 20);
+    }
+    hosts.run_for(WITHIN / 10).unwrap();
+    files[0].take()
+}
+
+fn is_ready(hosts: &Hosts, node: NodeId) -> bool {
+    let log = hosts.member(node).and_then(|it| it.member().stats().log);
+    log.is_some_and(|log| log.is_ready(node))
+}
+
+#[test]
+fn a_node_that_joins_loads_the_state_of_the_cluster_whatever_its_database_holds() {
+    let (mut hosts, files) = cluster(1);
+    insert(&mut hosts, 7, 3);
+    files[3].replace(foreign());
+    hosts.settings_mut(D).start = Start::Join;
+    hosts.start(D);
+    let add = MemberChange::Add(D, address(D));
+    hosts.change_members(A, &add, WITHIN).unwrap();
+    assert_eq!(hosts.read(D, WITHIN).unwrap().rows, [7; 3]);
+}
+
+#[test]
+fn a_node_that_heals_does_so_too_even_if_it_crashes_before_the_load() {
+    let foreign = foreign();
+    for crashes in [false, true] {
+        let (mut hosts, files) = cluster(1);
+        insert(&mut hosts, 7, 3);
+        hosts.wipe(C);
+        files[2].replace(foreign.clone());
+        hosts.start(C);
+        if crashes {
+            let is_admitted = |it: &mut Hosts| it.member(C).unwrap().member().identity().is_some();
+            assert!(hosts.run_until(WITHIN, is_admitted).unwrap());
+            hosts.set_stalled(C, Lane::Apply, true);
+            let has_snapshot = |it: &mut Hosts| snapshot(it, C) > LogIndex(0);
+            assert!(hosts.run_until(WITHIN, has_snapshot).unwrap());
+            hosts.run_for(WITHIN / 10).unwrap();
+            assert_eq!(*files[2].borrow(), foreign);
+            hosts.crash(C, Crash::PowerCut);
+            hosts.heal(C);
+            hosts.start(C);
+        }
+        assert!(hosts.run_until(WITHIN, |it| is_ready(it, C)).unwrap());
+        assert_eq!(hosts.read(C, WITHIN).unwrap().rows, [7; 3]);
+
+        // From now on, the same database is a mistake of the operator.
+        hosts.run_for(WITHIN / 10).unwrap();
+        hosts.excuse(C);
+        hosts.crash(C, Crash::Kill);
+        files[2].replace(foreign.clone());
+        hosts.start(C);
+        let error = hosts.error(C).unwrap();
+        assert_eq!(error.matches("disk id").count(), 2, "{error}");
+        assert_eq!(*files[2].borrow(), foreign);
+        files[2].take();
+        hosts.start(C);
+        assert_eq!(hosts.read(C, WITHIN).unwrap().rows, [7; 3]);
+    }
+}
+
+#[test]
+fn a_backup_is_refused_beside_the_database_of_an_earlier_cluster() {
+    let (mut hosts, files) = cluster(1);
+    insert(&mut hosts, 7, 3);
+    let (backup, before) = (backup(&mut hosts).unwrap(), files[0].borrow().clone());
+    let random = || Random::new(1, Stream::Script);
+    let (settings, dir) = (hosts.settings_mut(A).clone(), SimDir::new(random()));
+    let backup = Some((&mut &backup[..] as &mut dyn io::Read, Duration::ZERO));
+    let (state, random) = (Database::open(&files[0]), Box::new(random()));
+    let opened = open_with_backup(
+        settings,
+        Arc::new(dir),
+        state,
+        backup,
+        random,
+        Duration::ZERO,
+    );
+    let error = opened.err().unwrap().to_string();
+    assert!(error.contains("data of an earlier cluster"), "{error}");
+    assert_eq!(*files[0].borrow(), before);
+}
+
+#[test]
+fn a_recovery_keeps_the_database_but_refuses_one_that_is_ahead_of_the_log() {
+    let (mut hosts, files) = cluster(1);
+    insert(&mut hosts, 7, 3);
+    hosts.run_for(WITHIN / 10).unwrap();
+    let in_time = files[2].borrow().clone();
+    // The same directory, had it gone on, would have saved this.
+    let ahead = {
+        let (mut twin, files) = cluster(1);
+        insert(&mut twin, 7, 3);
+        insert(&mut twin, 8, 9);
+        twin.run_for(WITHIN / 10).unwrap();
+        files[2].take()
+    };
+    hosts.node_ids().for_each(|it| hosts.crash(it, Crash::Kill));
+    let (disk, random) = (hosts.disk(C).clone(), Random::new(1, Stream::Script));
+    assert!(recover(Arc::new(disk), Box::new(random), Duration::ZERO, |_| true).unwrap());
+    hosts.excuse(C);
+    hosts.settings_mut(C).start = Start::Restart;
+    files[2].replace(ahead);
+    hosts.start(C);
+    assert!(hosts.error(C).unwrap().contains("old copy"));
+    files[2].replace(in_time);
+    hosts.start(C);
+    assert_eq!(hosts.read(C, WITHIN).unwrap().rows, [7; 3]);
 }

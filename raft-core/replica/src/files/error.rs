@@ -78,6 +78,13 @@ pub enum StoreError {
              directory away, and start the node with an empty one"
     )]
     Retired(PathBuf),
+    /// The cluster has replaced entries that this node has committed, because another node ran from an old copy of its directory.
+    #[error(
+        "{0}: the cluster has lost writes that it had acknowledged, and this directory may hold the only copy; to go on with \
+         these writes, stop all nodes and run raft recover here; to go on without them, move the directory away, and start the \
+         node with an empty one"
+    )]
+    Diverged(PathBuf),
     /// The state file has this version, which this program does not know.
     #[error(
         "{0}: the state has version {1}, which this program does not read; use the program that wrote it, or a \

@@ -3,6 +3,7 @@
 //! | name | content |
 //! |---|---|
 //! | `state` | the term, the vote, and the identities of the disk and its cluster ([`StateFile`]) |
+//! | `disk` | the disk id that the state machine's progress names, and how far this disk and those of its peers have been |
 //! | `founding` | the state with which the cluster began |
 //! | `log/` | the segments of the [log](crate::log) |
 //! | `log-end` | how long the log is at least, and how far it is committed |
@@ -13,6 +14,7 @@
 
 mod damaged;
 mod dir;
+pub(crate) mod disk_record;
 mod error;
 pub(crate) mod founding;
 mod identity;

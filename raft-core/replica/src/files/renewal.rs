@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind};
 
 use super::dir::{Dir, Reader, Writer};
-use super::{founding, log_end, segments, snapshots, state_file};
+use super::{disk_record, founding, log_end, segments, snapshots, state_file};
 
 const ASIDE: &str = "aside";
 const FOLDERS: [&str; 2] = [segments::FOLDER, snapshots::FOLDER];
@@ -38,7 +38,7 @@ pub(crate) fn set_aside(dir: &dyn Dir, may_found: bool) -> io::Result<Option<Str
     names.extend(
         dir.list("")?
             .into_iter()
-            .filter(|name| name == founding::NAME && !may_found),
+            .filter(|name| name == founding::NAME && !may_found || name == disk_record::NAME),
     );
     let target = choose_folder(dir, &names)?;
     let folders = [

@@ -71,6 +71,8 @@ pub(crate) enum Phase {
     Lost,
     /// Its cluster was recovered without it.
     Retired,
+    /// Its cluster has replaced entries that it has committed. It may hold the only copy, so it never heals.
+    Diverged,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

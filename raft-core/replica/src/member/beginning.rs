@@ -122,6 +122,7 @@ pub(super) fn check_mark(
             "the cluster has found it empty, outdated or replaced",
         )),
         Some(Phase::Retired) => Err(StoreError::Retired(dir.path(""))),
+        Some(Phase::Diverged) => Err(StoreError::Diverged(dir.path(""))),
         _ => Ok(()),
     }
 }
@@ -142,6 +143,7 @@ pub(super) fn lost_state(
             .map(|it| (it.phase, it))
         {
             Some((Phase::Retired, _)) => return Err(StoreError::Retired(dir.path("")).into()),
+            Some((Phase::Diverged, _)) => return Err(StoreError::Diverged(dir.path("")).into()),
             Some((Phase::Lost, standing)) => standing.clone(),
             Some((Phase::Running, standing)) => standing.lost(random),
             Some((Phase::Blank, _)) | None => Standing::new(Phase::Lost, random),

@@ -52,6 +52,7 @@ impl Disk {
     /// Runs a job, and blocks until it has ended.
     pub fn run(&mut self, job: Job) -> Done {
         Done(match (job.0, &mut self.state) {
+            (Task::Renew(Renew::Bind(_)), _) => return Done::wrong_lane(),
             (Task::Renew(task), _) => self.renew(task).map_or_else(
                 |error| Finished::Failed(Failure::Log(error)),
                 |()| Finished::Renewed,
@@ -72,6 +73,13 @@ impl Disk {
                     Finished::Failed(Failure::Log(error))
                 })
             }
+            (Task::Record(record), _) => {
+                let dir = &*self.snapshots.0;
+                // The next vote must still fit.
+                let is_written =
+                    dir.free().is_ok_and(|free| free > self.floor) && record.write(dir).is_ok();
+                Finished::Recorded(is_written.then_some(record))
+            }
             (Task::Image(task), _) => self.change_snapshots(task),
             (Task::Transfer(attempt, task), _) => self.transfer(attempt, task),
             (Task::Persist(..) | Task::Apply(_), _) => return Done::wrong_lane(),
@@ -83,14 +91,15 @@ impl Disk {
         match task {
             Renew::Drain(Lane::Log) => self.log = None,
             Renew::Drain(Lane::Transfer) => self.incoming = None,
-            Renew::Drain(_) => {}
+            Renew::Drain(_) | Renew::Bind(_) => {}
             Renew::SetAside { may_found } => {
                 if let Some(folder) = renewal::set_aside(&**dir, may_found)? {
                     warn!(event = "files_set_aside", path = %dir.path(&folder).display(), remedy = "delete this folder when the cluster is whole");
                 }
             }
-            Renew::CreateLog(new, seed) => {
-                let (settings, founders) = *new;
+            Renew::CreateLog(new, record) => {
+                let ((settings, founders), seed) = (*new, record.disk.0);
+                record.write(&**dir)?;
                 self.log = Some(
                     UnopenedLog::New(SegmentFiles::new(Arc::clone(dir), seed), founders)
                         .open(&**dir, &settings)?,

@@ -35,6 +35,11 @@ impl Durable {
         self.began.is_some()
     }
 
+    /// The term, the vote and the end of the log.
+    pub(super) fn promises(&self) -> (HardState, LogPosition) {
+        (self.state, self.last_log)
+    }
+
     pub(super) fn holds(&self, state: HardState) -> bool {
         !self.is_writing() && self.state == state
     }

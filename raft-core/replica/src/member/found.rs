@@ -6,6 +6,7 @@ use bytes::Bytes;
 use raft_core::{HardState, LogError, LogIndex, LogPosition, Membership, StoredLog};
 
 use super::job::Applied;
+use crate::files::disk_record::DiskRecord;
 use crate::files::snapshots::Snapshot;
 use crate::files::standing::Standing;
 use crate::log::Outline;
@@ -19,6 +20,7 @@ pub(super) struct Found {
     pub(super) log: Option<FoundLog>,
     /// With the path of the directory, for errors. `None` if the member only elects.
     pub(super) standing: Option<(Standing, PathBuf)>,
+    pub(super) record: Option<DiskRecord>,
 }
 
 pub(super) struct FoundLog {

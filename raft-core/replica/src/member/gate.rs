@@ -37,6 +37,8 @@ struct Generations {
     newest: u32,
     /// The node that has lost entries.
     shunned: Option<u32>,
+    /// The incarnation whose latest handshake has shown an older disk than before.
+    suspected: Option<u32>,
 }
 
 impl Gate {
@@ -87,6 +89,22 @@ impl Gate {
     pub(super) fn shunned(&self, seat: NodeId) -> Option<u32> {
         let peer = self.peer(seat);
         peer.shunned.filter(|shunned| *shunned == peer.newest)
+    }
+
+    /// Ignores a node while its disk seems to be an old copy.
+    pub(super) fn set_suspected(&mut self, id: NodeId, incarnation: Option<u32>) {
+        self.peers.entry(id).or_default().suspected = incarnation;
+    }
+
+    /// Whether a node is ignored because its disk has lost entries, or seems to have.
+    pub(super) fn is_fenced(&self, id: NodeId) -> bool {
+        let peer = self.peer(id);
+        [peer.shunned, peer.suspected].contains(&Some(peer.newest))
+    }
+
+    /// Whether no later incarnation of this node is known.
+    pub(super) fn is_newest(&self, id: NodeId, incarnation: u32) -> bool {
+        self.peer(id).newest <= incarnation
     }
 
     pub(super) fn identity(&self) -> Option<u64> {
@@ -172,6 +190,7 @@ impl Gate {
         if stamp.from < peer.newest
             || stamp.to != self.generation
             || peer.shunned == Some(stamp.from)
+            || peer.suspected == Some(stamp.from)
         {
             return Err("other_disk");
         }

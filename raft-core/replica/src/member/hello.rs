@@ -4,14 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::NodeId;
+use raft_core::{LogIndex, LogPosition, NodeId};
 use serde::{Deserialize, Serialize};
 
+use super::packet::Packet;
 use super::seats::Seat;
 use super::settings::{Settings, Start};
+use crate::files::disk_record::Sighting;
 use crate::files::standing::{DiskId, Standing};
 
-/// All of it is durable at the sender. Later releases may append fields.
+/// All of it is durable at the sender. Later releases may append fields to its [`History`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Hello {
     pub(super) standing: Standing,
@@ -28,6 +30,30 @@ pub(super) struct Hello {
     pub(super) seat: Option<Seat>,
     /// The generation of the receiver's seat that has lost entries.
     pub(super) shunned: Option<u32>,
+    /// `None` from 0.1.1, which ignores it.
+    #[serde(skip)]
+    pub(super) history: Option<History>,
+}
+
+/// How far both ends have been. It follows the other fields, and the CRC-32 of the whole handshake follows it: a flipped bit must not
+/// make a member give up its disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct History {
+    pub(super) counter: Counter,
+    /// The highest counter that the sender has seen of the receiver.
+    pub(super) seen: Option<Sighting>,
+    /// The sender's commit index.
+    pub(super) commit: LogIndex,
+    /// The entry that the sender has committed at the lower of both commit indexes, unless it is compacted.
+    pub(super) committed: Option<LogPosition>,
+}
+
+/// The counter of a running member's disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Counter {
+    pub(super) now: Sighting,
+    /// Its value when the process started.
+    pub(super) started_at: u64,
 }
 
 /// The latest hello of each peer, and when it came.
@@ -36,15 +62,25 @@ pub(super) type Hellos = BTreeMap<NodeId, (Hello, Duration)>;
 impl Hello {
     pub(super) fn encode(&self) -> Bytes {
         // Only a sequence without a length cannot be written, and there is none.
-        postcard::to_extend(self, Vec::new())
-            .unwrap_or_default()
-            .into()
+        let mut bytes = postcard::to_extend(self, Vec::new()).unwrap_or_default();
+        if let Some(history) = &self.history {
+            bytes = postcard::to_extend(history, bytes).unwrap_or_default();
+            bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
+        }
+        bytes.into()
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Hello> {
-        postcard::from_bytes(bytes)
-            .ok()
-            .filter(|hello: &Hello| hello.standing.bid.disk != DiskId::NONE)
+        let (mut hello, rest) = postcard::take_from_bytes::<Hello>(bytes).ok()?;
+        if !rest.is_empty() {
+            let (contents, checksum) = bytes.split_last_chunk()?;
+            if crc32fast::hash(contents).to_le_bytes() != *checksum {
+                return None;
+            }
+            hello.history = Some(postcard::from_bytes(rest).ok()?);
+        }
+        (bytes.len() <= Packet::MAX_HELLO && hello.standing.bid.disk != DiskId::NONE)
+            .then_some(hello)
     }
 }
 

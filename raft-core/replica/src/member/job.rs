@@ -9,6 +9,7 @@ use raft_core::{Entry, HardState, LogIndex, LogPosition, Membership, NodeId, Ter
 
 use super::error::Failure;
 use super::settings::Settings;
+use crate::files::disk_record::DiskRecord;
 use crate::files::snapshots::{CheckImage, Snapshot};
 use crate::files::standing::Standing;
 use crate::files::{File, StoreError};
@@ -26,7 +27,7 @@ pub enum Lane {
     Apply,
     /// Writes and removes snapshots.
     Image,
-    /// Reads and writes snapshots that travel between members.
+    /// Reads and writes snapshots that travel between members, and the counters by which members detect an old copy.
     Transfer,
 }
 
@@ -36,6 +37,7 @@ pub struct Job(pub(super) Task);
 pub(super) enum Task {
     Persist(HardState, LogPosition, Option<Box<Standing>>),
     Renew(Renew),
+    Record(DiskRecord),
     /// With `true`, the free space is measured.
     Log(LogTask, bool),
     Apply(ApplyTask),
@@ -50,8 +52,10 @@ pub(super) enum Renew {
     SetAside {
         may_found: bool,
     },
-    /// With the founders, unless the node joins, and a random number.
-    CreateLog(Box<(Settings, Option<Membership>)>, u64),
+    /// With the initial members, unless the node joins.
+    CreateLog(Box<(Settings, Option<Membership>)>, DiskRecord),
+    /// Tells the state machine to which data directory it belongs from now on.
+    Bind(DiskRecord),
 }
 
 pub(super) enum LogTask {
@@ -144,10 +148,11 @@ impl Job {
         match self.0 {
             Task::Persist(..) => Lane::State,
             Task::Renew(Renew::Drain(lane)) => lane,
+            Task::Renew(Renew::Bind(_)) => Lane::Apply,
             Task::Log(..) | Task::Renew(_) => Lane::Log,
             Task::Apply(_) => Lane::Apply,
             Task::Image(_) => Lane::Image,
-            Task::Transfer(..) => Lane::Transfer,
+            Task::Transfer(..) | Task::Record(_) => Lane::Transfer,
         }
     }
 }
@@ -160,6 +165,8 @@ pub(super) enum Finished {
     Failed(Failure),
     Persisted,
     Renewed,
+    /// `None` if the record could not be written.
+    Recorded(Option<DiskRecord>),
     Log(LogResult),
     Applied(Applied),
     ImageTaken(WriteImage, CheckImage),

@@ -7,7 +7,7 @@ use raft_core::Membership;
 use super::read_log::ReadLog;
 use super::settings::Settings;
 use crate::files::segments::{self, SegmentFiles};
-use crate::files::{Dir, founding, log_end, snapshots};
+use crate::files::{Dir, disk_record, founding, log_end, snapshots};
 use crate::log::DiskLog;
 
 pub(super) enum UnopenedLog {
@@ -40,7 +40,7 @@ impl UnopenedLog {
             .into_iter()
             .map(|name| format!("{}/{name}", snapshots::FOLDER));
         for file in images
-            .chain([founding::NAME, log_end::NAME].map(str::to_owned))
+            .chain([founding::NAME, log_end::NAME, disk_record::NAME].map(str::to_owned))
             .filter_map(|name| dir.open(&name).ok())
         {
             file.sync()?;

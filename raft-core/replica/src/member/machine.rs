@@ -9,6 +9,7 @@ use tracing::{error, info};
 
 use super::error::Failure;
 use super::job::{Applied, ApplyTask, Committed, Done, Finished, Job, Renew, Task};
+use crate::files::disk_record::DiskRecord;
 use crate::files::snapshots::{Snapshot, Snapshots};
 use crate::{
     ApplyError, Caller, Outcome, Refusal, Replica, StateMachine, Storage, Ticket, WriteImage,
@@ -112,6 +113,10 @@ impl<S: Storage> Machine<S> {
         let task = match job.0 {
             Task::Apply(task) => task,
             Task::Renew(Renew::Drain(_)) => return (Done(Finished::Renewed), outcomes),
+            Task::Renew(Renew::Bind(record)) => {
+                self.bind(&record);
+                return (Done(Finished::Renewed), outcomes);
+            }
             _ => return (Done::wrong_lane(), outcomes),
         };
         let result = match std::mem::replace(&mut self.health, Health::Failed) {
@@ -215,6 +220,16 @@ impl<S: Storage> Machine<S> {
             is_awaited: committed.is_awaited || progress.alarm.is_some_and(|new| new < alarm),
             ..progress
         })
+    }
+
+    /// The state belongs to this data directory from now on. A node that joins must load the cluster's state, whatever it holds: its
+    /// own may come from another cluster, and still have the higher position.
+    pub(super) fn bind(&mut self, record: &DiskRecord) {
+        if record.awaits_state && self.replica.disk() != Some(record.disk.0) {
+            self.replica.disown();
+            self.through = LogIndex(0);
+        }
+        self.replica.set_disk(Some(record.disk.0));
     }
 
     /// Loads a snapshot, unless a state machine on disk is further.

@@ -16,8 +16,9 @@ use super::machine::Machine;
 use super::opening::{Opening, cannot_found, voters};
 use super::settings::{Settings, Start};
 use super::turn::Member;
+use crate::files::disk_record::DiskRecord;
 use crate::files::snapshots::{Snapshot, Snapshots};
-use crate::files::{Dir, StoreError, founding, log_end};
+use crate::files::{Dir, StoreError, founding, log_end, segments};
 use crate::log::Outline;
 use crate::{Caller, Replica, StateMachine, Storage};
 
@@ -73,19 +74,33 @@ pub fn open_with_backup<S: Storage>(
         Replica::open(state).map_err(OpenError::State)?,
         Snapshots(Arc::clone(&dir)),
     );
-    let (files, entries, snapshot) = match read(&settings, &dir, &mut machine, backup, &mut *rng) {
+    // A member that heals would ignore the backup.
+    let may_heal = settings.start == Start::Auto && backup.is_none();
+    let Stored {
+        files,
+        record,
+        entries,
+        snapshot,
+    } = match read(&settings, &dir, &mut machine, backup, &mut *rng) {
         // Something else in the place of a file is a mistake of the setup.
         Err(OpenError::Store(error))
-            if settings.start == Start::Auto
-                && error.is_lost()
-                && !matches!(error, StoreError::NotAFile(..)) =>
+            if may_heal && error.is_lost() && !matches!(error, StoreError::NotAFile(..)) =>
         {
-            let files = Opening::lost(&settings, Arc::clone(&dir), rng.next_u64())?;
+            let mut files = Opening::lost(&settings, Arc::clone(&dir), rng.next_u64())?;
             warn_of_loss(id, &error);
-            (files, Outline::new(None), None)
+            Stored {
+                record: files.read_record(true)?,
+                files,
+                entries: Outline::new(None),
+                snapshot: None,
+            }
         }
         read => read?,
     };
+    if snapshot.is_some() {
+        machine.replica.set_disk(Some(record.disk.0));
+    }
+    machine.bind(&record);
     let caller = Caller::new(
         id,
         &machine.replica,
@@ -113,7 +128,10 @@ pub fn open_with_backup<S: Storage>(
     };
     let member = Member::restore(
         settings,
-        found(&files, Membership::new(&[])?, Some(log)),
+        Found {
+            record: Some(record),
+            ..found(&files, Membership::new(&[])?, Some(log))
+        },
         rng,
     )?;
     if member.settings().start == Start::Auto
@@ -131,6 +149,14 @@ pub fn open_with_backup<S: Storage>(
     })
 }
 
+/// The contents of a data directory.
+struct Stored {
+    files: Opening,
+    record: DiskRecord,
+    entries: Outline<Bytes>,
+    snapshot: Option<Snapshot>,
+}
+
 /// Reads and checks all files, and brings the state machine to the beginning of the log.
 fn read<S: Storage>(
     settings: &Settings,
@@ -138,7 +164,7 @@ fn read<S: Storage>(
     machine: &mut Machine<S>,
     backup: Option<(&mut dyn Read, Duration)>,
     rng: &mut dyn Rng,
-) -> Result<(Opening, Outline<Bytes>, Option<Snapshot>), OpenError> {
+) -> Result<Stored, OpenError> {
     let (mut files, entries) = Opening::with_log(settings, Arc::clone(dir), rng)?;
     check_mark(settings, &**dir, &files.state)?;
     let founds = files.beginning.may_found();
@@ -146,10 +172,25 @@ fn read<S: Storage>(
         let error = "a backup founds a new cluster: join or restart without it";
         return Err(OpenError::Settings(error.to_owned()));
     }
+    if backup.is_some() && machine.replica.has_begun() {
+        let error = "the state machine's files hold the data of an earlier cluster, which the backup would replace: \
+            move them away, and restore again";
+        return Err(OpenError::Settings(error.to_owned()));
+    }
     if files.beginning == Beginning::Blank && machine.replica.has_begun() {
         // A state machine on disk has outlived the directory.
         return Err(StoreError::Absent(files.state.path()).into());
     }
+    let record = files.read_record(entries.is_joining() && !founds)?;
+    let has_saved_here = check_owner(machine, &record, &**dir)?;
+    // A new disk id must not reach the state machine's files before it is durable.
+    if files.new_record.is_none() || record.awaits_state {
+        machine.bind(&record);
+    }
+    if files.new_record.is_some() {
+        machine.replica.set_disk(None);
+    }
+    let saved = machine.replica.applied();
     let snapshot = load(machine, &Snapshots(Arc::clone(dir)), &entries)?;
     // A crash may have come between the arrival of a snapshot and its install.
     let installed = snapshot
@@ -157,6 +198,12 @@ fn read<S: Storage>(
         .map(|it| it.position)
         .filter(|it| entries.position(it.index) != Some(*it));
     files.check_end(installed.unwrap_or_default().max(entries.last()))?;
+    // Only durable entries are applied. With a shorter log, a recovery would reuse indexes whose commands the state machine skips.
+    let covered = snapshot.as_ref().map_or(entries.base(), |it| it.position);
+    if has_saved_here && saved.index > covered.index && entries.position(saved.index) != Some(saved)
+    {
+        return Err(StoreError::OldLog(dir.path(segments::FOLDER), entries.last(), saved).into());
+    }
     let replica = &mut machine.replica;
     // A node that joins will get a snapshot.
     let replays_all = snapshot.is_none() && !entries.is_joining() && !replica.has_begun();
@@ -176,7 +223,31 @@ fn read<S: Storage>(
             .map_err(cannot_found)?;
         files.founding = Some((image, |image| Replica::<S>::check_image(image)));
     }
-    Ok((files, entries, snapshot))
+    Ok(Stored {
+        files,
+        record,
+        entries,
+        snapshot,
+    })
+}
+
+/// Refuses a state machine on disk that belongs to another data directory. Returns whether its progress names this one.
+fn check_owner<S: Storage>(
+    machine: &Machine<S>,
+    record: &DiskRecord,
+    dir: &dyn Dir,
+) -> Result<bool, OpenError> {
+    let own = record.disk.0;
+    match machine.replica.disk() {
+        Some(other) if other != own && machine.replica.has_begun() && !record.awaits_state => {
+            Err(OpenError::State(std::io::Error::other(format!(
+                "its files belong to a data directory with the disk id {other:016x}, but {} has the disk id {own:016x}; \
+                 pass the files that belong to this directory, or move them away, and the node rebuilds them",
+                dir.path("").display()
+            ))))
+        }
+        disk => Ok(disk == Some(own)),
+    }
 }
 
 /// Reads the state file of a member that only elects. Its voters are this member and [`Settings::peers`].
@@ -201,6 +272,7 @@ fn found(files: &Opening, voters: Membership, log: Option<FoundLog>) -> Found {
         voters,
         log,
         standing: files.standing(),
+        record: None,
     }
 }
 

@@ -15,10 +15,11 @@ use super::error::OpenError;
 use super::log_files::UnopenedLog;
 use super::read_log::ReadLog;
 use super::settings::{Settings, Start};
+use crate::files::disk_record::{self, DiskRecord};
 use crate::files::segments::{self, SegmentFiles};
 use crate::files::snapshots::{CheckImage, Snapshots};
 use crate::files::standing::Standing;
-use crate::files::{Dir, Identity, StateFile, StoreError, founding};
+use crate::files::{Dir, Identity, StateFile, StoreError, founding, is_full};
 use crate::log::Outline;
 use crate::storage::WriteImage;
 
@@ -33,6 +34,8 @@ pub struct Opening {
     log: Option<UnopenedLog>,
     /// A founding state that the directory lacks.
     pub(super) founding: Option<(WriteImage, CheckImage)>,
+    /// A disk record that the directory lacks.
+    pub(super) new_record: Option<DiskRecord>,
 }
 
 /// This member and the peers of its settings.
@@ -74,6 +77,7 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
             log: None,
             beginning: Beginning::Restart,
             founding: None,
+            new_record: None,
         })
     }
 
@@ -121,6 +125,7 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
                 log,
                 beginning,
                 founding: None,
+                new_record: None,
             },
             entries,
         ))
@@ -139,11 +144,25 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
             beginning: Beginning::Lost,
             log: None,
             founding: None,
+            new_record: None,
         })
     }
 
     pub(super) fn standing(&self) -> Option<(Standing, PathBuf)> {
         Some((self.state.standing()?.clone(), self.dir.path("")))
+    }
+
+    /// The disk record with which the member will run.
+    pub(super) fn read_record(&mut self, joins: bool) -> Result<DiskRecord, StoreError> {
+        if matches!(self.log, Some(UnopenedLog::Read(_)))
+            && let Some(record) = DiskRecord::read(&*self.dir)?
+        {
+            return Ok(record);
+        }
+        let disk = self.state.standing().map(|it| it.bid.disk);
+        let record = DiskRecord::new(disk.unwrap_or_default(), joins);
+        self.new_record = self.log.is_some().then(|| record.clone());
+        Ok(record)
     }
 
     /// Checks that the log, which ends with this entry, has all that it had when the state was written.
@@ -172,6 +191,7 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
         if is_first {
             self.state.accept()?;
         }
+        self.store_record()?;
         let log = self
             .log
             .take()
@@ -188,6 +208,22 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
             incoming: None,
             floor: self.settings.limits.floor() / 8,
         })
+    }
+
+    fn store_record(&mut self) -> Result<(), StoreError> {
+        match self.new_record.take().map(|it| it.write(&*self.dir)) {
+            // A full disk must not prevent an upgrade. The member writes the record later.
+            Some(Err(error))
+                if !(is_full(&error) && matches!(self.log, Some(UnopenedLog::Read(_)))) =>
+            {
+                Err(StoreError::Io(
+                    self.dir.path(disk_record::NAME),
+                    "write",
+                    error,
+                ))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn store_founding(&mut self) -> Result<(), OpenError> {

@@ -15,6 +15,7 @@ use super::error::OpenError;
 use super::found::stored;
 use super::opening::Opening;
 use super::settings::{Settings, Start};
+use crate::files::disk_record::{self, DiskRecord};
 use crate::files::snapshots::Snapshots;
 use crate::files::{Dir, StateFile, StoreError, segments};
 use crate::log::Batch;
@@ -97,6 +98,11 @@ pub fn recover(
             &members.peers_of(id).collect::<Vec<_>>(),
             identity,
         ));
+    }
+    if let Err(StoreError::Damaged(..)) = DiskRecord::read(&*dir) {
+        // The next start makes a new one, and the counters of the former peers are of no use any more.
+        let removed = dir.remove(disk_record::NAME);
+        removed.map_err(StoreError::io("remove", &dir.path(disk_record::NAME)))?;
     }
     // Before the log, which must not get ahead of it.
     state.persist(&raised)?;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use raft_core::trace::What;
 use raft_core::{
-    Action, Event, HardState, Leadership, LogAction, LogIndex, LostReason, Message, Next, Node,
-    NodeId, Report, State,
+    Action, DropReason, Event, HardState, Leadership, LogAction, LogIndex, LostReason, Message,
+    Next, Node, NodeId, Report, State,
 };
 use rand_core::Rng;
 use tracing::info;
@@ -101,14 +101,17 @@ impl Member {
             markers: Default::default(),
         };
         cx.trace(|| What::Started {});
+        let durable = Durable::new(state, found.last_log);
         let mut member = Member {
             inbox: Inbox::default(),
-            durable: Durable::new(state, found.last_log),
             handover: Handover::new(&cx.settings),
             counters: Counters::new(id),
-            admission: found.standing.map(|(standing, path)| {
-                Box::new(Admission::new(&mut cx, standing, path, own_seed))
+            admission: found.standing.zip(found.record).map(|(standing, record)| {
+                Box::new(Admission::new(
+                    &mut cx, standing, record, &durable, own_seed,
+                ))
             }),
+            durable,
             empty_log: found.log.as_ref().map(|log| log.emptied(None)),
             replication: found
                 .log
@@ -279,6 +282,7 @@ impl Member {
         ) else {
             return false;
         };
+        admission.follow_log(replication.committed(), replication.applied());
         match admission.serve(cx, &mut self.durable, &mut replication.directory) {
             Ok(None) if cx.leads() && !self.durable.is_writing() => replication.heal(
                 cx,
@@ -372,6 +376,13 @@ impl Member {
         else {
             return Some(input);
         };
+        if let Input::Packet {
+            packet: Packet::Hello(_),
+            ..
+        } = &input
+        {
+            admission.follow_log(replication.committed(), replication.applied());
+        }
         let (durable, directory) = (&mut self.durable, &mut replication.directory);
         match input {
             Input::Packet {
@@ -382,10 +393,12 @@ impl Member {
                 self.replace_core(new);
             }
             Input::Packet { from, packet } if runs => match cx.gate.admit(from, packet) {
+                Ok(Packet::Message(message)) if admission.holds_back(cx, &message) => {}
                 Ok(packet) => return Some(Input::Packet { from, packet }),
                 Err(reason) => cx.count_drop(reason),
             },
             Input::Packet { .. } => cx.count_drop("other_disk"),
+            Input::Done(Done(Finished::Recorded(written))) => admission.recorded(cx, written),
             Input::Done(Done(Finished::Renewed)) => admission.job_finished(),
             Input::Done(Done(Finished::Fetched(_, Err(error @ StoreError::LostVoter(..)))))
                 if runs =>
@@ -561,6 +574,21 @@ impl Member {
         {
             self.stop(Err(failure));
         }
+        if let Some(Action::Report(Report::Dropped {
+            reason: DropReason::CommittedConflict,
+            ..
+        })) = action
+        {
+            self.conflict_found();
+        }
+    }
+
+    fn conflict_found(&mut self) {
+        if let (Some(admission), Some(replication)) = (&mut self.admission, &self.replication) {
+            admission.follow_log(replication.committed(), replication.applied());
+            let new = admission.conflict_found(&mut self.cx, &mut self.durable);
+            self.replace_core(new);
+        }
     }
 
     fn publish(&mut self) {
@@ -665,7 +693,7 @@ impl Member {
                         .membership()
                         .iter()
                         .filter(|id| {
-                            self.cx.gate.shunned(*id).is_some()
+                            self.cx.gate.is_fenced(*id)
                                 || self.cx.progress(*id).is_some_and(|it| it.lost_entries)
                         })
                         .collect(),

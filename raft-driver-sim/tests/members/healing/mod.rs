@@ -2,6 +2,7 @@
 
 mod damage;
 mod founding;
+mod old_copies;
 mod seats;
 
 use std::time::Duration;

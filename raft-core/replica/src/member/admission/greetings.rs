@@ -8,7 +8,7 @@ use raft_core::NodeId;
 use super::rules::Own;
 use crate::files::standing::DiskId;
 use crate::member::context::Context;
-use crate::member::hello::{Hello, listed};
+use crate::member::hello::{Hello, History, listed};
 use crate::member::packet::Packet;
 use crate::member::replication::Directory;
 
@@ -21,8 +21,8 @@ pub(super) struct Greetings {
     askers: BTreeSet<NodeId>,
     /// When the standing has changed. `None` if no peer was told yet.
     changed: Option<Duration>,
-    /// When all peers were greeted last, and when those that need it were.
-    all: Duration,
+    /// When all peers were greeted last, and when those that need it were. `None` if all have news to hear.
+    all: Option<Duration>,
     some: Duration,
 }
 
@@ -36,38 +36,46 @@ impl Greetings {
         self.changed = None;
     }
 
+    pub(super) fn counter_changed(&mut self) {
+        self.all = None;
+    }
+
     /// Sends the hellos that are due. Returns when the next ones are, unless the next election timeout is early enough.
     pub(super) fn send(
         &mut self,
         cx: &mut Context,
         own: &Own<'_>,
         directory: &Directory,
+        history: impl Fn(&Context, NodeId) -> History,
     ) -> Option<Duration> {
         cx.hellos.retain(|id, _| directory.of_peer(*id).is_some());
         let (period, heartbeat) = (
             PERIOD * cx.election_timeout(),
             cx.settings.config.heartbeat_interval(),
         );
-        let greets_all = self.changed.is_none() || cx.since(self.all) >= period;
+        let greets_all = self.changed.is_none() || self.all.is_none_or(|at| cx.since(at) >= period);
         let is_recent = cx.since(*self.changed.get_or_insert(cx.now)) < period;
         let greets_some = greets_all || cx.since(self.some) >= heartbeat;
         // The hellos of a learner make the leader look whether it can vote.
         let waits = !own.votes && !directory.is_removed();
         let mut is_urgent = waits;
         for peer in directory.peers() {
-            let is_shunned = cx.gate.shunned(peer.id).is_some() && !peer.is_former;
+            let is_fenced = cx.gate.is_fenced(peer.id) && !peer.is_former;
             let theirs = cx.hellos.get(&peer.id).map(|(hello, _)| &hello.standing);
             let differs = !peer.is_former && theirs.is_none_or(|it| it.tag() != own.standing.tag());
-            is_urgent |= is_shunned || differs && is_recent;
-            let wants_answer = greets_some && (waits || is_shunned || differs);
+            is_urgent |= is_fenced || differs && is_recent;
+            let wants_answer = greets_some && (waits || is_fenced || differs);
             if greets_all || wants_answer || self.askers.contains(&peer.id) {
-                let hello = Greetings::hello(cx, own, directory, peer.id, wants_answer);
+                let hello = Hello {
+                    history: Some(history(cx, peer.id)),
+                    ..Greetings::hello(cx, own, directory, peer.id, wants_answer)
+                };
                 cx.send(peer.id, Packet::Hello(hello.encode()));
             }
         }
         self.askers.clear();
         if greets_all {
-            self.all = cx.now;
+            self.all = Some(cx.now);
         }
         if greets_some {
             self.some = cx.now;
@@ -98,6 +106,7 @@ impl Greetings {
             leader: cx.known_leader().map(|id| (id, address(id))),
             seat: directory.committed_seat(cx, to),
             shunned: cx.gate.shunned(to),
+            history: None,
         }
     }
 }

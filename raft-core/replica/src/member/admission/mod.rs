@@ -1,7 +1,9 @@
 //! Whether this disk belongs to a cluster: it founds one, claims its seat, or learns that it must not vote again.
 
+mod divergence;
 mod greetings;
 mod renewal;
+mod rollback;
 mod rules;
 #[cfg(test)]
 mod tests;
@@ -11,22 +13,28 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use raft_core::{LogIndex, Membership, NodeId};
+use raft_core::{LogIndex, LogPosition, Membership, Message, NodeId, Protocol};
 use tracing::{info, warn};
 
 use super::context::Context;
 use super::durable::Durable;
 use super::error::Failure;
-use super::hello::{Hello, listed, names_majority};
+use super::hello::{Hello, History, listed, names_majority};
 use super::markers::Marker;
 use super::random::Random;
 use super::replication::{Claim, Claims, Directory};
 use super::settings::Start;
 use crate::files::StoreError;
+use crate::files::disk_record::DiskRecord;
 use crate::files::standing::{Phase, Roll, Standing};
+use divergence::Conflicts;
 use greetings::{Greetings, PERIOD};
 use renewal::Renewal;
+use rollback::Rollback;
 use rules::{Held, Own, Verdict};
+
+/// For how many election timeouts a restarted voter waits for the handshakes of all other voters before it takes part in an election.
+const RESTART_WAIT: u32 = 2;
 
 pub(super) struct Admission {
     standing: Standing,
@@ -34,6 +42,11 @@ pub(super) struct Admission {
     pub(super) random: Random,
     greetings: Greetings,
     renewal: Option<Renewal>,
+    rollback: Rollback,
+    /// The last entry that the member knows to be committed, unless it has discarded its state.
+    committed: Option<LogPosition>,
+    conflicts: Conflicts,
+    restart: Restart,
     /// When the member starts over as a new disk, and the attempt that it must beat.
     outbid: Option<(Duration, u32)>,
     /// The member stops with this error when its mark is durable.
@@ -44,6 +57,16 @@ pub(super) struct Admission {
     has_short_list: bool,
     /// Why the member waits, and since when, until that is logged.
     waiting: (Option<String>, Option<Duration>),
+}
+
+/// A restarted disk may be an old copy, and any peer may be the one that knows it.
+enum Restart {
+    /// The member has not seen the clock yet.
+    Opened,
+    Waiting {
+        until: Duration,
+    },
+    Over,
 }
 
 /// The member must replace its core by one with an empty log, of these founders or of a node that joins.
@@ -76,12 +99,27 @@ fn own<'a>(cx: &Context, standing: &'a Standing) -> Own<'a> {
 }
 
 impl Admission {
-    pub(super) fn new(cx: &mut Context, standing: Standing, path: PathBuf, seed: u64) -> Admission {
+    pub(super) fn new(
+        cx: &mut Context,
+        (standing, path): (Standing, PathBuf),
+        record: DiskRecord,
+        durable: &Durable,
+        seed: u64,
+    ) -> Admission {
         cx.gate.follow_standing(cx.id, &standing);
+        let has_run = standing.runs() && cx.state().current_term().0 > 0;
         Admission {
             standing,
             path,
             random: Random::new(seed),
+            rollback: Rollback::new(record, durable.promises(), seed),
+            committed: None,
+            conflicts: Conflicts::default(),
+            restart: if has_run {
+                Restart::Opened
+            } else {
+                Restart::Over
+            },
             greetings: Greetings::default(),
             renewal: None,
             outbid: None,
@@ -118,6 +156,80 @@ impl Admission {
         self.wake();
     }
 
+    /// Tells how far the member is. Call it before [`receive`](Self::receive) and [`serve`](Self::serve).
+    pub(super) fn follow_log(&mut self, committed: Option<LogPosition>, applied: LogIndex) {
+        self.committed = committed;
+        if applied > LogIndex(0) {
+            self.rollback.state_loaded();
+        }
+    }
+
+    pub(super) fn recorded(&mut self, cx: &Context, written: Option<DiskRecord>) {
+        if self.rollback.recorded(cx, written) {
+            self.greetings.counter_changed();
+        }
+        self.wake();
+    }
+
+    /// Whether a message must wait, because not all voters have had the chance to tell that this disk is an old copy. A leadership
+    /// transfer passes: its candidate has the leader's whole log.
+    pub(super) fn holds_back(&mut self, cx: &Context, message: &Message) -> bool {
+        let Restart::Waiting { until } = self.restart else {
+            return false;
+        };
+        let mut voters = cx.state().membership().voters();
+        if cx.now >= until || voters.all(|id| id == cx.id || cx.hellos.contains_key(&id)) {
+            self.restart = Restart::Over;
+            return false;
+        }
+        match message {
+            Message::RequestPreVote(_) | Message::RequestPreVoteResponse(_) => true,
+            Message::RequestVote(request) => !request.leadership_transfer,
+            // Without pre-votes, this member's own campaign has no earlier step.
+            Message::RequestVoteResponse(_) => cx.settings.config.protocol() == Protocol::Plain,
+            _ => false,
+        }
+    }
+
+    /// The core has dropped a leader's message that contradicts a committed entry.
+    pub(super) fn conflict_found(
+        &mut self,
+        cx: &mut Context,
+        durable: &mut Durable,
+    ) -> Option<NewCore> {
+        let is_certain = self.conflicts.add(self.committed?);
+        let error = StoreError::Diverged(self.path.clone());
+        is_certain.then(|| self.stop_for_good(cx, durable, Phase::Diverged, error))
+    }
+
+    /// Compares the histories of two members of one cluster.
+    fn compare_histories(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        hello: &Hello,
+    ) -> Option<Verdict> {
+        let (own, theirs) = (&self.standing, &hello.standing);
+        if !own.runs() || !theirs.runs() || own.tag() != theirs.tag() {
+            return None;
+        }
+        if cx.gate.is_newest(from, theirs.generation) {
+            let went_back = hello
+                .history
+                .is_some_and(|it| self.rollback.went_back(from, &it.counter));
+            cx.gate
+                .set_suspected(from, went_back.then_some(theirs.generation));
+        }
+        let history = hello.history?;
+        if let (Some(own), Some(theirs)) = (self.committed, history.committed)
+            && divergence::is_replaced(cx, own, theirs)
+        {
+            return Some(Verdict::Diverged);
+        }
+        let is_old = self.rollback.counter().is_behind(&history.seen?);
+        is_old.then_some(Verdict::Lost(rules::WENT_BACK))
+    }
+
     pub(super) fn receive(
         &mut self,
         cx: &mut Context,
@@ -133,7 +245,8 @@ impl Admission {
         if self.renewal.is_some() || self.end.is_some() {
             return None;
         }
-        let verdict = own(cx, &self.standing).judge(from, &hello);
+        let verdict = self.compare_histories(cx, from, &hello);
+        let verdict = verdict.or_else(|| own(cx, &self.standing).judge(from, &hello));
         if hello.standing.runs() {
             self.note_stranger(cx, from, verdict == Some(Verdict::Stranger));
         }
@@ -175,6 +288,10 @@ impl Admission {
         if let Some(error) = self.end.take() {
             return Err(Failure::Lost(error));
         }
+        if let Restart::Opened = self.restart {
+            let until = cx.now + RESTART_WAIT * cx.election_timeout();
+            self.restart = Restart::Waiting { until };
+        }
         if self.renewal.is_some() {
             return Ok(self.renew(cx, durable));
         }
@@ -192,14 +309,45 @@ impl Admission {
             .and_then(|verdict| self.obey(cx, durable, directory, verdict));
         if !durable.is_writing() && self.renewal.is_none() {
             directory.follow_members(cx);
-            let own = own(cx, &self.standing);
-            self.due = self
-                .greetings
-                .send(cx, &own, directory)
-                .unwrap_or(Duration::MAX);
+            let due = [
+                self.send_handshakes(cx, directory),
+                self.record(cx, durable, directory),
+            ];
+            self.due = due.into_iter().flatten().min().unwrap_or(Duration::MAX);
             self.warn(cx, directory);
         }
         Ok(new)
+    }
+
+    fn send_handshakes(&mut self, cx: &mut Context, directory: &Directory) -> Option<Duration> {
+        let history = |cx: &Context, to: NodeId| {
+            let theirs = cx.hellos.get(&to).and_then(|(hello, _)| hello.history);
+            let index = theirs.map_or(LogIndex(u64::MAX), |it| it.commit);
+            History {
+                counter: self.rollback.counter(),
+                seen: self.rollback.seen(to),
+                commit: self.committed.unwrap_or_default().index,
+                committed: self
+                    .committed
+                    .and_then(|own| divergence::committed_at(cx, own, index)),
+            }
+        };
+        let own = own(cx, &self.standing);
+        self.greetings.send(cx, &own, directory, history)
+    }
+
+    fn record(
+        &mut self,
+        cx: &mut Context,
+        durable: &Durable,
+        directory: &Directory,
+    ) -> Option<Duration> {
+        // The files of a blank or lost member stay as they are.
+        if !self.standing.runs() {
+            return None;
+        }
+        let is_peer = |id| directory.of_peer(id).is_some();
+        self.rollback.serve(cx, durable.promises(), is_peer)
     }
 
     fn look_at_itself(&self, cx: &Context, directory: &Directory) -> Option<Verdict> {
@@ -262,19 +410,12 @@ impl Admission {
                 ));
             }
             Verdict::Retired => {
-                // The state file of a damaged directory stays as it is.
-                if self.standing.runs() {
-                    self.save(
-                        cx,
-                        durable,
-                        Standing {
-                            phase: Phase::Retired,
-                            ..self.standing.clone()
-                        },
-                    );
-                }
-                self.end = Some(StoreError::Retired(self.path.clone()));
-                return Some(NewCore(None));
+                let error = StoreError::Retired(self.path.clone());
+                return Some(self.stop_for_good(cx, durable, Phase::Retired, error));
+            }
+            Verdict::Diverged => {
+                let error = StoreError::Diverged(self.path.clone());
+                return Some(self.stop_for_good(cx, durable, Phase::Diverged, error));
             }
             Verdict::Removed => {
                 cx.mark(Marker::RemovalLearnedFromHandshake);
@@ -283,6 +424,26 @@ impl Admission {
             Verdict::Stranger => {}
         }
         None
+    }
+
+    /// Marks a directory that may hold writes which the cluster lacks, so that no restart heals it or installs a snapshot over it.
+    fn stop_for_good(
+        &mut self,
+        cx: &mut Context,
+        durable: &mut Durable,
+        phase: Phase,
+        error: StoreError,
+    ) -> NewCore {
+        // The state file of a damaged directory stays as it is.
+        if self.standing.runs() {
+            let marked = Standing {
+                phase,
+                ..self.standing.clone()
+            };
+            self.save(cx, durable, marked);
+        }
+        self.end = Some(error);
+        NewCore(None)
     }
 
     /// Marks the directory. A member that heals goes on as a new disk, and any other one stops.
@@ -338,6 +499,12 @@ impl Admission {
             return None;
         }
         let done = self.renewal.take_if(|it| !it.advance(cx, durable))?;
+        self.rollback = Rollback::new(
+            done.record(),
+            durable.promises(),
+            self.rollback.counter().now.process,
+        );
+        self.restart = Restart::Over;
         self.assume(cx, done.standing);
         Some(NewCore(done.founders))
     }

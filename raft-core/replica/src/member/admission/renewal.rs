@@ -2,6 +2,7 @@
 
 use raft_core::{HardState, Membership};
 
+use crate::files::disk_record::DiskRecord;
 use crate::files::standing::Standing;
 use crate::member::context::Context;
 use crate::member::durable::Durable;
@@ -42,6 +43,10 @@ impl Renewal {
         }
     }
 
+    pub(super) fn record(&self) -> DiskRecord {
+        DiskRecord::new(self.standing.bid.disk, self.founders.is_none())
+    }
+
     /// Begins the next stage. False if there is none.
     pub(super) fn advance(&mut self, cx: &mut Context, durable: &mut Durable) -> bool {
         let (next, tasks) = match self.stage {
@@ -64,10 +69,13 @@ impl Renewal {
             }
             Stage::CreateLog => (
                 Stage::Done,
-                vec![Renew::CreateLog(
-                    Box::new((cx.settings.clone(), self.founders.clone())),
-                    self.standing.bid.disk.0,
-                )],
+                vec![
+                    Renew::CreateLog(
+                        Box::new((cx.settings.clone(), self.founders.clone())),
+                        self.record(),
+                    ),
+                    Renew::Bind(self.record()),
+                ],
             ),
             Stage::Done => return false,
         };

@@ -39,6 +39,7 @@ pub(super) enum Verdict {
     /// This directory must not vote again, for this reason.
     Lost(&'static str),
     Retired,
+    Diverged,
     Removed,
     /// The sender belongs to another founding.
     Stranger,
@@ -47,6 +48,7 @@ pub(super) enum Verdict {
 const REPLACED: &str = "another disk has taken its place";
 const WIPED: &str = "it is empty, and the cluster knows another disk under its id";
 const OLD_COPY: &str = "it lacks entries that it has acknowledged, so it is an old copy";
+pub(super) const WENT_BACK: &str = "a peer has seen it in a later state, so it is an old copy";
 
 impl Own<'_> {
     pub(super) fn claims(&self) -> bool {
@@ -58,7 +60,8 @@ impl Own<'_> {
         match (own.phase, theirs.phase) {
             (Phase::Blank, Phase::Blank) => Some(self.merge_bids(&theirs.roll)),
             (Phase::Running, Phase::Blank) => self.outbid(&theirs.roll),
-            (_, Phase::Blank | Phase::Lost | Phase::Retired) | (Phase::Retired, _) => None,
+            (_, Phase::Blank | Phase::Lost | Phase::Retired | Phase::Diverged)
+            | (Phase::Retired | Phase::Diverged, _) => None,
             (Phase::Blank, Phase::Running) => self
                 .adopt_founding(from, theirs)
                 .or_else(|| self.admitted(hello))

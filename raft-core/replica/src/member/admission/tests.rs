@@ -33,6 +33,7 @@ fn hello(standing: &Standing) -> Hello {
         leader: None,
         seat: None,
         shunned: None,
+        history: None,
     };
     Hello::decode(&hello.encode()).unwrap()
 }

@@ -121,7 +121,7 @@ impl Health {
 
     /// Why a member takes no entries.
     fn trouble(&self, cx: &Context, space: &Space, id: NodeId) -> Option<Cause> {
-        if cx.gate.shunned(id).is_some() || cx.progress(id).is_some_and(|it| it.lost_entries) {
+        if cx.gate.is_fenced(id) || cx.progress(id).is_some_and(|it| it.lost_entries) {
             Some(Cause::EntriesLost)
         } else if !space.follower_has_room(id) || id == cx.id && !space.has_room() {
             Some(Cause::DiskFull)

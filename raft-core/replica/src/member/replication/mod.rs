@@ -533,6 +533,16 @@ impl Replication {
         (is_new && self.history.has_state()).then(|| self.directory.committed_record())
     }
 
+    /// The last entry that is known to be committed. The position of a placeholder may never have been.
+    pub(super) fn committed(&self) -> Option<LogPosition> {
+        let position = self.log.commit.max(self.applier.given());
+        self.history.has_state().then_some(position)
+    }
+
+    pub(super) fn applied(&self) -> LogIndex {
+        self.applier.applied().through
+    }
+
     pub(super) fn is_installing(&self) -> bool {
         self.log.is_installing()
     }

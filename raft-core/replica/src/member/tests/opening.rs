@@ -26,7 +26,7 @@ fn refusal(memory: &Memory, settings: Settings) -> String {
 #[test]
 fn a_directory_of_the_first_release_keeps_its_term_and_vote() {
     // The migration is killed at each of its syncs in turn.
-    for syncs in 0..12 {
+    for syncs in 0..14 {
         let memory = Memory::with([("state".to_owned(), FIRST_RELEASE.to_vec())].into());
         memory
             .dir()
@@ -42,7 +42,7 @@ fn a_directory_of_the_first_release_keeps_its_term_and_vote() {
             Duration::ZERO,
         )
         .is_ok();
-        assert!(is_done || syncs < 11);
+        assert!(is_done || syncs < 13);
         for files in [memory.files(), memory.durable()] {
             let peers: &[u64] = if is_done { &[] } else { &[1, 2, 3] };
             let member = open_in(

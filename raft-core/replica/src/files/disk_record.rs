@@ -1,0 +1,118 @@
+//! The file `disk`, which ties a data directory to its state machine and records how far each disk has been.
+//!
+//! It holds `raftdsk1`, a [`DiskRecord`] in postcard, and the CRC-32 of both, little-endian. It is replaced atomically. It is not a
+//! part of the state file because it changes every second under load, and the member must not wait for that.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+
+use raft_core::NodeId;
+use serde::{Deserialize, Serialize};
+
+use super::dir::{Dir, read_part};
+use super::error::StoreError;
+use super::standing::DiskId;
+
+pub(crate) const NAME: &str = "disk";
+const TEMPORARY: &str = "disk.tmp";
+const MAGIC: &[u8; 8] = b"raftdsk1";
+/// The longest file that is read. A peer takes at most 36 bytes.
+const MAX_LEN: u64 = 1 << 16;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DiskRecord {
+    /// The disk id under which the log was created. The progress of a state machine on disk names it.
+    pub(crate) disk: DiskId,
+    /// Whether the state machine may still hold data of another origin, because the node has joined and has yet to load a snapshot.
+    pub(crate) awaits_state: bool,
+    /// Rises after the log, the term or the vote has changed, and never falls.
+    pub(crate) counter: u64,
+    /// The highest counter that each peer has announced.
+    pub(crate) peers: BTreeMap<NodeId, Sighting>,
+}
+
+/// A value of a disk's counter, and the process that announced it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Sighting {
+    pub(crate) disk: DiskId,
+    /// A random number for each start.
+    #[serde(with = "postcard::fixint::le")]
+    pub(crate) process: u64,
+    pub(crate) counter: u64,
+}
+
+impl DiskRecord {
+    pub(crate) fn new(disk: DiskId, awaits_state: bool) -> DiskRecord {
+        DiskRecord {
+            disk,
+            awaits_state,
+            counter: 0,
+            peers: BTreeMap::new(),
+        }
+    }
+
+    /// `None` in a directory of 0.1.1 or earlier.
+    pub(crate) fn read(dir: &dyn Dir) -> Result<Option<DiskRecord>, StoreError> {
+        let bytes = match dir.open(NAME).and_then(|file| read_part(file, 0, MAX_LEN)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            read => read.map_err(StoreError::io("read", &dir.path(NAME)))?,
+        };
+        let damaged = || StoreError::Damaged(dir.path(NAME), "its checksum is wrong");
+        DiskRecord::decode(&bytes).map(Some).ok_or_else(damaged)
+    }
+
+    /// After an error, stable storage holds the old or the new record.
+    pub(crate) fn write(&self, dir: &dyn Dir) -> io::Result<()> {
+        let replace = || {
+            let file = dir.create(TEMPORARY)?;
+            file.write_at(0, &self.encode())?;
+            file.sync()?;
+            dir.rename(TEMPORARY, NAME)?;
+            dir.sync("")
+        };
+        replace().inspect_err(|_| drop(dir.remove(TEMPORARY)))
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        // Only a sequence without a length cannot be written, and there is none.
+        let mut bytes = postcard::to_extend(self, MAGIC.to_vec()).unwrap_or_default();
+        bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
+        bytes
+    }
+
+    fn decode(bytes: &[u8]) -> Option<DiskRecord> {
+        let (contents, checksum) = bytes.split_last_chunk()?;
+        if crc32fast::hash(contents).to_le_bytes() != *checksum {
+            return None;
+        }
+        postcard::from_bytes(contents.strip_prefix(MAGIC)?).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_format_is_stable_and_any_flipped_bit_is_noticed() {
+        let seen = Sighting {
+            disk: DiskId(2),
+            process: 3,
+            counter: 4,
+        };
+        let record = DiskRecord {
+            counter: 300,
+            peers: [(NodeId(7), seen)].into(),
+            ..DiskRecord::new(DiskId(1), true)
+        };
+        let bytes = record.encode();
+        let golden = b"raftdsk1\x01\0\0\0\0\0\0\0\x01\xac\x02\x01\x07\x02\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\x04";
+        assert_eq!(bytes[..bytes.len() - 4], *golden);
+        assert_eq!(DiskRecord::decode(&bytes), Some(record));
+        for bit in 0..8 * bytes.len() {
+            let mut damaged = bytes.clone();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(DiskRecord::decode(&damaged), None);
+        }
+    }
+}

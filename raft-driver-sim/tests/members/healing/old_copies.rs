@@ -1,0 +1,182 @@
+//! A data directory that was restored from an old copy, and the damage that one can do if no peer notices it.
+
+use std::sync::Arc;
+
+use raft_driver_sim::{Random, Stream};
+use raft_replica::member::recover;
+
+use super::*;
+
+type Files = Vec<(String, Vec<u8>)>;
+
+fn copy_of(hosts: &Hosts, node: NodeId) -> Files {
+    contents(hosts.disk(node), "")
+}
+
+/// Puts a copy in the place of a node's data directory. The node stays down.
+fn put_back(hosts: &mut Hosts, node: NodeId, copy: &Files) {
+    hosts.excuse(node);
+    hosts.wipe(node);
+    let disk = hosts.disk(node);
+    disk.create_folder("log").unwrap();
+    for (name, bytes) in copy {
+        disk.create(name).unwrap().write_at(0, bytes).unwrap();
+    }
+}
+
+/// All nodes are down, and `C` is back at a copy. Only `A` still has the third write. `B` has seen `C` since the copy if `b_knows`.
+fn with_one_copy_of_a_write(b_knows: bool) -> Hosts {
+    let mut hosts = founded(3, Start::Auto);
+    write(&mut hosts, A);
+    pass(&mut hosts, 12);
+    let copy = copy_of(&hosts, C);
+    if b_knows {
+        // An election changes the disks too.
+        hosts.admin(A, Admin::Transfer(Some(B)));
+        pass(&mut hosts, 4);
+        hosts.admin(B, Admin::Transfer(Some(A)));
+        pass(&mut hosts, 8);
+    }
+    hosts.crash(B, Crash::PowerCut);
+    assert_eq!(write(&mut hosts, A), 3);
+    pass(&mut hosts, 6);
+    hosts.crash(A, Crash::PowerCut);
+    put_back(&mut hosts, C, &copy);
+    hosts
+}
+
+fn recover_node(hosts: &mut Hosts, node: NodeId) {
+    let (disk, random) = (hosts.disk(node).clone(), Random::new(1, Stream::Script));
+    assert!(recover(Arc::new(disk), Box::new(random), Duration::ZERO, |_| true).unwrap());
+    hosts.start(node);
+}
+
+#[test]
+fn a_peer_that_has_seen_a_later_disk_keeps_an_old_copy_from_voting() {
+    for (first, second) in [(B, C), (C, B)] {
+        let mut hosts = with_one_copy_of_a_write(true);
+        hosts.start(first);
+        pass(&mut hosts, 10);
+        hosts.start(second);
+        pass(&mut hosts, 10);
+        assert_eq!(hosts.leader(), None);
+        hosts.start(A);
+        until(&mut hosts, 60, |it| is_ready(it, C));
+        assert_eq!(write(&mut hosts, C), 4);
+    }
+}
+
+#[test]
+fn a_restarted_voter_waits_for_the_handshakes_but_not_for_ever() {
+    let mut hosts = with_one_copy_of_a_write(true);
+    let term = *hosts.leaders().last_key_value().unwrap().0;
+    hosts.set_drops_hellos(C, true);
+    [B, C].into_iter().for_each(|node| hosts.start(node));
+    hosts.run_for(2 * T - T / 100).unwrap();
+    assert!(
+        [B, C]
+            .iter()
+            .all(|it| hosts.view(*it).unwrap().term <= term)
+    );
+
+    let mut hosts = founded(3, Start::Auto);
+    hosts.crash(A, Crash::Kill);
+    [B, C]
+        .into_iter()
+        .for_each(|it| restart(&mut hosts, it, Start::Auto));
+    hosts.run_for(2 * T - T / 100).unwrap();
+    assert_eq!(hosts.leader(), None);
+    hosts.elect(2 * T).unwrap();
+}
+
+#[test]
+fn an_old_copy_is_noticed_after_it_has_counted_past_the_value_that_a_peer_remembers() {
+    let mut hosts = founded(5, Start::Auto);
+    pass(&mut hosts, 12);
+    let (copy, disk) = (copy_of(&hosts, E), member(&hosts, E).disk());
+    // Only `D` sees how `E` goes on.
+    hosts.set_drops_hellos(A, true);
+    hosts.set_drops_hellos(B, true);
+    hosts.set_drops_hellos(C, true);
+    write(&mut hosts, A);
+    pass(&mut hosts, 8);
+    hosts.crash(D, Crash::PowerCut);
+    put_back(&mut hosts, E, &copy);
+    [A, B, C]
+        .into_iter()
+        .for_each(|it| restart(&mut hosts, it, Start::Auto));
+    hosts.start(E);
+    for _ in 0..4 {
+        write(&mut hosts, E);
+        pass(&mut hosts, 4);
+    }
+    assert_eq!(member(&hosts, E).disk(), disk);
+    hosts.start(D);
+    until(&mut hosts, 2, |it| member(it, E).disk() != disk);
+}
+
+#[test]
+fn a_crash_at_any_point_of_a_counter_update_is_no_old_copy() {
+    let mut hosts = founded(3, Start::Auto);
+    let disk = member(&hosts, C).disk();
+    for crash in [Crash::Kill, Crash::PowerCut, Crash::TornPowerCut] {
+        for calls in 0..7 {
+            hosts.crash_at(C, Moment::InJob(Lane::Transfer, calls), crash);
+            write(&mut hosts, A);
+            until(&mut hosts, 10, |it| it.view(C).is_none());
+            // What the killed process left in the cache is announced, and then the power fails.
+            hosts.start(C);
+            hosts.run_for(T / 10).unwrap();
+            restart(&mut hosts, C, Start::Auto);
+            pass(&mut hosts, 6);
+            assert_eq!(
+                member(&hosts, C).disk(),
+                disk,
+                "{crash:?} after {calls} calls"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_refused_disk_can_be_recovered() {
+    let mut hosts = with_one_copy_of_a_write(true);
+    hosts.waive(Promise::EqualStates);
+    hosts.settings_mut(C).start = Start::Restart;
+    [B, C].into_iter().for_each(|node| hosts.start(node));
+    stops(&mut hosts, C, "old copy");
+    hosts.excuse(B);
+    recover_node(&mut hosts, C);
+    assert_eq!(write(&mut hosts, C), 3);
+    stops(&mut hosts, B, "was recovered");
+    pass(&mut hosts, 8);
+    assert_eq!(write(&mut hosts, C), 4);
+}
+
+#[test]
+fn a_member_whose_committed_entries_were_replaced_stops_and_keeps_its_files() {
+    // With few new entries only handshakes show the conflict. Without handshakes only the leader's entries do.
+    for (writes, drops_hellos) in [(0, false), (8, false), (8, true)] {
+        let mut hosts = with_one_copy_of_a_write(false);
+        hosts.waive(Promise::EqualStates);
+        hosts.excuse(A);
+        [B, C].into_iter().for_each(|node| hosts.start(node));
+        pass(&mut hosts, 8);
+        (0..writes).for_each(|_| _ = write(&mut hosts, B));
+        let log = contents(hosts.disk(A), "log/");
+        hosts.set_drops_hellos(A, drops_hellos);
+        hosts.start(A);
+        stops(&mut hosts, A, "may hold the only copy");
+        hosts.start(A);
+        stops(&mut hosts, A, "may hold the only copy");
+        assert_eq!(hosts.disk(A).files("aside"), []);
+        assert_eq!(contents(hosts.disk(A), "log/").len(), log.len());
+
+        [B, C]
+            .into_iter()
+            .for_each(|it| hosts.crash(it, Crash::Kill));
+        hosts.waive(Promise::OneLeader);
+        recover_node(&mut hosts, A);
+        assert_eq!(write(&mut hosts, A), 4);
+    }
+}
