@@ -313,7 +313,9 @@ impl Incoming {
         let path = self.snapshots.0.path(&name);
         let finish = || {
             let snapshot = self.snapshots.check_file(&name)?;
-            if snapshot.position != self.position || snapshot.is_placeholder() {
+            let is_sound =
+                !snapshot.is_placeholder() && snapshot.members.since() <= self.position.index;
+            if snapshot.position != self.position || !is_sound {
                 return Err(StoreError::SnapshotDamaged(
                     path,
                     "it has another position".to_owned(),

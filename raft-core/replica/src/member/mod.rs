@@ -41,6 +41,7 @@ mod open;
 mod opening;
 mod packet;
 mod pending_reads;
+mod plausibility;
 mod publisher;
 mod random;
 mod read_log;

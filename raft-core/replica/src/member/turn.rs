@@ -24,6 +24,7 @@ use super::inbox::Inbox;
 use super::io::{Input, Notice, Output};
 use super::job::{Done, Finished};
 use super::packet::{Channel, LinkEvent, LinkOrder, Packet, Peer};
+use super::plausibility::accepts_term;
 use super::publisher::Publisher;
 use super::random::Random;
 use super::replication::Replication;
@@ -446,6 +447,9 @@ impl Member {
     }
 
     fn receive(&mut self, from: NodeId, message: Message) {
+        if !accepts_term(&mut self.cx, from, message.term()) {
+            return;
+        }
         // A node without a log has no vote to give: it may be a former voter that has lost its disk.
         if self.cx.is_joining()
             && matches!(

@@ -16,6 +16,7 @@ use crate::member::error::Failure;
 use crate::member::job::{Fetched, Task, TransferTask};
 use crate::member::markers::Marker;
 use crate::member::packet::Packet;
+use crate::member::plausibility::is_possible_snapshot;
 
 /// A sender may be silent for two election timeouts. Each silence in a row doubles this, because its disk or the link may be slow.
 const MAX_DOUBLINGS: u32 = 4;
@@ -209,6 +210,7 @@ impl Fetch {
     pub(super) fn offered(&mut self, cx: &mut Context, from: NodeId, position: LogPosition) {
         if self.download.is_none()
             && is_needed(cx, position)
+            && is_possible_snapshot(cx, position)
             && position >= cx.gate.since()
             && self.not_before <= cx.now
             && cx.state().leader() == Some(from)

@@ -42,6 +42,7 @@ use super::handover::Handover;
 use super::io::{Input, News, Notice};
 use super::job::{ApplyTask, Done, Finished, OldEntries, Task, Wanted};
 use super::packet::{LinkEvent, Packet};
+use super::plausibility::accepts_term;
 use super::stats::LogStatus;
 use crate::files::StoreError;
 use crate::files::standing::Standing;
@@ -273,6 +274,7 @@ impl Replication {
         match frame {
             // The frames after it are still in order, and Raft repairs a loss.
             None => cx.warn_of_drop("stream_malformed", Some(from)),
+            Some(Frame::Entries(message, _)) if !accepts_term(cx, from, message.term) => {}
             Some(Frame::Entries(message, contents)) => {
                 match self.history.accepts(cx, &self.log, &message, &contents) {
                     true => cx.receive(from, Message::AppendEntries(message), contents),
