@@ -338,6 +338,10 @@ impl<'a> Hosts<'a> {
                 }
                 Output::Wait(_) if self.deliver(index, process) => {}
                 Output::Wait(wait) => {
+                    // Campaigns run in release builds, where the member does not check itself.
+                    if let Err(violation) = process.member().check() {
+                        self.fail(Promise::Runs, format!("node {node}: {violation}"));
+                    }
                     let host = &mut self.hosts[index];
                     host.wake = host
                         .clock

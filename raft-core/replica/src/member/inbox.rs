@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use super::invariants::{MAX_RECOUNTED, Violation, ensure};
 use super::io::{Checked, Input};
 use super::packet::{Channel, LinkEvent};
 
@@ -35,6 +36,15 @@ fn weight(input: &Input) -> (usize, usize) {
 impl Inbox {
     pub(super) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    pub(super) fn check(&self) -> Result<(), Violation> {
+        let add = |sum: (usize, usize), it: (usize, usize)| (sum.0 + it.0, sum.1 + it.1);
+        ensure(
+            self.inputs.len() > MAX_RECOUNTED
+                || self.inputs.iter().map(weight).fold((0, 0), add) == (self.datagrams, self.bytes),
+            "the counters of the inbox match its inputs",
+        )
     }
 
     /// False if the input was dropped for lack of room. Its sender repeats it.

@@ -21,6 +21,7 @@ use super::error::{Failure, OpenError};
 use super::found::{Found, FoundLog, stored};
 use super::handover::Handover;
 use super::inbox::Inbox;
+use super::invariants::{Violation, ensure};
 use super::io::{Input, Notice, Output};
 use super::job::{Done, Finished};
 use super::packet::{Channel, LinkEvent, LinkOrder, Packet, Peer};
@@ -31,7 +32,7 @@ use super::replication::Replication;
 use super::settings::Settings;
 use super::stats::{LogStatus, Stats};
 use super::view::{Tenure, View};
-use crate::files::StoreError;
+use crate::files::{MAX_TERM, StoreError};
 
 /// Housekeeping has no timers of its own, and relies on a turn at least this often.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
@@ -166,6 +167,7 @@ impl Member {
             self.cx.now = now();
             if let Some(wait) = self.advance().filter(|_| self.cx.outputs.is_empty()) {
                 self.has_news = true;
+                debug_assert_eq!(self.check(), Ok(()));
                 return Output::Wait(wait.min(LONGEST_WAIT));
             }
         }
@@ -618,6 +620,50 @@ impl Member {
             self.cx.trace(|| What::Stopped {});
         }
         self.cx.outputs.push_back(Output::Stop(result));
+    }
+
+    /// Checks the invariants, which hold whenever [`next`](Member::next) has returned [`Output::Wait`]. Debug builds do this after
+    /// each turn.
+    ///
+    /// # Errors
+    ///
+    /// The first one that is broken.
+    pub fn check(&self) -> Result<(), Violation> {
+        let (cx, view) = (&self.cx, self.view());
+        let (state, (stored, _)) = (cx.state(), self.durable.promises());
+        ensure(
+            state.check(&cx.settings.config).is_ok(),
+            "the core keeps its invariants",
+        )?;
+        ensure(
+            stored.current_term <= MAX_TERM,
+            "the next start accepts the stored term",
+        )?;
+        ensure(
+            view.term <= stored.current_term,
+            "the published term is stored",
+        )?;
+        self.inbox.check()?;
+        let is_settled = self.runs_core()
+            && !self.has_stopped
+            && !self.durable.is_writing()
+            && cx.node.is_idle()
+            && !cx.node.is_stalled(cx.now);
+        if is_settled {
+            ensure(
+                stored == state.hard_state(),
+                "the term and the vote are stored",
+            )?;
+            let leads_in = |term| cx.leads() && term == state.current_term();
+            ensure(
+                view.tenure.is_none_or(|it| leads_in(it.term)),
+                "only a leader publishes a tenure",
+            )?;
+        }
+        self.admission.iter().try_for_each(|it| it.check(cx))?;
+        self.replication
+            .iter()
+            .try_for_each(|it| it.check(cx, is_settled))
     }
 
     /// The settings.

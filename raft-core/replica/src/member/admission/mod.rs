@@ -20,6 +20,7 @@ use super::context::Context;
 use super::durable::Durable;
 use super::error::Failure;
 use super::hello::{Hello, History, listed, names_majority};
+use super::invariants::{Violation, ensure};
 use super::markers::Marker;
 use super::random::Random;
 use super::replication::{Claim, Claims, Directory};
@@ -133,6 +134,19 @@ impl Admission {
 
     pub(super) fn standing(&self) -> &Standing {
         &self.standing
+    }
+
+    pub(super) fn check(&self, cx: &Context) -> Result<(), Violation> {
+        self.rollback.check()?;
+        let is_empty = cx.is_joining() && !cx.leads();
+        ensure(
+            self.standing.runs() || is_empty,
+            "a disk that is not admitted has no log and does not lead",
+        )?;
+        ensure(
+            self.renewal.is_none() || !self.standing.runs(),
+            "a running member keeps its files",
+        )
     }
 
     /// When to call [`serve`](Self::serve).

@@ -11,6 +11,7 @@ use raft_core::{HardState, LogPosition, NodeId};
 use crate::files::disk_record::{DiskRecord, Sighting};
 use crate::member::context::Context;
 use crate::member::hello::Counter;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::job::Task;
 
 /// The disk record is written at most this often.
@@ -60,6 +61,11 @@ impl Rollback {
                 not_before: Duration::ZERO,
             },
         }
+    }
+
+    pub(super) fn check(&self) -> Result<(), Violation> {
+        let counters = [self.started_at, self.stored.counter, self.wanted.counter];
+        ensure(counters.is_sorted(), "the disk's counter never falls")
     }
 
     /// The counter to announce.

@@ -75,6 +75,13 @@ impl Compaction {
             .filter(|_| !self.is_damaged && !self.is_discarded())
     }
 
+    /// The last entry of the newest snapshot, in whatever condition that is.
+    pub(super) fn covered(&self) -> LogIndex {
+        self.newest
+            .as_ref()
+            .map_or(LogIndex(0), |it| it.position.index)
+    }
+
     /// The size of the newest snapshot.
     pub(super) fn length(&self) -> u64 {
         self.newest.as_ref().map_or(0, |newest| newest.length)

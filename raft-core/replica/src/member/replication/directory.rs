@@ -12,6 +12,7 @@ use super::frames::Note;
 use super::links::Links;
 use super::record::{Addresses, Record, Update, read};
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::io::{News, Notice, Output};
 use crate::member::packet::{LinkOrder, Peer};
 use crate::member::seats::{Leaving, Seat, Seats};
@@ -102,6 +103,19 @@ impl Directory {
                 self.announced = None;
             }
         }
+    }
+
+    pub(super) fn check(&self, last: LogIndex) -> Result<(), Violation> {
+        let pending = self.pending.iter().map(|(index, _)| *index);
+        let is_ordered = [self.through]
+            .into_iter()
+            .chain(pending)
+            .is_sorted_by(|a, b| a < b);
+        let is_in_log = self.pending.back().is_none_or(|(index, _)| *index <= last);
+        ensure(
+            is_ordered && is_in_log,
+            "uncommitted addresses and incarnations belong to uncommitted entries of the log",
+        )
     }
 
     pub(super) fn is_committed(&self, index: LogIndex) -> bool {

@@ -39,6 +39,7 @@ use super::durable::Durable;
 use super::error::Failure;
 use super::found::FoundLog;
 use super::handover::Handover;
+use super::invariants::{Violation, ensure};
 use super::io::{Input, News, Notice};
 use super::job::{ApplyTask, Done, Finished, OldEntries, Task, Wanted};
 use super::packet::{LinkEvent, Packet};
@@ -586,6 +587,42 @@ impl Replication {
                 .collect(),
         );
         self.directory.announce(cx);
+    }
+
+    /// `is_settled` tells that the member has carried out all actions of the core that wait for no write of the log.
+    pub(super) fn check(&self, cx: &Context, is_settled: bool) -> Result<(), Violation> {
+        let (state, given, last) = (cx.state(), self.applier.given(), self.log.entries().last());
+        self.log.entries().check()?;
+        self.requests.check()?;
+        self.directory.check(last.index)?;
+        ensure(
+            self.applied() <= given.index,
+            "the state machine applies only entries that it was given",
+        )?;
+        ensure(
+            given.index <= state.commit(),
+            "the state machine is given only committed entries",
+        )?;
+        ensure(
+            self.log.commit.index <= state.commit(),
+            "only a committed entry is stored as committed",
+        )?;
+        ensure(
+            self.history.has_state() || !cx.leads(),
+            "a member without its state does not lead",
+        )?;
+        if !is_settled || self.log.is_installing() || self.log.unsynced() > 0 {
+            return Ok(());
+        }
+        ensure(
+            last == state.last_log(),
+            "the member and the core have the same last entry",
+        )?;
+        let base = state.log().map_or(LogIndex(0), |log| log.base().index);
+        ensure(
+            base <= self.history.compaction.covered(),
+            "a snapshot holds all deleted entries",
+        )
     }
 
     pub(super) fn memory(&self) -> usize {

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use raft_core::{Append, Entry, LogIndex, LogPosition};
 
 use crate::member::context::Contents;
+use crate::member::invariants::{MAX_RECOUNTED, Violation, ensure};
 
 #[derive(Default)]
 pub(super) struct Recent {
@@ -74,6 +75,19 @@ impl Recent {
             Some(place) => self.entries.get(usize::try_from(place).ok()?),
             None => self.old.entry(index),
         }
+    }
+
+    pub(super) fn check(&self) -> Result<(), Violation> {
+        let (count, (given, given_bytes)) = (self.entries.len(), self.given);
+        ensure(
+            self.last.index.0 == self.after.0 + count as u64 && given <= count,
+            "the entries in memory end at the last index",
+        )?;
+        let bytes = |count| self.entries.iter().take(count).map(size).sum::<usize>();
+        ensure(
+            count > MAX_RECOUNTED || (bytes(count), bytes(given)) == (self.bytes, given_bytes),
+            "the byte counters of the log match its entries",
+        )
     }
 
     fn count_through(&self, index: LogIndex) -> usize {

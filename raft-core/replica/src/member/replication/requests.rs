@@ -12,6 +12,7 @@ use super::log::Log;
 use super::space::{Admission, Space};
 use crate::member::context::Context;
 use crate::member::found::RequestChecks;
+use crate::member::invariants::{MAX_RECOUNTED, Violation, ensure};
 use crate::member::packet::Channel;
 use crate::stamp::{Clock, Stamp};
 
@@ -44,6 +45,14 @@ impl Requests {
 
     pub(super) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    pub(super) fn check(&self) -> Result<(), Violation> {
+        let sizes = self.waiting.iter().map(|(request, _)| request.len());
+        ensure(
+            self.waiting.len() > MAX_RECOUNTED || sizes.sum::<usize>() == self.bytes,
+            "the byte counter of the requests matches their queue",
+        )
     }
 
     pub(super) fn push(&mut self, cx: &Context, request: Bytes, is_checked: bool) {
