@@ -13,5 +13,5 @@ dictionary=fuzz/dictionaries/$1.dict
 mkdir -p "fuzz/corpus/$1"
 # cargo-fuzz needs unstable options of the compiler.
 # shellcheck disable=SC2086
-RUSTC_BOOTSTRAP=1 exec cargo fuzz run "$1" "fuzz/corpus/$1" "fuzz/seeds/$1" -- \
+RUSTC_BOOTSTRAP=1 exec cargo fuzz run -s none "$1" "fuzz/corpus/$1" "fuzz/seeds/$1" -- \
     -max_total_time="${2:-60}" -max_len=1000 -print_final_stats=1 $dictionary

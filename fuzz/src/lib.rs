@@ -30,7 +30,7 @@ pub struct Target {
     pub name: &'static str,
     /// Checks an input. libFuzzer makes the same input of the same bytes.
     pub check: fn(&[u8]),
-    /// Records an input, to be drawn. `None` for a target without nodes.
+    /// Records an input, to be drawn. `None` for a target that cannot be drawn.
     pub record: Option<Record>,
 }
 
@@ -46,11 +46,7 @@ pub const TARGETS: [Target; 11] = [
     other("commands", kv::commands::check),
     other("scripts", kv::scripts::check),
     other("backup", backup::check),
-    Target {
-        name: "member",
-        check: member::check,
-        record: Some(member::record),
-    },
+    other("member", member::check),
 ];
 
 const fn scene<S: Scene + for<'a> Arbitrary<'a>>(name: &'static str) -> Target {

@@ -90,7 +90,7 @@ fn run_made_inputs(name: &str) {
         // Each input of these runs many commands, in code that is not optimized.
         "protocol" | "commands" | "scripts" => MADE / 10,
         // An input is a whole run of a cluster.
-        "member" => 6,
+        "member" => MADE / 50,
         _ => MADE,
     };
     for number in 0..count {
