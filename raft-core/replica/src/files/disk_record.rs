@@ -89,6 +89,15 @@ impl DiskRecord {
     }
 }
 
+/// For the simulator: whether the directory `peer` has stored a later counter of this node's disk than `copy` holds.
+pub fn has_seen_later_disk(peer: &dyn Dir, node: NodeId, copy: &dyn Dir) -> bool {
+    let (Ok(Some(peer)), Ok(Some(copy))) = (DiskRecord::read(peer), DiskRecord::read(copy)) else {
+        return false;
+    };
+    let seen = peer.peers.get(&node);
+    seen.is_some_and(|seen| seen.disk == copy.disk && seen.counter > copy.counter)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

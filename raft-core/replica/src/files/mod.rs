@@ -29,6 +29,8 @@ mod state_format;
 pub(crate) mod tests;
 
 pub use dir::{Dir, File};
+#[doc(hidden)]
+pub use disk_record::has_seen_later_disk;
 pub use error::{MAX_TERM, StoreError};
 pub use identity::Identity;
 pub use state_file::StateFile;

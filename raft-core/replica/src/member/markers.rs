@@ -43,6 +43,11 @@ markers! {
     PreviousDiskRemovedAgain,
     ReplacementPromoted,
     RemovalLearnedFromHandshake,
+    // Old copies.
+    OldCopyRefused,
+    PeerSuspected,
+    ElectionHeldBack,
+    DiskRecordNotWritten,
 }
 
 const _: () = assert!(NAMES.len() <= u64::BITS as usize);

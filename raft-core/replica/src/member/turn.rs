@@ -24,6 +24,7 @@ use super::inbox::Inbox;
 use super::invariants::{Violation, ensure};
 use super::io::{Input, Notice, Output};
 use super::job::{Done, Finished};
+use super::markers::Marker;
 use super::packet::{Channel, LinkEvent, LinkOrder, Packet, Peer};
 use super::plausibility::accepts_term;
 use super::publisher::Publisher;
@@ -396,7 +397,9 @@ impl Member {
                 self.replace_core(new);
             }
             Input::Packet { from, packet } if runs => match cx.gate.admit(from, packet) {
-                Ok(Packet::Message(message)) if admission.holds_back(cx, &message) => {}
+                Ok(Packet::Message(message)) if admission.holds_back(cx, &message) => {
+                    cx.mark(Marker::ElectionHeldBack);
+                }
                 Ok(packet) => return Some(Input::Packet { from, packet }),
                 Err(reason) => cx.count_drop(reason),
             },

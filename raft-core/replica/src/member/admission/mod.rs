@@ -179,6 +179,9 @@ impl Admission {
     }
 
     pub(super) fn recorded(&mut self, cx: &Context, written: Option<DiskRecord>) {
+        if written.is_none() {
+            cx.mark(Marker::DiskRecordNotWritten);
+        }
         if self.rollback.recorded(cx, written) {
             self.greetings.counter_changed();
         }
@@ -231,6 +234,9 @@ impl Admission {
             let went_back = hello
                 .history
                 .is_some_and(|it| self.rollback.went_back(from, &it.counter));
+            if went_back {
+                cx.mark(Marker::PeerSuspected);
+            }
             cx.gate
                 .set_suspected(from, went_back.then_some(theirs.generation));
         }
@@ -241,7 +247,10 @@ impl Admission {
             return Some(Verdict::Diverged);
         }
         let is_old = self.rollback.counter().is_behind(&history.seen?);
-        is_old.then_some(Verdict::Lost(rules::WENT_BACK))
+        is_old.then(|| {
+            cx.mark(Marker::OldCopyRefused);
+            Verdict::Lost(rules::WENT_BACK)
+        })
     }
 
     pub(super) fn receive(
