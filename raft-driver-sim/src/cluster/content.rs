@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use crate::random::Random;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Content {
     /// How many names and open handles the file has.
     pub(super) users: usize,

@@ -17,7 +17,7 @@ pub struct SimDir(Arc<Mutex<Volume>>);
 /// The number of the content that each name has.
 type Names = BTreeMap<String, u64>;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Volume {
     contents: BTreeMap<u64, Content>,
     created: u64,
@@ -37,7 +37,7 @@ struct Volume {
 }
 
 /// An atomic change of names.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Renaming {
     removed: Option<String>,
     added: Option<(String, u64)>,
@@ -172,6 +172,19 @@ impl SimDir {
             has_refused: false,
             random,
         })))
+    }
+
+    /// Another disk of the same size, with what a power cut would leave of this one. It has no faults but flipped bits.
+    pub(super) fn copy(&self) -> SimDir {
+        let mut volume = self.volume().clone();
+        for (number, content) in &mut volume.contents {
+            content.users = volume.names.values().filter(|it| *it == number).count();
+        }
+        (volume.fatal_call, volume.has_refused) = (None, false);
+        let copy = SimDir(Arc::new(Mutex::new(volume)));
+        copy.end_faults();
+        copy.cut_power(true);
+        copy
     }
 
     fn volume(&self) -> MutexGuard<'_, Volume> {

@@ -38,6 +38,7 @@ impl Run<'_> {
             let text = format!("node {node} cannot be recovered: {error}");
             return Err(self.cluster.broken(Promise::Runs, text));
         }
+        self.old_copies.discard();
         self.replace_others(&survivor);
         self.expect_first_response(node)
     }

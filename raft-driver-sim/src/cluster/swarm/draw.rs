@@ -87,6 +87,9 @@ impl<'r, 'a> Draw<'r, 'a> {
             } else {
                 self.run.perform(Step::Repair(node))?;
             }
+            if self.run.plan.heals() && self.dice.one_in(4) {
+                self.old_copy(other)?;
+            }
             if self.dice.one_in(20) {
                 self.begin_change()?;
             }
@@ -136,9 +139,13 @@ impl<'r, 'a> Draw<'r, 'a> {
             14 => Fault::DiskFull(dice.below(2 * plan.limits().log)),
             15 => Fault::DiskError(dice.below(30)),
             16 => Fault::SnapshotDamage,
-            17 => {
-                Fault::FileDamage(dice.pick(&[File::Log, File::Log, File::State, File::Bootstrap]))
-            }
+            17 => Fault::FileDamage(dice.pick(&[
+                File::Log,
+                File::Log,
+                File::State,
+                File::Bootstrap,
+                File::DiskRecord,
+            ])),
             18 => Fault::HandOver(
                 dice.pick(&[Transfer::Requested, Transfer::Voluntary(work)]),
                 dice.pick(&[None, Some(other)]),
@@ -162,6 +169,18 @@ impl<'r, 'a> Draw<'r, 'a> {
             },
             fault,
         )
+    }
+
+    /// Restores a copy if it can, or else takes one of this node. So some copies are only a moment old, and others many phases.
+    fn old_copy(&mut self, node: NodeId) -> Result<(), Failure> {
+        let mut candidates = self.run.operator.voters.clone();
+        candidates.retain(|id| self.run.may_lose_disk(*id) && self.run.witness(*id).is_some());
+        if candidates.is_empty() {
+            return self.run.perform(Step::CopyDirectory(node));
+        }
+        let delay = self.dice.up_to(self.run.plan.timeout() / 2);
+        self.run
+            .perform(Step::OldCopy(self.dice.pick(&candidates), delay))
     }
 
     fn loss(&mut self) -> Result<(), Failure> {
@@ -216,6 +235,11 @@ impl<'r, 'a> Draw<'r, 'a> {
         // The lasting faults may begin while members catch up.
         let pause = self.dice.pick(&[0, 0, 1, 2]);
         self.choose_minority(pause)?;
+        for node in self.run.operator.voters.clone() {
+            if self.run.plan.heals() && self.dice.one_in(2) {
+                self.run.perform(Step::CopyDirectory(node))?;
+            }
+        }
         self.run.perform(Step::Expect(Check::Responses))?;
         for _ in 0..self
             .dice

@@ -18,6 +18,7 @@ mod faults;
 mod healing;
 mod liveness;
 mod majority;
+mod old_copies;
 mod operator;
 mod perform;
 mod plan;

@@ -2,6 +2,8 @@
 
 use core::fmt::Debug;
 
+use raft_replica::member::MemberChange;
+
 use super::run::{Phase, Run};
 use super::step::{Check, Step, Target};
 use super::syntax;
@@ -32,6 +34,8 @@ impl Run<'_> {
             }
             Step::Network(network) => self.degrade_network(network),
             Step::Loss(node, loss) => self.lose_disk(node, loss),
+            Step::CopyDirectory(node) => self.copy_directory(node),
+            Step::OldCopy(node, delay) => self.restore_copy(node, delay)?,
             Step::Upgrade(node) => self.upgrade(node),
             Step::KeepTwin(node) => self.remove_twin(node, true),
             Step::RiskMajority => self.risk_majority(),
@@ -61,6 +65,13 @@ impl Run<'_> {
                 .leader()
                 .is_some_and(|it| self.may_inject(it, fault)),
             Step::Loss(node, _) => operator.voters.contains(&node) && self.may_lose_disk(node),
+            Step::CopyDirectory(node) => self.may_copy(node),
+            Step::OldCopy(node, _) => {
+                self.witness(node).is_some()
+                    && operator.voters.contains(&node)
+                    && self.may_lose_disk(node)
+                    && operator.change != Some(MemberChange::Remove(node))
+            }
             Step::Upgrade(node) => {
                 self.machines().contains(&node) && self.cluster.host(node).drops_hellos
             }
@@ -100,7 +111,7 @@ impl Run<'_> {
             Step::Network(fault) => fault,
             Step::Loss(_, fault) => fault,
             Step::Lasting(_, fault) => fault,
-            Step::Upgrade(_) | Step::Recover(_) => &step,
+            Step::OldCopy(..) | Step::Upgrade(_) | Step::Recover(_) => &step,
             _ => return,
         };
         let mut kind = format!("{fault:?}");
@@ -114,6 +125,7 @@ fn is_disruptive(step: Step) -> bool {
     !matches!(
         step,
         Step::Wait(_)
+            | Step::CopyDirectory(_)
             | Step::AddMember
             | Step::RemoveMember(_)
             | Step::RequestChange(_)

@@ -10,6 +10,7 @@ use raft_replica::member::Admin;
 use super::clients::Clients;
 use super::dice::Dice;
 use super::majority::Minority;
+use super::old_copies::OldCopies;
 use super::operator::Operator;
 use super::plan::{ENTRY, Healing, Plan};
 use super::script::Script;
@@ -48,6 +49,7 @@ pub(super) struct Run<'a> {
     /// The nodes that may have lost their disks, and the machines that run as their twins.
     pub(super) victims: Vec<NodeId>,
     pub(super) twins: Vec<NodeId>,
+    pub(super) old_copies: OldCopies,
     pub(super) is_majority_at_risk: bool,
     /// The disk id of each voter when the cluster was last complete.
     pub(super) disks: BTreeMap<NodeId, u64>,
@@ -90,6 +92,7 @@ impl<'a> Run<'a> {
             avoided: Vec::new(),
             victims: Vec::new(),
             twins: Vec::new(),
+            old_copies: OldCopies::default(),
             disks: BTreeMap::new(),
             healed: 0,
             markers: (&[], 0),
@@ -200,6 +203,7 @@ impl<'a> Run<'a> {
                 {
                     self.markers = (names, self.markers.1 | bits);
                 }
+                self.check_no_false_alarm(node)?;
                 let heard = self.clients.hear(&mut self.cluster, node);
                 heard.map_err(|(promise, text)| self.cluster.broken(promise, text))?;
             }

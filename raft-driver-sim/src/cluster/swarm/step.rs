@@ -18,6 +18,10 @@ pub(super) enum Step {
     Network(Network),
     /// A disk loss in a cluster that heals. Only a minority loses disks, until [`Step::RiskMajority`].
     Loss(NodeId, Loss),
+    /// Takes a copy of a node's data directory.
+    CopyDirectory(NodeId),
+    /// Restarts a node from that copy, if a peer can tell that it is old. That peer is cut off for this long.
+    OldCopy(NodeId, Duration),
     /// Restarts a node that behaved like a release without handshakes.
     Upgrade(NodeId),
     /// The twin's disk replaces that of this node, and the twin is switched off.
@@ -138,6 +142,7 @@ pub(super) enum File {
     Snapshot,
     State,
     Bootstrap,
+    DiskRecord,
 }
 
 impl File {
@@ -147,6 +152,7 @@ impl File {
             File::Snapshot => "snapshots/",
             File::State => "state",
             File::Bootstrap => "founding",
+            File::DiskRecord => "disk",
         }
     }
 }

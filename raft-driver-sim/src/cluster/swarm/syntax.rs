@@ -65,6 +65,8 @@ syntax! {
         (Step::Fault(target, fault)) = [target fault],
         (Step::Network(Network::BadNetwork(lost, copies, late))) = ["network" "percent" "lost" lost "duplicated" copies "late" late],
         (Step::Loss(node, loss)) = ["node" node loss],
+        (Step::CopyDirectory(node)) = ["node" node "copy-directory"],
+        (Step::OldCopy(node, delay)) = ["node" node "restore-copy" "witness-after" delay],
         (Step::Upgrade(node)) = ["node" node "upgrade"],
         (Step::KeepTwin(node)) = ["node" node "keep-twin"],
         (Step::RiskMajority) = ["risk-majority"],
@@ -155,6 +157,7 @@ syntax! {
         (File::Snapshot) = ["snapshot"],
         (File::State) = ["state"],
         (File::Bootstrap) = ["bootstrap-record"],
+        (File::DiskRecord) = ["disk-record"],
     }
     Crash {
         (Crash::Kill) = ["kill"],
