@@ -16,7 +16,7 @@ use super::outages::{Outage, Outages, Until};
 use super::scenarios::{EPILOGUE, Scenario, Step, T};
 use super::script::Progress;
 use crate::cluster::traffic::Mishap;
-use crate::cluster::{Cluster, Crash, Failure, Moment, Promise, hash};
+use crate::cluster::{Cluster, Crash, Failure, Moment, Promise, SimDir, hash};
 use crate::time::Time;
 
 /// How often stopped nodes are restarted, and every node gets a read.
@@ -41,6 +41,9 @@ pub(super) struct Run<'a, S: Storage> {
     pub(super) members: BTreeSet<NodeId>,
     /// The members whose disks were wiped, until they vote again.
     pub(super) wiped: BTreeSet<NodeId>,
+    /// A copy of a data directory, and its disk id once it was restored. That disk must be replaced, so it does not count as a voter.
+    pub(super) copy: Option<SimDir>,
+    pub(super) old_disk: Option<u64>,
     /// The steps and faults so far, if the run is recorded.
     pub(super) notes: Option<Vec<(u64, String)>>,
     /// The faults that were possible at the points so far.
@@ -75,6 +78,8 @@ impl<'a, S: Storage> Run<'a, S> {
             clients: Clients::default(),
             outages: Outages::default(),
             wiped: BTreeSet::new(),
+            copy: None,
+            old_disk: None,
             notes: None,
             possible: Vec::new(),
             points: 0,
@@ -183,6 +188,7 @@ impl<'a, S: Storage> Run<'a, S> {
         self.cluster.member(node).is_some_and(|it| {
             let (member, state) = (it.member(), it.member().state());
             state.membership().since() <= state.commit()
+                && member.disk() != self.old_disk
                 && member.stats().log.is_some_and(|log| log.is_ready(node))
         })
     }

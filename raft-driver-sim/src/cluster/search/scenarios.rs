@@ -10,8 +10,8 @@ use super::fault::Nodes;
 use super::outages::Outage::{self, Down, Full, Paused, Split};
 use crate::cluster::Setup;
 use Step::{
-    Add, Begin, Burst, Compact, End, Lead, Recover, Remove, Settle, Shrink, Stop, Submit, Wait,
-    Wipe, Write,
+    Add, Begin, Burst, Compact, CopyDirectory, End, Lead, Recover, Remove, RestoreCopy, Settle,
+    Shrink, Stop, Submit, Wait, Wipe, Write,
 };
 
 /// The election timeout of all scenarios.
@@ -43,6 +43,10 @@ pub(super) enum Step {
     Stop(NodeId),
     /// Restarts a node with an empty disk, as soon as the cluster can survive that.
     Wipe(NodeId),
+    /// Takes a copy of a node's data directory.
+    CopyDirectory(NodeId),
+    /// Stops a node, and puts that copy in the place of its data directory.
+    RestoreCopy(NodeId),
     /// Limits the disk of a node to this many bytes, until the scenario ends.
     Shrink(NodeId, u64),
     /// Cuts the power of all nodes, recovers the one with the longest log, and gives the others empty disks.
@@ -142,6 +146,22 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "healing",
         steps: &[Wipe(C), Write(A, SMALL), Settle],
+        ..RUNNING
+    },
+    // Both peers have stored a later counter of the disk, so no single fault hides the old copy. Only the leader has the last write.
+    Scenario {
+        name: "old-copy",
+        before: &[
+            Lead(A),
+            Write(A, SMALL),
+            CopyDirectory(C),
+            Write(A, SMALL),
+            Wait(8),
+            Begin(Down(B)),
+            Write(A, SMALL),
+            RestoreCopy(C),
+        ],
+        steps: &[End(Down(B)), Write(A, SMALL), Settle],
         ..RUNNING
     },
     Scenario {

@@ -104,6 +104,8 @@ impl<S: Storage> Run<'_, S> {
                 return Ok(Some(format!("nodes {:?} have not healed", self.wiped)));
             }
             Step::Wipe(node) => self.wipe(node),
+            Step::CopyDirectory(node) => self.copy = Some(self.cluster.disk(node).copy()),
+            Step::RestoreCopy(node) => self.restore_copy(node),
             Step::Submit(node, bytes) => {
                 self.submit(node, bytes);
                 self.pass(MOMENT)?;
@@ -130,6 +132,15 @@ impl<S: Storage> Run<'_, S> {
 
     fn begin(&mut self, outage: Outage) {
         self.outages.begin(&mut self.cluster, outage, Until::Step);
+    }
+
+    fn restore_copy(&mut self, node: NodeId) {
+        let copy = self.copy.take().expect("the scenario has taken a copy");
+        let disk = self.cluster.host(node).disk;
+        self.cluster.swap_disk(node, copy);
+        self.cluster.safety.forget(disk);
+        self.wiped.insert(node);
+        self.old_disk = Some(disk);
     }
 
     fn repair(&mut self) {
