@@ -129,10 +129,14 @@ fn only_a_packet_with_a_header_reaches_the_core() {
         last_log: LogPosition::default(),
         leadership_transfer: true,
     }));
-    for (route, is_heard) in [(16 | 1, false), (1, true)] {
+    // A leader ignores a transfer that it has not begun, so the request goes to a follower.
+    let leader = cluster.history.latest_leader;
+    let follower = (leader + 1) % 3;
+    let route = (leader | follower << 2) as u8;
+    for (route, is_heard) in [(route | 16, false), (route, true)] {
         forge(&mut cluster, route, &request.to_bytes());
         cluster.run_for(ELECTION_TIMEOUT);
-        let process = cluster.nodes[0].process.as_ref().unwrap();
+        let process = cluster.nodes[follower].process.as_ref().unwrap();
         assert_eq!(process.member.member().view().term >= term, is_heard);
     }
 }
