@@ -7,7 +7,7 @@ use raft_driver_sim::cluster::SimDir;
 use raft_driver_sim::{Random, Stream};
 use raft_replica::files::StoreError;
 use raft_replica::member::{
-    Channel, Inline, Input, Lane, LinkEvent, LinkOrder, OpenError, Output, Start,
+    Channel, Failure, Inline, Input, Lane, LinkEvent, LinkOrder, OpenError, Output, Start,
 };
 
 use super::history::History;
@@ -110,7 +110,7 @@ impl Cluster {
         if !std::mem::replace(&mut self.was_wiped, true) {
             self.kill(node);
             self.nodes[node].disk = empty_disk(node);
-            self.nodes[node].condition = Condition::Replaceable;
+            self.nodes[node].condition = self.nodes[node].condition.max(Condition::Replaceable);
         }
     }
 
@@ -181,6 +181,8 @@ impl Cluster {
                     process.is_stopping = true;
                     let may_fail = process.has_io_fault
                         || node.condition == Condition::Damaged
+                        || node.condition == Condition::Removed
+                            && matches!(result, Err(Failure::Lost(StoreError::Unfit(..))))
                         || self.history.has_liar;
                     assert!(result.is_ok() || may_fail, "node {from}: {result:?}");
                 }

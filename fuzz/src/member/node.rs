@@ -29,8 +29,10 @@ pub(super) const LANES: [Lane; 5] = [
 pub(super) enum Condition {
     /// It belongs to a member, and must never be refused or replaced.
     Intact,
-    /// It was empty, or its node was removed, so the member may start over as a new disk.
+    /// It was empty, so the member may start over as a new disk.
     Replaceable,
+    /// Its node may have been removed. If the node is added again, a process that has seen the removal stops and needs a restart.
+    Removed,
     /// Its files were overwritten, so the member may report any error.
     Damaged,
 }

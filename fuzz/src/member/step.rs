@@ -168,7 +168,7 @@ pub(super) fn change_members(cluster: &mut Cluster, through: usize, detail: u8) 
         cluster.start(target);
         MemberChange::Add(id, address(id))
     } else {
-        node.condition = node.condition.max(Condition::Replaceable);
+        node.condition = node.condition.max(Condition::Removed);
         MemberChange::Remove(node.id)
     };
     if let Some(process) = &mut cluster.nodes[through].process {
