@@ -397,7 +397,7 @@ impl Member {
                 self.replace_core(new);
             }
             Input::Packet { from, packet } if runs => match cx.gate.admit(from, packet) {
-                Ok(Packet::Message(message)) if admission.holds_back(cx, &message) => {
+                Ok(Packet::Message(message)) if admission.restart.holds_back(cx, &message) => {
                     cx.mark(Marker::ElectionHeldBack);
                 }
                 Ok(packet) => return Some(Input::Packet { from, packet }),

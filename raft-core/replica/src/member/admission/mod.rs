@@ -3,6 +3,7 @@
 mod divergence;
 mod greetings;
 mod renewal;
+mod restart;
 mod rollback;
 mod rules;
 #[cfg(test)]
@@ -13,7 +14,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use raft_core::{LogIndex, LogPosition, Membership, Message, NodeId, Protocol};
+use raft_core::{LogIndex, LogPosition, Membership, NodeId};
 use tracing::{info, warn};
 
 use super::context::Context;
@@ -31,11 +32,9 @@ use crate::files::standing::{Phase, Roll, Standing};
 use divergence::Conflicts;
 use greetings::{Greetings, PERIOD};
 use renewal::Renewal;
+use restart::Restart;
 use rollback::Rollback;
 use rules::{Held, Own, Verdict};
-
-/// For how many election timeouts a restarted voter waits for the handshakes of all other voters before it takes part in an election.
-const RESTART_WAIT: u32 = 2;
 
 pub(super) struct Admission {
     standing: Standing,
@@ -47,7 +46,7 @@ pub(super) struct Admission {
     /// The last entry that the member knows to be committed, unless it has discarded its state.
     committed: Option<LogPosition>,
     conflicts: Conflicts,
-    restart: Restart,
+    pub(super) restart: Restart,
     /// When the member starts over as a new disk, and the attempt that it must beat.
     outbid: Option<(Duration, u32)>,
     /// The member stops with this error when its mark is durable.
@@ -58,16 +57,6 @@ pub(super) struct Admission {
     has_short_list: bool,
     /// Why the member waits, and since when, until that is logged.
     waiting: (Option<String>, Option<Duration>),
-}
-
-/// A restarted disk may be an old copy, and any peer may be the one that knows it.
-enum Restart {
-    /// The member has not seen the clock yet.
-    Opened,
-    Waiting {
-        until: Duration,
-    },
-    Over,
 }
 
 /// The member must replace its core by one with an empty log, of these founders or of a node that joins.
@@ -188,26 +177,6 @@ impl Admission {
         self.wake();
     }
 
-    /// Whether a message must wait, because not all voters have had the chance to tell that this disk is an old copy. A leadership
-    /// transfer passes: its candidate has the leader's whole log.
-    pub(super) fn holds_back(&mut self, cx: &Context, message: &Message) -> bool {
-        let Restart::Waiting { until } = self.restart else {
-            return false;
-        };
-        let mut voters = cx.state().membership().voters();
-        if cx.now >= until || voters.all(|id| id == cx.id || cx.hellos.contains_key(&id)) {
-            self.restart = Restart::Over;
-            return false;
-        }
-        match message {
-            Message::RequestPreVote(_) | Message::RequestPreVoteResponse(_) => true,
-            Message::RequestVote(request) => !request.leadership_transfer,
-            // Without pre-votes, this member's own campaign has no earlier step.
-            Message::RequestVoteResponse(_) => cx.settings.config.protocol() == Protocol::Plain,
-            _ => false,
-        }
-    }
-
     /// The core has dropped a leader's message that contradicts a committed entry.
     pub(super) fn conflict_found(
         &mut self,
@@ -311,10 +280,7 @@ impl Admission {
         if let Some(error) = self.end.take() {
             return Err(Failure::Lost(error));
         }
-        if let Restart::Opened = self.restart {
-            let until = cx.now + RESTART_WAIT * cx.election_timeout();
-            self.restart = Restart::Waiting { until };
-        }
+        self.restart.begin(cx);
         if self.renewal.is_some() {
             return Ok(self.renew(cx, durable));
         }
