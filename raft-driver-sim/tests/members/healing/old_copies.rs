@@ -154,6 +154,22 @@ fn a_refused_disk_can_be_recovered() {
 }
 
 #[test]
+fn a_damaged_counter_refuses_the_start_but_not_a_recovery() {
+    let mut hosts = founded(1, Start::Found);
+    hosts.crash(A, Crash::Kill);
+    hosts.disk(A).flip_bit("disk").unwrap();
+    hosts.start(A);
+    assert!(
+        hosts
+            .error(A)
+            .unwrap()
+            .contains("disk: the state is damaged")
+    );
+    recover_node(&mut hosts, A);
+    assert_eq!(write(&mut hosts, A), 2);
+}
+
+#[test]
 fn a_member_whose_committed_entries_were_replaced_stops_and_keeps_its_files() {
     // With few new entries only handshakes show the conflict. Without handshakes only the leader's entries do.
     for (writes, drops_hellos) in [(0, false), (8, false), (8, true)] {
