@@ -13,7 +13,9 @@ const RESTART_WAIT: u32 = 2;
 pub(in crate::member) enum Restart {
     /// The member has not seen the clock yet.
     Opened,
-    Waiting { until: Duration },
+    Waiting {
+        until: Duration,
+    },
     Over,
 }
 
