@@ -74,29 +74,12 @@ pub fn open_with_backup<S: Storage>(
         Replica::open(state).map_err(OpenError::State)?,
         Snapshots(Arc::clone(&dir)),
     );
-    // A member that heals would ignore the backup.
-    let may_heal = settings.start == Start::Auto && backup.is_none();
     let Stored {
         files,
         record,
         entries,
         snapshot,
-    } = match read(&settings, &dir, &mut machine, backup, &mut *rng) {
-        // Something else in the place of a file is a mistake of the setup.
-        Err(OpenError::Store(error))
-            if may_heal && error.is_lost() && !matches!(error, StoreError::NotAFile(..)) =>
-        {
-            let mut files = Opening::lost(&settings, Arc::clone(&dir), rng.next_u64())?;
-            warn_of_loss(id, &error);
-            Stored {
-                record: files.read_record(true)?,
-                files,
-                entries: Outline::new(None),
-                snapshot: None,
-            }
-        }
-        read => read?,
-    };
+    } = read_or_heal(&settings, &dir, &mut machine, backup, &mut *rng)?;
     if snapshot.is_some() {
         machine.replica.set_disk(Some(record.disk.0));
     }
@@ -155,6 +138,34 @@ struct Stored {
     record: DiskRecord,
     entries: Outline<Bytes>,
     snapshot: Option<Snapshot>,
+}
+
+/// As [`read`]. If the files are unusable, a member that heals starts as a new disk instead.
+fn read_or_heal<S: Storage>(
+    settings: &Settings,
+    dir: &Arc<dyn Dir>,
+    machine: &mut Machine<S>,
+    backup: Option<(&mut dyn Read, Duration)>,
+    rng: &mut dyn Rng,
+) -> Result<Stored, OpenError> {
+    // A member that heals would ignore the backup.
+    let may_heal = settings.start == Start::Auto && backup.is_none();
+    match read(settings, dir, machine, backup, rng) {
+        // Something else in the place of a file is a mistake of the setup.
+        Err(OpenError::Store(error))
+            if may_heal && error.is_lost() && !matches!(error, StoreError::NotAFile(..)) =>
+        {
+            let mut files = Opening::lost(settings, Arc::clone(dir), rng.next_u64())?;
+            warn_of_loss(settings.config.id(), &error);
+            Ok(Stored {
+                record: files.read_record(true)?,
+                files,
+                entries: Outline::new(None),
+                snapshot: None,
+            })
+        }
+        read => read,
+    }
 }
 
 /// Reads and checks all files, and brings the state machine to the beginning of the log.

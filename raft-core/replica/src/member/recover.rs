@@ -99,11 +99,7 @@ pub fn recover(
             identity,
         ));
     }
-    if let Err(StoreError::Damaged(..)) = DiskRecord::read(&*dir) {
-        // The next start makes a new one, and the counters of the former peers are of no use any more.
-        let removed = dir.remove(disk_record::NAME);
-        removed.map_err(StoreError::io("remove", &dir.path(disk_record::NAME)))?;
-    }
+    remove_damaged_record(&*dir)?;
     // Before the log, which must not get ahead of it.
     state.persist(&raised)?;
     let failed = StoreError::io("write", &folder);
@@ -121,6 +117,15 @@ pub fn recover(
             .map_err(&failed)?;
     }
     Ok(true)
+}
+
+/// The next start makes a new disk record. The counters of the former peers are of no use any more.
+fn remove_damaged_record(dir: &dyn Dir) -> Result<(), StoreError> {
+    let Err(StoreError::Damaged(path, _)) = DiskRecord::read(dir) else {
+        return Ok(());
+    };
+    dir.remove(disk_record::NAME)
+        .map_err(StoreError::io("remove", &path))
 }
 
 /// The entries that make `id` the only voter.
