@@ -354,3 +354,23 @@ impl<S: StateMachine> Session<S> {
         error
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::files::tests::Text;
+
+    #[test]
+    fn a_command_that_was_sent_is_never_reported_as_refused() {
+        let mut session = Session::<Text>::new(None, 7);
+        let ticket = session.submit("text".to_owned());
+        session.receive(&[Outcome::Opened {
+            nonce: 7,
+            session: SessionId(raft_core::LogIndex(1)),
+            version: 1,
+        }]);
+        assert!(session.request().is_some());
+        session.repeat();
+        assert_eq!(session.give_up(ticket), CommandError::Unknown(Some(ticket)));
+    }
+}

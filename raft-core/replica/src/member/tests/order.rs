@@ -214,3 +214,23 @@ fn nothing_is_written_after_an_error() {
     assert!(matches!(hosts.host(1).end, Some(Err(Failure::Log(_)))));
     assert_eq!(hosts.host(1).memory.files(), files);
 }
+
+#[test]
+fn every_write_of_the_state_file_survives_a_power_cut() {
+    use crate::files::{Identity, StateFile};
+    use raft_core::{HardState, Membership, Term};
+
+    let memory = Memory::default();
+    let identity = Identity::new("test", NodeId(1), Membership::new(&[NodeId(1)]).unwrap());
+    let mut file = StateFile::create(memory.dir(), identity.clone()).unwrap();
+    for (term, voted_for) in [(1, None), (1, Some(NodeId(2))), (2, Some(NodeId(3)))] {
+        let state = HardState {
+            current_term: Term(term),
+            voted_for,
+            ..HardState::first_boot()
+        };
+        file.persist(&state).unwrap();
+        let reopened = StateFile::open(Memory::with(memory.durable()).dir(), identity.clone());
+        assert_eq!(reopened.unwrap().state(), state);
+    }
+}

@@ -53,3 +53,14 @@ fn a_cut_takes_addresses_back_and_a_snapshot_has_those_of_its_position() {
     directory.write(LogIndex(1), &[None]);
     assert_eq!(*directory.latest(), old);
 }
+
+#[test]
+fn a_truncation_takes_back_every_record_after_it() {
+    let entries = ["a", "b", "c"].map(|address| Some(entry_of(&at(address), None)));
+    for (kept, address) in [(0, None), (1, Some("a")), (2, Some("b"))] {
+        let mut directory = Directory::default();
+        directory.write(LogIndex(0), &entries);
+        directory.write(LogIndex(kept), [&None]);
+        assert_eq!(directory.stored(NodeId(1)).map(String::as_str), address);
+    }
+}
