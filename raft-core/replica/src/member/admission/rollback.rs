@@ -84,11 +84,11 @@ impl Rollback {
         self.wanted.peers.get(&peer).copied()
     }
 
-    /// Remembers a peer's counter, unless it went back. Returns whether it did. A delayed handshake looks the same, so only the disk's
-    /// own process can tell for certain.
+    /// Remembers a peer's counter, unless the peer has restarted with a lower one. Returns whether it has. A lower counter from the same
+    /// process is almost always a delayed handshake, so that case is left to the peer, which can tell for certain.
     pub(super) fn went_back(&mut self, peer: NodeId, counter: &Counter) -> bool {
         let seen = self.wanted.peers.entry(peer).or_insert(counter.now);
-        if counter.is_behind(seen) {
+        if seen.process != counter.now.process && counter.is_behind(seen) {
             return true;
         }
         if seen.disk != counter.now.disk || seen.counter < counter.now.counter {
@@ -136,5 +136,34 @@ impl Rollback {
             self.stored = record;
         }
         self.stored.counter > before
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::files::standing::DiskId;
+
+    #[test]
+    fn a_peer_is_suspected_after_a_restart_below_its_counter_but_not_for_a_delayed_handshake() {
+        let promises = (HardState::first_boot(), LogPosition::default());
+        let mut rollback = Rollback::new(DiskRecord::new(DiskId(1), false), promises, 1);
+        // The peer's process, its counter at the start and now, and whether it went back.
+        for (process, started_at, counter, went_back) in [
+            (7, 0, 5, false),
+            (7, 0, 4, false),
+            (8, 4, 9, true),
+            (9, 5, 5, false),
+        ] {
+            let now = Sighting {
+                disk: DiskId(2),
+                process,
+                counter,
+            };
+            assert_eq!(
+                rollback.went_back(NodeId(2), &Counter { now, started_at }),
+                went_back
+            );
+        }
     }
 }
