@@ -12,54 +12,54 @@ use raft_core::{
 };
 use rand_core::Rng;
 
-use super::gate::Gate;
-use super::hello::Hellos;
+use super::identity::gate::Gate;
+use super::identity::handshake::Hellos;
 use super::io::{Notice, Output};
-use super::job::{Job, Task};
+use super::jobs::{Job, Task};
 use super::markers::Marker;
 use super::packet::Packet;
 use super::settings::Settings;
 
 /// The contents of entries. Raft's own entries have none.
-pub(super) type Contents = Vec<Option<Bytes>>;
+pub(crate) type Contents = Vec<Option<Bytes>>;
 
-pub(super) type Core = Node<Box<dyn Rng + Send>, Duration, Contents>;
+pub(crate) type Core = Node<Box<dyn Rng + Send>, Duration, Contents>;
 
-pub(super) struct Context {
-    pub(super) id: NodeId,
-    pub(super) settings: Settings,
-    pub(super) node: Core,
-    pub(super) now: Duration,
-    pub(super) gate: Gate,
-    pub(super) hellos: Hellos,
-    pub(super) outputs: VecDeque<Output>,
+pub(crate) struct Context {
+    pub(crate) id: NodeId,
+    pub(crate) settings: Settings,
+    pub(crate) node: Core,
+    pub(crate) now: Duration,
+    pub(crate) gate: Gate,
+    pub(crate) hellos: Hellos,
+    pub(crate) outputs: VecDeque<Output>,
     /// A bit for each [`Marker`] that this process has reached.
-    pub(super) markers: Cell<u64>,
+    pub(crate) markers: Cell<u64>,
 }
 
 impl Context {
-    pub(super) fn state(&self) -> &State {
+    pub(crate) fn state(&self) -> &State {
         self.node.raft().state()
     }
 
-    pub(super) fn mark(&self, marker: Marker) {
+    pub(crate) fn mark(&self, marker: Marker) {
         self.markers.set(self.markers.get() | 1 << marker as u32);
     }
 
-    pub(super) fn election_timeout(&self) -> Duration {
+    pub(crate) fn election_timeout(&self) -> Duration {
         self.settings.config.election_timeout()
     }
 
-    pub(super) fn since(&self, earlier: Duration) -> Duration {
+    pub(crate) fn since(&self, earlier: Duration) -> Duration {
         self.now.saturating_sub(earlier)
     }
 
-    pub(super) fn leads(&self) -> bool {
+    pub(crate) fn leads(&self) -> bool {
         self.state().role().kind() == RoleKind::Leader
     }
 
     /// The leader of the term, unless it is presumed lost.
-    pub(super) fn known_leader(&self) -> Option<NodeId> {
+    pub(crate) fn known_leader(&self) -> Option<NodeId> {
         let is_presumed_lost = match self.state().role() {
             Role::Leader(_) => false,
             Role::PreCandidate(_) | Role::Candidate(_) => true,
@@ -73,13 +73,13 @@ impl Context {
     }
 
     /// Whether a node votes. `None` if it is no member.
-    pub(super) fn votes(&self, id: NodeId) -> Option<bool> {
+    pub(crate) fn votes(&self, id: NodeId) -> Option<bool> {
         let members = self.state().membership();
         members.slot_of(id).map(|slot| members.is_voter(slot))
     }
 
     /// How far a member is, if this one leads.
-    pub(super) fn progress(&self, id: NodeId) -> Option<&Progress> {
+    pub(crate) fn progress(&self, id: NodeId) -> Option<&Progress> {
         let Role::Leader(leader) = self.state().role() else {
             return None;
         };
@@ -91,7 +91,7 @@ impl Context {
     }
 
     /// Whether this member leads, and the other one has answered within four election timeouts.
-    pub(super) fn is_in_touch(&self, id: NodeId) -> bool {
+    pub(crate) fn is_in_touch(&self, id: NodeId) -> bool {
         let (Role::Leader(leader), Some(slot)) =
             (self.state().role(), self.state().membership().slot_of(id))
         else {
@@ -107,30 +107,30 @@ impl Context {
     }
 
     /// Whether the node has no part of the log yet.
-    pub(super) fn is_joining(&self) -> bool {
+    pub(crate) fn is_joining(&self) -> bool {
         self.state().log().is_some_and(|log| !log.has_base())
     }
 
     /// Steps the core. The member carries out the actions before it takes the next input.
-    pub(super) fn step(&mut self, event: Event) -> &[Action] {
+    pub(crate) fn step(&mut self, event: Event) -> &[Action] {
         self.node.step(event.clone());
         self.trace(|| What::Event(event));
         self.node.latest_step()
     }
 
-    pub(super) fn receive(&mut self, from: NodeId, message: Message, contents: Contents) {
+    pub(crate) fn receive(&mut self, from: NodeId, message: Message, contents: Contents) {
         self.node.receive(from, message, contents);
         self.trace(|| What::Event(Event::Receive { from, message }));
     }
 
-    pub(super) fn propose(&mut self, contents: Contents) -> Result<(), ProposalRefusal> {
+    pub(crate) fn propose(&mut self, contents: Contents) -> Result<(), ProposalRefusal> {
         let count = contents.len() as u32;
         self.node.propose(contents).map_err(|(reason, _)| reason)?;
         self.trace(|| What::Event(Event::Propose { count }));
         Ok(())
     }
 
-    pub(super) fn trace(&mut self, record: impl FnOnce() -> What) {
+    pub(crate) fn trace(&mut self, record: impl FnOnce() -> What) {
         if self.settings.trace {
             let record = record();
             let state =
@@ -139,21 +139,21 @@ impl Context {
         }
     }
 
-    pub(super) fn send(&mut self, to: NodeId, packet: Packet) {
+    pub(crate) fn send(&mut self, to: NodeId, packet: Packet) {
         let packet = self.gate.stamp(to, packet);
         self.outputs.push_back(Output::Send { to, packet });
     }
 
-    pub(super) fn run(&mut self, task: Task) {
+    pub(crate) fn run(&mut self, task: Task) {
         self.outputs.push_back(Output::Run(Job(task)));
     }
 
-    pub(super) fn notify(&mut self, notice: Notice) {
+    pub(crate) fn notify(&mut self, notice: Notice) {
         self.outputs.push_back(Output::Notice(notice));
     }
 
     /// Counts a drop that happens in healthy clusters too.
-    pub(super) fn count_drop(&mut self, reason: &'static str) {
+    pub(crate) fn count_drop(&mut self, reason: &'static str) {
         self.notify(Notice::Dropped {
             reason,
             peer: None,
@@ -161,7 +161,7 @@ impl Context {
         });
     }
 
-    pub(super) fn warn_of_drop(&mut self, reason: &'static str, peer: Option<NodeId>) {
+    pub(crate) fn warn_of_drop(&mut self, reason: &'static str, peer: Option<NodeId>) {
         self.notify(Notice::Dropped {
             reason,
             peer,

@@ -10,7 +10,7 @@ use super::packet::{Channel, LinkEvent};
 const MAX_DATAGRAMS: usize = 1024;
 
 #[derive(Debug, Default)]
-pub(super) struct Inbox {
+pub(crate) struct Inbox {
     inputs: VecDeque<Input>,
     datagrams: usize,
     /// The size of the frames, pieces and requests.
@@ -34,11 +34,11 @@ fn weight(input: &Input) -> (usize, usize) {
 }
 
 impl Inbox {
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    pub(super) fn check(&self) -> Result<(), Violation> {
+    pub(crate) fn check(&self) -> Result<(), Violation> {
         let add = |sum: (usize, usize), it: (usize, usize)| (sum.0 + it.0, sum.1 + it.1);
         ensure(
             self.inputs.len() > MAX_RECOUNTED
@@ -48,7 +48,7 @@ impl Inbox {
     }
 
     /// False if the input was dropped for lack of room. Its sender repeats it.
-    pub(super) fn push(&mut self, input: Input, limit: usize) -> bool {
+    pub(crate) fn push(&mut self, input: Input, limit: usize) -> bool {
         let (datagrams, bytes) = weight(&input);
         if self.datagrams + datagrams > MAX_DATAGRAMS || bytes > 0 && self.bytes >= limit {
             return false;
@@ -60,7 +60,7 @@ impl Inbox {
     }
 
     /// Takes the first input that `is_wanted`.
-    pub(super) fn take(&mut self, is_wanted: impl Fn(&Input) -> bool) -> Option<Input> {
+    pub(crate) fn take(&mut self, is_wanted: impl Fn(&Input) -> bool) -> Option<Input> {
         let input = self
             .inputs
             .remove(self.inputs.iter().position(is_wanted)?)?;

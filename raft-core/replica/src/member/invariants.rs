@@ -6,8 +6,8 @@
 pub struct Violation(&'static str);
 
 /// A byte counter is recounted only up to this many items, so that a check takes constant time.
-pub(super) const MAX_RECOUNTED: usize = 64;
+pub(crate) const MAX_RECOUNTED: usize = 64;
 
-pub(super) fn ensure(holds: bool, invariant: &'static str) -> Result<(), Violation> {
+pub(crate) fn ensure(holds: bool, invariant: &'static str) -> Result<(), Violation> {
     holds.then_some(()).ok_or(Violation(invariant))
 }

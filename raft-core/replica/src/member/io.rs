@@ -8,9 +8,9 @@ use raft_core::{LogIndex, NodeId, State};
 
 use super::admin::{Admin, Reply, Token};
 use super::error::Failure;
-use super::job::{Done, Job};
+use super::jobs::{Done, Job};
 use super::packet::{LinkEvent, LinkOrder, Packet};
-use super::view::View;
+use super::status::view::View;
 use crate::{Caller, Refusal, StateMachine};
 
 /// An event for [`Member::handle`](super::Member::handle).
@@ -45,7 +45,7 @@ pub enum Input {
 
 /// A request whose commands this program has read back already.
 #[derive(Debug)]
-pub struct Checked(pub(super) Bytes);
+pub struct Checked(pub(crate) Bytes);
 
 impl Input {
     /// The next [request](Caller::request) of this member's own caller. In this form, a leader need not read it again.

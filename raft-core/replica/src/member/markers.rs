@@ -6,12 +6,12 @@
 macro_rules! markers {
     ($($name:ident,)*) => {
         #[derive(Clone, Copy)]
-        pub(super) enum Marker {
+        pub(crate) enum Marker {
             $($name,)*
         }
 
         /// In the order of the bits.
-        pub(super) const NAMES: &[&str] = &[$(stringify!($name),)*];
+        pub(crate) const NAMES: &[&str] = &[$(stringify!($name),)*];
     };
 }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use raft_core::{Message, NodeId, wire};
 
-use super::cause::Cause;
+use super::status::cause::Cause;
 
 /// How a packet travels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,7 +49,9 @@ impl Packet {
     pub fn message(&self) -> Option<Message> {
         match self {
             Packet::Message(message) => Some(*message),
-            Packet::Datagram(bytes) => wire::decode(bytes.get(super::stamp::Stamp::LENGTH..)?).ok(),
+            Packet::Datagram(bytes) => {
+                wire::decode(bytes.get(super::identity::header::Stamp::LENGTH..)?).ok()
+            }
             _ => None,
         }
     }

@@ -17,7 +17,7 @@ const MAX_ELECTIONS: u64 = 1 << 20;
 const HIGHEST_INDEX: LogIndex = LogIndex(u64::MAX / 2);
 
 /// Whether a message with this term may reach the core. If not, its drop is counted.
-pub(super) fn accepts_term(cx: &mut Context, from: NodeId, term: Term) -> bool {
+pub(crate) fn accepts_term(cx: &mut Context, from: NodeId, term: Term) -> bool {
     let near = cx.state().current_term().0.saturating_add(MAX_ELECTIONS);
     let is_plausible = term < MAX_TERM && term <= HIGHEST_LEAP.max(Term(near));
     if !is_plausible {
@@ -27,6 +27,6 @@ pub(super) fn accepts_term(cx: &mut Context, from: NodeId, term: Term) -> bool {
 }
 
 /// Whether the current leader can have a snapshot that ends with this entry. The core would adopt a later term from it.
-pub(super) fn is_possible_snapshot(cx: &Context, position: LogPosition) -> bool {
+pub(crate) fn is_possible_snapshot(cx: &Context, position: LogPosition) -> bool {
     position.term <= cx.state().current_term() && position.index <= HIGHEST_INDEX
 }

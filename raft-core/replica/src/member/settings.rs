@@ -99,7 +99,7 @@ impl Limits {
     }
 
     /// The part of the reserve for deletions and votes.
-    pub(super) fn floor(&self) -> u64 {
+    pub(crate) fn floor(&self) -> u64 {
         self.segment() / 8
     }
 

@@ -12,27 +12,27 @@ use rand_core::Rng;
 use tracing::info;
 
 use super::admin::{Admin, Reply, Step, Token};
-use super::admission::{Admission, NewCore};
-use super::contacts::Contact;
 use super::context::{Contents, Context, Core};
-use super::counters::Counters;
-use super::durable::Durable;
 use super::error::{Failure, OpenError};
-use super::found::{Found, FoundLog, stored};
-use super::handover::Handover;
+use super::identity::{Admission, NewCore};
 use super::inbox::Inbox;
 use super::invariants::{Violation, ensure};
 use super::io::{Input, Notice, Output};
-use super::job::{Done, Finished};
+use super::jobs::state_writer::Durable;
+use super::jobs::{Done, Finished};
+use super::leadership::Handover;
+use super::leadership::contacts::Contact;
 use super::markers::Marker;
 use super::packet::{Channel, LinkEvent, LinkOrder, Packet, Peer};
 use super::plausibility::accepts_term;
-use super::publisher::Publisher;
 use super::random::Random;
 use super::replication::Replication;
 use super::settings::Settings;
-use super::stats::{LogStatus, Stats};
-use super::view::{Tenure, View};
+use super::startup::contents::{Found, FoundLog, stored};
+use super::status::counters::Counters;
+use super::status::publisher::Publisher;
+use super::status::stats::{LogStatus, Stats};
+use super::status::view::{Tenure, View};
 use crate::files::{MAX_TERM, StoreError};
 
 /// Housekeeping has no timers of its own, and relies on a turn at least this often.
@@ -75,7 +75,7 @@ fn core_with(
 }
 
 impl Member {
-    pub(super) fn restore(
+    pub(crate) fn restore(
         settings: Settings,
         found: Found,
         mut rng: Box<dyn Rng + Send>,

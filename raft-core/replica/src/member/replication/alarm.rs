@@ -10,18 +10,18 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 /// Its times are those of the host's clock.
 #[derive(Default)]
-pub(super) struct Alarm {
+pub(crate) struct Alarm {
     deadline: Option<Duration>,
     quiet_until: Duration,
 }
 
 impl Alarm {
-    pub(super) fn deadline(&self) -> Option<Duration> {
+    pub(crate) fn deadline(&self) -> Option<Duration> {
         self.deadline
     }
 
     /// `due` and `time` are times of the cluster.
-    pub(super) fn serve(&mut self, cx: &mut Context, due: Option<Duration>, time: Duration) {
+    pub(crate) fn serve(&mut self, cx: &mut Context, due: Option<Duration>, time: Duration) {
         self.deadline = due.filter(|_| cx.leads()).map(|due| {
             if due <= time && self.quiet_until <= cx.now {
                 self.quiet_until = cx.now + PAUSE;

@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use raft_core::{LogIndex, LogPosition, Membership};
 
+use super::batch_delay::Pace;
 use super::log::Log;
-use super::pace::Pace;
-use super::record::is_addresses;
 use crate::files::snapshots::Snapshot;
 use crate::member::context::Context;
-use crate::member::job::{Applied, ApplyTask, Committed, Task};
+use crate::member::jobs::{Applied, ApplyTask, Committed, Task};
+use crate::member::membership::record::is_addresses;
 
 /// How often a state machine on disk makes its state durable. After a crash, it applies the entries since then again.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) struct Applier {
+pub(crate) struct Applier {
     /// The last entry that the state machine was given.
     given: LogPosition,
     applied: Applied,
@@ -31,7 +31,7 @@ pub(super) struct Applier {
 }
 
 impl Applier {
-    pub(super) fn new(given: LogPosition, applied: Applied) -> Applier {
+    pub(crate) fn new(given: LogPosition, applied: Applied) -> Applier {
         Applier {
             given,
             applied,
@@ -44,24 +44,24 @@ impl Applier {
         }
     }
 
-    pub(super) fn given(&self) -> LogPosition {
+    pub(crate) fn given(&self) -> LogPosition {
         self.given
     }
 
-    pub(super) fn applied(&self) -> Applied {
+    pub(crate) fn applied(&self) -> Applied {
         self.applied
     }
 
-    pub(super) fn backlog(&self) -> usize {
+    pub(crate) fn backlog(&self) -> usize {
         self.backlog
     }
 
-    pub(super) fn loading(&self) -> &[LogPosition] {
+    pub(crate) fn loading(&self) -> &[LogPosition] {
         &self.loading
     }
 
     /// Returns the size of the newly committed requests.
-    pub(super) fn commit(&mut self, cx: &mut Context, log: &Log, through: LogPosition) -> usize {
+    pub(crate) fn commit(&mut self, cx: &mut Context, log: &Log, through: LogPosition) -> usize {
         let request = |index| {
             let entry = log.entries().entry(index)?;
             let content = entry
@@ -117,28 +117,28 @@ impl Applier {
     }
 
     /// A caller or reader on this member has begun to wait.
-    pub(super) fn hurry(&mut self, cx: &Context) {
+    pub(crate) fn hurry(&mut self, cx: &Context) {
         self.pace.hurry(cx);
     }
 
-    pub(super) fn deadline(&self, now: Duration) -> Option<Duration> {
+    pub(crate) fn deadline(&self, now: Duration) -> Option<Duration> {
         self.pace.waits_until(now)
     }
 
-    pub(super) fn load(&mut self, cx: &mut Context, snapshot: &Snapshot) {
+    pub(crate) fn load(&mut self, cx: &mut Context, snapshot: &Snapshot) {
         self.given = snapshot.position;
         self.loading.push(snapshot.position);
         cx.run(Task::Apply(ApplyTask::Load(snapshot.clone())));
     }
 
-    pub(super) fn finished(&mut self, applied: Applied) {
+    pub(crate) fn finished(&mut self, applied: Applied) {
         self.backlog = self.backlog.saturating_sub(applied.bytes);
         self.loading
             .retain(|position| position.index > applied.through);
         self.applied = applied;
     }
 
-    pub(super) fn serve(&mut self, cx: &mut Context) {
+    pub(crate) fn serve(&mut self, cx: &mut Context) {
         if self.owes_urgent_job && self.deadline(cx.now).is_none() {
             self.give(cx, Committed::default());
         }

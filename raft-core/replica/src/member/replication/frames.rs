@@ -7,18 +7,18 @@ use raft_core::{AppendEntries, LogIndex, LogPosition, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::member::admin::{MemberChange, Step};
-use crate::member::cause::Cause;
 use crate::member::context::Contents;
+use crate::member::status::cause::Cause;
 
 /// Up to this size, the parts of a frame are copied into one.
 const SMALL: usize = 16 << 10;
 
 /// The largest number of entries in a frame.
-pub(super) const MAX_ENTRIES: usize = 4096;
+pub(crate) const MAX_ENTRIES: usize = 4096;
 
 /// A frame of a stream.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Frame {
+pub(crate) enum Frame {
     /// Entries for a follower.
     Entries(AppendEntries, Contents),
     /// A request of a member's session, for the leader to propose.
@@ -29,7 +29,7 @@ pub(super) enum Frame {
 
 /// A question, or its answer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) enum Note {
+pub(crate) enum Note {
     /// Which entry must a follower have applied before it answers its readers?
     ReadIndex { question: u64 },
     /// This one.
@@ -52,7 +52,7 @@ pub(super) enum Note {
     MembersAre(BTreeMap<NodeId, String>),
     /// The answer to [`Note::Full`]: a follower's disk has room.
     HasRoom,
-    /// [`Note::Change`] in a cluster with an identity, with the [age](crate::member::seats::Seat::age) of the seat in the sender's log.
+    /// [`Note::Change`] in a cluster with an identity, with the [age](crate::member::membership::incarnations::Seat::age) of the seat in the sender's log.
     ChangeAt(MemberChange, u64),
     /// The size of an offered snapshot. Only a follower that has sent [`Note::NoRoom`] gets it, so no older release does.
     SnapshotSize { position: LogPosition, bytes: u64 },
@@ -115,7 +115,7 @@ enum Head {
 
 impl Frame {
     /// The parts of the frame, in order.
-    pub(super) fn encode(&self) -> Vec<Bytes> {
+    pub(crate) fn encode(&self) -> Vec<Bytes> {
         let none: &[Option<Bytes>] = &[];
         let (head, content) = match self {
             Frame::Entries(message, entries) => {
@@ -141,7 +141,7 @@ impl Frame {
     }
 
     /// `None` if no member can have sent this.
-    pub(super) fn decode(frame: &Bytes) -> Option<Frame> {
+    pub(crate) fn decode(frame: &Bytes) -> Option<Frame> {
         let (head, content) = postcard::take_from_bytes::<Head>(frame).ok()?;
         let mut content = frame.slice_ref(content);
         let frame = match head {
@@ -164,7 +164,7 @@ impl Frame {
 }
 
 /// The header of the transfer of a snapshot.
-pub(super) fn bulk_header(position: LogPosition, offset: u64) -> Bytes {
+pub(crate) fn bulk_header(position: LogPosition, offset: u64) -> Bytes {
     // Numbers can always be written.
     postcard::to_extend(&(position, offset), Vec::new())
         .unwrap_or_default()

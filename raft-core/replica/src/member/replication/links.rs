@@ -6,15 +6,15 @@ use raft_core::NodeId;
 
 use super::frames::{Frame, Note};
 use crate::member::context::Context;
+use crate::member::identity::header::Stamp;
 use crate::member::io::Output;
 use crate::member::packet::{Channel, LinkOrder, Packet};
-use crate::member::stamp::Stamp;
 
 /// How many notes wait for a peer at most. The oldest is dropped: every question is repeated.
 const MAX_NOTES: usize = 16;
 
 #[derive(Default)]
-pub(super) struct Links(BTreeMap<NodeId, Link>);
+pub(crate) struct Links(BTreeMap<NodeId, Link>);
 
 #[derive(Default)]
 struct Link {
@@ -39,7 +39,7 @@ impl Links {
     }
 
     /// Whether a channel takes a packet now. If not, the transport is asked for room.
-    pub(super) fn request_room(&mut self, cx: &mut Context, to: NodeId, channel: Channel) -> bool {
+    pub(crate) fn request_room(&mut self, cx: &mut Context, to: NodeId, channel: Channel) -> bool {
         let window = self.window(to, channel);
         if window.room == 0 && !std::mem::replace(&mut window.is_requested, true) {
             cx.outputs
@@ -48,18 +48,18 @@ impl Links {
         window.room > 0
     }
 
-    pub(super) fn send(&mut self, cx: &mut Context, to: NodeId, packet: Packet) {
+    pub(crate) fn send(&mut self, cx: &mut Context, to: NodeId, packet: Packet) {
         let window = self.window(to, packet.channel());
         window.room = window.room.saturating_sub(packet.size() + Stamp::LENGTH);
         cx.send(to, packet);
     }
 
-    pub(super) fn send_frame(&mut self, cx: &mut Context, to: NodeId, frame: &Frame) {
+    pub(crate) fn send_frame(&mut self, cx: &mut Context, to: NodeId, frame: &Frame) {
         self.send(cx, to, Packet::Frame(frame.encode()));
     }
 
     /// Sends a note, or lets it wait. It then leaves before any entries: the channel to a follower that lags is mostly full.
-    pub(super) fn send_note(&mut self, cx: &mut Context, to: NodeId, note: Note) {
+    pub(crate) fn send_note(&mut self, cx: &mut Context, to: NodeId, note: Note) {
         if self.request_room(cx, to, Channel::Ordered) {
             return self.send_frame(cx, to, &Frame::Note(note));
         }
@@ -71,7 +71,7 @@ impl Links {
         notes.push_back(note);
     }
 
-    pub(super) fn grant(&mut self, cx: &mut Context, peer: NodeId, channel: Channel, room: usize) {
+    pub(crate) fn grant(&mut self, cx: &mut Context, peer: NodeId, channel: Channel, room: usize) {
         *self.window(peer, channel) = Window {
             room,
             is_requested: false,
@@ -81,17 +81,17 @@ impl Links {
         }
     }
 
-    pub(super) fn broken(&mut self, peer: NodeId) {
+    pub(crate) fn broken(&mut self, peer: NodeId) {
         self.0.remove(&peer);
     }
 
-    pub(super) fn reset(&mut self, cx: &mut Context, peer: NodeId) {
+    pub(crate) fn reset(&mut self, cx: &mut Context, peer: NodeId) {
         self.broken(peer);
         cx.outputs.push_back(Output::Link(LinkOrder::Reset(peer)));
     }
 
     /// Lets requests for room be repeated, and forgets former peers.
-    pub(super) fn tick(&mut self, is_peer: impl Fn(NodeId) -> bool) {
+    pub(crate) fn tick(&mut self, is_peer: impl Fn(NodeId) -> bool) {
         self.0.retain(|id, _| is_peer(*id));
         for link in self.0.values_mut() {
             (link.ordered.is_requested, link.bulk.is_requested) = (false, false);

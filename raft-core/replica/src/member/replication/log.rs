@@ -9,10 +9,10 @@ use super::recent::{Piece, Recent};
 use crate::files::snapshots::Snapshot;
 use crate::log::Batch;
 use crate::member::context::{Contents, Context};
-use crate::member::durable::Durable;
-use crate::member::job::{ImageTask, LogResult, LogTask, Task, Wanted};
+use crate::member::jobs::state_writer::Durable;
+use crate::member::jobs::{ImageTask, LogResult, LogTask, Task, Wanted};
 use crate::member::markers::Marker;
-use crate::member::timings::Timings;
+use crate::member::status::timings::Timings;
 
 /// How long a write waits for its mark, how long a full disk is left alone, and how old a measurement of the free
 /// space may be.
@@ -24,7 +24,7 @@ const MAX_KEPT: u64 = 4 << 20;
 /// How many packets of old entries are read at once.
 const READ_PACKETS: u64 = 4;
 
-pub(super) struct Log {
+pub(crate) struct Log {
     entries: Recent,
     /// Written since the last sync began, and the lowest end that the log had since then.
     batch: Batch,
@@ -45,7 +45,7 @@ pub(super) struct Log {
     unmarked: Option<Duration>,
     /// The last committed entry, for the mark. If a restarted leader had forgotten it, a follower with a smaller disk would have to
     /// store the whole log before it could compact any of it.
-    pub(super) commit: LogPosition,
+    pub(crate) commit: LogPosition,
     /// The length of the log's files.
     bytes: u64,
     free: u64,
@@ -64,7 +64,7 @@ enum Awaited {
 }
 
 impl Log {
-    pub(super) fn new(last: LogPosition, commit: LogPosition, free: u64) -> Log {
+    pub(crate) fn new(last: LogPosition, commit: LogPosition, free: u64) -> Log {
         let mut entries = Recent::default();
         entries.reset(last);
         Log {
@@ -88,52 +88,52 @@ impl Log {
         }
     }
 
-    pub(super) fn entries(&self) -> &Recent {
+    pub(crate) fn entries(&self) -> &Recent {
         &self.entries
     }
 
     /// The size of the entries that are not on the disk yet.
-    pub(super) fn unsynced(&self) -> usize {
+    pub(crate) fn unsynced(&self) -> usize {
         self.batch.bytes() + self.syncing.0
     }
 
     /// The free space of the disk, when all entries are written.
-    pub(super) fn free(&self) -> u64 {
+    pub(crate) fn free(&self) -> u64 {
         self.free
             .saturating_sub(self.measured.1 + self.unsynced() as u64)
     }
 
     /// Whether a task has run for so long that the core would fall silent if it were a sync.
-    pub(super) fn hangs(&self, cx: &Context) -> bool {
+    pub(crate) fn hangs(&self, cx: &Context) -> bool {
         self.running
             .is_some_and(|(_, began)| cx.since(began) > 2 * cx.election_timeout())
     }
 
     /// Whether the disk takes nothing at all.
-    pub(super) fn is_blocked(&self) -> bool {
+    pub(crate) fn is_blocked(&self) -> bool {
         self.free == 0
     }
 
-    pub(super) fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    pub(super) fn syncs(&self) -> Timings {
+    pub(crate) fn syncs(&self) -> Timings {
         self.syncs
     }
 
-    pub(super) fn is_installing(&self) -> bool {
+    pub(crate) fn is_installing(&self) -> bool {
         self.is_installing
     }
 
-    pub(super) fn write(&mut self, append: &Append, contents: Contents) {
+    pub(crate) fn write(&mut self, append: &Append, contents: Contents) {
         self.batch.add(append, &contents);
         self.entries.write(append, contents);
         let last = self.entries.last();
         self.lowest = Some(self.lowest.map_or(last, |lowest| lowest.min(last)));
     }
 
-    pub(super) fn sync(&mut self, cx: &mut Context, durable: &mut Durable) {
+    pub(crate) fn sync(&mut self, cx: &mut Context, durable: &mut Durable) {
         if let Some(lowest) = self.lowest.take() {
             durable.log_may_end(cx, lowest);
         }
@@ -143,7 +143,7 @@ impl Log {
     }
 
     /// Begins anew after a snapshot, which is on stable storage.
-    pub(super) fn install(&mut self, cx: &mut Context, durable: &mut Durable, snapshot: &Snapshot) {
+    pub(crate) fn install(&mut self, cx: &mut Context, durable: &mut Durable, snapshot: &Snapshot) {
         // The snapshot may replace later entries of an earlier term.
         durable.log_may_end(cx, snapshot.position);
         let former = self.entries.reset(snapshot.position);
@@ -156,26 +156,26 @@ impl Log {
     }
 
     /// The state machine has the entries up to here.
-    pub(super) fn forget(&mut self, cx: &Context, through: LogIndex) {
+    pub(crate) fn forget(&mut self, cx: &Context, through: LogIndex) {
         let kept = MAX_KEPT.min(cx.settings.limits.log / 2);
         self.entries.forget(through, kept as usize);
     }
 
     /// Deletes entries from the disk, because a snapshot on stable storage holds them.
-    pub(super) fn delete(&mut self, through: LogPosition, members: Membership, needs_room: bool) {
+    pub(crate) fn delete(&mut self, through: LogPosition, members: Membership, needs_room: bool) {
         self.tasks
             .push_back(LogTask::Delete(through, members, needs_room));
     }
 
     /// Lets the following deletion remove the last file too.
-    pub(super) fn end_segment(&mut self, through: LogPosition) {
+    pub(crate) fn end_segment(&mut self, through: LogPosition) {
         self.tasks.push_back(LogTask::EndSegment(
             (through == self.entries.last()).then_some(through.index),
         ));
     }
 
     /// Reads some entries for a follower, or for the state machine.
-    pub(super) fn read(
+    pub(crate) fn read(
         &mut self,
         cx: &Context,
         follower: Option<NodeId>,
@@ -193,17 +193,17 @@ impl Log {
     }
 
     /// Holds old entries until the state machine has them.
-    pub(super) fn hold(&mut self, piece: Piece) {
+    pub(crate) fn hold(&mut self, piece: Piece) {
         self.entries.old = piece;
     }
 
     /// Other files have changed.
-    pub(super) fn measure_again(&mut self) {
+    pub(crate) fn measure_again(&mut self) {
         self.tasks.push_back(LogTask::Measure);
     }
 
     /// Whether the free space is known, after the latest change of other files.
-    pub(super) fn is_measured(&self) -> bool {
+    pub(crate) fn is_measured(&self) -> bool {
         let waits = self
             .tasks
             .iter()
@@ -226,7 +226,7 @@ impl Log {
     }
 
     /// Starts the next task. Call this only while the state file is not being written.
-    pub(super) fn start_job(&mut self, cx: &mut Context, needs_room: bool) {
+    pub(crate) fn start_job(&mut self, cx: &mut Context, needs_room: bool) {
         if self.running.is_some() {
             return;
         }
@@ -250,7 +250,7 @@ impl Log {
         cx.run(Task::Log(task, measures));
     }
 
-    pub(super) fn finished(&mut self, cx: &mut Context, durable: &mut Durable, result: LogResult) {
+    pub(crate) fn finished(&mut self, cx: &mut Context, durable: &mut Durable, result: LogResult) {
         let Some((awaited, began)) = self.running.take() else {
             return;
         };
@@ -299,7 +299,7 @@ impl Log {
         }
     }
 
-    pub(super) fn stop(&mut self, cx: &mut Context) {
+    pub(crate) fn stop(&mut self, cx: &mut Context) {
         let marks = self.unmarked.is_some() || self.running.is_some();
         cx.run(Task::Log(
             LogTask::Close(marks.then_some(self.commit)),

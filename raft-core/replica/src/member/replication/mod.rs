@@ -1,28 +1,18 @@
 //! The part of a member that has a log. It passes each action of the core and each input to the part that owns the matter.
 
 mod alarm;
-mod applier;
-mod changes;
-mod compaction;
-mod directory;
-mod feeds;
-mod fetch;
-mod frames;
-mod gather;
-mod healer;
-mod health;
-mod history;
-mod lend;
-mod links;
-mod log;
-mod pace;
+pub(super) mod applier;
+mod batch_delay;
+mod batching;
+pub(super) mod frames;
+pub(super) mod links;
+pub(super) mod log;
+pub(super) mod pending_reads;
 mod reads;
 mod recent;
-mod record;
 mod replay;
 mod requests;
-mod retention;
-mod space;
+mod send_queues;
 
 use std::time::Duration;
 
@@ -35,38 +25,36 @@ use tracing::info;
 
 use super::admin::{MemberChange, Step};
 use super::context::{Contents, Context};
-use super::durable::Durable;
 use super::error::Failure;
-use super::found::FoundLog;
-use super::handover::Handover;
 use super::invariants::{Violation, ensure};
 use super::io::{Input, News, Notice};
-use super::job::{ApplyTask, Done, Finished, OldEntries, Task, Wanted};
+use super::jobs::state_writer::Durable;
+use super::jobs::{ApplyTask, Done, Finished, OldEntries, Task, Wanted};
+use super::leadership::Handover;
+use super::membership::changes::{self, Changes};
+use super::membership::directory::Directory;
+use super::membership::healer::{Claims, Healer};
 use super::packet::{LinkEvent, Packet};
 use super::plausibility::accepts_term;
-use super::stats::LogStatus;
+use super::snapshot::History;
+use super::startup::contents::FoundLog;
+use super::status::health::Health;
+use super::status::stats::LogStatus;
 use crate::files::StoreError;
 use crate::files::standing::Standing;
 use alarm::Alarm;
 use applier::Applier;
-use changes::Changes;
-pub(super) use directory::Directory;
-use feeds::Feeds;
+use batching::Gather;
 use frames::{Frame, Note};
-use gather::Gather;
-use healer::Healer;
-pub(super) use healer::{Claim, Claims};
-use health::Health;
-use history::History;
 use links::Links;
 use log::Log;
 use reads::Reads;
 use recent::Piece;
-pub(super) use record::is_addresses;
 use replay::Replay;
 use requests::Requests;
+use send_queues::Feeds;
 
-pub(super) struct Replication {
+pub(crate) struct Replication {
     log: Log,
     links: Links,
     feeds: Feeds,
@@ -76,7 +64,7 @@ pub(super) struct Replication {
     replay: Replay,
     requests: Requests,
     reads: Reads,
-    pub(super) directory: Directory,
+    pub(crate) directory: Directory,
     healer: Healer,
     health: Health,
     changes: Changes,
@@ -88,7 +76,7 @@ pub(super) struct Replication {
 }
 
 impl Replication {
-    pub(super) fn new(cx: &Context, found: FoundLog, seed: u64) -> Replication {
+    pub(crate) fn new(cx: &Context, found: FoundLog, seed: u64) -> Replication {
         let mut directory = Directory::default();
         let stored = found
             .snapshot
@@ -121,7 +109,7 @@ impl Replication {
         }
     }
 
-    pub(super) fn carry_out(
+    pub(crate) fn carry_out(
         &mut self,
         cx: &mut Context,
         next: Next<Contents>,
@@ -220,7 +208,7 @@ impl Replication {
         }
     }
 
-    pub(super) fn take(
+    pub(crate) fn take(
         &mut self,
         cx: &mut Context,
         input: Input,
@@ -279,7 +267,7 @@ impl Replication {
             Some(Frame::Entries(message, contents)) => {
                 match self.history.accepts(cx, &self.log, &message, &contents) {
                     true => cx.receive(from, Message::AppendEntries(message), contents),
-                    false => feeds::show_life(cx, from),
+                    false => send_queues::show_life(cx, from),
                 }
             }
             Some(Frame::Request(request)) if cx.leads() => self.requests.push(cx, request, false),
@@ -328,7 +316,7 @@ impl Replication {
     }
 
     /// The core has accepted a message.
-    pub(super) fn heard(&mut self, cx: &mut Context, from: NodeId, message: &Message) {
+    pub(crate) fn heard(&mut self, cx: &mut Context, from: NodeId, message: &Message) {
         let result = match message {
             Message::AppendEntriesResponse(response) => response.result,
             Message::RequestPreVote(_) | Message::RequestVote(_) => {
@@ -359,7 +347,7 @@ impl Replication {
             }
             LinkEvent::Receiving if cx.state().leader() == Some(peer) => {
                 self.history.fetch.moves(cx);
-                feeds::show_life(cx, peer);
+                send_queues::show_life(cx, peer);
             }
             LinkEvent::Receiving | LinkEvent::Blocked(_) => {}
             LinkEvent::Called(address) => self.directory.called(peer, address),
@@ -394,7 +382,7 @@ impl Replication {
     }
 
     /// When [`serve`](Self::serve) is due without any input.
-    pub(super) fn deadline(&self) -> Option<Duration> {
+    pub(crate) fn deadline(&self) -> Option<Duration> {
         let pauses = [
             self.gather.deadline(self.served),
             self.applier.deadline(self.served),
@@ -407,7 +395,7 @@ impl Replication {
     }
 
     /// Continues everything that waits, after all inputs were taken. So the requests of a turn share a proposal.
-    pub(super) fn serve(&mut self, cx: &mut Context) {
+    pub(crate) fn serve(&mut self, cx: &mut Context) {
         self.directory.follow_members(cx);
         self.follow_leader(cx);
         self.apply(cx);
@@ -468,7 +456,7 @@ impl Replication {
     }
 
     /// The work of each election timeout.
-    pub(super) fn tick(&mut self, cx: &mut Context) {
+    pub(crate) fn tick(&mut self, cx: &mut Context) {
         self.links.tick(|id| self.directory.of_peer(id).is_some());
         self.feeds.retain(|id| self.directory.of_peer(id).is_some());
         self.reads.tick();
@@ -482,7 +470,7 @@ impl Replication {
         cx.notify(Notice::Caller(News::Tick));
     }
 
-    pub(super) fn change_members(
+    pub(crate) fn change_members(
         &mut self,
         cx: &mut Context,
         handover: &mut Handover,
@@ -502,7 +490,7 @@ impl Replication {
         }
     }
 
-    pub(super) fn takes(&self, cx: &Context) -> bool {
+    pub(crate) fn takes(&self, cx: &Context) -> bool {
         let waiting = match self.replay.is_under_way() {
             true => self.log.entries().bytes(),
             false => self.log.unsynced(),
@@ -511,50 +499,50 @@ impl Replication {
         !cx.node.is_stalled(cx.now) && (cx.leads() || backlog < cx.settings.limits.backlog)
     }
 
-    pub(super) fn follower_has_room(&self, follower: NodeId) -> bool {
+    pub(crate) fn follower_has_room(&self, follower: NodeId) -> bool {
         self.history.space.follower_has_room(follower)
     }
 
-    pub(super) fn start_log_job(&mut self, cx: &mut Context) {
+    pub(crate) fn start_log_job(&mut self, cx: &mut Context) {
         self.log.start_job(cx, self.history.space.needs_room());
     }
 
-    pub(super) fn stop(&mut self, cx: &mut Context) {
+    pub(crate) fn stop(&mut self, cx: &mut Context) {
         self.log.stop(cx);
         cx.run(Task::Apply(ApplyTask::Save));
     }
 
     /// Goes to the term that a restore asks for. Returns whether the term has risen.
-    pub(super) fn raise_term(&self, cx: &mut Context) -> bool {
+    pub(crate) fn raise_term(&self, cx: &mut Context) -> bool {
         let least = self.applier.applied().least_term;
         least > cx.state().current_term() && !cx.node.raise_term(least).is_empty()
     }
 
     /// `None` for a placeholder, whose record is older than its position.
-    pub(super) fn committed_record(&self, after: LogIndex) -> Option<(LogIndex, Vec<u8>)> {
+    pub(crate) fn committed_record(&self, after: LogIndex) -> Option<(LogIndex, Vec<u8>)> {
         let is_new = self.directory.is_committed(LogIndex(after.0 + 1));
         (is_new && self.history.has_state()).then(|| self.directory.committed_record())
     }
 
     /// The last entry that is known to be committed. The position of a placeholder may never have been.
-    pub(super) fn committed(&self) -> Option<LogPosition> {
+    pub(crate) fn committed(&self) -> Option<LogPosition> {
         let position = self.log.commit.max(self.applier.given());
         self.history.has_state().then_some(position)
     }
 
-    pub(super) fn applied(&self) -> LogIndex {
+    pub(crate) fn applied(&self) -> LogIndex {
         self.applier.applied().through
     }
 
-    pub(super) fn is_installing(&self) -> bool {
+    pub(crate) fn is_installing(&self) -> bool {
         self.log.is_installing()
     }
 
-    pub(super) fn is_removed(&self) -> bool {
+    pub(crate) fn is_removed(&self) -> bool {
         self.directory.is_removed()
     }
 
-    pub(super) fn heal(
+    pub(crate) fn heal(
         &mut self,
         cx: &mut Context,
         handover: &Handover,
@@ -571,7 +559,7 @@ impl Replication {
     }
 
     /// Begins anew with an empty log. The readers and the addresses stay.
-    pub(super) fn start_over(&mut self, cx: &mut Context, found: FoundLog, seed: u64) {
+    pub(crate) fn start_over(&mut self, cx: &mut Context, found: FoundLog, seed: u64) {
         let former = std::mem::replace(self, Replication::new(cx, found, seed));
         former
             .reads
@@ -590,7 +578,7 @@ impl Replication {
     }
 
     /// `is_settled` tells that the member has carried out all actions of the core that wait for no write of the log.
-    pub(super) fn check(&self, cx: &Context, is_settled: bool) -> Result<(), Violation> {
+    pub(crate) fn check(&self, cx: &Context, is_settled: bool) -> Result<(), Violation> {
         let (state, given, last) = (cx.state(), self.applier.given(), self.log.entries().last());
         self.log.entries().check()?;
         self.requests.check()?;
@@ -625,7 +613,7 @@ impl Replication {
         )
     }
 
-    pub(super) fn memory(&self) -> usize {
+    pub(crate) fn memory(&self) -> usize {
         let entries = self.log.entries().bytes() + self.log.entries().old.bytes();
         self.feeds.memory()
             + entries
@@ -634,7 +622,7 @@ impl Replication {
             + self.history.fetch.unwritten()
     }
 
-    pub(super) fn status(&self, cx: &Context) -> LogStatus {
+    pub(crate) fn status(&self, cx: &Context) -> LogStatus {
         let status = LogStatus {
             last: cx.state().last_log().index,
             commit: cx.state().commit(),

@@ -15,7 +15,7 @@ use crate::member::io::Notice;
 /// How many repeated questions may still get their answer. On a slow link, answers take longer than a repetition.
 const MAX_ASKED: usize = 64;
 
-pub(super) struct Reads {
+pub(crate) struct Reads {
     /// The latest read without an index.
     latest: Option<Token>,
     /// A leader's read for its own host.
@@ -31,7 +31,7 @@ pub(super) struct Reads {
 
 impl Reads {
     /// The first question has a random number: an answer to a question of an earlier process must not count.
-    pub(super) fn new(question: u64) -> Reads {
+    pub(crate) fn new(question: u64) -> Reads {
         Reads {
             latest: None,
             own: None,
@@ -42,22 +42,22 @@ impl Reads {
         }
     }
 
-    pub(super) fn latest(&self) -> Option<Token> {
+    pub(crate) fn latest(&self) -> Option<Token> {
         self.latest
     }
 
-    pub(super) fn add(&mut self, token: Token) {
+    pub(crate) fn add(&mut self, token: Token) {
         self.latest = self.latest.max(Some(token));
     }
 
     /// Begins a follower's read at this leader.
-    pub(super) fn begin_for(&mut self, cx: &Context, follower: NodeId, question: u64) {
+    pub(crate) fn begin_for(&mut self, cx: &Context, follower: NodeId, question: u64) {
         if let Some(read) = cx.node.read(cx.now) {
             self.for_peers.entry(follower).or_insert((read, question));
         }
     }
 
-    pub(super) fn serve(&mut self, cx: &mut Context, links: &mut Links) {
+    pub(crate) fn serve(&mut self, cx: &mut Context, links: &mut Links) {
         self.for_peers.retain(
             |follower, (read, question)| match cx.node.read_index(read) {
                 Ok(Some(index)) => {
@@ -105,7 +105,7 @@ impl Reads {
         }
     }
 
-    pub(super) fn answered(&mut self, cx: &mut Context, question: u64, index: LogIndex) {
+    pub(crate) fn answered(&mut self, cx: &mut Context, question: u64, index: LogIndex) {
         if let Some(&(_, token)) = self.asked.iter().find(|(asked, _)| *asked == question) {
             self.release(cx, token, index);
         }
@@ -117,12 +117,12 @@ impl Reads {
         cx.notify(Notice::Read(token, index));
     }
 
-    pub(super) fn tick(&mut self) {
+    pub(crate) fn tick(&mut self) {
         self.age = self.age.saturating_add(1);
     }
 
     /// The questions may be lost, or another member leads.
-    pub(super) fn repeat(&mut self) {
+    pub(crate) fn repeat(&mut self) {
         self.asked.clear();
     }
 }

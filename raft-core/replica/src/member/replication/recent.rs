@@ -9,7 +9,7 @@ use crate::member::context::Contents;
 use crate::member::invariants::{MAX_RECOUNTED, Violation, ensure};
 
 #[derive(Default)]
-pub(super) struct Recent {
+pub(crate) struct Recent {
     /// The entry before these.
     after: LogIndex,
     entries: VecDeque<Entry<Bytes>>,
@@ -18,66 +18,66 @@ pub(super) struct Recent {
     /// How many of them the state machine was given, and their size.
     given: (usize, usize),
     /// Earlier entries that were read for the state machine.
-    pub(super) old: Piece,
+    pub(crate) old: Piece,
 }
 
 /// Entries that were read from the disk.
 #[derive(Default)]
-pub(super) struct Piece {
-    pub(super) first: LogIndex,
-    pub(super) entries: Vec<Entry<Bytes>>,
+pub(crate) struct Piece {
+    pub(crate) first: LogIndex,
+    pub(crate) entries: Vec<Entry<Bytes>>,
 }
 
-pub(super) fn size(entry: &Entry<Bytes>) -> usize {
+pub(crate) fn size(entry: &Entry<Bytes>) -> usize {
     entry.command.as_ref().map_or(0, Bytes::len)
 }
 
 impl Piece {
-    pub(super) fn entry(&self, index: LogIndex) -> Option<&Entry<Bytes>> {
+    pub(crate) fn entry(&self, index: LogIndex) -> Option<&Entry<Bytes>> {
         self.entries
             .get(usize::try_from(index.0.checked_sub(self.first.0)?).ok()?)
     }
 
-    pub(super) fn last(&self) -> Option<LogPosition> {
+    pub(crate) fn last(&self) -> Option<LogPosition> {
         let term = self.entries.last()?.term;
         let index = LogIndex(self.first.0 + self.entries.len() as u64 - 1);
         Some(LogPosition { term, index })
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.entries.iter().map(size).sum()
     }
 }
 
 impl Recent {
     /// Begins anew after this entry, and returns the former entries.
-    pub(super) fn reset(&mut self, last: LogPosition) -> VecDeque<Entry<Bytes>> {
+    pub(crate) fn reset(&mut self, last: LogPosition) -> VecDeque<Entry<Bytes>> {
         let former = std::mem::take(self);
         (self.after, self.last) = (last.index, last);
         former.entries
     }
 
     /// The last entry that only the disk has.
-    pub(super) fn after(&self) -> LogIndex {
+    pub(crate) fn after(&self) -> LogIndex {
         self.after
     }
 
-    pub(super) fn last(&self) -> LogPosition {
+    pub(crate) fn last(&self) -> LogPosition {
         self.last
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    pub(super) fn entry(&self, index: LogIndex) -> Option<&Entry<Bytes>> {
+    pub(crate) fn entry(&self, index: LogIndex) -> Option<&Entry<Bytes>> {
         match index.0.checked_sub(self.after.0 + 1) {
             Some(place) => self.entries.get(usize::try_from(place).ok()?),
             None => self.old.entry(index),
         }
     }
 
-    pub(super) fn check(&self) -> Result<(), Violation> {
+    pub(crate) fn check(&self) -> Result<(), Violation> {
         let (count, (given, given_bytes)) = (self.entries.len(), self.given);
         ensure(
             self.last.index.0 == self.after.0 + count as u64 && given <= count,
@@ -97,7 +97,7 @@ impl Recent {
             .min(self.entries.len() as u64) as usize
     }
 
-    pub(super) fn write(&mut self, append: &Append, contents: Contents) {
+    pub(crate) fn write(&mut self, append: &Append, contents: Contents) {
         for replaced in self.entries.drain(self.count_through(append.after)..) {
             self.bytes -= size(&replaced);
         }
@@ -117,7 +117,7 @@ impl Recent {
     }
 
     /// The state machine has the entries up to here, so they are committed and on the disk. Those that fit into `kept` bytes stay.
-    pub(super) fn forget(&mut self, through: LogIndex, kept: usize) {
+    pub(crate) fn forget(&mut self, through: LogIndex, kept: usize) {
         self.old = Piece::default();
         let count = self.count_through(through).max(self.given.0);
         let new: usize = self.entries.range(self.given.0..count).map(size).sum();

@@ -7,7 +7,7 @@ use super::log::Log;
 use crate::member::context::Context;
 
 #[derive(Default)]
-pub(super) struct Replay {
+pub(crate) struct Replay {
     /// The last committed entry, until the state machine was given it.
     goal: Option<LogPosition>,
     /// The first entry of the latest piece that was asked for.
@@ -15,16 +15,16 @@ pub(super) struct Replay {
 }
 
 impl Replay {
-    pub(super) fn committed(&mut self, through: LogPosition) {
+    pub(crate) fn committed(&mut self, through: LogPosition) {
         self.goal = Some(through);
     }
 
-    pub(super) fn is_under_way(&self) -> bool {
+    pub(crate) fn is_under_way(&self) -> bool {
         self.goal.is_some()
     }
 
     /// The entry up to which the state machine can go on now.
-    pub(super) fn next(
+    pub(crate) fn next(
         &mut self,
         cx: &Context,
         log: &mut Log,

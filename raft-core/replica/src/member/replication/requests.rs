@@ -9,17 +9,17 @@ use super::applier::Applier;
 use super::frames::Frame;
 use super::links::Links;
 use super::log::Log;
-use super::space::{Admission, Space};
 use crate::member::context::Context;
-use crate::member::found::RequestChecks;
 use crate::member::invariants::{MAX_RECOUNTED, Violation, ensure};
 use crate::member::packet::Channel;
+use crate::member::space::{Admission, Space};
+use crate::member::startup::contents::RequestChecks;
 use crate::stamp::{Clock, Stamp};
 
 /// How many requests share a proposal at most.
 const MAX_PROPOSED: usize = 256;
 
-pub(super) struct Requests {
+pub(crate) struct Requests {
     /// Each with whether it is known to be readable.
     waiting: VecDeque<(Bytes, bool)>,
     bytes: usize,
@@ -32,7 +32,7 @@ pub(super) struct Requests {
 }
 
 impl Requests {
-    pub(super) fn new(checks: RequestChecks, seed: u64) -> Requests {
+    pub(crate) fn new(checks: RequestChecks, seed: u64) -> Requests {
         Requests {
             waiting: VecDeque::new(),
             bytes: 0,
@@ -43,11 +43,11 @@ impl Requests {
         }
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    pub(super) fn check(&self) -> Result<(), Violation> {
+    pub(crate) fn check(&self) -> Result<(), Violation> {
         let sizes = self.waiting.iter().map(|(request, _)| request.len());
         ensure(
             self.waiting.len() > MAX_RECOUNTED || sizes.sum::<usize>() == self.bytes,
@@ -55,7 +55,7 @@ impl Requests {
         )
     }
 
-    pub(super) fn push(&mut self, cx: &Context, request: Bytes, is_checked: bool) {
+    pub(crate) fn push(&mut self, cx: &Context, request: Bytes, is_checked: bool) {
         // The caller repeats a request that finds no room.
         if self.bytes < cx.settings.limits.backlog && !request.is_empty() {
             self.bytes += request.len();
@@ -69,31 +69,31 @@ impl Requests {
         Some(request)
     }
 
-    pub(super) fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.waiting.clear();
         self.bytes = 0;
     }
 
-    pub(super) fn begin_to_lead(&mut self, cx: &Context, applier: &Applier) {
+    pub(crate) fn begin_to_lead(&mut self, cx: &Context, applier: &Applier) {
         self.clock = Clock::new(cx.now);
         self.uncommitted = 0;
         self.follow_time(cx, applier);
     }
 
     /// Entries of earlier leaders may show a later time.
-    pub(super) fn follow_time(&mut self, cx: &Context, applier: &Applier) -> Duration {
+    pub(crate) fn follow_time(&mut self, cx: &Context, applier: &Applier) -> Duration {
         self.clock.time(applier.applied().time, cx.now)
     }
 
-    pub(super) fn uncommitted(&self, cx: &Context) -> usize {
+    pub(crate) fn uncommitted(&self, cx: &Context) -> usize {
         if cx.leads() { self.uncommitted } else { 0 }
     }
 
-    pub(super) fn committed(&mut self, bytes: usize) {
+    pub(crate) fn committed(&mut self, bytes: usize) {
         self.uncommitted = self.uncommitted.saturating_sub(bytes);
     }
 
-    pub(super) fn forward(&mut self, cx: &mut Context, links: &mut Links) {
+    pub(crate) fn forward(&mut self, cx: &mut Context, links: &mut Links) {
         let Some(leader) = cx.state().leader().filter(|leader| *leader != cx.id) else {
             // The callers repeat them to the next leader.
             return self.clear();
@@ -106,7 +106,7 @@ impl Requests {
         }
     }
 
-    pub(super) fn propose(
+    pub(crate) fn propose(
         &mut self,
         cx: &mut Context,
         applier: &Applier,

@@ -1,7 +1,7 @@
 //! A log that is long, cut short or damaged.
 
 use super::*;
-use crate::member::job::{ApplyTask, Task};
+use crate::member::jobs::{ApplyTask, Task};
 
 const FIRST: &str = "log/0000000001";
 

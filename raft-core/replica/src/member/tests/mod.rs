@@ -1,12 +1,12 @@
 //! Members on a perfect network, whose jobs a test can hold back one lane at a time. Random faults are the simulator's part.
 
+mod batching;
 mod corruption;
 mod health;
 mod log;
-mod opening;
 mod order;
-mod pace;
 mod progress;
+mod startup;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

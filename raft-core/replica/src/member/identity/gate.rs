@@ -1,0 +1,284 @@
+//! Stamps outgoing packets, and lets only those of the right cluster and the right disks reach the core.
+//!
+//! `docs/healing.md` in raft-core argues why the core is safe behind these rules.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Buf;
+use raft_core::{LogPosition, NodeId, wire};
+
+use super::header::Stamp;
+use crate::files::standing::Standing;
+use crate::member::membership::incarnations::Seats;
+use crate::member::packet::Packet;
+
+/// Up to this size, a copy of a frame is cheaper than a further part.
+const SMALL: usize = 1 << 10;
+
+/// The default lets all packets pass unstamped, for a member that only elects.
+#[derive(Debug, Default)]
+pub(crate) struct Gate {
+    identity: Option<u64>,
+    /// The present tag is the last. The others are those of fewer pins, which peers may still use.
+    tags: Vec<u64>,
+    generation: u32,
+    since: LogPosition,
+    /// Without an identity: the peers that use stamps, and those whose pins differ. All others may run a release without hellos.
+    pinned: BTreeSet<NodeId>,
+    strangers: BTreeSet<NodeId>,
+    peers: BTreeMap<NodeId, Generations>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Generations {
+    /// The node that the core means by this number.
+    logged: u32,
+    /// All earlier nodes have left for good.
+    newest: u32,
+    /// The node that has lost entries.
+    shunned: Option<u32>,
+    /// The incarnation whose latest handshake has shown an older disk than before.
+    suspected: Option<u32>,
+}
+
+impl Gate {
+    pub(crate) fn follow_standing(&mut self, own: NodeId, standing: &Standing) {
+        (self.identity, self.generation) = (standing.identity, standing.generation);
+        self.since = standing.since;
+        self.tags.push(standing.tag());
+        self.tags.dedup();
+        self.pinned = standing
+            .roll
+            .0
+            .keys()
+            .copied()
+            .filter(|_| standing.is_enrolled(own))
+            .collect();
+    }
+
+    pub(crate) fn follow_log(&mut self, seats: Option<&Seats>) {
+        self.peers.values_mut().for_each(|peer| peer.logged = 0);
+        for (id, seat) in seats.iter().flat_map(|seats| &seats.all) {
+            self.peers.entry(*id).or_default().logged = seat.generation;
+            self.expect(*id, seat.generation);
+        }
+    }
+
+    /// Earlier nodes of this seat have left for good.
+    pub(crate) fn expect(&mut self, seat: NodeId, generation: u32) {
+        let peer = self.peers.entry(seat).or_default();
+        peer.newest = peer.newest.max(generation);
+    }
+
+    pub(crate) fn set_stranger(&mut self, seat: NodeId, is_stranger: bool) {
+        match is_stranger {
+            true => self.strangers.insert(seat),
+            false => self.strangers.remove(&seat),
+        };
+    }
+
+    /// Stops hearing a node that has lost entries. A release without hellos could not be told.
+    pub(crate) fn shun(&mut self, seat: NodeId) {
+        if self.uses_stamps(seat) {
+            let peer = self.peers.entry(seat).or_default();
+            peer.shunned = Some(peer.logged);
+        }
+    }
+
+    /// The generation of a seat's latest node, if that has lost entries.
+    pub(crate) fn shunned(&self, seat: NodeId) -> Option<u32> {
+        let peer = self.peer(seat);
+        peer.shunned.filter(|shunned| *shunned == peer.newest)
+    }
+
+    /// Ignores a node while its disk seems to be an old copy.
+    pub(crate) fn set_suspected(&mut self, id: NodeId, incarnation: Option<u32>) {
+        self.peers.entry(id).or_default().suspected = incarnation;
+    }
+
+    /// Whether a node is ignored because its disk has lost entries, or seems to have.
+    pub(crate) fn is_fenced(&self, id: NodeId) -> bool {
+        let peer = self.peer(id);
+        [peer.shunned, peer.suspected].contains(&Some(peer.newest))
+    }
+
+    /// Whether no later incarnation of this node is known.
+    pub(crate) fn is_newest(&self, id: NodeId, incarnation: u32) -> bool {
+        self.peer(id).newest <= incarnation
+    }
+
+    pub(crate) fn identity(&self) -> Option<u64> {
+        self.identity
+    }
+
+    /// The oldest snapshot that this node may install.
+    pub(crate) fn since(&self) -> LogPosition {
+        self.since
+    }
+
+    /// Whether the log means the latest node of this seat.
+    pub(crate) fn is_current(&self, seat: NodeId) -> bool {
+        let peer = self.peer(seat);
+        peer.logged == peer.newest
+    }
+
+    fn peer(&self, seat: NodeId) -> Generations {
+        self.peers.get(&seat).copied().unwrap_or_default()
+    }
+
+    fn uses_stamps(&self, seat: NodeId) -> bool {
+        self.identity.is_some() || self.pinned.contains(&seat)
+    }
+
+    pub(crate) fn stamp(&self, to: NodeId, packet: Packet) -> Packet {
+        let Some(&tag) = self.tags.last().filter(|_| self.uses_stamps(to)) else {
+            return packet;
+        };
+        let stamp = Stamp {
+            tag,
+            from: self.generation,
+            to: self.peer(to).newest,
+        };
+        match packet {
+            Packet::Message(message) => Packet::Datagram(
+                stamp
+                    .before(wire::encode(&message, &mut [0; wire::MAX_LEN]))
+                    .into(),
+            ),
+            Packet::Frame(mut parts) => {
+                match parts.first_mut().filter(|first| first.len() <= SMALL) {
+                    Some(first) => *first = stamp.before(first).into(),
+                    None => parts.insert(0, stamp.before(&[]).into()),
+                }
+                Packet::Frame(parts)
+            }
+            Packet::BulkBegan(header) => Packet::BulkBegan(stamp.before(&header).into()),
+            other => other,
+        }
+    }
+
+    /// The packet without its stamp, or the name of the counter for its drop.
+    pub(crate) fn admit(
+        &mut self,
+        from: NodeId,
+        mut packet: Packet,
+    ) -> Result<Packet, &'static str> {
+        let uses_stamps = self.uses_stamps(from);
+        let first = match &mut packet {
+            // Pieces count only after their header.
+            Packet::Bulk(_) | Packet::BulkEnded { .. } | Packet::Hello(_) => return Ok(packet),
+            Packet::Message(_) => None,
+            Packet::Datagram(bytes) => Some(bytes),
+            Packet::BulkBegan(header) => Some(header).filter(|_| uses_stamps),
+            Packet::Frame(parts) => parts.first_mut(),
+        };
+        let stamp = match first
+            .and_then(|first| Stamp::read(first).inspect(|_| first.advance(Stamp::LENGTH)))
+        {
+            Some(stamp) if uses_stamps && self.tags.contains(&stamp.tag) => stamp,
+            None if !uses_stamps
+                && !self.strangers.contains(&from)
+                && !matches!(packet, Packet::Datagram(_)) =>
+            {
+                return Ok(packet);
+            }
+            _ => return Err("other_identity"),
+        };
+        let peer = self.peers.entry(from).or_default();
+        // A node runs only after its generation was committed.
+        peer.newest = peer.newest.max(stamp.from);
+        if stamp.from < peer.newest
+            || stamp.to != self.generation
+            || peer.shunned == Some(stamp.from)
+            || peer.suspected == Some(stamp.from)
+        {
+            return Err("other_disk");
+        }
+        match packet {
+            Packet::Datagram(bytes) => match wire::decode(&bytes) {
+                // A member that lags follows a healed leader, but must not count its vote as that of its predecessor.
+                Ok(message) if message.kind().is_request() || stamp.from == peer.logged => {
+                    Ok(Packet::Message(message))
+                }
+                Ok(_) => Err("other_disk"),
+                Err(_) => Err("malformed"),
+            },
+            Packet::Frame(mut parts) => {
+                parts.retain(|part| !part.is_empty());
+                Ok(Packet::Frame(parts))
+            }
+            other => Ok(other),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::{Message, RequestVote, RequestVoteResponse, Term};
+
+    use super::*;
+    use crate::files::standing::Phase;
+
+    const REQUEST: Message = Message::RequestVote(RequestVote {
+        term: Term(1),
+        last_log: LogPosition {
+            term: Term(0),
+            index: raft_core::LogIndex(0),
+        },
+        leadership_transfer: false,
+    });
+    const VOTE: Message = Message::RequestVoteResponse(RequestVoteResponse {
+        term: Term(1),
+        vote_granted: true,
+    });
+
+    fn node(seat: u64, identity: u64, generation: u32) -> (NodeId, Gate) {
+        let mut gate = Gate::default();
+        gate.follow_standing(
+            NodeId(seat),
+            &Standing {
+                identity: Some(identity),
+                generation,
+                ..Standing::new(Phase::Running, 1)
+            },
+        );
+        (NodeId(seat), gate)
+    }
+
+    fn passes(from: &(NodeId, Gate), to: &mut (NodeId, Gate), message: Message) -> bool {
+        to.1.admit(from.0, from.1.stamp(to.0, Packet::Message(message)))
+            == Ok(Packet::Message(message))
+    }
+
+    #[test]
+    fn a_member_that_lags_never_mixes_up_the_disks_of_a_seat() {
+        let (mut stale, mut old, mut new) = (node(1, 7, 0), node(2, 7, 0), node(2, 7, 1));
+        assert!(passes(&old, &mut stale, VOTE) && !passes(&stale, &mut new, REQUEST));
+        assert!(passes(&new, &mut stale, REQUEST) && !passes(&new, &mut stale, VOTE));
+        assert!(passes(&stale, &mut new, VOTE) && !passes(&stale, &mut old, VOTE));
+        assert!(!passes(&old, &mut stale, VOTE));
+    }
+
+    #[test]
+    fn only_the_own_identity_passes() {
+        let mut own = node(1, 7, 0);
+        for (sender, is_heard) in [
+            (node(2, 7, 0).1, true),
+            (node(2, 8, 0).1, false),
+            (Gate::default(), false),
+        ] {
+            let frames = [3, 2 * SMALL].map(|size| Packet::Frame(vec![vec![1; size].into()]));
+            for packet in frames
+                .into_iter()
+                .chain([Packet::Message(REQUEST), Packet::BulkBegan("header".into())])
+            {
+                assert_eq!(
+                    own.1
+                        .admit(NodeId(2), sender.stamp(own.0, packet.clone()))
+                        .ok(),
+                    is_heard.then_some(packet)
+                );
+            }
+        }
+    }
+}

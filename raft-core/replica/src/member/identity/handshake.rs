@@ -1,0 +1,102 @@
+//! The only packet that passes between disks without a common identity.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::{LogIndex, LogPosition, NodeId};
+use serde::{Deserialize, Serialize};
+
+use crate::files::disk_record::Sighting;
+use crate::files::standing::{DiskId, Standing};
+use crate::member::membership::incarnations::Seat;
+use crate::member::packet::Packet;
+use crate::member::settings::{Settings, Start};
+
+/// All of it is durable at the sender. Later releases may append fields to its [`History`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Hello {
+    pub(crate) standing: Standing,
+    /// The seats in the sender's settings, if it heals.
+    pub(crate) listed: Option<BTreeSet<NodeId>>,
+    /// Whether the sender wants its seat.
+    pub(crate) claims: bool,
+    pub(crate) wants_answer: bool,
+    /// The receiver's disk, as proof that its packets reach the sender.
+    pub(crate) echo: DiskId,
+    /// The leader, with its address for a claimant.
+    pub(crate) leader: Option<(NodeId, Option<String>)>,
+    /// The receiver's seat, as the sender's log has committed it.
+    pub(crate) seat: Option<Seat>,
+    /// The generation of the receiver's seat that has lost entries.
+    pub(crate) shunned: Option<u32>,
+    /// `None` from 0.1.1, which ignores it.
+    #[serde(skip)]
+    pub(crate) history: Option<History>,
+}
+
+/// How far both ends have been. It follows the other fields, and the CRC-32 of the whole handshake follows it: a flipped bit must not
+/// make a member give up its disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct History {
+    pub(crate) counter: Counter,
+    /// The highest counter that the sender has seen of the receiver.
+    pub(crate) seen: Option<Sighting>,
+    /// The sender's commit index.
+    pub(crate) commit: LogIndex,
+    /// The entry that the sender has committed at the lower of both commit indexes, unless it is compacted.
+    pub(crate) committed: Option<LogPosition>,
+}
+
+/// The counter of a running member's disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Counter {
+    pub(crate) now: Sighting,
+    /// Its value when the process started.
+    pub(crate) started_at: u64,
+}
+
+/// The latest hello of each peer, and when it came.
+pub(crate) type Hellos = BTreeMap<NodeId, (Hello, Duration)>;
+
+impl Hello {
+    pub(crate) fn encode(&self) -> Bytes {
+        // Only a sequence without a length cannot be written, and there is none.
+        let mut bytes = postcard::to_extend(self, Vec::new()).unwrap_or_default();
+        if let Some(history) = &self.history {
+            bytes = postcard::to_extend(history, bytes).unwrap_or_default();
+            bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
+        }
+        bytes.into()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Hello> {
+        let (mut hello, rest) = postcard::take_from_bytes::<Hello>(bytes).ok()?;
+        if !rest.is_empty() {
+            let (contents, checksum) = bytes.split_last_chunk()?;
+            if crc32fast::hash(contents).to_le_bytes() != *checksum {
+                return None;
+            }
+            hello.history = Some(postcard::from_bytes(rest).ok()?);
+        }
+        (bytes.len() <= Packet::MAX_HELLO && hello.standing.bid.disk != DiskId::NONE)
+            .then_some(hello)
+    }
+}
+
+/// The seats with which a member would found a cluster if it were blank. `None` unless it heals.
+pub(crate) fn listed(settings: &Settings) -> Option<BTreeSet<NodeId>> {
+    (settings.start == Start::Auto).then(|| {
+        settings
+            .peers
+            .keys()
+            .copied()
+            .chain([settings.config.id()])
+            .collect()
+    })
+}
+
+/// With a shorter list, a wiped minority could found a second cluster.
+pub(crate) fn names_majority(listed: &BTreeSet<NodeId>, seats: &BTreeSet<NodeId>) -> bool {
+    2 * listed.intersection(seats).count() > seats.len()
+}

@@ -1,0 +1,38 @@
+//! The first bytes of a packet, which name its cluster and the nodes at both ends.
+
+/// No frame without a stamp begins with this byte.
+const MARK: u8 = 0xf5;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Stamp {
+    pub(crate) tag: u64,
+    /// The generations of the sender and of the receiver.
+    pub(crate) from: u32,
+    pub(crate) to: u32,
+}
+
+impl Stamp {
+    pub(crate) const LENGTH: usize = 17;
+
+    /// The stamp, followed by `content`.
+    pub(crate) fn before(self, content: &[u8]) -> Vec<u8> {
+        [
+            &[MARK][..],
+            &self.tag.to_le_bytes(),
+            &self.from.to_le_bytes(),
+            &self.to.to_le_bytes(),
+            content,
+        ]
+        .concat()
+    }
+
+    pub(crate) fn read(bytes: &[u8]) -> Option<Stamp> {
+        let (tag, rest) = bytes.strip_prefix(&[MARK])?.split_first_chunk()?;
+        let (from, rest) = rest.split_first_chunk()?;
+        Some(Stamp {
+            tag: u64::from_le_bytes(*tag),
+            from: u32::from_le_bytes(*from),
+            to: u32::from_le_bytes(*rest.first_chunk()?),
+        })
+    }
+}

@@ -1,0 +1,48 @@
+//! The wait of a restarted voter. Its disk may be an old copy, and any peer may be the only one that knows it. So it takes part in no
+//! election until it has heard all other voters. The wait is bounded, because a voter may be down for good.
+
+use std::time::Duration;
+
+use raft_core::{Message, Protocol};
+
+use crate::member::context::Context;
+
+/// The longest wait, in election timeouts. The core refuses votes during the first one anyway.
+const RESTART_WAIT: u32 = 2;
+
+pub(crate) enum Restart {
+    /// The member has not seen the clock yet.
+    Opened,
+    Waiting {
+        until: Duration,
+    },
+    Over,
+}
+
+impl Restart {
+    pub(super) fn begin(&mut self, cx: &Context) {
+        if let Restart::Opened = self {
+            let until = cx.now + RESTART_WAIT * cx.election_timeout();
+            *self = Restart::Waiting { until };
+        }
+    }
+
+    /// Whether a message is dropped because of the wait. A leadership transfer passes: its candidate has the leader's whole log.
+    pub(crate) fn holds_back(&mut self, cx: &Context, message: &Message) -> bool {
+        let Restart::Waiting { until } = *self else {
+            return false;
+        };
+        let mut voters = cx.state().membership().voters();
+        if cx.now >= until || voters.all(|id| id == cx.id || cx.hellos.contains_key(&id)) {
+            *self = Restart::Over;
+            return false;
+        }
+        match message {
+            Message::RequestPreVote(_) | Message::RequestPreVoteResponse(_) => true,
+            Message::RequestVote(request) => !request.leadership_transfer,
+            // Without pre-votes, this member's own campaign has no earlier step.
+            Message::RequestVoteResponse(_) => cx.settings.config.protocol() == Protocol::Plain,
+            _ => false,
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! Detects a data directory that was restored from an old copy. It has the right disk id, but has forgotten entries and votes, so it
+//! could elect a leader that lacks acknowledged writes.
+//!
+//! Each disk has a counter that rises after its log, term or vote has changed. A member announces a value only when it is synced, and
+//! its peers store the highest one. So no crash can take a disk below a value that a peer has seen: only an old copy can.
+
+use std::time::Duration;
+
+use raft_core::{HardState, LogPosition, NodeId};
+
+use super::handshake::Counter;
+use crate::files::disk_record::{DiskRecord, Sighting};
+use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
+use crate::member::jobs::Task;
+
+/// The disk record is written at most this often.
+const RECORD_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What a member has promised its peers: its term, its vote and the end of its log.
+pub(crate) type Promises = (HardState, LogPosition);
+
+pub(super) struct Rollback {
+    /// The record as it should be, and as stable storage has it.
+    wanted: DiskRecord,
+    stored: DiskRecord,
+    process: u64,
+    /// The counter when this process started.
+    started_at: u64,
+    /// The promises that the wanted counter covers.
+    counted: Promises,
+    writer: Writer,
+}
+
+enum Writer {
+    Idle { not_before: Duration },
+    Busy,
+}
+
+impl Counter {
+    /// Whether this disk is older than a peer has seen it. A value from an earlier process is compared with the start of this one,
+    /// because an old copy that runs for a while counts up again.
+    pub(super) fn is_behind(&self, seen: &Sighting) -> bool {
+        let reached = match seen.process == self.now.process {
+            true => self.now.counter,
+            false => self.started_at,
+        };
+        seen.disk == self.now.disk && reached < seen.counter
+    }
+}
+
+impl Rollback {
+    pub(super) fn new(record: DiskRecord, promises: Promises, process: u64) -> Rollback {
+        Rollback {
+            started_at: record.counter,
+            wanted: record.clone(),
+            stored: record,
+            process,
+            counted: promises,
+            writer: Writer::Idle {
+                not_before: Duration::ZERO,
+            },
+        }
+    }
+
+    pub(super) fn check(&self) -> Result<(), Violation> {
+        let counters = [self.started_at, self.stored.counter, self.wanted.counter];
+        ensure(counters.is_sorted(), "the disk's counter never falls")
+    }
+
+    /// The counter to announce.
+    pub(super) fn counter(&self) -> Counter {
+        Counter {
+            now: Sighting {
+                disk: self.stored.disk,
+                process: self.process,
+                counter: self.stored.counter,
+            },
+            started_at: self.started_at,
+        }
+    }
+
+    pub(super) fn seen(&self, peer: NodeId) -> Option<Sighting> {
+        self.wanted.peers.get(&peer).copied()
+    }
+
+    /// Remembers a peer's counter, unless the peer has restarted with a lower one. Returns whether it has. A lower counter from the same
+    /// process is almost always a delayed handshake, so that case is left to the peer, which can tell for certain.
+    pub(super) fn went_back(&mut self, peer: NodeId, counter: &Counter) -> bool {
+        let seen = self.wanted.peers.entry(peer).or_insert(counter.now);
+        if seen.process != counter.now.process && counter.is_behind(seen) {
+            return true;
+        }
+        if seen.disk != counter.now.disk || seen.counter < counter.now.counter {
+            *seen = counter.now;
+        }
+        false
+    }
+
+    pub(super) fn state_loaded(&mut self) {
+        self.wanted.awaits_state = false;
+    }
+
+    /// Writes the record if it has changed. Returns when to call this again.
+    pub(super) fn serve(
+        &mut self,
+        cx: &mut Context,
+        promises: Promises,
+        is_peer: impl Fn(NodeId) -> bool,
+    ) -> Option<Duration> {
+        let Writer::Idle { not_before } = self.writer else {
+            return None;
+        };
+        if std::mem::replace(&mut self.counted, promises) != promises {
+            self.wanted.counter = self.stored.counter.saturating_add(1);
+        }
+        self.wanted.peers.retain(|id, _| is_peer(*id));
+        if self.wanted == self.stored {
+            return None;
+        }
+        if cx.now < not_before {
+            return Some(not_before);
+        }
+        self.writer = Writer::Busy;
+        cx.run(Task::Record(self.wanted.clone()));
+        None
+    }
+
+    /// Takes the result of a write. Returns whether there is a new counter to announce.
+    pub(super) fn recorded(&mut self, cx: &Context, written: Option<DiskRecord>) -> bool {
+        self.writer = Writer::Idle {
+            not_before: cx.now + RECORD_INTERVAL,
+        };
+        let before = self.stored.counter;
+        if let Some(record) = written {
+            self.stored = record;
+        }
+        self.stored.counter > before
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::files::standing::DiskId;
+
+    #[test]
+    fn a_peer_is_suspected_after_a_restart_below_its_counter_but_not_for_a_delayed_handshake() {
+        let promises = (HardState::first_boot(), LogPosition::default());
+        let mut rollback = Rollback::new(DiskRecord::new(DiskId(1), false), promises, 1);
+        // The peer's process, its counter at the start and now, and whether it went back.
+        for (process, started_at, counter, went_back) in [
+            (7, 0, 5, false),
+            (7, 0, 4, false),
+            (8, 4, 9, true),
+            (9, 5, 5, false),
+        ] {
+            let now = Sighting {
+                disk: DiskId(2),
+                process,
+                counter,
+            };
+            assert_eq!(
+                rollback.went_back(NodeId(2), &Counter { now, started_at }),
+                went_back
+            );
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! The rules of founding alone, with twins, and with hellos that are lost, late and repeated.
+
+use std::collections::BTreeMap;
+
+use super::handshake::Hellos;
+use super::*;
+use crate::files::standing::DiskId;
+
+struct Disk {
+    seat: NodeId,
+    standing: Standing,
+    heard: Hellos,
+    outbid: Option<u32>,
+}
+
+struct Founding {
+    listed: BTreeSet<NodeId>,
+    disks: Vec<Disk>,
+    /// Every hello so far.
+    sent: Vec<(NodeId, Hello)>,
+    /// The seats that have ever run with each identity.
+    founded: BTreeMap<u64, BTreeSet<NodeId>>,
+    random: Random,
+}
+
+fn hello(standing: &Standing) -> Hello {
+    let hello = Hello {
+        standing: standing.clone(),
+        listed: None,
+        claims: true,
+        wants_answer: false,
+        echo: DiskId::NONE,
+        leader: None,
+        seat: None,
+        shunned: None,
+        history: None,
+    };
+    Hello::decode(&hello.encode()).unwrap()
+}
+
+impl Disk {
+    fn own(&self) -> Own<'_> {
+        let log = if self.standing.runs() {
+            Held::Founders
+        } else {
+            Held::Nothing
+        };
+        Own {
+            seat: self.seat,
+            standing: &self.standing,
+            heals: true,
+            log,
+            votes: self.standing.runs(),
+        }
+    }
+
+    fn obey(&mut self, verdict: Option<Verdict>) {
+        match verdict {
+            Some(Verdict::Save(standing)) => self.standing = standing,
+            Some(Verdict::Begin(standing)) => (self.standing, self.outbid) = (standing, None),
+            Some(Verdict::Outbid(attempt)) => self.outbid = self.outbid.max(Some(attempt)),
+            _ => {}
+        }
+    }
+}
+
+impl Founding {
+    fn new(seats: &[u64], seed: u64) -> Founding {
+        let mut random = Random::new(seed);
+        let disk = |seat: &u64| Disk {
+            seat: NodeId(*seat),
+            standing: Standing::new(Phase::Blank, random.next()),
+            heard: Hellos::new(),
+            outbid: None,
+        };
+        let disks = seats.iter().map(disk).collect();
+        let mut founding = Founding {
+            listed: seats.iter().copied().map(NodeId).collect(),
+            disks,
+            sent: Vec::new(),
+            founded: BTreeMap::new(),
+            random,
+        };
+        (0..seats.len()).for_each(|disk| founding.serve(disk));
+        founding
+    }
+
+    fn serve(&mut self, disk: usize) {
+        let disk = &mut self.disks[disk];
+        if !disk.standing.runs() {
+            disk.obey(disk.own().found(&self.listed, &disk.heard));
+        }
+        if let Some(identity) = disk.standing.identity {
+            self.founded.entry(identity).or_default().insert(disk.seat);
+        }
+        let sent = (disk.seat, hello(&disk.standing));
+        if !self.sent.contains(&sent) {
+            self.sent.push(sent);
+        }
+    }
+
+    fn deliver(&mut self, (from, hello): (NodeId, Hello), to: usize) {
+        let disk = &mut self.disks[to];
+        if disk.seat != from {
+            disk.obey(disk.own().judge(from, &hello));
+            disk.heard.insert(from, (hello, Duration::ZERO));
+            self.serve(to);
+        }
+    }
+
+    /// The last disk takes part only after a drawn time.
+    fn shuffle(&mut self, steps: u64) {
+        let (late, first) = (self.random.next() % steps, self.sent.pop().unwrap());
+        for step in 0..steps {
+            self.sent.extend((step == late).then(|| first.clone()));
+            let [hello, to] = [self.sent.len(), self.disks.len() - usize::from(step < late)]
+                .map(|count| self.random.next() as usize % count);
+            self.deliver(self.sent[hello].clone(), to);
+        }
+    }
+
+    /// All disks hear each other's latest hellos, and those that were outbid start over.
+    fn settle(&mut self) {
+        for to in (0..6).flat_map(|_| 0..3) {
+            let disk = &mut self.disks[to];
+            if let Some(attempt) = disk.outbid.take() {
+                disk.standing = Standing::new(Phase::Blank, self.random.next());
+                disk.standing.bid.attempt = attempt + 1;
+            }
+            self.serve(to);
+            for from in 0..3 {
+                self.deliver(
+                    (self.disks[from].seat, hello(&self.disks[from].standing)),
+                    to,
+                );
+            }
+        }
+    }
+
+    fn majorities(&self) -> usize {
+        self.founded
+            .values()
+            .filter(|seats| 2 * seats.len() > self.listed.len())
+            .count()
+    }
+}
+
+#[test]
+fn twins_never_found_twice() {
+    let mut founded = 0;
+    for seed in 0..2_000 {
+        let mut founding = Founding::new(&[1, 2, 3, 3], seed);
+        founding.shuffle(150);
+        assert!(founding.majorities() <= 1, "seed {seed}");
+        founded += founding.majorities();
+    }
+    assert!(founded > 1_000, "{founded}");
+}
+
+#[test]
+fn nobody_waits_for_a_dead_disk() {
+    for seed in 0..1_000 {
+        let mut founding = Founding::new(&[1, 2, 3, 3], seed);
+        founding.shuffle(1 + seed % 80);
+        founding
+            .disks
+            .remove(2 + founding.random.next() as usize % 2);
+        founding.settle();
+        let [first, second] = [0, 1].map(|disk| founding.disks[disk].standing.identity);
+        assert!(first.is_some() && first == second, "seed {seed}");
+    }
+}
+
+/// These bytes are in state files and on the wire.
+#[test]
+fn golden_bytes() {
+    let standing = Standing::new(Phase::Running, 7).recovered(NodeId(1), &[], 9);
+    let (bid, former) = (
+        [0, 7, 0, 0, 0, 0, 0, 0, 0],
+        [1, 165, 198, 136, 161, 200, 156, 167, 249, 203, 1],
+    );
+    let expected = [
+        &[1][..],
+        &bid,
+        &[1, 1],
+        &bid,
+        &[1, 9, 0, 0, 0],
+        &former,
+        &[0, 1, 0],
+        &[0; 11],
+    ]
+    .concat();
+    assert_eq!(hello(&standing).encode(), expected);
+}

@@ -1,0 +1,257 @@
+//! Runs the jobs on a member's files.
+
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use raft_core::LogPosition;
+use tracing::warn;
+
+use crate::files::segments::{SegmentFiles, explain};
+use crate::files::snapshots::{self, Incoming, Snapshots};
+use crate::files::{StateFile, StoreError, is_full, renewal};
+use crate::log::DiskLog;
+use crate::member::error::Failure;
+use crate::member::jobs::{
+    Done, Fetched, Finished, ImageTask, Job, Lane, LogResult, LogTask, Renew, Task, TransferTask,
+};
+use crate::member::startup::log_files::UnopenedLog;
+
+/// The files of a member. It runs the jobs of all lanes but [`Lane::Apply`].
+#[derive(Debug)]
+pub struct Disk {
+    pub(crate) state: Option<StateFile>,
+    /// `None` after an error, too: half a frame may be on the disk, and a frame after it would be unreadable.
+    pub(crate) log: Option<DiskLog<SegmentFiles>>,
+    pub(crate) snapshots: Snapshots,
+    pub(crate) incoming: Option<Incoming>,
+    /// How much of the disk snapshots and entries leave free.
+    pub(crate) floor: u64,
+}
+
+/// From now on, neither the loss of the last entries nor damage to them looks like a torn write.
+pub(crate) fn mark(log: &mut DiskLog<SegmentFiles>, commit: LogPosition) -> io::Result<()> {
+    let end = log.end();
+    log.files_mut().record_end(end, commit)?;
+    log.seal()
+}
+
+impl Disk {
+    /// Takes the files of one lane out, for another thread. The result runs the jobs of that lane from now on.
+    #[must_use]
+    pub fn split_off(&mut self, lane: Lane) -> Disk {
+        Disk {
+            state: self.state.take_if(|_| lane == Lane::State),
+            log: self.log.take_if(|_| lane == Lane::Log),
+            snapshots: self.snapshots.clone(),
+            floor: self.floor,
+            incoming: self.incoming.take_if(|_| lane == Lane::Transfer),
+        }
+    }
+
+    /// Runs a job, and blocks until it has ended.
+    pub fn run(&mut self, job: Job) -> Done {
+        Done(match (job.0, &mut self.state) {
+            (Task::Renew(Renew::Bind(_)), _) => return Done::wrong_lane(),
+            (Task::Renew(task), _) => self.renew(task).map_or_else(
+                |error| Finished::Failed(Failure::Log(error)),
+                |()| Finished::Renewed,
+            ),
+            (Task::Persist(state, last_log, standing), Some(file)) => {
+                if let Some(standing) = standing {
+                    file.set_standing(*standing);
+                }
+                file.last_log = last_log;
+                match file.persist(&state) {
+                    Ok(()) => Finished::Persisted,
+                    Err(error) => Finished::Failed(Failure::Persist(error)),
+                }
+            }
+            (Task::Log(task, measures), _) => {
+                self.change_log(task, measures).unwrap_or_else(|error| {
+                    self.log = None;
+                    Finished::Failed(Failure::Log(error))
+                })
+            }
+            (Task::Record(record), _) => {
+                let dir = &*self.snapshots.0;
+                // The next vote must still fit.
+                let is_written =
+                    dir.free().is_ok_and(|free| free > self.floor) && record.write(dir).is_ok();
+                Finished::Recorded(is_written.then_some(record))
+            }
+            (Task::Image(task), _) => self.change_snapshots(task),
+            (Task::Transfer(attempt, task), _) => self.transfer(attempt, task),
+            (Task::Persist(..) | Task::Apply(_), _) => return Done::wrong_lane(),
+        })
+    }
+
+    fn renew(&mut self, task: Renew) -> io::Result<()> {
+        let dir = &self.snapshots.0;
+        match task {
+            Renew::Drain(Lane::Log) => self.log = None,
+            Renew::Drain(Lane::Transfer) => self.incoming = None,
+            Renew::Drain(_) | Renew::Bind(_) => {}
+            Renew::SetAside { may_found } => {
+                if let Some(folder) = renewal::set_aside(&**dir, may_found)? {
+                    warn!(event = "files_set_aside", path = %dir.path(&folder).display(), remedy = "delete this folder when the cluster is whole");
+                }
+            }
+            Renew::CreateLog(new, record) => {
+                let ((settings, founders), seed) = (*new, record.disk.0);
+                record.write(&**dir)?;
+                self.log = Some(
+                    UnopenedLog::New(SegmentFiles::new(Arc::clone(dir), seed), founders)
+                        .open(&**dir, &settings)?,
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn change_log(&mut self, mut task: LogTask, measures: bool) -> io::Result<Finished> {
+        let log = self
+            .log
+            .as_mut()
+            .ok_or_else(|| io::Error::other("the log is closed"))?;
+        if measures {
+            log.files_mut().check_present()?;
+        }
+        let mut read = None;
+        let changed = match &mut task {
+            // The next vote must still fit.
+            LogTask::Write(batch)
+                if measures && log.files_mut().measure()? < self.floor + batch.bytes() as u64 =>
+            {
+                Err(io::ErrorKind::StorageFull.into())
+            }
+            LogTask::Write(batch) => log.write(batch),
+            LogTask::Install(position, members) => log.install(*position, members),
+            LogTask::Delete(through, members, _) => log.delete(*through, members),
+            // The deletion itself may still fit into the last file.
+            LogTask::EndSegment(_) if self.snapshots.0.free()? <= self.floor => Ok(()),
+            LogTask::EndSegment(last) => log.end_segment(*last),
+            LogTask::Read(wanted) => {
+                let entries = log.read(wanted.first, wanted.last, wanted.bytes);
+                let entries = entries.map_err(|error| explain(&*self.snapshots.0, error));
+                read = Some(Box::new((*wanted, entries)));
+                Ok(())
+            }
+            LogTask::Mark(commit) => mark(log, *commit),
+            LogTask::Close(Some(commit)) => {
+                mark(log, *commit).and_then(|()| log.files_mut().trim())
+            }
+            LogTask::Close(None) => log.files_mut().trim(),
+            LogTask::Measure => Ok(()),
+        };
+        let mut removed = log.files_mut().take_removed();
+        if !matches!(task, LogTask::Delete(.., false)) {
+            removed.clear();
+        }
+        let (is_done, free) = match changed {
+            Ok(()) => (
+                true,
+                measures.then(|| log.files_mut().measure()).transpose()?,
+            ),
+            Err(error) if is_full(&error) => (false, Some(0)),
+            Err(error) => return Err(error),
+        };
+        Ok(Finished::Log(LogResult {
+            task,
+            is_done,
+            bytes: log.bytes() + log.files().zeros(),
+            read,
+            removed,
+            free,
+        }))
+    }
+
+    fn change_snapshots(&mut self, task: ImageTask) -> Finished {
+        match task {
+            ImageTask::Write(snapshot, image, check) => {
+                let floor = if snapshot.is_placeholder() {
+                    0
+                } else {
+                    self.floor
+                };
+                let written = catch_unwind(AssertUnwindSafe(|| {
+                    self.snapshots.write(snapshot, image, check, floor)
+                }));
+                let panicked = |_| {
+                    Err(io::Error::new(
+                        io::ErrorKind::InvalidData,
+                        "the state machine panicked",
+                    ))
+                };
+                return Finished::SnapshotWritten(written.unwrap_or_else(panicked));
+            }
+            // After an error, the files take room until the next snapshot.
+            ImageTask::Prune {
+                newest,
+                used,
+                damaged,
+            } => {
+                let _ = self.snapshots.remove_before(newest, &used, &damaged);
+                return Finished::Pruned;
+            }
+            ImageTask::Free(entries) => drop(entries),
+            ImageTask::Close(files) => drop(files),
+        }
+        Finished::Nothing
+    }
+
+    fn transfer(&mut self, attempt: u64, task: TransferTask) -> Finished {
+        let failed =
+            |error| StoreError::Io(self.snapshots.0.path(snapshots::FOLDER), "write", error);
+        let fetched = match (task, self.incoming.take()) {
+            (
+                TransferTask::Read {
+                    position,
+                    offset,
+                    limit,
+                },
+                incoming,
+            ) => {
+                self.incoming = incoming;
+                return Finished::SnapshotRead(
+                    attempt,
+                    self.snapshots.read(position, offset, limit).map(Into::into),
+                );
+            }
+            (TransferTask::Check(position), incoming) => {
+                self.incoming = incoming;
+                return Finished::SnapshotChecked(position, self.snapshots.check(position).err());
+            }
+            (TransferTask::Close(removes), _) => {
+                if removes {
+                    let _ = self.snapshots.remove_received(None);
+                }
+                return Finished::Nothing;
+            }
+            (TransferTask::Begin(position), _) => {
+                // A snapshot that has only just fitted on the leader's disk must fit on an equal one.
+                let begun = self
+                    .snapshots
+                    .receive(position, self.floor / 2)
+                    .map_err(failed);
+                begun.map(|incoming| Fetched::Begun(self.incoming.insert(incoming).offset()))
+            }
+            (TransferTask::Append(bytes), Some(mut incoming)) => {
+                incoming.append(&bytes).map_err(failed).map(|()| {
+                    self.incoming = Some(incoming);
+                    Fetched::Appended(bytes.len())
+                })
+            }
+            (TransferTask::Finish(joining), Some(incoming)) => {
+                incoming.finish(joining).map(Fetched::Whole)
+            }
+            // An earlier job of this attempt has failed, and has told the member.
+            (TransferTask::Append(_) | TransferTask::Finish(_), None) => return Finished::Nothing,
+        };
+        if fetched.is_err() {
+            // Half a snapshot would keep a full disk full.
+            let _ = self.snapshots.remove_received(None);
+        }
+        Finished::Fetched(attempt, fetched)
+    }
+}

@@ -1,0 +1,291 @@
+//! Runs the jobs on a member's state machine.
+
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
+
+use raft_core::{LogIndex, NodeId};
+use tracing::{error, info};
+
+use crate::files::disk_record::DiskRecord;
+use crate::files::snapshots::{Snapshot, Snapshots};
+use crate::member::error::Failure;
+use crate::member::jobs::{Applied, ApplyTask, Committed, Done, Finished, Job, Renew, Task};
+use crate::{
+    ApplyError, Caller, Outcome, Refusal, Replica, StateMachine, Storage, Ticket, WriteImage,
+};
+
+/// The state machine of a member. It runs the jobs of [`Lane::Apply`](crate::member::Lane::Apply).
+pub struct Machine<S: StateMachine> {
+    id: NodeId,
+    pub(crate) replica: Replica<S>,
+    snapshots: Snapshots,
+    /// The last entry of the latest job, and the members as of it.
+    through: LogIndex,
+    members: Vec<NodeId>,
+    health: Health,
+    /// False after a panic, and while a snapshot replaces a dropped state. Nobody may read the state then.
+    is_intact: bool,
+}
+
+enum Health {
+    Running,
+    /// A save for a backup has failed, and may have rolled commands back. The next job reports it.
+    Failing(Failure),
+    /// No job runs any more: entries must not follow a snapshot that was not loaded.
+    Failed,
+}
+
+/// The results of a job for the member's [`Caller`]. Give them to [`Machine::tell`].
+#[derive(Debug)]
+#[must_use = "callers wait for these"]
+pub struct Outcomes<A> {
+    pub(crate) list: Vec<Outcome<A>>,
+    is_reloaded: bool,
+}
+
+impl<S: Storage> Machine<S> {
+    pub(crate) fn new(id: NodeId, replica: Replica<S>, snapshots: Snapshots) -> Self {
+        Machine {
+            id,
+            replica,
+            snapshots,
+            through: LogIndex(0),
+            members: Vec::new(),
+            health: Health::Running,
+            is_intact: true,
+        }
+    }
+
+    /// The replica.
+    pub fn replica(&self) -> &Replica<S> {
+        &self.replica
+    }
+
+    /// The state as of [`applied`](Machine::applied).
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::Stopped`] after a panic, which may have left it half changed.
+    pub fn state(&self) -> Result<&S, Refusal> {
+        if self.is_intact {
+            Ok(self.replica.state())
+        } else {
+            Err(Refusal::Stopped)
+        }
+    }
+
+    /// Takes an image of the state as of [`applied`](Machine::applied), for a backup. A state machine on disk is saved first.
+    ///
+    /// # Errors
+    ///
+    /// The state machine has stopped, does not save, or has an error of its files. A failed save also stops the member.
+    pub fn image(&mut self) -> io::Result<WriteImage> {
+        if !matches!(self.health, Health::Running) {
+            return Err(io::Error::other(Refusal::Stopped));
+        }
+        if self.replica.has_unsaved_commands()
+            && let Err(failure) = self.guarded(|it| it.replica.save().map_err(Failure::State))
+        {
+            let error = io::Error::other(failure.to_string());
+            (self.health, self.is_intact) = (Health::Failing(failure), false);
+            return Err(error);
+        }
+        self.replica.check_saved()?;
+        self.replica.image()
+    }
+
+    /// The last entry that readers may rely on. They wait for the first request, at which the founders compare their states.
+    pub fn applied(&self) -> LogIndex {
+        if self.replica.has_begun() {
+            self.through
+        } else {
+            LogIndex(0)
+        }
+    }
+
+    /// Runs a job, and blocks until it has ended.
+    pub fn run(&mut self, job: Job) -> (Done, Outcomes<S::Answer>) {
+        let mut outcomes = Outcomes {
+            list: Vec::new(),
+            is_reloaded: false,
+        };
+        let task = match job.0 {
+            Task::Apply(task) => task,
+            Task::Renew(Renew::Drain(_)) => return (Done(Finished::Renewed), outcomes),
+            Task::Renew(Renew::Bind(record)) => {
+                self.bind(&record);
+                return (Done(Finished::Renewed), outcomes);
+            }
+            _ => return (Done::wrong_lane(), outcomes),
+        };
+        let result = match std::mem::replace(&mut self.health, Health::Failed) {
+            Health::Running => self.guarded(|it| it.carry_out(task, &mut outcomes)),
+            Health::Failing(failure) => Err(failure),
+            Health::Failed => return (Done(Finished::Nothing), outcomes),
+        };
+        if result.is_ok() {
+            self.health = Health::Running;
+        }
+        (Done(result.unwrap_or_else(Finished::Failed)), outcomes)
+    }
+
+    /// `apply` catches its own panics. This catches those of the state machine's other methods.
+    fn guarded<T>(
+        &mut self,
+        work: impl FnOnce(&mut Self) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        catch_unwind(AssertUnwindSafe(|| work(self))).unwrap_or_else(|_| {
+            self.is_intact = false;
+            Err(Failure::State(io::Error::other(
+                "the state machine panicked outside of `apply`",
+            )))
+        })
+    }
+
+    /// Tells the caller the outcomes of a job, after the member has its [`Done`]. Returns the tickets that now have an answer.
+    pub fn tell(&self, caller: &mut Caller<S>, outcomes: &Outcomes<S::Answer>) -> Vec<Ticket> {
+        let tickets = match outcomes.is_reloaded {
+            true => caller.reload(&self.replica),
+            false => caller.receive(&outcomes.list),
+        };
+        caller.follow(&self.replica, self.members.iter().copied());
+        if matches!(self.health, Health::Running) {
+            caller.alarm = self.replica.state().alarm();
+        }
+        tickets
+    }
+
+    fn carry_out(
+        &mut self,
+        task: ApplyTask,
+        outcomes: &mut Outcomes<S::Answer>,
+    ) -> Result<Finished, Failure> {
+        Ok(match task {
+            ApplyTask::Entries(committed) => {
+                Finished::Applied(self.apply(committed, &mut outcomes.list)?)
+            }
+            ApplyTask::TakeImage => {
+                if self.replica.has_unsaved_commands() {
+                    self.replica.save().map_err(Failure::State)?;
+                }
+                let image: WriteImage = match self.replica.check_saved() {
+                    Ok(()) => self.replica.image().map_err(Failure::State)?,
+                    // This snapshot fails, and the log stays until a later one succeeds.
+                    Err(error) => Box::new(|_| Err(error)),
+                };
+                Finished::ImageTaken(image, |image| Replica::<S>::check_image(image))
+            }
+            ApplyTask::Load(snapshot) => {
+                // Two states may not fit into the memory. If the load fails, nobody may read the empty one.
+                if self.replica.applied() < snapshot.position && self.replica.drop_state() {
+                    self.is_intact = false;
+                }
+                self.load(&snapshot).map_err(Failure::State)?;
+                self.is_intact = true;
+                outcomes.is_reloaded = true;
+                Finished::Applied(self.progress())
+            }
+            ApplyTask::Save => self
+                .replica
+                .save()
+                .map(|_| Finished::Nothing)
+                .map_err(Failure::State)?,
+        })
+    }
+
+    fn apply(
+        &mut self,
+        committed: Committed,
+        outcomes: &mut Vec<Outcome<S::Answer>>,
+    ) -> Result<Applied, Failure> {
+        if let Some(members) = committed.members {
+            self.members = members.iter().collect();
+        }
+        let (mut bytes, alarm) = (0, self.alarm().unwrap_or(Duration::MAX));
+        for (position, entry) in committed.entries {
+            bytes += entry.len();
+            let applied = self
+                .replica
+                .apply(position, &entry)
+                .map_err(|error| self.refuse(error))?;
+            applied.iter().for_each(|outcome| self.report(outcome));
+            outcomes.extend(applied);
+        }
+        self.through = self.through.max(committed.through);
+        let progress = self.progress();
+        Ok(Applied {
+            bytes,
+            // A leader may sleep until the previous alarm.
+            is_awaited: committed.is_awaited || progress.alarm.is_some_and(|new| new < alarm),
+            ..progress
+        })
+    }
+
+    /// The state belongs to this data directory from now on. A node that joins must load the cluster's state, whatever it holds: its
+    /// own may come from another cluster, and still have the higher position.
+    pub(crate) fn bind(&mut self, record: &DiskRecord) {
+        if record.awaits_state && self.replica.disk() != Some(record.disk.0) {
+            self.replica.disown();
+            self.through = LogIndex(0);
+        }
+        self.replica.set_disk(Some(record.disk.0));
+    }
+
+    /// Loads a snapshot, unless a state machine on disk is further.
+    pub(crate) fn load(&mut self, snapshot: &Snapshot) -> io::Result<()> {
+        if !self.replica.has_begun() || self.replica.applied() < snapshot.position {
+            self.replica.restore(
+                self.snapshots
+                    .image(snapshot.position)
+                    .map_err(io::Error::other)?,
+            )?;
+        }
+        (self.through, self.members) = (snapshot.position.index, snapshot.members.iter().collect());
+        Ok(())
+    }
+
+    pub(crate) fn progress(&self) -> Applied {
+        let version = self.replica.known_to(self.members.iter().copied());
+        Applied {
+            alarm: self.alarm(),
+            through: self.through,
+            time: self.replica.time(),
+            least_term: self.replica.least_term(),
+            size: self.replica.state().size_hint(),
+            version,
+            ..Applied::default()
+        }
+    }
+
+    fn alarm(&self) -> Option<Duration> {
+        Some(self.replica.state().alarm()?.0)
+    }
+
+    fn report(&self, outcome: &Outcome<S::Answer>) {
+        let node = self.id.0;
+        match outcome {
+            Outcome::Upgraded { version } => info!(event = "version_raised", node, version),
+            Outcome::FoundersDiffer { member } => {
+                let remedy =
+                    "replace the member with the wrong founding state by a node that joins";
+                error!(event = "founders_differ", node, peer = member.0, remedy);
+            }
+            _ => {}
+        }
+    }
+
+    /// Keeps the command that made the state machine panic in a file.
+    fn refuse(&mut self, error: ApplyError) -> Failure {
+        if let ApplyError::Panicked { at, command, .. } = &error {
+            self.is_intact = false;
+            let (dir, name) = (&self.snapshots.0, format!("panicked-{}", at.index));
+            let path = dir.path(&name);
+            match dir.create(&name).and_then(|file| file.write_at(0, command)) {
+                Ok(()) => info!(event = "command_kept", path = %path.display()),
+                Err(error) => error!(event = "command_not_kept", path = %path.display(), %error),
+            }
+        }
+        Failure::Apply(error)
+    }
+}

@@ -1,0 +1,106 @@
+//! When each peer was heard, and how it answers this leader's heartbeats.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft_core::{Membership, Message, NodeId, Round, Term};
+
+use crate::member::status::timings::Timings;
+
+/// The answers of a peer. Times are readings of the host's clock.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Contact {
+    /// When its latest message arrived.
+    pub heard: Duration,
+    /// When it last answered a heartbeat of this member.
+    pub acknowledged: Option<Duration>,
+    /// How long these answers took.
+    pub round_trips: Timings,
+    /// Whether it has told this leader that it would not campaign.
+    pub(crate) is_unwilling: bool,
+    /// The latest round whose answer was timed.
+    timed: Option<(Term, Round)>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Contacts {
+    by_id: BTreeMap<NodeId, Contact>,
+    /// The latest round of our heartbeats, and when it began.
+    round: Option<(Term, Round, Duration)>,
+}
+
+impl Contacts {
+    pub(crate) fn get(&self, id: NodeId) -> Option<&Contact> {
+        self.by_id.get(&id)
+    }
+
+    pub(crate) fn round_began(&mut self, term: Term, round: Round, now: Duration) {
+        self.round = Some((term, round, now));
+    }
+
+    /// A leadership begins: answers to an earlier one do not count.
+    pub(crate) fn forget_answers(&mut self) {
+        self.by_id
+            .values_mut()
+            .for_each(|contact| contact.is_unwilling = false);
+    }
+
+    pub(crate) fn forget_strangers(&mut self, members: &Membership) {
+        self.by_id.retain(|id, _| members.slot_of(*id).is_some());
+    }
+
+    /// Records a message that the core has accepted. Only the first answer to the latest round is timed.
+    pub(crate) fn note(&mut self, from: NodeId, message: &Message, now: Duration) {
+        let contact = self.by_id.entry(from).or_default();
+        contact.heard = now;
+        if let (Message::HeartbeatResponse(response), Some((term, round, began))) =
+            (message, self.round)
+            && response.success
+            && response.term == term
+        {
+            contact.acknowledged = Some(now);
+            contact.is_unwilling = !response.can_campaign;
+            if response.round == round
+                && contact.timed.replace((term, round)) != Some((term, round))
+            {
+                contact.round_trips.add(now.saturating_sub(began));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::HeartbeatResponse;
+
+    use super::*;
+
+    #[test]
+    fn only_the_first_answer_to_the_latest_heartbeat_is_timed() {
+        let (mut contacts, at) = (Contacts::default(), Duration::from_millis);
+        contacts.round_began(Term(7), Round(3), at(0));
+        // Term, round and success of an answer; its time; how many were timed, and when the last valid answer came.
+        for (term, round, success, time, count, last_ack) in [
+            (6, 3, true, 2, 0, None),
+            (7, 3, false, 3, 0, None),
+            (7, 2, true, 4, 0, Some(4)),
+            (7, 3, true, 5, 1, Some(5)),
+            (7, 3, true, 6, 1, Some(6)),
+        ] {
+            let answer = HeartbeatResponse {
+                term: Term(term),
+                success,
+                round: Round(round),
+                can_campaign: true,
+                commit: raft_core::LogIndex(0),
+            };
+            contacts.note(NodeId(2), &Message::HeartbeatResponse(answer), at(time));
+            let peer = contacts.get(NodeId(2)).expect("a peer");
+            assert_eq!(
+                (peer.round_trips.count, peer.acknowledged),
+                (count, last_ack.map(at))
+            );
+        }
+    }
+}

@@ -1,0 +1,313 @@
+//! The steps of a change of members. The operator repeats the request, so no member remembers an unfinished change.
+
+use raft_core::{Change, ChangeRefusal, Event, LogIndex, NodeId};
+
+use super::directory::Directory;
+use super::incarnations::{Leaving, Origin, Seat};
+use super::record::Update;
+use crate::files::standing::DiskId;
+use crate::member::admin::{MemberChange, Step, TransferError};
+use crate::member::context::Context;
+use crate::member::identity::handshake::{listed, names_majority};
+use crate::member::leadership::Handover;
+use crate::member::markers::Marker;
+use crate::member::packet::Channel;
+use crate::member::replication::frames::{Frame, Note};
+use crate::member::replication::links::Links;
+use crate::member::space::Space;
+use crate::member::status::stats::MemberStatus;
+
+/// A follower's part: it asks the leader, and keeps the latest answer.
+#[derive(Default)]
+pub(crate) struct Changes(Option<(MemberChange, Step)>);
+
+fn waiting(text: &str) -> Step {
+    Step::Waiting(text.to_owned())
+}
+
+impl Changes {
+    pub(crate) fn ask(
+        &mut self,
+        cx: &mut Context,
+        links: &mut Links,
+        directory: &Directory,
+        change: &MemberChange,
+    ) -> Step {
+        // Only the leader can tell that no node had a number.
+        if matches!(change, MemberChange::Known(id) if directory.known_ids(cx).contains(id)) {
+            return Step::Done;
+        }
+        let Some(leader) = cx.known_leader() else {
+            return waiting(
+                "no leader is known: start a majority of the voters, and see raft status",
+            );
+        };
+        // It must not wait for a link: the operator may have given up by then.
+        if links.request_room(cx, leader, Channel::Ordered) {
+            let note = match cx.gate.identity() {
+                Some(_) => Note::ChangeAt(change.clone(), age(cx, directory, change)),
+                None => Note::Change(change.clone()),
+            };
+            links.send_frame(cx, leader, &Frame::Note(note));
+        }
+        let is_done = match change {
+            MemberChange::Add(id, _) => cx.votes(*id) == Some(true),
+            MemberChange::Remove(id) => cx.votes(*id).is_none(),
+            MemberChange::Known(_) => true,
+        };
+        // The answer of the leader comes before the next repetition.
+        match self.0.take().filter(|(answered, _)| answered == change) {
+            Some((_, Step::Done)) if !is_done => waiting("this member has not seen the change yet"),
+            Some((_, step)) => step,
+            None => waiting(
+                "this member has no answer of the leader yet: if it lags or is full, ask another member",
+            ),
+        }
+    }
+
+    pub(crate) fn answered(&mut self, change: MemberChange, step: Step) {
+        self.0 = Some((change, step));
+    }
+}
+
+fn age(cx: &Context, directory: &Directory, change: &MemberChange) -> u64 {
+    let (MemberChange::Add(id, _) | MemberChange::Remove(id) | MemberChange::Known(id)) = change;
+    directory.seat(cx, *id).map_or(0, |seat| seat.age())
+}
+
+/// A leader answers a follower that knew the seat at the age `seen`. A number may return, so a request that the network has
+/// held up could otherwise undo a later change.
+pub(crate) fn answer(
+    cx: &mut Context,
+    handover: &mut Handover,
+    directory: &mut Directory,
+    space: &Space,
+    change: MemberChange,
+    seen: u64,
+) -> Note {
+    let is_late = seen < age(cx, directory, &change)
+        && match change {
+            MemberChange::Add(id, _) => cx.votes(id).is_none(),
+            MemberChange::Remove(id) => !directory.was_removed(cx, id),
+            MemberChange::Known(_) => false,
+        };
+    let step = match is_late {
+        true => waiting("this member has not seen the latest change of that node: ask the leader"),
+        false => lead(cx, handover, directory, space, &change),
+    };
+    Note::ChangeIs(change, step)
+}
+
+/// A leader takes the next step.
+pub(crate) fn lead(
+    cx: &mut Context,
+    handover: &mut Handover,
+    directory: &mut Directory,
+    space: &Space,
+    change: &MemberChange,
+) -> Step {
+    if cx.node.is_stalled(cx.now) {
+        return waiting("the disk of the leader hangs");
+    }
+    let lacks_roll = cx.gate.identity().is_some() && directory.seats(cx).is_none();
+    if (lacks_roll || !directory.is_settled(cx)) && !matches!(change, MemberChange::Known(_)) {
+        return refusal(ChangeRefusal::Pending);
+    }
+    if let Some(id) = short_list(cx, directory, change) {
+        return Step::Refused(format!(
+            "node {id} runs with --auto, and its peers would be no majority of the members any more, so they could found \
+             a second cluster: list all present and future members there first"
+        ));
+    }
+    match change {
+        MemberChange::Add(id, address) => add(cx, handover, directory, *id, address),
+        MemberChange::Remove(id) if space.needs_voter(cx, *id) => waiting(
+            "without this node, no majority has room on its disks: free the full disks, or delete data",
+        ),
+        MemberChange::Remove(id) => remove(cx, handover, directory, space, *id),
+        MemberChange::Known(id) if directory.known_ids(cx).contains(id) => Step::Done,
+        MemberChange::Known(id) => Step::Refused(format!(
+            "node {id} was never a member: raft members shows their numbers"
+        )),
+    }
+}
+
+/// A member that heals, and whose list would name no majority after the change.
+fn short_list(cx: &Context, directory: &Directory, change: &MemberChange) -> Option<NodeId> {
+    let before = directory.seat_ids(cx);
+    let mut after = before.clone();
+    match change {
+        MemberChange::Add(id, _) => after.insert(*id),
+        MemberChange::Remove(id) => after.remove(id),
+        MemberChange::Known(_) => return None,
+    };
+    let list = |id| {
+        if id == cx.id {
+            listed(&cx.settings)
+        } else {
+            cx.hellos.get(&id)?.0.listed.clone()
+        }
+    };
+    after.iter().copied().find(|id| {
+        list(*id)
+            .is_some_and(|list| names_majority(&list, &before) && !names_majority(&list, &after))
+    })
+}
+
+fn add(
+    cx: &mut Context,
+    handover: &Handover,
+    directory: &mut Directory,
+    id: NodeId,
+    address: &String,
+) -> Step {
+    let free_id = directory
+        .known_ids(cx)
+        .last()
+        .map_or(0, |id| id.0)
+        .saturating_add(1);
+    let addresses = directory.addresses(cx);
+    let is_stored = directory.stored(id) == Some(address);
+    // A node with the id of another one would vote in its place.
+    if !is_stored
+        && cx.votes(id).is_some()
+        && addresses.get(&id).is_some_and(|used| used != address)
+    {
+        return Step::Refused(format!(
+            "node {id} is a member at another address: choose another id, such as {free_id}, or remove that node first \
+             if it does not vote yet"
+        ));
+    }
+    // Without an identity, nothing tells the new node from the removed one.
+    if directory.seats(cx).is_none() && directory.was_removed(cx, id) {
+        return Step::Refused(format!(
+            "node {id} was removed: choose another id, such as {free_id}"
+        ));
+    }
+    let change = match cx.votes(id) {
+        Some(true) => return Step::Done,
+        Some(false) => Change::Promote(id),
+        None => match (cx.settings.check_address)(address) {
+            Ok(()) => Change::AddLearner(id),
+            Err(error) => return Step::Refused(error),
+        },
+    };
+    match cx.node.raft().check_change(change, None) {
+        Err(ChangeRefusal::Behind) if handover.contacts.get(id).is_none() => {
+            return Step::Waiting(format!(
+                "node {id} at {address} has not answered: start it with --join (Start::Join), unless it runs"
+            ));
+        }
+        Err(reason) => return refusal(reason),
+        Ok(()) => {}
+    }
+    let seat = directory.seats(cx).map(|_| match directory.seat(cx, id) {
+        Some(seat) if seat.leaving.is_some() => seat.successor(DiskId::NONE, Origin::Added),
+        seat => seat.unwrap_or(Seat::new(0, DiskId::NONE, Origin::Added)),
+    });
+    if change == Change::AddLearner(id)
+        && let Err(reason) = directory.propose_seat(cx, id, seat, Some(address))
+    {
+        return Step::Waiting(reason.to_string());
+    }
+    begin(cx, change)
+}
+
+fn remove(
+    cx: &mut Context,
+    handover: &mut Handover,
+    directory: &mut Directory,
+    space: &Space,
+    id: NodeId,
+) -> Step {
+    let removed = directory.seat(cx, id).map(|seat| Seat {
+        leaving: Some(Leaving::Removed),
+        ..seat
+    });
+    let Some(is_voter) = cx.votes(id) else {
+        return match directory.propose_seat(cx, id, removed, None) {
+            Ok(()) if directory.is_settled(cx) => Step::Done,
+            Ok(()) => refusal(ChangeRefusal::Pending),
+            Err(reason) => Step::Waiting(reason.to_string()),
+        };
+    };
+    let change = Change::Remove(id);
+    if id == cx.id {
+        if let Err(reason) = cx.state().membership().check(change) {
+            return refusal(reason);
+        }
+        cx.mark(Marker::LeaderAskedToRemoveItself);
+        // A leader does not remove itself. Its successor does.
+        return match handover.transfer(cx, None) {
+            Ok(_) | Err(TransferError::Refused(_)) => {
+                waiting("the leader hands over before it is removed")
+            }
+            Err(error) => Step::Waiting(error.to_string()),
+        };
+    }
+    if let Err(reason) = cx.node.raft().check_change(change, None) {
+        return refusal(reason);
+    }
+    if is_voter && !space.is_stored_without(cx, id) {
+        cx.mark(Marker::RemovalWaitsForFollowers);
+        return refusal(ChangeRefusal::NoMajority);
+    }
+    let addresses = directory.addresses(cx);
+    let told = match removed {
+        None if is_voter => directory.propose(
+            cx,
+            &Update {
+                addresses,
+                removed: Some(id),
+                seats: None,
+            },
+        ),
+        seat => directory.propose_seat(cx, id, seat, None),
+    };
+    if let Err(reason) = told {
+        return Step::Waiting(reason.to_string());
+    }
+    begin(cx, change)
+}
+
+fn begin(cx: &mut Context, change: Change) -> Step {
+    cx.step(Event::ChangeMembers {
+        change,
+        since: None,
+    });
+    waiting(match change {
+        Change::AddLearner(_) => "the new member receives the log",
+        Change::Promote(_) | Change::Remove(_) => "a majority stores the change",
+    })
+}
+
+/// Most refusals of the core end by themselves, or an operator can end them.
+fn refusal(reason: ChangeRefusal) -> Step {
+    match reason {
+        ChangeRefusal::TooManyMembers | ChangeRefusal::LastVoter => {
+            Step::Refused(reason.to_string())
+        }
+        _ => Step::Waiting(reason.to_string().replace(": try again", "")),
+    }
+}
+
+/// The members, as an operator sees them.
+pub(crate) fn members(cx: &Context, directory: &Directory) -> Vec<MemberStatus> {
+    let (state, mut addresses) = (cx.state(), directory.addresses(cx));
+    let (members, last) = (state.membership(), state.last_log().index);
+    // A follower knows only how far it is itself, once a leader has found an entry of its log to be right. It finds none
+    // if the node has lost its disk.
+    let verified = state.log().filter(|log| log.verified() > LogIndex(0));
+    let own_lag = verified.map(|log| log.leader_commit().0.saturating_sub(log.commit().0));
+    let member = |id| MemberStatus {
+        id,
+        votes: members.voters().any(|voter| voter == id),
+        address: addresses.remove(&id),
+        trouble: None,
+        lacks: cx
+            .progress(id)
+            .map(|it| last.0.saturating_sub(it.matched.0))
+            .or(own_lag.filter(|_| id == cx.id)),
+    };
+    members.iter().map(member).collect()
+}

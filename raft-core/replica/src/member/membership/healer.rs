@@ -1,0 +1,206 @@
+//! A leader gives its cluster an identity, and gives seats to new disks. Each step follows from the log, so any leader goes on.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft_core::{Change, Event, NodeId};
+use tracing::info;
+
+use super::directory::Directory;
+use super::incarnations::{Leaving, Origin, Seat, Seats};
+use crate::files::standing::{DiskId, Standing};
+use crate::member::context::Context;
+use crate::member::leadership::contacts::Contacts;
+use crate::member::markers::Marker;
+
+/// How many election timeouts a holder must be silent before it loses its seat.
+const SILENCE: u32 = 10;
+/// That time doubles when a seat is healed again within this one, so that two living disks do not evict each other for ever.
+const REMEMBERED: Duration = Duration::from_secs(3_600);
+
+/// A disk that wants a seat.
+#[derive(Clone, Copy)]
+pub(crate) struct Claim {
+    pub(crate) disk: DiskId,
+    /// Whether it may take the place of another disk.
+    pub(crate) heals: bool,
+}
+
+pub(crate) type Claims = BTreeMap<NodeId, Claim>;
+
+#[derive(Default)]
+pub(crate) struct Healer {
+    leads_since: Duration,
+    /// When this member last gave each seat to a disk.
+    given: BTreeMap<NodeId, Duration>,
+    /// When it last took each seat from a disk, and how often in a row.
+    taken: BTreeMap<NodeId, (Duration, u32)>,
+}
+
+impl Healer {
+    pub(crate) fn begin_to_lead(&mut self, cx: &Context) {
+        self.leads_since = cx.now;
+        self.given.clear();
+    }
+
+    pub(crate) fn serve(
+        &mut self,
+        cx: &mut Context,
+        directory: &mut Directory,
+        contacts: &Contacts,
+        standing: &Standing,
+        claims: &Claims,
+    ) {
+        self.taken.retain(|_, (at, _)| cx.since(*at) < REMEMBERED);
+        if !directory.is_settled(cx) {
+            return;
+        }
+        let Some(seats) = directory.seats(cx) else {
+            let is_lost = |id| {
+                claims.get(&id).is_some_and(|claim| claim.heals) && self.is_silent(cx, contacts, id)
+            };
+            // Any earlier, members of a release without hellos would be cut off.
+            if cx
+                .state()
+                .membership()
+                .iter()
+                .all(|id| standing.roll.disk(id).is_some() || is_lost(id))
+            {
+                enrol(cx, directory, standing);
+            }
+            return;
+        };
+        let step = |id: &NodeId| {
+            Some((
+                *id,
+                self.step(
+                    cx,
+                    contacts,
+                    *id,
+                    directory.seat(cx, *id)?,
+                    claims.get(id).copied(),
+                )?,
+            ))
+        };
+        let is_possible = |change| cx.node.raft().check_change(change, None).is_ok();
+        if let Some((id, (seat, change))) = seats
+            .all
+            .keys()
+            .filter_map(step)
+            .find(|(_, (_, change))| change.is_none_or(is_possible))
+        {
+            self.take_step(cx, directory, id, seat, change);
+        }
+    }
+
+    /// The next record of a seat, and the change of members after it.
+    fn step(
+        &self,
+        cx: &Context,
+        contacts: &Contacts,
+        id: NodeId,
+        seat: Seat,
+        claim: Option<Claim>,
+    ) -> Option<(Seat, Option<Change>)> {
+        let healer = claim.filter(|claim| claim.heals);
+        Some(match (cx.votes(id), seat.leaving) {
+            (_, Some(Leaving::Removed)) => return None,
+            (_, Some(Leaving::Vacated)) => (
+                seat.successor(healer?.disk, Origin::Healed),
+                Some(Change::AddLearner(id)),
+            ),
+            (None, _) if seat.origin == Origin::Healed => (seat, Some(Change::AddLearner(id))),
+            (Some(false), _) if seat.is_open() => (
+                Seat {
+                    disk: claim?.disk,
+                    ..seat
+                },
+                None,
+            ),
+            (Some(_), _)
+                if healer.is_some_and(|claim| !seat.admits(claim.disk))
+                    && self.is_silent(cx, contacts, id) =>
+            {
+                (
+                    Seat {
+                        leaving: Some(Leaving::Vacated),
+                        ..seat
+                    },
+                    Some(Change::Remove(id)),
+                )
+            }
+            (Some(false), _) if seat.origin == Origin::Healed => (seat, Some(Change::Promote(id))),
+            _ => return None,
+        })
+    }
+
+    fn take_step(
+        &mut self,
+        cx: &mut Context,
+        directory: &mut Directory,
+        id: NodeId,
+        seat: Seat,
+        change: Option<Change>,
+    ) {
+        if directory.propose_seat(cx, id, Some(seat), None).is_err() {
+            return;
+        }
+        let step = match change {
+            Some(Change::Remove(_)) => {
+                let (at, count) = self.taken.entry(id).or_default();
+                (*at, *count) = (cx.now, *count + 1);
+                cx.mark(match count {
+                    1 => Marker::PreviousDiskRemoved,
+                    _ => Marker::PreviousDiskRemovedAgain,
+                });
+                "seat_vacated"
+            }
+            Some(Change::Promote(_)) => {
+                cx.mark(Marker::ReplacementPromoted);
+                "seat_healed"
+            }
+            Some(Change::AddLearner(_)) | None => {
+                self.given.insert(id, cx.now);
+                "seat_given"
+            }
+        };
+        info!(
+            event = step,
+            node = cx.id.0,
+            peer = id.0,
+            generation = seat.generation
+        );
+        if let Some(change) = change {
+            cx.step(Event::ChangeMembers {
+                change,
+                since: None,
+            });
+        }
+    }
+
+    fn is_silent(&self, cx: &Context, contacts: &Contacts, id: NodeId) -> bool {
+        let signs = contacts
+            .get(id)
+            .map(|it| it.heard)
+            .into_iter()
+            .chain(self.given.get(&id).copied());
+        let doublings = self.taken.get(&id).map_or(0, |(_, count)| *count).min(16);
+        cx.since(signs.fold(self.leads_since, Duration::max))
+            >= cx.election_timeout() * (SILENCE << doublings)
+    }
+}
+
+/// Writes the roll to the log.
+fn enrol(cx: &mut Context, directory: &mut Directory, standing: &Standing) {
+    let (mut roll, members) = (standing.roll.clone(), cx.state().membership());
+    members
+        .iter()
+        .for_each(|id| _ = roll.0.entry(id).or_default());
+    let seats = Seats::new(
+        standing.identity.unwrap_or(roll.hash()),
+        roll,
+        members,
+        directory.latest_seats(),
+    );
+    directory.propose_roll(cx, seats);
+}

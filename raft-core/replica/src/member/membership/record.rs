@@ -1,0 +1,94 @@
+//! The bytes of the directory, in entries and in snapshots.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use raft_core::{Membership, NodeId};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::incarnations::{Leaving, Origin, Seat, Seats};
+use crate::files::standing::DiskId;
+
+/// The first byte of an entry with addresses. Requests are written in `MessagePack`, which never uses this byte.
+const ADDRESSES: u8 = 0xc1;
+
+pub(crate) type Addresses = BTreeMap<NodeId, String>;
+
+/// The directory as of an entry.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Record {
+    pub(crate) founders: Vec<NodeId>,
+    pub(crate) addresses: Addresses,
+    /// The voters that were to be removed before there were seats.
+    pub(crate) removed: BTreeSet<NodeId>,
+    /// `None` until the cluster has an identity.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) seats: Option<Seats>,
+}
+
+/// An entry for the directory.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Update {
+    pub(crate) addresses: Addresses,
+    pub(crate) removed: Option<NodeId>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) seats: Option<Seats>,
+}
+
+/// Reads a value whose last two fields older programs did not write. They are then empty.
+pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    postcard::from_bytes(&[bytes, &[0, 0]].concat()).ok()
+}
+
+/// Whether an entry is for the directory, not for the state machine.
+pub(crate) fn is_addresses(entry: &[u8]) -> bool {
+    entry.first() == Some(&ADDRESSES)
+}
+
+impl Update {
+    pub(crate) fn encode(&self) -> Bytes {
+        // Only a sequence without a length cannot be written, and there is none.
+        postcard::to_extend(self, vec![ADDRESSES])
+            .unwrap_or_default()
+            .into()
+    }
+
+    pub(crate) fn decode(entry: &[u8]) -> Option<Update> {
+        read(entry.strip_prefix(&[ADDRESSES])?)
+    }
+}
+
+impl Record {
+    pub(crate) fn after(&self, update: Update) -> Record {
+        let mut record = self.clone();
+        record.addresses = update.addresses;
+        record.removed.extend(update.removed);
+        record.seats = update.seats.or(record.seats);
+        record
+    }
+
+    /// Whether a former member has no seat any more.
+    pub(crate) fn was_removed(&self, id: NodeId, members: &Membership) -> bool {
+        match self.seat(id, members) {
+            Some(seat) => seat.leaving == Some(Leaving::Removed),
+            None => self.has_voted(id) && members.slot_of(id).is_none(),
+        }
+    }
+
+    fn has_voted(&self, id: NodeId) -> bool {
+        self.removed.contains(&id) || self.founders.contains(&id)
+    }
+
+    /// A number that has left before there were seats counts as a removed seat.
+    pub(crate) fn seat(&self, id: NodeId, members: &Membership) -> Option<Seat> {
+        let seats = self.seats.as_ref()?;
+        let removed = Seat {
+            leaving: Some(Leaving::Removed),
+            ..Seat::new(0, DiskId::NONE, Origin::Roll)
+        };
+        seats
+            .get(id, members)
+            .or((self.has_voted(id) || seats.roll.disk(id).is_some()).then_some(removed))
+    }
+}

@@ -1,0 +1,71 @@
+//! The content of a member's disk at a start.
+
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use raft_core::{HardState, LogError, LogIndex, LogPosition, Membership, StoredLog};
+
+use crate::files::disk_record::DiskRecord;
+use crate::files::snapshots::Snapshot;
+use crate::files::standing::Standing;
+use crate::log::Outline;
+use crate::member::jobs::Applied;
+
+pub(crate) struct Found {
+    pub(crate) state: HardState,
+    /// An entry that the log had when the state was written.
+    pub(crate) last_log: LogPosition,
+    /// The voters of a member that only elects.
+    pub(crate) voters: Membership,
+    pub(crate) log: Option<FoundLog>,
+    /// With the path of the directory, for errors. `None` if the member only elects.
+    pub(crate) standing: Option<(Standing, PathBuf)>,
+    pub(crate) record: Option<DiskRecord>,
+}
+
+pub(crate) struct FoundLog {
+    pub(crate) entries: Outline<Bytes>,
+    /// The snapshot from which the state machine has started.
+    pub(crate) snapshot: Option<Snapshot>,
+    /// An entry that was committed before the start.
+    pub(crate) commit: LogPosition,
+    pub(crate) applied: Applied,
+    pub(crate) free: u64,
+    pub(crate) checks: RequestChecks,
+}
+
+impl FoundLog {
+    /// The same disk and state machine with a new log: that of these founders, or of a node that joins.
+    pub(crate) fn emptied(&self, founders: Option<Membership>) -> FoundLog {
+        FoundLog {
+            entries: Outline::new(founders),
+            snapshot: None,
+            commit: LogPosition::default(),
+            applied: Applied {
+                through: LogIndex(0),
+                ..self.applied
+            },
+            ..*self
+        }
+    }
+}
+
+/// The questions about a request that need the type of the state machine.
+#[derive(Clone, Copy)]
+pub(crate) struct RequestChecks {
+    pub(crate) can_read: fn(&[u8]) -> bool,
+    pub(crate) shrinks: fn(&[u8]) -> bool,
+}
+
+/// The log as the core sees it.
+pub(crate) fn stored(
+    entries: &Outline<Bytes>,
+    snapshot: Option<&Snapshot>,
+) -> Result<StoredLog, LogError> {
+    match snapshot {
+        Some(snapshot) => entries
+            .stored()?
+            .with_snapshot(snapshot.position, snapshot.members.clone()),
+        None => entries.stored(),
+    }
+}

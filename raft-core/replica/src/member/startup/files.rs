@@ -1,0 +1,270 @@
+//! The files of a member during its start: first they are only read, then they are repaired.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::{fmt, io};
+
+use bytes::Bytes;
+use raft_core::{HardState, LogPosition, Membership, NodeId};
+use rand_core::Rng;
+use tracing::warn;
+
+use super::log_files::UnopenedLog;
+use super::mode::{Beginning, examine, lost_state};
+use super::read_log::ReadLog;
+use crate::files::disk_record::{self, DiskRecord};
+use crate::files::segments::{self, SegmentFiles};
+use crate::files::snapshots::{CheckImage, Snapshots};
+use crate::files::standing::Standing;
+use crate::files::{Dir, Identity, StateFile, StoreError, founding, is_full};
+use crate::log::Outline;
+use crate::member::error::OpenError;
+use crate::member::jobs::disk::Disk;
+use crate::member::settings::{Settings, Start};
+use crate::storage::WriteImage;
+
+/// Files that were read, and not changed. So a start that is refused, by the member or by its host, leaves them to the program that
+/// wrote them.
+#[must_use = "accept the files before the member runs"]
+pub struct Opening {
+    settings: Settings,
+    dir: Arc<dyn Dir>,
+    pub(crate) state: StateFile,
+    pub(crate) beginning: Beginning,
+    log: Option<UnopenedLog>,
+    /// A founding state that the directory lacks.
+    pub(crate) founding: Option<(WriteImage, CheckImage)>,
+    /// A disk record that the directory lacks.
+    pub(crate) new_record: Option<DiskRecord>,
+}
+
+/// This member and the peers of its settings.
+pub(crate) fn voters(settings: &Settings) -> Result<Membership, OpenError> {
+    let id = settings.config.id();
+    let voters: Vec<NodeId> = settings
+        .peers
+        .keys()
+        .copied()
+        .filter(|peer| *peer != id)
+        .chain([id])
+        .collect();
+    Ok(Membership::new(&voters)?)
+}
+
+pub(crate) fn cannot_found(error: io::Error) -> OpenError {
+    OpenError::Settings(format!("this state cannot found a cluster: {error}"))
+}
+
+impl Opening {
+    pub(crate) fn without_log(
+        settings: &Settings,
+        dir: Arc<dyn Dir>,
+    ) -> Result<Opening, OpenError> {
+        let open = match settings.start {
+            Start::Found | Start::Join => StateFile::create,
+            Start::Restart => StateFile::open,
+Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot heal: use replicate, or leave Settings::auto out".to_owned())),
+            Start::ReplaceVoters => StateFile::replace_voters,
+        };
+        let state = open(
+            Arc::clone(&dir),
+            Identity::new(&settings.cluster, settings.config.id(), voters(settings)?),
+        )?;
+        Ok(Opening {
+            settings: settings.clone(),
+            dir,
+            state,
+            log: None,
+            beginning: Beginning::Restart,
+            founding: None,
+            new_record: None,
+        })
+    }
+
+    pub(crate) fn with_log(
+        settings: &Settings,
+        dir: Arc<dyn Dir>,
+        rng: &mut dyn Rng,
+    ) -> Result<(Opening, Outline<Bytes>), OpenError> {
+        let (seed, (state, beginning)) = (rng.next_u64(), examine(settings, &dir, rng.next_u64())?);
+        let (files, folder) = (
+            || SegmentFiles::new(Arc::clone(&dir), seed),
+            dir.path(segments::FOLDER),
+        );
+        let new = |founders: Option<Membership>| {
+            (
+                Outline::new(founders.clone()),
+                Some(UnopenedLog::New(files(), founders)),
+            )
+        };
+        let (entries, log) = match beginning {
+            Beginning::Found => new(Some(voters(settings)?)),
+            Beginning::Join => new(None),
+            Beginning::Blank | Beginning::Lost => (Outline::new(None), None),
+            Beginning::Restart => {
+                match ReadLog::read(&dir, files(), &settings.cluster, settings.config.id()) {
+                    Ok((log, entries)) => (entries, Some(UnopenedLog::Read(log))),
+                    Err(StoreError::NoLog(_)) => match state.standing().filter(|it| {
+                        it.identity.is_some() && state.state() == HardState::first_boot()
+                    }) {
+                        // A crash came between the admission and the new log.
+                        Some(standing) => new(standing.founders(settings.config.id())),
+                        None => new(Some(
+                            former_voters(settings, &state)?.ok_or(StoreError::NoLog(folder))?,
+                        )),
+                    },
+                    Err(error) => return Err(error.into()),
+                }
+            }
+        };
+        Ok((
+            Opening {
+                settings: settings.clone(),
+                dir,
+                state,
+                log,
+                beginning,
+                founding: None,
+                new_record: None,
+            },
+            entries,
+        ))
+    }
+
+    /// For a member that heals, and whose files are unusable.
+    pub(crate) fn lost(
+        settings: &Settings,
+        dir: Arc<dyn Dir>,
+        random: u64,
+    ) -> Result<Opening, OpenError> {
+        Ok(Opening {
+            settings: settings.clone(),
+            state: lost_state(settings, &dir, random)?,
+            dir,
+            beginning: Beginning::Lost,
+            log: None,
+            founding: None,
+            new_record: None,
+        })
+    }
+
+    pub(crate) fn standing(&self) -> Option<(Standing, PathBuf)> {
+        Some((self.state.standing()?.clone(), self.dir.path("")))
+    }
+
+    /// The disk record with which the member will run.
+    pub(crate) fn read_record(&mut self, joins: bool) -> Result<DiskRecord, StoreError> {
+        if matches!(self.log, Some(UnopenedLog::Read(_)))
+            && let Some(record) = DiskRecord::read(&*self.dir)?
+        {
+            return Ok(record);
+        }
+        let disk = self.state.standing().map(|it| it.bid.disk);
+        let record = DiskRecord::new(disk.unwrap_or_default(), joins);
+        self.new_record = self.log.is_some().then(|| record.clone());
+        Ok(record)
+    }
+
+    /// Checks that the log, which ends with this entry, has all that it had when the state was written.
+    pub(crate) fn check_end(&self, last: LogPosition) -> Result<(), StoreError> {
+        match last < self.state.last_log {
+            true => Err(StoreError::OldLog(
+                self.dir.path(segments::FOLDER),
+                last,
+                self.state.last_log,
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// Creates or migrates the files, removes the remains of a crash, and brings all to stable storage. Call it when nothing else
+    /// can refuse the start.
+    ///
+    /// # Errors
+    ///
+    /// The disk fails, or the founding state cannot be stored.
+    pub fn accept(mut self) -> Result<Disk, OpenError> {
+        // After a crash, the same start must work again: a first start needs its state before its log, and a migration needs the
+        // old state until there is a log.
+        let is_first = self.beginning.may_found() || self.beginning == Beginning::Join;
+        self.store_founding()?;
+        if is_first {
+            self.state.accept()?;
+        }
+        self.store_record()?;
+        let log = self
+            .log
+            .take()
+            .map(|log| log.open(&*self.dir, &self.settings))
+            .transpose();
+        let log = log.map_err(StoreError::io("write", &self.dir.path(segments::FOLDER)))?;
+        if self.beginning == Beginning::Restart {
+            self.state.accept()?;
+        }
+        Ok(Disk {
+            state: Some(self.state),
+            log,
+            snapshots: Snapshots(self.dir),
+            incoming: None,
+            floor: self.settings.limits.floor() / 8,
+        })
+    }
+
+    fn store_record(&mut self) -> Result<(), StoreError> {
+        match self.new_record.take().map(|it| it.write(&*self.dir)) {
+            // A full disk must not prevent an upgrade. The member writes the record later.
+            Some(Err(error))
+                if !(is_full(&error) && matches!(self.log, Some(UnopenedLog::Read(_)))) =>
+            {
+                Err(StoreError::Io(
+                    self.dir.path(disk_record::NAME),
+                    "write",
+                    error,
+                ))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn store_founding(&mut self) -> Result<(), OpenError> {
+        let Some(Err(error)) = self
+            .founding
+            .take()
+            .map(|(image, check)| founding::write(&*self.dir, image, check))
+        else {
+            return Ok(());
+        };
+        if !self.beginning.may_found() {
+            // An older release has run without the file.
+            let remedy = "pass the same state at the next start";
+            warn!(event = "founding_state_not_stored", node = self.settings.config.id().0, %error, remedy);
+            return Ok(());
+        }
+        Err(match error.kind() {
+            io::ErrorKind::InvalidData => cannot_found(error),
+            _ => StoreError::Io(self.dir.path(founding::NAME), "write", error).into(),
+        })
+    }
+}
+
+/// The voters of a cluster that only elected until now. They found the log. `None` if the node has had a log.
+fn former_voters(settings: &Settings, state: &StateFile) -> Result<Option<Membership>, OpenError> {
+    match state.voters.as_deref() {
+        Some([]) => Ok(None),
+        Some(stored) => Ok(Some(Membership::new(stored)?)),
+        None if settings.peers.is_empty() != settings.alone => Err(OpenError::Settings(
+            "peer: the state is of a release that stored no voters: start the node once with all other voters as --peer \
+             (Settings::peers), or with --alone (Settings::alone) if there are none"
+                .to_owned(),
+        )),
+        None => voters(settings).map(Some),
+    }
+}
+
+impl fmt::Debug for Opening {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Opening")
+            .field("dir", &self.dir)
+            .finish_non_exhaustive()
+    }
+}

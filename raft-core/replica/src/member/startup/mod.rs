@@ -1,0 +1,325 @@
+//! Makes the parts of a member from its directory.
+
+pub(super) mod contents;
+pub(super) mod files;
+pub(super) mod log_files;
+mod mode;
+mod read_log;
+pub(super) mod recover;
+
+use std::io::Read;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::{LogIndex, Membership};
+use rand_core::Rng;
+
+use super::error::OpenError;
+use super::identity::warn_of_loss;
+use super::jobs::machine::Machine;
+use super::settings::{Settings, Start};
+use super::turn::Member;
+use crate::files::disk_record::DiskRecord;
+use crate::files::snapshots::{Snapshot, Snapshots};
+use crate::files::{Dir, StoreError, founding, log_end, segments};
+use crate::log::Outline;
+use crate::{Caller, Replica, StateMachine, Storage};
+use contents::{Found, FoundLog, RequestChecks};
+use files::{Opening, cannot_found, voters};
+use mode::{Beginning, check_mark};
+
+/// After this many election timeouts without an answer, a caller repeats its requests.
+const PATIENCE: u32 = 4;
+
+/// The parts of a member, for a host that spreads them over threads. [`Inline`](super::Inline) connects them on one thread.
+#[non_exhaustive]
+pub struct Parts<S: StateMachine> {
+    /// Makes every decision.
+    pub member: Member,
+    /// Becomes the [`Disk`](super::Disk).
+    pub files: Opening,
+    /// Holds the state.
+    pub machine: Machine<S>,
+    /// Takes the commands of this host.
+    pub caller: Caller<S>,
+}
+
+/// Reads the files of a member that keeps `state`. Only a founder's first start uses the value: later ones go on with the stored
+/// state. `rng` must differ with each start.
+///
+/// # Errors
+///
+/// [`OpenError`] names the problem and the remedy. No file has changed.
+pub fn open<S: Storage>(
+    settings: Settings,
+    dir: Arc<dyn Dir>,
+    state: S,
+    rng: Box<dyn Rng + Send>,
+    now: Duration,
+) -> Result<Parts<S>, OpenError> {
+    open_with_backup(settings, dir, state, None, rng, now)
+}
+
+/// As [`open`]. With a `backup`, which is an [image](Replica::image) of another cluster, its state replaces `state` and founds this
+/// cluster. All founders need the same backup. It comes with the time since 1970, [from which terms go on](crate::term_after_loss).
+///
+/// # Errors
+///
+/// As for [`open`]. A backup is refused unless the member may found a cluster.
+pub fn open_with_backup<S: Storage>(
+    settings: Settings,
+    dir: Arc<dyn Dir>,
+    state: S,
+    backup: Option<(&mut dyn Read, Duration)>,
+    mut rng: Box<dyn Rng + Send>,
+    now: Duration,
+) -> Result<Parts<S>, OpenError> {
+    let id = settings.config.id();
+    let mut machine = Machine::new(
+        id,
+        Replica::open(state).map_err(OpenError::State)?,
+        Snapshots(Arc::clone(&dir)),
+    );
+    let Stored {
+        files,
+        record,
+        entries,
+        snapshot,
+    } = read_or_heal(&settings, &dir, &mut machine, backup, &mut *rng)?;
+    if snapshot.is_some() {
+        machine.replica.set_disk(Some(record.disk.0));
+    }
+    machine.bind(&record);
+    let caller = Caller::new(
+        id,
+        &machine.replica,
+        rng.next_u64(),
+        PATIENCE * settings.config.election_timeout(),
+        now,
+    );
+    let free = dir
+        .free()
+        .map_err(StoreError::io("measure", &dir.path("")))?;
+    // A new log may lie beside the record of an earlier one.
+    let commit = log_end::read(&*dir)?
+        .map(|(_, commit)| commit)
+        .filter(|it| entries.position(it.index) == Some(*it));
+    let log = FoundLog {
+        commit: commit.unwrap_or_default(),
+        entries,
+        snapshot,
+        applied: machine.progress(),
+        free,
+        checks: RequestChecks {
+            can_read: Replica::<S>::can_read,
+            shrinks: crate::request::shrinks::<S>,
+        },
+    };
+    let member = Member::restore(
+        settings,
+        Found {
+            record: Some(record),
+            ..found(&files, Membership::new(&[])?, Some(log))
+        },
+        rng,
+    )?;
+    if member.settings().start == Start::Auto
+        && member.settings().peers.keys().all(|peer| *peer == id)
+        && member.state().membership().peers_of(id).next().is_some()
+    {
+        return Err(OpenError::Settings("auto: this node lists no peers, so it would found a second cluster if it lost its disk: name the other members \
+             with --peer (Settings::peers)".to_owned()));
+    }
+    Ok(Parts {
+        member,
+        files,
+        machine,
+        caller,
+    })
+}
+
+/// The contents of a data directory.
+struct Stored {
+    files: Opening,
+    record: DiskRecord,
+    entries: Outline<Bytes>,
+    snapshot: Option<Snapshot>,
+}
+
+/// As [`read`]. If the files are unusable, a member that heals starts as a new disk instead.
+fn read_or_heal<S: Storage>(
+    settings: &Settings,
+    dir: &Arc<dyn Dir>,
+    machine: &mut Machine<S>,
+    backup: Option<(&mut dyn Read, Duration)>,
+    rng: &mut dyn Rng,
+) -> Result<Stored, OpenError> {
+    // A member that heals would ignore the backup.
+    let may_heal = settings.start == Start::Auto && backup.is_none();
+    match read(settings, dir, machine, backup, rng) {
+        // Something else in the place of a file is a mistake of the setup.
+        Err(OpenError::Store(error))
+            if may_heal && error.is_lost() && !matches!(error, StoreError::NotAFile(..)) =>
+        {
+            let mut files = Opening::lost(settings, Arc::clone(dir), rng.next_u64())?;
+            warn_of_loss(settings.config.id(), &error);
+            Ok(Stored {
+                record: files.read_record(true)?,
+                files,
+                entries: Outline::new(None),
+                snapshot: None,
+            })
+        }
+        read => read,
+    }
+}
+
+/// Reads and checks all files, and brings the state machine to the beginning of the log.
+fn read<S: Storage>(
+    settings: &Settings,
+    dir: &Arc<dyn Dir>,
+    machine: &mut Machine<S>,
+    backup: Option<(&mut dyn Read, Duration)>,
+    rng: &mut dyn Rng,
+) -> Result<Stored, OpenError> {
+    let (mut files, entries) = Opening::with_log(settings, Arc::clone(dir), rng)?;
+    check_mark(settings, &**dir, &files.state)?;
+    let founds = files.beginning.may_found();
+    if backup.is_some() && !founds {
+        let error = "a backup founds a new cluster: join or restart without it";
+        return Err(OpenError::Settings(error.to_owned()));
+    }
+    if backup.is_some() && machine.replica.has_begun() {
+        let error = "the state machine's files hold the data of an earlier cluster, which the backup would replace: \
+            move them away, and restore again";
+        return Err(OpenError::Settings(error.to_owned()));
+    }
+    if files.beginning == Beginning::Blank && machine.replica.has_begun() {
+        // A state machine on disk has outlived the directory.
+        return Err(StoreError::Absent(files.state.path()).into());
+    }
+    let record = files.read_record(entries.is_joining() && !founds)?;
+    let has_saved_here = check_owner(machine, &record, &**dir)?;
+    // A new disk id must not reach the state machine's files before it is durable.
+    if files.new_record.is_none() || record.awaits_state {
+        machine.bind(&record);
+    }
+    if files.new_record.is_some() {
+        machine.replica.set_disk(None);
+    }
+    let saved = machine.replica.applied();
+    let snapshot = load(machine, &Snapshots(Arc::clone(dir)), &entries)?;
+    // A crash may have come between the arrival of a snapshot and its install.
+    let installed = snapshot
+        .as_ref()
+        .map(|it| it.position)
+        .filter(|it| entries.position(it.index) != Some(*it));
+    files.check_end(installed.unwrap_or_default().max(entries.last()))?;
+    // Only durable entries are applied. With a shorter log, a recovery would reuse indexes whose commands the state machine skips.
+    let covered = snapshot.as_ref().map_or(entries.base(), |it| it.position);
+    if has_saved_here && saved.index > covered.index && entries.position(saved.index) != Some(saved)
+    {
+        return Err(StoreError::OldLog(dir.path(segments::FOLDER), entries.last(), saved).into());
+    }
+    let replica = &mut machine.replica;
+    // A node that joins will get a snapshot.
+    let replays_all = snapshot.is_none() && !entries.is_joining() && !replica.has_begun();
+    // A founder that waits for the others keeps the state of its first start, which may be from a backup.
+    let waits = files.beginning == Beginning::Blank && backup.is_none();
+    if (waits || !founds && replays_all)
+        && let Some(image) = founding::read(&**dir)?
+    {
+        replica.restore(image).map_err(OpenError::State)?;
+    } else if founds || replays_all {
+        let founded = match backup {
+            Some((backup, unix)) => replica.found_from(backup, unix),
+            None => replica.found(),
+        };
+        let image = founded
+            .and_then(|()| replica.image())
+            .map_err(cannot_found)?;
+        files.founding = Some((image, |image| Replica::<S>::check_image(image)));
+    }
+    Ok(Stored {
+        files,
+        record,
+        entries,
+        snapshot,
+    })
+}
+
+/// Refuses a state machine on disk that belongs to another data directory. Returns whether its progress names this one.
+fn check_owner<S: Storage>(
+    machine: &Machine<S>,
+    record: &DiskRecord,
+    dir: &dyn Dir,
+) -> Result<bool, OpenError> {
+    let own = record.disk.0;
+    match machine.replica.disk() {
+        Some(other) if other != own && machine.replica.has_begun() && !record.awaits_state => {
+            Err(OpenError::State(std::io::Error::other(format!(
+                "its files belong to a data directory with the disk id {other:016x}, but {} has the disk id {own:016x}; \
+                 pass the files that belong to this directory, or move them away, and the node rebuilds them",
+                dir.path("").display()
+            ))))
+        }
+        disk => Ok(disk == Some(own)),
+    }
+}
+
+/// Reads the state file of a member that only elects. Its voters are this member and [`Settings::peers`].
+///
+/// # Errors
+///
+/// As for [`open`].
+pub fn open_without_log(
+    settings: Settings,
+    dir: Arc<dyn Dir>,
+    rng: Box<dyn Rng + Send>,
+) -> Result<(Member, Opening), OpenError> {
+    let files = Opening::without_log(&settings, dir)?;
+    let found = found(&files, voters(&settings)?, None);
+    Ok((Member::restore(settings, found, rng)?, files))
+}
+
+fn found(files: &Opening, voters: Membership, log: Option<FoundLog>) -> Found {
+    Found {
+        state: files.state.state(),
+        last_log: files.state.last_log,
+        voters,
+        log,
+        standing: files.standing(),
+        record: None,
+    }
+}
+
+/// Loads the newest snapshot that the state machine can read. An older release may have left an unreadable one, and then kept the log.
+fn load<S: Storage>(
+    machine: &mut Machine<S>,
+    snapshots: &Snapshots,
+    entries: &Outline<Bytes>,
+) -> Result<Option<Snapshot>, OpenError> {
+    let mut unreadable = None;
+    for position in snapshots.reaching(entries.base())? {
+        let snapshot = snapshots.header(position)?;
+        if snapshot.is_placeholder() {
+            return unreadable.map_or(Ok(Some(snapshot)), |error| Err(OpenError::State(error)));
+        }
+        let Err(error) = machine.load(&snapshot) else {
+            return Ok(Some(snapshot));
+        };
+        // A damaged file has another remedy than an image of another type.
+        snapshots.check(position)?;
+        if error.kind() != std::io::ErrorKind::InvalidData
+            || entries.position(position.index) != Some(position)
+        {
+            return Err(OpenError::State(error));
+        }
+        unreadable.get_or_insert(error);
+    }
+    match unreadable {
+        Some(error) if entries.base().index > LogIndex(0) => Err(OpenError::State(error)),
+        _ => Ok(None),
+    }
+}

@@ -1,0 +1,63 @@
+//! The log of a member that has run before: how a start reads it, and how it repairs it.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use raft_core::NodeId;
+use tracing::warn;
+
+use crate::files::segments::{self, SegmentFiles, explain};
+use crate::files::snapshots::Snapshots;
+use crate::files::{Dir, StoreError, log_end};
+use crate::log::{Cut, DiskLog, Files, Outline, Repairs, is_zeros};
+use crate::member::membership::record::is_addresses;
+
+/// A log that was read, and not changed.
+pub(crate) struct ReadLog(DiskLog<SegmentFiles>, Repairs);
+
+impl ReadLog {
+    /// The outline has only the member's own commands. Those of the state machine are read again when they are committed.
+    pub(crate) fn read(
+        dir: &Arc<dyn Dir>,
+        files: SegmentFiles,
+        cluster: &str,
+        id: NodeId,
+    ) -> Result<(Box<ReadLog>, Outline<Bytes>), StoreError> {
+        let own = |command: &[u8]| is_addresses(command).then(|| Bytes::copy_from_slice(command));
+        let snapshot = || Snapshots(Arc::clone(dir)).newest_if_whole();
+        let (log, entries, repairs) = DiskLog::inspect(files, cluster, id, &own, snapshot)
+            .map_err(|error| explain(&**dir, error))?;
+        let (segment, length) = log.end();
+        if Some((segment, length)) < log_end::read(&**dir)?.map(|(end, _)| end) {
+            let reason = "it ends here, but the file log-end shows that it was longer";
+            return Err(StoreError::LogDamaged(
+                dir.path(&segments::name(segment)),
+                length,
+                reason,
+            ));
+        }
+        Ok((Box::new(ReadLog(log, repairs)), entries))
+    }
+
+    /// Call this when the snapshots are on stable storage.
+    pub(crate) fn repair(self, NodeId(node): NodeId) -> io::Result<DiskLog<SegmentFiles>> {
+        let ReadLog(mut log, repairs) = self;
+        if let Some(Cut {
+            segment,
+            offset,
+            bytes,
+        }) = repairs.cut
+            && !is_zeros(&log.files_mut().read_part(segment, offset, bytes)?)
+        {
+            let reason = "a crash tore the last write";
+            warn!(event = "log_cut", node, segment, offset, bytes, reason);
+        }
+        if let Some(error) = &repairs.skipped {
+            let remedy = "check the disk: the snapshot holds these entries";
+            warn!(event = "log_damaged", node, %error, remedy);
+        }
+        log.repair(&repairs)?;
+        Ok(log)
+    }
+}

@@ -1,0 +1,154 @@
+//! How a cluster goes on that has lost its majority for good.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::{
+    Action, Append, Change, Config, Entries, LogAction, LogIndex, LogPosition, Membership, NodeId,
+    Options, Raft, Term,
+};
+use rand_core::Rng;
+
+use super::contents::stored;
+use super::files::Opening;
+use crate::files::disk_record::{self, DiskRecord};
+use crate::files::snapshots::Snapshots;
+use crate::files::{Dir, StateFile, StoreError, segments};
+use crate::log::Batch;
+use crate::member::error::OpenError;
+use crate::member::jobs::disk::mark;
+use crate::member::settings::{Settings, Start};
+
+/// A stopped member, as a recovery finds it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Survivor {
+    /// The cluster.
+    pub cluster: String,
+    /// The member.
+    pub id: NodeId,
+    /// The last entry of its log. Later entries of the others are lost. Of several survivors, choose the largest position.
+    pub last: LogPosition,
+    /// The other members. They will be removed.
+    pub others: Vec<NodeId>,
+}
+
+/// Makes a stopped member the only voter of its cluster, and [raises its term](crate::term_after_loss) by `unix`, the time since 1970.
+/// Returns whether `confirm` agreed; if not, nothing has changed. The cluster gets a new identity: former members stop when they hear of it, and empty ones that heal
+/// take their places.
+///
+/// # Errors
+///
+/// The files cannot be used, or the member has never received the log.
+pub fn recover(
+    dir: Arc<dyn Dir>,
+    mut rng: Box<dyn Rng + Send>,
+    unix: Duration,
+    confirm: impl FnOnce(&Survivor) -> bool,
+) -> Result<bool, OpenError> {
+    let (cluster, id) = StateFile::owner(&*dir)?;
+    let settings = Settings::new(
+        &cluster,
+        Config::new(id, Options::default())?,
+        Start::Restart,
+    );
+    let (files, entries) = Opening::with_log(&settings, Arc::clone(&dir), &mut *rng)?;
+    let identity = rng.next_u64();
+    let snapshots = Snapshots(Arc::clone(&dir));
+    let newest = snapshots
+        .reaching(entries.base())?
+        .first()
+        .map(|newest| snapshots.header(*newest))
+        .transpose()?;
+    if newest.as_ref().is_some_and(|it| it.is_placeholder()) {
+        let error = "the node has deleted its outdated state to make room for a snapshot that has not arrived: choose another \
+            survivor, or restore a backup";
+        return Err(OpenError::Settings(error.to_owned()));
+    }
+    let (raft, actions) = Raft::restore_with_log(
+        settings.config,
+        files.state.state(),
+        stored(&entries, newest.as_ref())?,
+        rng,
+    )?;
+    let (members, last) = (raft.state().membership(), raft.state().last_log());
+    if members.iter().next().is_none() {
+        let error = "the node has not received the log of its cluster yet: choose another survivor";
+        return Err(OpenError::Settings(error.to_owned()));
+    }
+    if !confirm(&Survivor {
+        cluster,
+        id,
+        last,
+        others: members.peers_of(id).collect(),
+    }) {
+        return Ok(false);
+    }
+    let raised = files.state.above_all_terms(unix);
+    let disk = files.accept()?;
+    let folder = dir.path(segments::FOLDER);
+    let (mut state, mut log) = disk
+        .state
+        .zip(disk.log)
+        .ok_or(StoreError::NoLog(folder.clone()))?;
+    if let Some(standing) = state.standing() {
+        state.set_standing(standing.recovered(
+            id,
+            &members.peers_of(id).collect::<Vec<_>>(),
+            identity,
+        ));
+    }
+    remove_damaged_record(&*dir)?;
+    // Before the log, which must not get ahead of it.
+    state.persist(&raised)?;
+    let failed = StoreError::io("write", &folder);
+    if actions
+        .iter()
+        .any(|action| matches!(action, Action::Log(LogAction::InstallSnapshot { .. })))
+    {
+        // The log ends before the snapshot.
+        log.install(last, members).map_err(&failed)?;
+    }
+    let mut batch = leave_alone(id, members, last.index, raised.current_term);
+    if !batch.is_empty() {
+        log.write(&mut batch)
+            .and_then(|()| mark(&mut log, Default::default()))
+            .map_err(&failed)?;
+    }
+    Ok(true)
+}
+
+/// The next start makes a new disk record. The counters of the former peers are of no use any more.
+fn remove_damaged_record(dir: &dyn Dir) -> Result<(), StoreError> {
+    let Err(StoreError::Damaged(path, _)) = DiskRecord::read(dir) else {
+        return Ok(());
+    };
+    dir.remove(disk_record::NAME)
+        .map_err(StoreError::io("remove", &path))
+}
+
+/// The entries that make `id` the only voter.
+fn leave_alone(id: NodeId, members: &Membership, last: LogIndex, term: Term) -> Batch {
+    let votes = members.slot_of(id).map(|slot| members.is_voter(slot));
+    let joins = [
+        votes.is_none().then_some(Change::AddLearner(id)),
+        (votes != Some(true)).then_some(Change::Promote(id)),
+    ];
+    let changes = joins
+        .into_iter()
+        .flatten()
+        .chain(members.peers_of(id).map(Change::Remove));
+    let mut batch = Batch::default();
+    for (after, change) in (last.0..).map(LogIndex).zip(changes) {
+        batch.add(
+            &Append {
+                after,
+                entries: Entries { term, count: 1 },
+                change: Some(change),
+            },
+            &[None::<Bytes>],
+        );
+    }
+    batch
+}

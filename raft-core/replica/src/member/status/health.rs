@@ -1,0 +1,177 @@
+//! Judges whether commands can be committed, and why not. The verdict changes no decision: it is for the status and the log.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft_core::{LogIndex, NodeId};
+use tracing::{info, warn};
+
+use super::cause::Cause;
+use super::stats::LogStatus;
+use crate::member::context::Context;
+use crate::member::io::Input;
+use crate::member::packet::{Channel, LinkEvent};
+use crate::member::replication::frames::Note;
+use crate::member::replication::links::Links;
+use crate::member::space::Space;
+
+/// A wait counts after this many election timeouts, and not before this time.
+const PATIENCE: u32 = 8;
+const MIN_PATIENCE: Duration = Duration::from_secs(4);
+/// For how many election timeouts the leader's verdict holds. The leader repeats it in each.
+const VALID: u32 = 3;
+
+/// Waits grow with each tick, not with the clock, so that a process that was suspended raises no alarm.
+#[derive(Default)]
+pub(crate) struct Health {
+    /// The peers that the transport cannot serve.
+    blocked: BTreeMap<NodeId, Cause>,
+    /// The leader's verdict, and when it came.
+    told: Option<(Cause, Duration)>,
+    /// The commit index at the latest tick, and for how long it should have risen. That outlasts a leader, because a leader
+    /// that commits nothing soon gives up.
+    commit: LogIndex,
+    stalled: Duration,
+    leaderless: Duration,
+    ticked: Duration,
+    logged: Option<Cause>,
+}
+
+fn is_term_committed(cx: &Context) -> bool {
+    let (state, commit) = (cx.state(), cx.state().commit());
+    commit > LogIndex(0)
+        && state.log().and_then(|log| log.term_at(commit)) == Some(state.current_term())
+}
+
+impl Health {
+    /// Sees each input before its owner does.
+    pub(crate) fn observe(&mut self, cx: &Context, input: &Input) {
+        match *input {
+            Input::Link {
+                peer,
+                event: LinkEvent::Blocked(cause),
+            } => match cause {
+                Some(cause) => _ = self.blocked.insert(peer, cause),
+                None => _ = self.blocked.remove(&peer),
+            },
+            // The leader's stream works, so its verdict would arrive.
+            Input::Packet { from: peer, .. }
+            | Input::Link {
+                peer,
+                event: LinkEvent::Receiving,
+            } if cx.state().leader() == Some(peer) => self.stalled = Duration::ZERO,
+            _ => {}
+        }
+    }
+
+    pub(crate) fn told(&mut self, cx: &Context, from: NodeId, cause: Cause) {
+        if cx.state().leader() == Some(from) {
+            self.told = Some((cause, cx.now));
+        }
+    }
+
+    /// The work of each election timeout. `takes` tells whether this member reads its streams.
+    pub(crate) fn tick(&mut self, cx: &mut Context, links: &mut Links, space: &Space, takes: bool) {
+        let (state, tick, leader) = (cx.state(), cx.election_timeout(), cx.known_leader());
+        let peers: Vec<NodeId> = state.membership().peers_of(cx.id).collect();
+        self.blocked
+            .retain(|id, _| peers.contains(id) || leader == Some(*id));
+        let waits = state.last_log().index > state.commit() || !is_term_committed(cx);
+        if !waits || !takes || self.commit != state.commit() || cx.is_joining() {
+            self.stalled = Duration::ZERO;
+        } else if leader.is_some() {
+            self.stalled += tick;
+        }
+        self.leaderless = match leader {
+            None if !cx.is_joining() => self.leaderless + tick,
+            _ => Duration::ZERO,
+        };
+        (self.commit, self.ticked) = (state.commit(), cx.now);
+        let verdict = self.verdict(cx, space);
+        self.log(cx, verdict);
+        for peer in peers {
+            // The transport notices an obstacle, and its end, only where it is asked for a connection.
+            let is_needed =
+                cx.is_in_touch(peer) || leader == Some(peer) || self.blocked.contains_key(&peer);
+            let own = self
+                .trouble(cx, space, peer)
+                .filter(|it| *it == Cause::EntriesLost);
+            if is_needed
+                && links.request_room(cx, peer, Channel::Ordered)
+                && cx.leads()
+                && let Some(cause) = verdict.or(own)
+            {
+                links.send_note(cx, peer, Note::CannotCommit(cause));
+            }
+        }
+    }
+
+    fn log(&mut self, cx: &Context, verdict: Option<Cause>) {
+        match verdict {
+            _ if verdict == self.logged => {}
+            Some(cause) => {
+                warn!(event = "cannot_commit", node = cx.id.0, %cause, remedy = cause.remedy())
+            }
+            // An election is no recovery yet.
+            None if cx.known_leader().is_none() || !is_term_committed(cx) => return,
+            None => info!(event = "can_commit", node = cx.id.0),
+        }
+        self.logged = verdict;
+    }
+
+    /// Why a member takes no entries.
+    fn trouble(&self, cx: &Context, space: &Space, id: NodeId) -> Option<Cause> {
+        if cx.gate.is_fenced(id) || cx.progress(id).is_some_and(|it| it.lost_entries) {
+            Some(Cause::EntriesLost)
+        } else if !space.follower_has_room(id) || id == cx.id && !space.has_room() {
+            Some(Cause::DiskFull)
+        } else {
+            self.blocked.get(&id).copied()
+        }
+    }
+
+    fn verdict(&self, cx: &Context, space: &Space) -> Option<Cause> {
+        let (members, trouble) = (cx.state().membership(), |id| self.trouble(cx, space, id));
+        let suspect = members.voters().find_map(trouble);
+        let known = match cx.known_leader() {
+            Some(leader) if leader != cx.id => trouble(leader),
+            leader => {
+                let helps = |id: &NodeId| {
+                    trouble(*id).is_none() && (leader.is_none() || cx.is_in_touch(*id))
+                };
+                let lacks_majority = members.voters().filter(helps).count() < members.majority();
+                suspect.filter(|_| lacks_majority)
+            }
+        };
+        let told = self
+            .told
+            .filter(|(_, at)| !cx.leads() && cx.since(*at) < VALID * cx.election_timeout());
+        trouble(cx.id)
+            .or(known)
+            .or(told.map(|(cause, _)| cause))
+            .or_else(|| self.long_wait(cx).map(|plain| suspect.unwrap_or(plain)))
+    }
+
+    fn long_wait(&self, cx: &Context) -> Option<Cause> {
+        let patience = MIN_PATIENCE.max(PATIENCE * cx.election_timeout());
+        if cx.node.is_stalled(cx.now) && cx.since(self.ticked) >= patience {
+            // A member has no ticks while its disk hangs.
+            Some(Cause::Stalled)
+        } else if cx.known_leader().is_none() && self.leaderless >= patience {
+            Some(Cause::NoLeader)
+        } else {
+            (self.stalled >= patience && self.commit == cx.state().commit())
+                .then_some(Cause::Stalled)
+        }
+    }
+
+    /// Adds the verdicts to a status.
+    pub(crate) fn complete(&self, cx: &Context, space: &Space, mut status: LogStatus) -> LogStatus {
+        status.cannot_commit = self.verdict(cx, space);
+        status.term_committed = is_term_committed(cx);
+        for member in &mut status.members {
+            member.trouble = self.trouble(cx, space, member.id);
+        }
+        status
+    }
+}

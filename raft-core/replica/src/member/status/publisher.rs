@@ -1,0 +1,91 @@
+//! The view that the host has, and when it gets the next one.
+
+use raft_core::{HardState, LogPosition};
+
+use super::counters::Counters;
+use super::view::View;
+use crate::member::context::Context;
+use crate::member::io::Output;
+use crate::member::jobs::state_writer::Durable;
+use crate::member::leadership::Handover;
+
+pub(crate) struct Publisher {
+    view: View,
+}
+
+impl Publisher {
+    pub(crate) fn new(state: HardState) -> Publisher {
+        let view = View {
+            term: state.current_term,
+            voted_for: state.voted_for,
+            ..View::default()
+        };
+        Publisher { view }
+    }
+
+    /// The view that was published last.
+    pub(crate) fn view(&self) -> &View {
+        &self.view
+    }
+
+    /// Publishes any change. The role and the term wait for the state file.
+    pub(crate) fn follow(
+        &mut self,
+        cx: &mut Context,
+        durable: &Durable,
+        handover: &Handover,
+        counters: &mut Counters,
+        is_removed: bool,
+    ) {
+        let mut view = View {
+            tenure: handover.tenure,
+            lost: handover.lost,
+            lease: cx.node.lease().term_and_end(),
+            handing_over: handover.is_under_way(),
+            removed: is_removed,
+            ..self.view
+        };
+        let state = cx.state();
+        if durable.holds(state.hard_state()) {
+            (view.role, view.leader) = (state.role().kind(), cx.known_leader());
+            (view.term, view.voted_for) = (state.current_term(), state.voted_for());
+        }
+        if view != self.view {
+            counters.leader_is(view.term, view.leader);
+            self.publish(cx, view);
+        }
+    }
+
+    /// A leader that has committed an entry of its own term knows all that is committed.
+    pub(crate) fn committed(&mut self, cx: &mut Context, through: LogPosition) {
+        if self.view.tenure.is_some_and(|it| it.term == through.term) {
+            let mut view = self.view;
+            view.committed = Some((through.term, through.index));
+            self.publish(cx, view);
+        }
+    }
+
+    /// The member has a new core.
+    pub(crate) fn start_over(&mut self, cx: &mut Context, handover: &Handover) {
+        let view = View {
+            lost: handover.lost,
+            ..View::default()
+        };
+        self.publish(cx, view);
+    }
+
+    pub(crate) fn stop(&mut self, cx: &mut Context) {
+        let view = View {
+            tenure: None,
+            lease: None,
+            handing_over: false,
+            ..self.view
+        };
+        self.publish(cx, view);
+    }
+
+    fn publish(&mut self, cx: &mut Context, view: View) {
+        self.view = view;
+        cx.outputs.push_back(Output::Publish(view));
+    }
+}
