@@ -10,8 +10,8 @@ use raft_core::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::dir::{Dir, read_part};
+use super::disk_identity::DiskId;
 use super::error::StoreError;
-use super::standing::DiskId;
 
 pub(crate) const NAME: &str = "disk";
 const TEMPORARY: &str = "disk.tmp";

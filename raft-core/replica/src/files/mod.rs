@@ -14,6 +14,7 @@
 
 mod damaged;
 mod dir;
+pub(crate) mod disk_identity;
 pub(crate) mod disk_record;
 mod error;
 pub(crate) mod founding;
@@ -22,7 +23,6 @@ pub(crate) mod log_end;
 pub(crate) mod renewal;
 pub(crate) mod segments;
 pub(crate) mod snapshots;
-pub(crate) mod standing;
 mod state_file;
 mod state_format;
 #[cfg(test)]

@@ -7,9 +7,9 @@ use std::time::Duration;
 use raft_core::{HardState, LogPosition, NodeId};
 
 use super::dir::{Dir, read_part};
+use super::disk_identity::DiskIdentity;
 use super::error::{MAX_CLUSTER, MAX_TERM, StoreError};
 use super::identity::Identity;
-use super::standing::Standing;
 use super::state_format::{self, Contents};
 use crate::fencing::term_after_loss;
 
@@ -29,7 +29,7 @@ pub struct StateFile {
     /// An entry that the log has on disk. A log that ends before it was replaced by an old copy.
     pub(crate) last_log: LogPosition,
     /// `None` without a log, and before version 4.
-    standing: Option<Standing>,
+    disk_identity: Option<DiskIdentity>,
     has_changed: bool,
 }
 
@@ -42,7 +42,7 @@ impl StateFile {
             state: HardState::first_boot(),
             voters: None,
             last_log: LogPosition::default(),
-            standing: None,
+            disk_identity: None,
             has_changed: false,
         }
     }
@@ -51,12 +51,12 @@ impl StateFile {
         self.dir.path(NAME)
     }
 
-    pub(crate) fn standing(&self) -> Option<&Standing> {
-        self.standing.as_ref()
+    pub(crate) fn disk_identity(&self) -> Option<&DiskIdentity> {
+        self.disk_identity.as_ref()
     }
 
-    pub(crate) fn set_standing(&mut self, standing: Standing) {
-        (self.standing, self.has_changed) = (Some(standing), true);
+    pub(crate) fn set_disk_identity(&mut self, disk_identity: DiskIdentity) {
+        (self.disk_identity, self.has_changed) = (Some(disk_identity), true);
     }
 
     /// The state of a node that never ran.
@@ -117,7 +117,7 @@ impl StateFile {
             state,
             voters,
             last_log,
-            standing,
+            disk_identity,
         } = state_format::decode(&dir.path(NAME), &read(&*dir)?, &identity)?;
         Ok(StateFile {
             dir,
@@ -125,7 +125,7 @@ impl StateFile {
             state,
             voters,
             last_log,
-            standing,
+            disk_identity,
             has_changed: false,
         })
     }
@@ -196,7 +196,8 @@ impl StateFile {
     /// [`StoreError::Io`]. Stable storage then holds the old or the new state.
     pub fn persist(&mut self, state: &HardState) -> Result<(), StoreError> {
         self.state = *state;
-        let bytes = state_format::encode(&self.identity, state, self.last_log, self.standing());
+        let bytes =
+            state_format::encode(&self.identity, state, self.last_log, self.disk_identity());
         self.replace(&bytes).map_err(|error| {
             let _ = self.dir.remove(TEMPORARY);
             StoreError::Io(self.dir.path(NAME), "write", error)

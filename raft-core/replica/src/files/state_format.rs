@@ -17,7 +17,7 @@
 //! | 2 | number of voters; version 1 ends before this field |
 //! | 8 each | the voters, ascending |
 //! | 8 + 8 | term and index of an entry that the log had on disk; version 2 ends before it |
-//! | … | the `Standing` of the disk, in postcard; version 3 ends before it |
+//! | … | the `DiskIdentity` of the disk, in postcard; version 3 ends before it |
 //! | 4 | CRC-32 (IEEE) of all preceding bytes |
 //!
 //! Every version begins with the first three fields and ends with the checksum. So a reader can tell a newer file from
@@ -28,9 +28,9 @@ use std::time::Duration;
 
 use raft_core::{HardState, LogIndex, LogPosition, NodeId, Term};
 
+use super::disk_identity::DiskIdentity;
 use super::error::{MAX_TERM, StoreError};
 use super::identity::Identity;
-use super::standing::Standing;
 
 /// The longest file that is read, in bytes.
 pub(super) const MAX_LEN: usize = 1 << 20;
@@ -45,10 +45,10 @@ pub(super) fn encode(
     identity: &Identity,
     state: &HardState,
     last_log: LogPosition,
-    standing: Option<&Standing>,
+    disk_identity: Option<&DiskIdentity>,
 ) -> Vec<u8> {
     // Only a sequence without a length cannot be written, and there is none.
-    let (version, standing) = standing.map_or((3, Vec::new()), |it| {
+    let (version, disk_identity) = disk_identity.map_or((3, Vec::new()), |it| {
         (
             VERSION,
             postcard::to_extend(it, Vec::new()).unwrap_or_default(),
@@ -73,7 +73,7 @@ pub(super) fn encode(
         + 2
         + 8 * voters.len()
         + 16
-        + standing.len()
+        + disk_identity.len()
         + CHECKSUM;
     file.extend_from_slice(&(length as u32).to_le_bytes());
     file.extend_from_slice(&(cluster.len() as u16).to_le_bytes());
@@ -91,7 +91,7 @@ pub(super) fn encode(
     }
     file.extend_from_slice(&last_log.term.0.to_le_bytes());
     file.extend_from_slice(&last_log.index.0.to_le_bytes());
-    file.extend_from_slice(&standing);
+    file.extend_from_slice(&disk_identity);
     let checksum = crc32fast::hash(&file);
     file.extend_from_slice(&checksum.to_le_bytes());
     file
@@ -103,7 +103,7 @@ pub(super) struct Contents {
     /// `None` in version 1.
     pub(super) voters: Option<Vec<NodeId>>,
     pub(super) last_log: LogPosition,
-    pub(super) standing: Option<Standing>,
+    pub(super) disk_identity: Option<DiskIdentity>,
 }
 
 /// Reads a state file, which must be whole, of a known version, and of this cluster and node.
@@ -195,10 +195,10 @@ fn read_fields<'a>(fields: &mut Fields<'a>, version: u32) -> Option<(&'a [u8], N
             index: LogIndex(fields.u64()?),
         },
     };
-    let mut standing = None;
+    let mut disk_identity = None;
     if version >= 4 {
         let (read, rest) = postcard::take_from_bytes(fields.0).ok()?;
-        (standing, fields.0) = (Some(read), rest);
+        (disk_identity, fields.0) = (Some(read), rest);
     }
     let state = HardState {
         current_term,
@@ -210,7 +210,7 @@ fn read_fields<'a>(fields: &mut Fields<'a>, version: u32) -> Option<(&'a [u8], N
         state,
         voters,
         last_log,
-        standing,
+        disk_identity,
     };
     complete.then_some((cluster, node, contents))
 }

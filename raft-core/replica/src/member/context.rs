@@ -13,7 +13,7 @@ use raft_core::{
 use rand_core::Rng;
 
 use super::identity::gate::Gate;
-use super::identity::handshake::Hellos;
+use super::identity::handshake::Handshakes;
 use super::io::{Notice, Output};
 use super::jobs::{Job, Task};
 use super::markers::Marker;
@@ -31,7 +31,7 @@ pub(crate) struct Context {
     pub(crate) node: Core,
     pub(crate) now: Duration,
     pub(crate) gate: Gate,
-    pub(crate) hellos: Hellos,
+    pub(crate) handshakes: Handshakes,
     pub(crate) outputs: VecDeque<Output>,
     /// A bit for each [`Marker`] that this process has reached.
     pub(crate) markers: Cell<u64>,
@@ -140,7 +140,7 @@ impl Context {
     }
 
     pub(crate) fn send(&mut self, to: NodeId, packet: Packet) {
-        let packet = self.gate.stamp(to, packet);
+        let packet = self.gate.add_header(to, packet);
         self.outputs.push_back(Output::Send { to, packet });
     }
 

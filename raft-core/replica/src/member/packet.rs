@@ -50,7 +50,7 @@ impl Packet {
         match self {
             Packet::Message(message) => Some(*message),
             Packet::Datagram(bytes) => {
-                wire::decode(bytes.get(super::identity::header::Stamp::LENGTH..)?).ok()
+                wire::decode(bytes.get(super::identity::header::Header::LENGTH..)?).ok()
             }
             _ => None,
         }

@@ -18,9 +18,9 @@ use super::identity::{Admission, NewCore};
 use super::inbox::Inbox;
 use super::invariants::{Violation, ensure};
 use super::io::{Input, Notice, Output};
-use super::jobs::state_writer::Durable;
+use super::jobs::state_writer::StateWriter;
 use super::jobs::{Done, Finished};
-use super::leadership::Handover;
+use super::leadership::LeadershipState;
 use super::leadership::contacts::Contact;
 use super::markers::Marker;
 use super::packet::{Channel, LinkEvent, LinkOrder, Packet, Peer};
@@ -28,7 +28,7 @@ use super::plausibility::accepts_term;
 use super::random::Random;
 use super::replication::Replication;
 use super::settings::Settings;
-use super::startup::contents::{Found, FoundLog, stored};
+use super::startup::contents::{DiskContents, LogContents, stored};
 use super::status::counters::Counters;
 use super::status::publisher::Publisher;
 use super::status::stats::{LogStatus, Stats};
@@ -42,14 +42,14 @@ const LONGEST_WAIT: Duration = Duration::from_secs(1);
 pub struct Member {
     cx: Context,
     inbox: Inbox,
-    durable: Durable,
-    handover: Handover,
+    state_writer: StateWriter,
+    leadership: LeadershipState,
     counters: Counters,
     /// `None` if the member only elects.
     replication: Option<Box<Replication>>,
     admission: Option<Box<Admission>>,
     /// The pattern of a new log.
-    empty_log: Option<FoundLog>,
+    empty_log: Option<LogContents>,
     publisher: Publisher,
     is_paused: bool,
     is_fit: bool,
@@ -62,7 +62,7 @@ pub struct Member {
 fn core_with(
     settings: &Settings,
     state: HardState,
-    log: &FoundLog,
+    log: &LogContents,
     rng: Box<dyn Rng + Send>,
 ) -> Result<Core, OpenError> {
     let log = stored(&log.entries, log.snapshot.as_ref())?.with_commit(log.commit);
@@ -77,7 +77,7 @@ fn core_with(
 impl Member {
     pub(crate) fn restore(
         settings: Settings,
-        found: Found,
+        found: DiskContents,
         mut rng: Box<dyn Rng + Send>,
     ) -> Result<Member, OpenError> {
         let (config, state, seed) = (settings.config.clone(), found.state, rng.next_u64());
@@ -99,22 +99,29 @@ impl Member {
             node,
             now: Duration::ZERO,
             gate: Default::default(),
-            hellos: Default::default(),
+            handshakes: Default::default(),
             outputs: Default::default(),
             markers: Default::default(),
         };
         cx.trace(|| What::Started {});
-        let durable = Durable::new(state, found.last_log);
+        let state_writer = StateWriter::new(state, found.last_log);
         let mut member = Member {
             inbox: Inbox::default(),
-            handover: Handover::new(&cx.settings),
+            leadership: LeadershipState::new(&cx.settings),
             counters: Counters::new(id),
-            admission: found.standing.zip(found.record).map(|(standing, record)| {
-                Box::new(Admission::new(
-                    &mut cx, standing, record, &durable, own_seed,
-                ))
-            }),
-            durable,
+            admission: found
+                .disk_identity
+                .zip(found.record)
+                .map(|(disk_identity, record)| {
+                    Box::new(Admission::new(
+                        &mut cx,
+                        disk_identity,
+                        record,
+                        &state_writer,
+                        own_seed,
+                    ))
+                }),
+            state_writer,
             empty_log: found.log.as_ref().map(|log| log.emptied(None)),
             replication: found
                 .log
@@ -176,7 +183,7 @@ impl Member {
 
     /// Does the most urgent thing, or returns how long there is nothing to do.
     fn advance(&mut self) -> Option<Duration> {
-        if self.durable.is_writing() {
+        if self.state_writer.is_writing() {
             return self.wait_for(|input| {
                 matches!(
                     input,
@@ -232,7 +239,7 @@ impl Member {
         }
         let due = [
             self.cx.node.deadlines().earliest(),
-            self.handover.deadline(),
+            self.leadership.deadline(),
             self.admission.as_ref().map(|it| it.due()),
             self.replication.as_ref().and_then(|it| it.deadline()),
         ];
@@ -247,7 +254,7 @@ impl Member {
     fn runs_core(&self) -> bool {
         self.admission
             .as_ref()
-            .is_none_or(|it| it.standing().runs())
+            .is_none_or(|it| it.disk_identity().runs())
     }
 
     /// A blank or lost member only exchanges hellos, and answers its host.
@@ -268,10 +275,10 @@ impl Member {
     /// Tells the host the news. Returns whether the member has stopped.
     fn report(&mut self) -> bool {
         self.publish();
-        for (token, reply) in self.handover.take_replies() {
+        for (token, reply) in self.leadership.take_replies() {
             self.cx.notify(Notice::Reply(token, reply));
         }
-        if self.handover.has_ended(&self.cx) {
+        if self.leadership.has_ended(&self.cx) {
             self.stop(Ok(()));
         }
         self.has_stopped
@@ -287,12 +294,12 @@ impl Member {
             return false;
         };
         admission.follow_log(replication.committed(), replication.applied());
-        match admission.serve(cx, &mut self.durable, &mut replication.directory) {
-            Ok(None) if cx.leads() && !self.durable.is_writing() => replication.heal(
+        match admission.serve(cx, &mut self.state_writer, &mut replication.directory) {
+            Ok(None) if cx.leads() && !self.state_writer.is_writing() => replication.heal(
                 cx,
-                &self.handover,
-                admission.standing(),
-                &admission.claims(cx),
+                &self.leadership,
+                admission.disk_identity(),
+                &admission.rejoin_requests(cx),
             ),
             Ok(new) => self.replace_core(new),
             Err(failure) => self.stop(Err(failure)),
@@ -322,8 +329,8 @@ impl Member {
             Ok(node) => cx.node = node,
             Err(error) => return self.stop(Err(Failure::Log(std::io::Error::other(error)))),
         }
-        if let Some(Tenure { term, .. }) = self.handover.tenure {
-            self.handover.carry_out(
+        if let Some(Tenure { term, .. }) = self.leadership.tenure {
+            self.leadership.carry_out(
                 cx,
                 Leadership::Lost {
                     term,
@@ -335,7 +342,7 @@ impl Member {
         if self.is_paused || !self.is_fit {
             cx.step(Event::Pause);
         }
-        self.publisher.start_over(cx, &self.handover);
+        self.publisher.start_over(cx, &self.leadership);
     }
 
     /// Takes the first input that is wanted now, or returns how long to wait for one.
@@ -361,14 +368,14 @@ impl Member {
             if let Some(replication) = &mut self.replication {
                 replication.tick(cx);
             }
-            self.handover.tick(cx, |id| {
+            self.leadership.tick(cx, |id| {
                 self.replication
                     .as_ref()
-                    .is_none_or(|it| it.follower_has_room(id))
+                    .is_none_or(|it| it.follower_has_space(id))
             });
             self.wake_admission();
         } else {
-            return self.handover.expire(cx);
+            return self.leadership.expire(cx);
         }
         true
     }
@@ -387,13 +394,13 @@ impl Member {
         {
             admission.follow_log(replication.committed(), replication.applied());
         }
-        let (durable, directory) = (&mut self.durable, &mut replication.directory);
+        let (state_writer, directory) = (&mut self.state_writer, &mut replication.directory);
         match input {
             Input::Packet {
                 from,
-                packet: Packet::Hello(hello),
+                packet: Packet::Hello(handshake),
             } if !cx.node.is_stalled(cx.now) => {
-                let new = admission.receive(cx, durable, directory, from, &hello);
+                let new = admission.receive(cx, state_writer, directory, from, &handshake);
                 self.replace_core(new);
             }
             Input::Packet { from, packet } if runs => match cx.gate.admit(from, packet) {
@@ -406,10 +413,10 @@ impl Member {
             Input::Packet { .. } => cx.count_drop("other_disk"),
             Input::Done(Done(Finished::Recorded(written))) => admission.recorded(cx, written),
             Input::Done(Done(Finished::Renewed)) => admission.job_finished(),
-            Input::Done(Done(Finished::Fetched(_, Err(error @ StoreError::LostVoter(..)))))
+            Input::Done(Done(Finished::Received(_, Err(error @ StoreError::LostVoter(..)))))
                 if runs =>
             {
-                let new = admission.lose(cx, durable, directory, error);
+                let new = admission.lose(cx, state_writer, directory, error);
                 self.replace_core(Some(new));
             }
             Input::Done(Done(Finished::Persisted | Finished::Failed(_)))
@@ -432,7 +439,7 @@ impl Member {
         match (input, &mut self.replication) {
             (Input::Admin(token, admin), _) => self.obey(token, admin),
             (Input::Done(Done(Finished::Failed(failure))), _) => return Err(failure),
-            (Input::Done(Done(Finished::Persisted)), _) => self.durable.persisted(cx),
+            (Input::Done(Done(Finished::Persisted)), _) => self.state_writer.persisted(cx),
             (Input::Packet { packet, .. }, _)
                 if packet.channel() != Channel::Bulk && cx.node.is_stalled(cx.now) => {}
             (
@@ -444,7 +451,7 @@ impl Member {
             ) => self.receive(from, message),
             (Input::Packet { packet, .. }, _) if packet.channel() == Channel::Datagram => {}
             (input, Some(replication)) => {
-                return replication.take(cx, input, &mut self.durable, &mut self.handover);
+                return replication.take(cx, input, &mut self.state_writer, &mut self.leadership);
             }
             (_, None) => {}
         }
@@ -469,7 +476,7 @@ impl Member {
             .iter()
             .any(|action| matches!(action, Action::Report(Report::Dropped { .. })))
         {
-            self.handover.note(from, &message, self.cx.now);
+            self.leadership.note(from, &message, self.cx.now);
             if let Some(replication) = &mut self.replication {
                 replication.heard(&mut self.cx, from, &message);
             }
@@ -477,22 +484,22 @@ impl Member {
     }
 
     fn obey(&mut self, token: Token, admin: Admin) {
-        let (cx, handover) = (&mut self.cx, &mut self.handover);
+        let (cx, leadership) = (&mut self.cx, &mut self.leadership);
         match admin {
             Admin::ChangeMembers(change) => {
                 let step = match &mut self.replication {
-                    Some(replication) => replication.change_members(cx, handover, &change),
+                    Some(replication) => replication.change_members(cx, leadership, &change),
                     None => Step::Refused("this node has no log".to_owned()),
                 };
                 cx.notify(Notice::Reply(token, Reply::Step(step)));
             }
             Admin::Transfer(to) => {
-                let begun = handover.transfer(cx, to);
-                handover.reply(token, begun);
+                let begun = leadership.transfer(cx, to);
+                leadership.reply(token, begun);
             }
             Admin::HandOver(to, work) => {
-                let begun = handover.hand_over(cx, to, work);
-                handover.reply(token, begun);
+                let begun = leadership.hand_over(cx, to, work);
+                leadership.reply(token, begun);
             }
             Admin::SetPaused(is_paused) => self.hold(is_paused, self.is_fit),
             Admin::SetFit(is_fit) => self.hold(self.is_paused, is_fit),
@@ -504,8 +511,8 @@ impl Member {
                 self.announce_peers();
             }
             Admin::SetLastLog(position) => _ = cx.step(Event::LogTailMoved(position)),
-            Admin::ShutDown(work) => handover.shut_down(cx, work),
-            Admin::Abort => handover.end_now(),
+            Admin::ShutDown(work) => leadership.shut_down(cx, work),
+            Admin::Abort => leadership.end_now(),
         }
     }
 
@@ -545,7 +552,7 @@ impl Member {
         if let Some(action) = action {
             cx.trace(|| What::Action(action));
             match action {
-                Action::Persist(state) => self.durable.persist(cx, state),
+                Action::Persist(state) => self.state_writer.persist(cx, state),
                 Action::Send {
                     message: Message::AppendEntries(_),
                     ..
@@ -553,9 +560,9 @@ impl Member {
                 | Action::Log(_)
                 | Action::Timer(_) => {}
                 Action::Send { to, message } => cx.send(to, Packet::Message(message)),
-                Action::Leadership(change) => self.handover.carry_out(cx, change),
+                Action::Leadership(change) => self.leadership.carry_out(cx, change),
                 Action::Report(report) => {
-                    self.handover.report(&action);
+                    self.leadership.report(&action);
                     self.counters.report(cx, report);
                 }
             }
@@ -579,7 +586,7 @@ impl Member {
             _ => {}
         }
         if let Some(replication) = &mut self.replication
-            && let Err(failure) = replication.carry_out(&mut self.cx, next, &mut self.durable)
+            && let Err(failure) = replication.carry_out(&mut self.cx, next, &mut self.state_writer)
         {
             self.stop(Err(failure));
         }
@@ -595,7 +602,7 @@ impl Member {
     fn conflict_found(&mut self) {
         if let (Some(admission), Some(replication)) = (&mut self.admission, &self.replication) {
             admission.follow_log(replication.committed(), replication.applied());
-            let new = admission.conflict_found(&mut self.cx, &mut self.durable);
+            let new = admission.conflict_found(&mut self.cx, &mut self.state_writer);
             self.replace_core(new);
         }
     }
@@ -604,8 +611,8 @@ impl Member {
         let is_removed = self.replication.as_ref().is_some_and(|it| it.is_removed());
         self.publisher.follow(
             &mut self.cx,
-            &self.durable,
-            &self.handover,
+            &self.state_writer,
+            &self.leadership,
             &mut self.counters,
             is_removed,
         );
@@ -633,7 +640,7 @@ impl Member {
     /// The first one that is broken.
     pub fn check(&self) -> Result<(), Violation> {
         let (cx, view) = (&self.cx, self.view());
-        let (state, (stored, _)) = (cx.state(), self.durable.promises());
+        let (state, (stored, _)) = (cx.state(), self.state_writer.persisted_state());
         ensure(
             state.check(&cx.settings.config).is_ok(),
             "the core keeps its invariants",
@@ -649,7 +656,7 @@ impl Member {
         self.inbox.check()?;
         let is_settled = self.runs_core()
             && !self.has_stopped
-            && !self.durable.is_writing()
+            && !self.state_writer.is_writing()
             && cx.node.is_idle()
             && !cx.node.is_stalled(cx.now);
         if is_settled {
@@ -686,7 +693,7 @@ impl Member {
 
     /// The random name of this member's files. It changes when the member starts over as a new disk. `None` without a log.
     pub fn disk(&self) -> Option<u64> {
-        Some(self.admission.as_ref()?.standing().bid.disk.0)
+        Some(self.admission.as_ref()?.disk_identity().bid.disk.0)
     }
 
     /// The number that tells this cluster from other foundings with its name, once this member runs in a cluster that has one.
@@ -715,7 +722,7 @@ impl Member {
 
     /// The answers of a peer, if it was heard.
     pub fn contact(&self, peer: NodeId) -> Option<&Contact> {
-        self.handover.contacts.get(peer)
+        self.leadership.contacts.get(peer)
     }
 
     /// The bytes of the entries, requests and packets that the member holds. This walks through the log.
@@ -734,10 +741,10 @@ impl Member {
         Stats {
             paused: self.is_paused,
             fit: self.is_fit,
-            waits_for_host: self.handover.waits_for_host(),
+            waits_for_host: self.leadership.waits_for_host(),
             elections: self.counters.elections,
             leader_changes: self.counters.leader_changes,
-            sync_seconds: self.durable.syncs,
+            sync_seconds: self.state_writer.syncs,
             log: self.replication.as_ref().zip(self.admission.as_ref()).map(
                 |(replication, admission)| LogStatus {
                     waits_for: admission.waits_for(&self.cx, &replication.directory),

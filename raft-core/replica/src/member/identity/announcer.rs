@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use raft_core::NodeId;
 
-use super::handshake::{Hello, History, listed};
+use super::handshake::{Handshake, History, listed};
 use super::rules::Own;
-use crate::files::standing::DiskId;
+use crate::files::disk_identity::DiskId;
 use crate::member::context::Context;
 use crate::member::membership::directory::Directory;
 use crate::member::packet::Packet;
@@ -27,12 +27,12 @@ pub(super) struct Greetings {
 }
 
 impl Greetings {
-    pub(super) fn note(&mut self, cx: &mut Context, from: NodeId, hello: Hello) {
-        self.askers.extend(hello.wants_answer.then_some(from));
-        cx.hellos.insert(from, (hello, cx.now));
+    pub(super) fn note(&mut self, cx: &mut Context, from: NodeId, handshake: Handshake) {
+        self.askers.extend(handshake.wants_answer.then_some(from));
+        cx.handshakes.insert(from, (handshake, cx.now));
     }
 
-    pub(super) fn standing_changed(&mut self) {
+    pub(super) fn identity_changed(&mut self) {
         self.changed = None;
     }
 
@@ -48,7 +48,8 @@ impl Greetings {
         directory: &Directory,
         history: impl Fn(&Context, NodeId) -> History,
     ) -> Option<Duration> {
-        cx.hellos.retain(|id, _| directory.of_peer(*id).is_some());
+        cx.handshakes
+            .retain(|id, _| directory.of_peer(*id).is_some());
         let (period, heartbeat) = (
             PERIOD * cx.election_timeout(),
             cx.settings.config.heartbeat_interval(),
@@ -61,16 +62,20 @@ impl Greetings {
         let mut is_urgent = waits;
         for peer in directory.peers() {
             let is_fenced = cx.gate.is_fenced(peer.id) && !peer.is_former;
-            let theirs = cx.hellos.get(&peer.id).map(|(hello, _)| &hello.standing);
-            let differs = !peer.is_former && theirs.is_none_or(|it| it.tag() != own.standing.tag());
+            let theirs = cx
+                .handshakes
+                .get(&peer.id)
+                .map(|(handshake, _)| &handshake.disk_identity);
+            let differs =
+                !peer.is_former && theirs.is_none_or(|it| it.tag() != own.disk_identity.tag());
             is_urgent |= is_fenced || differs && is_recent;
             let wants_answer = greets_some && (waits || is_fenced || differs);
             if greets_all || wants_answer || self.askers.contains(&peer.id) {
-                let hello = Hello {
+                let handshake = Handshake {
                     history: Some(history(cx, peer.id)),
-                    ..Greetings::hello(cx, own, directory, peer.id, wants_answer)
+                    ..Greetings::handshake(cx, own, directory, peer.id, wants_answer)
                 };
-                cx.send(peer.id, Packet::Hello(hello.encode()));
+                cx.send(peer.id, Packet::Hello(handshake.encode()));
             }
         }
         self.askers.clear();
@@ -83,29 +88,29 @@ impl Greetings {
         is_urgent.then_some(self.some + heartbeat)
     }
 
-    fn hello(
+    fn handshake(
         cx: &Context,
         own: &Own<'_>,
         directory: &Directory,
         to: NodeId,
         wants_answer: bool,
-    ) -> Hello {
-        let theirs = cx.hellos.get(&to).map(|(hello, _)| hello);
+    ) -> Handshake {
+        let theirs = cx.handshakes.get(&to).map(|(handshake, _)| handshake);
         let address = |id| {
             directory
                 .of_peer(id)
-                .filter(|_| theirs.is_some_and(|it| it.claims))
+                .filter(|_| theirs.is_some_and(|it| it.rejoin_requests))
                 .cloned()
         };
-        Hello {
-            standing: own.standing.clone(),
+        Handshake {
+            disk_identity: own.disk_identity.clone(),
             listed: listed(&cx.settings),
-            claims: own.claims(),
+            rejoin_requests: own.rejoin_requests(),
             wants_answer,
-            echo: theirs.map_or(DiskId::NONE, |it| it.standing.bid.disk),
+            echo: theirs.map_or(DiskId::NONE, |it| it.disk_identity.bid.disk),
             leader: cx.known_leader().map(|id| (id, address(id))),
             seat: directory.committed_seat(cx, to),
-            shunned: cx.gate.shunned(to),
+            fenced: cx.gate.fenced(to),
             history: None,
         }
     }

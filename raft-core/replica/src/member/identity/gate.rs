@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Buf;
 use raft_core::{LogPosition, NodeId, wire};
 
-use super::header::Stamp;
-use crate::files::standing::Standing;
+use super::header::Header;
+use crate::files::disk_identity::DiskIdentity;
 use crate::member::membership::incarnations::Seats;
 use crate::member::packet::Packet;
 
@@ -36,23 +36,23 @@ struct Generations {
     /// All earlier nodes have left for good.
     newest: u32,
     /// The node that has lost entries.
-    shunned: Option<u32>,
+    fenced: Option<u32>,
     /// The incarnation whose latest handshake has shown an older disk than before.
     suspected: Option<u32>,
 }
 
 impl Gate {
-    pub(crate) fn follow_standing(&mut self, own: NodeId, standing: &Standing) {
-        (self.identity, self.generation) = (standing.identity, standing.generation);
-        self.since = standing.since;
-        self.tags.push(standing.tag());
+    pub(crate) fn follow_identity(&mut self, own: NodeId, disk_identity: &DiskIdentity) {
+        (self.identity, self.generation) = (disk_identity.identity, disk_identity.generation);
+        self.since = disk_identity.since;
+        self.tags.push(disk_identity.tag());
         self.tags.dedup();
-        self.pinned = standing
+        self.pinned = disk_identity
             .roll
             .0
             .keys()
             .copied()
-            .filter(|_| standing.is_enrolled(own))
+            .filter(|_| disk_identity.is_enrolled(own))
             .collect();
     }
 
@@ -78,17 +78,17 @@ impl Gate {
     }
 
     /// Stops hearing a node that has lost entries. A release without hellos could not be told.
-    pub(crate) fn shun(&mut self, seat: NodeId) {
-        if self.uses_stamps(seat) {
+    pub(crate) fn fence(&mut self, seat: NodeId) {
+        if self.uses_headers(seat) {
             let peer = self.peers.entry(seat).or_default();
-            peer.shunned = Some(peer.logged);
+            peer.fenced = Some(peer.logged);
         }
     }
 
     /// The generation of a seat's latest node, if that has lost entries.
-    pub(crate) fn shunned(&self, seat: NodeId) -> Option<u32> {
+    pub(crate) fn fenced(&self, seat: NodeId) -> Option<u32> {
         let peer = self.peer(seat);
-        peer.shunned.filter(|shunned| *shunned == peer.newest)
+        peer.fenced.filter(|fenced| *fenced == peer.newest)
     }
 
     /// Ignores a node while its disk seems to be an old copy.
@@ -99,7 +99,7 @@ impl Gate {
     /// Whether a node is ignored because its disk has lost entries, or seems to have.
     pub(crate) fn is_fenced(&self, id: NodeId) -> bool {
         let peer = self.peer(id);
-        [peer.shunned, peer.suspected].contains(&Some(peer.newest))
+        [peer.fenced, peer.suspected].contains(&Some(peer.newest))
     }
 
     /// Whether no later incarnation of this node is known.
@@ -126,33 +126,33 @@ impl Gate {
         self.peers.get(&seat).copied().unwrap_or_default()
     }
 
-    fn uses_stamps(&self, seat: NodeId) -> bool {
+    fn uses_headers(&self, seat: NodeId) -> bool {
         self.identity.is_some() || self.pinned.contains(&seat)
     }
 
-    pub(crate) fn stamp(&self, to: NodeId, packet: Packet) -> Packet {
-        let Some(&tag) = self.tags.last().filter(|_| self.uses_stamps(to)) else {
+    pub(crate) fn add_header(&self, to: NodeId, packet: Packet) -> Packet {
+        let Some(&tag) = self.tags.last().filter(|_| self.uses_headers(to)) else {
             return packet;
         };
-        let stamp = Stamp {
+        let header = Header {
             tag,
             from: self.generation,
             to: self.peer(to).newest,
         };
         match packet {
             Packet::Message(message) => Packet::Datagram(
-                stamp
+                header
                     .before(wire::encode(&message, &mut [0; wire::MAX_LEN]))
                     .into(),
             ),
             Packet::Frame(mut parts) => {
                 match parts.first_mut().filter(|first| first.len() <= SMALL) {
-                    Some(first) => *first = stamp.before(first).into(),
-                    None => parts.insert(0, stamp.before(&[]).into()),
+                    Some(first) => *first = header.before(first).into(),
+                    None => parts.insert(0, header.before(&[]).into()),
                 }
                 Packet::Frame(parts)
             }
-            Packet::BulkBegan(header) => Packet::BulkBegan(stamp.before(&header).into()),
+            Packet::BulkBegan(start) => Packet::BulkBegan(header.before(&start).into()),
             other => other,
         }
     }
@@ -163,20 +163,20 @@ impl Gate {
         from: NodeId,
         mut packet: Packet,
     ) -> Result<Packet, &'static str> {
-        let uses_stamps = self.uses_stamps(from);
+        let uses_headers = self.uses_headers(from);
         let first = match &mut packet {
             // Pieces count only after their header.
             Packet::Bulk(_) | Packet::BulkEnded { .. } | Packet::Hello(_) => return Ok(packet),
             Packet::Message(_) => None,
             Packet::Datagram(bytes) => Some(bytes),
-            Packet::BulkBegan(header) => Some(header).filter(|_| uses_stamps),
+            Packet::BulkBegan(header) => Some(header).filter(|_| uses_headers),
             Packet::Frame(parts) => parts.first_mut(),
         };
-        let stamp = match first
-            .and_then(|first| Stamp::read(first).inspect(|_| first.advance(Stamp::LENGTH)))
+        let header = match first
+            .and_then(|first| Header::read(first).inspect(|_| first.advance(Header::LENGTH)))
         {
-            Some(stamp) if uses_stamps && self.tags.contains(&stamp.tag) => stamp,
-            None if !uses_stamps
+            Some(header) if uses_headers && self.tags.contains(&header.tag) => header,
+            None if !uses_headers
                 && !self.strangers.contains(&from)
                 && !matches!(packet, Packet::Datagram(_)) =>
             {
@@ -186,18 +186,18 @@ impl Gate {
         };
         let peer = self.peers.entry(from).or_default();
         // A node runs only after its generation was committed.
-        peer.newest = peer.newest.max(stamp.from);
-        if stamp.from < peer.newest
-            || stamp.to != self.generation
-            || peer.shunned == Some(stamp.from)
-            || peer.suspected == Some(stamp.from)
+        peer.newest = peer.newest.max(header.from);
+        if header.from < peer.newest
+            || header.to != self.generation
+            || peer.fenced == Some(header.from)
+            || peer.suspected == Some(header.from)
         {
             return Err("other_disk");
         }
         match packet {
             Packet::Datagram(bytes) => match wire::decode(&bytes) {
                 // A member that lags follows a healed leader, but must not count its vote as that of its predecessor.
-                Ok(message) if message.kind().is_request() || stamp.from == peer.logged => {
+                Ok(message) if message.kind().is_request() || header.from == peer.logged => {
                     Ok(Packet::Message(message))
                 }
                 Ok(_) => Err("other_disk"),
@@ -217,7 +217,7 @@ mod tests {
     use raft_core::{Message, RequestVote, RequestVoteResponse, Term};
 
     use super::*;
-    use crate::files::standing::Phase;
+    use crate::files::disk_identity::Phase;
 
     const REQUEST: Message = Message::RequestVote(RequestVote {
         term: Term(1),
@@ -234,19 +234,19 @@ mod tests {
 
     fn node(seat: u64, identity: u64, generation: u32) -> (NodeId, Gate) {
         let mut gate = Gate::default();
-        gate.follow_standing(
+        gate.follow_identity(
             NodeId(seat),
-            &Standing {
+            &DiskIdentity {
                 identity: Some(identity),
                 generation,
-                ..Standing::new(Phase::Running, 1)
+                ..DiskIdentity::new(Phase::Running, 1)
             },
         );
         (NodeId(seat), gate)
     }
 
     fn passes(from: &(NodeId, Gate), to: &mut (NodeId, Gate), message: Message) -> bool {
-        to.1.admit(from.0, from.1.stamp(to.0, Packet::Message(message)))
+        to.1.admit(from.0, from.1.add_header(to.0, Packet::Message(message)))
             == Ok(Packet::Message(message))
     }
 
@@ -274,7 +274,7 @@ mod tests {
             {
                 assert_eq!(
                     own.1
-                        .admit(NodeId(2), sender.stamp(own.0, packet.clone()))
+                        .admit(NodeId(2), sender.add_header(own.0, packet.clone()))
                         .ok(),
                     is_heard.then_some(packet)
                 );

@@ -7,20 +7,20 @@ use bytes::Bytes;
 use raft_core::{LogIndex, LogPosition, NodeId};
 use serde::{Deserialize, Serialize};
 
+use crate::files::disk_identity::{DiskId, DiskIdentity};
 use crate::files::disk_record::Sighting;
-use crate::files::standing::{DiskId, Standing};
 use crate::member::membership::incarnations::Seat;
 use crate::member::packet::Packet;
 use crate::member::settings::{Settings, Start};
 
 /// All of it is durable at the sender. Later releases may append fields to its [`History`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Hello {
-    pub(crate) standing: Standing,
+pub(crate) struct Handshake {
+    pub(crate) disk_identity: DiskIdentity,
     /// The seats in the sender's settings, if it heals.
     pub(crate) listed: Option<BTreeSet<NodeId>>,
     /// Whether the sender wants its seat.
-    pub(crate) claims: bool,
+    pub(crate) rejoin_requests: bool,
     pub(crate) wants_answer: bool,
     /// The receiver's disk, as proof that its packets reach the sender.
     pub(crate) echo: DiskId,
@@ -29,7 +29,7 @@ pub(crate) struct Hello {
     /// The receiver's seat, as the sender's log has committed it.
     pub(crate) seat: Option<Seat>,
     /// The generation of the receiver's seat that has lost entries.
-    pub(crate) shunned: Option<u32>,
+    pub(crate) fenced: Option<u32>,
     /// `None` from 0.1.1, which ignores it.
     #[serde(skip)]
     pub(crate) history: Option<History>,
@@ -57,9 +57,9 @@ pub(crate) struct Counter {
 }
 
 /// The latest hello of each peer, and when it came.
-pub(crate) type Hellos = BTreeMap<NodeId, (Hello, Duration)>;
+pub(crate) type Handshakes = BTreeMap<NodeId, (Handshake, Duration)>;
 
-impl Hello {
+impl Handshake {
     pub(crate) fn encode(&self) -> Bytes {
         // Only a sequence without a length cannot be written, and there is none.
         let mut bytes = postcard::to_extend(self, Vec::new()).unwrap_or_default();
@@ -70,17 +70,17 @@ impl Hello {
         bytes.into()
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Hello> {
-        let (mut hello, rest) = postcard::take_from_bytes::<Hello>(bytes).ok()?;
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Handshake> {
+        let (mut handshake, rest) = postcard::take_from_bytes::<Handshake>(bytes).ok()?;
         if !rest.is_empty() {
             let (contents, checksum) = bytes.split_last_chunk()?;
             if crc32fast::hash(contents).to_le_bytes() != *checksum {
                 return None;
             }
-            hello.history = Some(postcard::from_bytes(rest).ok()?);
+            handshake.history = Some(postcard::from_bytes(rest).ok()?);
         }
-        (bytes.len() <= Packet::MAX_HELLO && hello.standing.bid.disk != DiskId::NONE)
-            .then_some(hello)
+        (bytes.len() <= Packet::MAX_HELLO && handshake.disk_identity.bid.disk != DiskId::NONE)
+            .then_some(handshake)
     }
 }
 

@@ -4,14 +4,14 @@
 const MARK: u8 = 0xf5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Stamp {
+pub(crate) struct Header {
     pub(crate) tag: u64,
     /// The generations of the sender and of the receiver.
     pub(crate) from: u32,
     pub(crate) to: u32,
 }
 
-impl Stamp {
+impl Header {
     pub(crate) const LENGTH: usize = 17;
 
     /// The stamp, followed by `content`.
@@ -26,10 +26,10 @@ impl Stamp {
         .concat()
     }
 
-    pub(crate) fn read(bytes: &[u8]) -> Option<Stamp> {
+    pub(crate) fn read(bytes: &[u8]) -> Option<Header> {
         let (tag, rest) = bytes.strip_prefix(&[MARK])?.split_first_chunk()?;
         let (from, rest) = rest.split_first_chunk()?;
-        Some(Stamp {
+        Some(Header {
             tag: u64::from_le_bytes(*tag),
             from: u32::from_le_bytes(*from),
             to: u32::from_le_bytes(*rest.first_chunk()?),

@@ -23,25 +23,25 @@ use tracing::{info, warn};
 use super::context::Context;
 use super::error::Failure;
 use super::invariants::{Violation, ensure};
-use super::jobs::state_writer::Durable;
+use super::jobs::state_writer::StateWriter;
 use super::markers::Marker;
 use super::random::Random;
 use super::settings::Start;
 use crate::files::StoreError;
+use crate::files::disk_identity::{DiskIdentity, Phase, Roll};
 use crate::files::disk_record::DiskRecord;
-use crate::files::standing::{Phase, Roll, Standing};
 use crate::member::membership::directory::Directory;
-use crate::member::membership::healer::{Claim, Claims};
+use crate::member::membership::healer::{RejoinRequest, RejoinRequests};
 use announcer::{Greetings, PERIOD};
 use divergence::Conflicts;
-use handshake::{Hello, History, listed, names_majority};
+use handshake::{Handshake, History, listed, names_majority};
 use renewal::Renewal;
 use restart::Restart;
 use rollback::Rollback;
 use rules::{Held, Own, Verdict};
 
 pub(crate) struct Admission {
-    standing: Standing,
+    disk_identity: DiskIdentity,
     path: PathBuf,
     pub(crate) random: Random,
     greetings: Greetings,
@@ -76,7 +76,7 @@ pub(crate) fn warn_of_loss(node: NodeId, error: &StoreError) {
     );
 }
 
-fn own<'a>(cx: &Context, standing: &'a Standing) -> Own<'a> {
+fn own<'a>(cx: &Context, disk_identity: &'a DiskIdentity) -> Own<'a> {
     let log = match cx.state().last_log().index {
         _ if cx.is_joining() => Held::Nothing,
         LogIndex(0) => Held::Founders,
@@ -85,7 +85,7 @@ fn own<'a>(cx: &Context, standing: &'a Standing) -> Own<'a> {
     let votes = cx.votes(cx.id) == Some(true);
     Own {
         seat: cx.id,
-        standing,
+        disk_identity,
         heals: cx.settings.start == Start::Auto,
         log,
         votes,
@@ -95,18 +95,18 @@ fn own<'a>(cx: &Context, standing: &'a Standing) -> Own<'a> {
 impl Admission {
     pub(crate) fn new(
         cx: &mut Context,
-        (standing, path): (Standing, PathBuf),
+        (disk_identity, path): (DiskIdentity, PathBuf),
         record: DiskRecord,
-        durable: &Durable,
+        state_writer: &StateWriter,
         seed: u64,
     ) -> Admission {
-        cx.gate.follow_standing(cx.id, &standing);
-        let has_run = standing.runs() && cx.state().current_term().0 > 0;
+        cx.gate.follow_identity(cx.id, &disk_identity);
+        let has_run = disk_identity.runs() && cx.state().current_term().0 > 0;
         Admission {
-            standing,
+            disk_identity,
             path,
             random: Random::new(seed),
-            rollback: Rollback::new(record, durable.promises(), seed),
+            rollback: Rollback::new(record, state_writer.persisted_state(), seed),
             committed: None,
             conflicts: Conflicts::default(),
             restart: if has_run {
@@ -125,19 +125,19 @@ impl Admission {
         }
     }
 
-    pub(crate) fn standing(&self) -> &Standing {
-        &self.standing
+    pub(crate) fn disk_identity(&self) -> &DiskIdentity {
+        &self.disk_identity
     }
 
     pub(crate) fn check(&self, cx: &Context) -> Result<(), Violation> {
         self.rollback.check()?;
         let is_empty = cx.is_joining() && !cx.leads();
         ensure(
-            self.standing.runs() || is_empty,
+            self.disk_identity.runs() || is_empty,
             "a disk that is not admitted has no log and does not lead",
         )?;
         ensure(
-            self.renewal.is_none() || !self.standing.runs(),
+            self.renewal.is_none() || !self.disk_identity.runs(),
             "a running member keeps its files",
         )
     }
@@ -152,7 +152,7 @@ impl Admission {
     }
 
     pub(crate) fn settings_changed(&mut self) {
-        self.greetings.standing_changed();
+        self.greetings.identity_changed();
         self.wake();
     }
 
@@ -185,11 +185,11 @@ impl Admission {
     pub(crate) fn conflict_found(
         &mut self,
         cx: &mut Context,
-        durable: &mut Durable,
+        state_writer: &mut StateWriter,
     ) -> Option<NewCore> {
         let is_certain = self.conflicts.add(self.committed?);
         let error = StoreError::Diverged(self.path.clone());
-        is_certain.then(|| self.stop_for_good(cx, durable, Phase::Diverged, error))
+        is_certain.then(|| self.stop_for_good(cx, state_writer, Phase::Diverged, error))
     }
 
     /// Compares the histories of two members of one cluster.
@@ -197,14 +197,14 @@ impl Admission {
         &mut self,
         cx: &mut Context,
         from: NodeId,
-        hello: &Hello,
+        handshake: &Handshake,
     ) -> Option<Verdict> {
-        let (own, theirs) = (&self.standing, &hello.standing);
+        let (own, theirs) = (&self.disk_identity, &handshake.disk_identity);
         if !own.runs() || !theirs.runs() || own.tag() != theirs.tag() {
             return None;
         }
         if cx.gate.is_newest(from, theirs.generation) {
-            let went_back = hello
+            let went_back = handshake
                 .history
                 .is_some_and(|it| self.rollback.went_back(from, &it.counter));
             if went_back {
@@ -213,7 +213,7 @@ impl Admission {
             cx.gate
                 .set_suspected(from, went_back.then_some(theirs.generation));
         }
-        let history = hello.history?;
+        let history = handshake.history?;
         if let (Some(own), Some(theirs)) = (self.committed, history.committed)
             && divergence::is_replaced(cx, own, theirs)
         {
@@ -229,35 +229,37 @@ impl Admission {
     pub(crate) fn receive(
         &mut self,
         cx: &mut Context,
-        durable: &mut Durable,
+        state_writer: &mut StateWriter,
         directory: &mut Directory,
         from: NodeId,
         bytes: &[u8],
     ) -> Option<NewCore> {
-        let Some(hello) = Hello::decode(bytes).filter(|_| from != cx.id) else {
+        let Some(handshake) = Handshake::decode(bytes).filter(|_| from != cx.id) else {
             cx.warn_of_drop("malformed", Some(from));
             return None;
         };
         if self.renewal.is_some() || self.end.is_some() {
             return None;
         }
-        let verdict = self.compare_histories(cx, from, &hello);
-        let verdict = verdict.or_else(|| own(cx, &self.standing).judge(from, &hello));
-        if hello.standing.runs() {
+        let verdict = self.compare_histories(cx, from, &handshake);
+        let verdict = verdict.or_else(|| own(cx, &self.disk_identity).judge(from, &handshake));
+        if handshake.disk_identity.runs() {
             self.note_stranger(cx, from, verdict == Some(Verdict::Stranger));
         }
-        if let Some((leader, Some(address))) = &hello.leader
+        if let Some((leader, Some(address))) = &handshake.leader
             && directory.of_peer(*leader).is_none()
             && cx.is_joining()
         {
             directory.hint([(*leader, address.clone())].into());
         }
-        if self.standing.identity.is_some() && hello.standing.identity == self.standing.identity {
-            cx.gate.expect(from, hello.standing.generation);
+        if self.disk_identity.identity.is_some()
+            && handshake.disk_identity.identity == self.disk_identity.identity
+        {
+            cx.gate.expect(from, handshake.disk_identity.generation);
         }
-        self.greetings.note(cx, from, hello);
+        self.greetings.note(cx, from, handshake);
         self.wake();
-        self.obey(cx, durable, directory, verdict?)
+        self.obey(cx, state_writer, directory, verdict?)
     }
 
     fn note_stranger(&mut self, cx: &mut Context, peer: NodeId, is_stranger: bool) {
@@ -278,7 +280,7 @@ impl Admission {
     pub(crate) fn serve(
         &mut self,
         cx: &mut Context,
-        durable: &mut Durable,
+        state_writer: &mut StateWriter,
         directory: &mut Directory,
     ) -> Result<Option<NewCore>, Failure> {
         if let Some(error) = self.end.take() {
@@ -286,25 +288,25 @@ impl Admission {
         }
         self.restart.begin(cx);
         if self.renewal.is_some() {
-            return Ok(self.renew(cx, durable));
+            return Ok(self.renew(cx, state_writer));
         }
         if let Some((_, attempt)) = self.outbid.take_if(|(at, _)| *at <= cx.now)
-            && own(cx, &self.standing).log != Held::Entries
+            && own(cx, &self.disk_identity).log != Held::Entries
         {
             cx.mark(Marker::BootstrapOutbid);
-            let mut blank = Standing::new(Phase::Blank, self.random.next());
+            let mut blank = DiskIdentity::new(Phase::Blank, self.random.next());
             blank.bid.attempt = attempt.saturating_add(1);
-            self.save(cx, durable, blank);
+            self.save(cx, state_writer, blank);
             return Ok(Some(NewCore(None)));
         }
         let new = self
             .look_at_itself(cx, directory)
-            .and_then(|verdict| self.obey(cx, durable, directory, verdict));
-        if !durable.is_writing() && self.renewal.is_none() {
+            .and_then(|verdict| self.obey(cx, state_writer, directory, verdict));
+        if !state_writer.is_writing() && self.renewal.is_none() {
             directory.follow_members(cx);
             let due = [
                 self.send_handshakes(cx, directory),
-                self.record(cx, durable, directory),
+                self.record(cx, state_writer, directory),
             ];
             self.due = due.into_iter().flatten().min().unwrap_or(Duration::MAX);
             self.warn(cx, directory);
@@ -314,7 +316,10 @@ impl Admission {
 
     fn send_handshakes(&mut self, cx: &mut Context, directory: &Directory) -> Option<Duration> {
         let history = |cx: &Context, to: NodeId| {
-            let theirs = cx.hellos.get(&to).and_then(|(hello, _)| hello.history);
+            let theirs = cx
+                .handshakes
+                .get(&to)
+                .and_then(|(handshake, _)| handshake.history);
             let index = theirs.map_or(LogIndex(u64::MAX), |it| it.commit);
             History {
                 counter: self.rollback.counter(),
@@ -325,47 +330,48 @@ impl Admission {
                     .and_then(|own| divergence::committed_at(cx, own, index)),
             }
         };
-        let own = own(cx, &self.standing);
+        let own = own(cx, &self.disk_identity);
         self.greetings.send(cx, &own, directory, history)
     }
 
     fn record(
         &mut self,
         cx: &mut Context,
-        durable: &Durable,
+        state_writer: &StateWriter,
         directory: &Directory,
     ) -> Option<Duration> {
         // The files of a blank or lost member stay as they are.
-        if !self.standing.runs() {
+        if !self.disk_identity.runs() {
             return None;
         }
         let is_peer = |id| directory.of_peer(id).is_some();
-        self.rollback.serve(cx, durable.promises(), is_peer)
+        self.rollback
+            .serve(cx, state_writer.persisted_state(), is_peer)
     }
 
     fn look_at_itself(&self, cx: &Context, directory: &Directory) -> Option<Verdict> {
-        let (own, standing) = (own(cx, &self.standing), &self.standing);
-        if standing.phase == Phase::Blank {
-            return own.found(&listed(&cx.settings)?, &cx.hellos);
+        let (own, disk_identity) = (own(cx, &self.disk_identity), &self.disk_identity);
+        if disk_identity.phase == Phase::Blank {
+            return own.found(&listed(&cx.settings)?, &cx.handshakes);
         }
         let has_peers = cx.state().membership().peers_of(cx.id).next().is_some();
         if has_peers
             && directory
                 .latest_seats()
-                .is_some_and(|seats| rules::is_foreign(seats, standing))
+                .is_some_and(|seats| rules::is_foreign(seats, disk_identity))
         {
             return Some(Verdict::Lost("its log belongs to another founding"));
         }
-        if standing.identity.is_some() || own.log == Held::Nothing {
+        if disk_identity.identity.is_some() || own.log == Held::Nothing {
             return None;
         }
-        let mut next = standing.clone();
+        let mut next = disk_identity.clone();
         match directory
             .committed_seats()
-            .filter(|seats| seats.roll.disk(cx.id) == Some(standing.bid.disk))
+            .filter(|seats| seats.roll.disk(cx.id) == Some(disk_identity.bid.disk))
         {
             Some(seats) => (next.identity, next.roll) = (Some(seats.identity), seats.roll.clone()),
-            None => _ = next.roll.0.insert(cx.id, standing.bid),
+            None => _ = next.roll.0.insert(cx.id, disk_identity.bid),
         }
         Some(Verdict::Save(next))
     }
@@ -373,18 +379,18 @@ impl Admission {
     fn obey(
         &mut self,
         cx: &mut Context,
-        durable: &mut Durable,
+        state_writer: &mut StateWriter,
         directory: &mut Directory,
         verdict: Verdict,
     ) -> Option<NewCore> {
         match verdict {
-            Verdict::Save(standing) => self.save(cx, durable, standing),
-            Verdict::Begin(standing) => {
-                let founders = standing.founders(cx.id);
+            Verdict::Save(disk_identity) => self.save(cx, state_writer, disk_identity),
+            Verdict::Begin(disk_identity) => {
+                let founders = disk_identity.founders(cx.id);
                 self.renewal = Some(Renewal::new(
-                    standing,
+                    disk_identity,
                     founders,
-                    self.standing.phase == Phase::Blank,
+                    self.disk_identity.phase == Phase::Blank,
                 ));
                 self.outbid = None;
             }
@@ -397,18 +403,18 @@ impl Admission {
             Verdict::Lost(reason) => {
                 return Some(self.lose(
                     cx,
-                    durable,
+                    state_writer,
                     directory,
                     StoreError::Unfit(self.path.clone(), cx.id, reason),
                 ));
             }
             Verdict::Retired => {
                 let error = StoreError::Retired(self.path.clone());
-                return Some(self.stop_for_good(cx, durable, Phase::Retired, error));
+                return Some(self.stop_for_good(cx, state_writer, Phase::Retired, error));
             }
             Verdict::Diverged => {
                 let error = StoreError::Diverged(self.path.clone());
-                return Some(self.stop_for_good(cx, durable, Phase::Diverged, error));
+                return Some(self.stop_for_good(cx, state_writer, Phase::Diverged, error));
             }
             Verdict::Removed => {
                 cx.mark(Marker::RemovalLearnedFromHandshake);
@@ -423,17 +429,17 @@ impl Admission {
     fn stop_for_good(
         &mut self,
         cx: &mut Context,
-        durable: &mut Durable,
+        state_writer: &mut StateWriter,
         phase: Phase,
         error: StoreError,
     ) -> NewCore {
         // The state file of a damaged directory stays as it is.
-        if self.standing.runs() {
-            let marked = Standing {
+        if self.disk_identity.runs() {
+            let marked = DiskIdentity {
                 phase,
-                ..self.standing.clone()
+                ..self.disk_identity.clone()
             };
-            self.save(cx, durable, marked);
+            self.save(cx, state_writer, marked);
         }
         self.end = Some(error);
         NewCore(None)
@@ -443,16 +449,16 @@ impl Admission {
     pub(crate) fn lose(
         &mut self,
         cx: &mut Context,
-        durable: &mut Durable,
+        state_writer: &mut StateWriter,
         directory: &Directory,
         error: StoreError,
     ) -> NewCore {
         cx.mark(Marker::DiskGivenUp);
-        let mut lost = self.standing.lost(self.random.next());
-        if lost.identity.is_none() && own(cx, &self.standing).log != Held::Entries {
+        let mut lost = self.disk_identity.lost(self.random.next());
+        if lost.identity.is_none() && own(cx, &self.disk_identity).log != Held::Entries {
             lost.roll = Roll::default();
         }
-        self.save(cx, durable, lost);
+        self.save(cx, state_writer, lost);
         self.outbid = None;
         // The callers of a removed member were refused for good, so it needs a restart.
         match cx.settings.start == Start::Auto && !directory.is_removed() {
@@ -462,67 +468,72 @@ impl Admission {
         NewCore(None)
     }
 
-    fn save(&mut self, cx: &mut Context, durable: &mut Durable, standing: Standing) {
-        if standing != self.standing {
-            durable.save(cx, &standing);
-            self.assume(cx, standing);
+    fn save(
+        &mut self,
+        cx: &mut Context,
+        state_writer: &mut StateWriter,
+        disk_identity: DiskIdentity,
+    ) {
+        if disk_identity != self.disk_identity {
+            state_writer.save(cx, &disk_identity);
+            self.assume(cx, disk_identity);
         }
     }
 
-    fn assume(&mut self, cx: &mut Context, standing: Standing) {
-        if !self.standing.runs() {
+    fn assume(&mut self, cx: &mut Context, disk_identity: DiskIdentity) {
+        if !self.disk_identity.runs() {
             cx.gate = Default::default();
         }
-        if let Some(identity) = standing.identity.filter(|_| standing.runs()) {
+        if let Some(identity) = disk_identity.identity.filter(|_| disk_identity.runs()) {
             info!(
                 event = "admitted",
                 node = cx.id.0,
                 identity = format!("{identity:016x}"),
-                generation = standing.generation
+                generation = disk_identity.generation
             );
         }
-        cx.gate.follow_standing(cx.id, &standing);
-        self.standing = standing;
+        cx.gate.follow_identity(cx.id, &disk_identity);
+        self.disk_identity = disk_identity;
         self.settings_changed();
     }
 
-    fn renew(&mut self, cx: &mut Context, durable: &mut Durable) -> Option<NewCore> {
+    fn renew(&mut self, cx: &mut Context, state_writer: &mut StateWriter) -> Option<NewCore> {
         if self.renewal.as_ref()?.running > 0 {
             self.due = Duration::MAX;
             return None;
         }
-        let done = self.renewal.take_if(|it| !it.advance(cx, durable))?;
+        let done = self.renewal.take_if(|it| !it.advance(cx, state_writer))?;
         self.rollback = Rollback::new(
             done.record(),
-            durable.promises(),
+            state_writer.persisted_state(),
             self.rollback.counter().now.process,
         );
         self.restart = Restart::Over;
-        self.assume(cx, done.standing);
+        self.assume(cx, done.disk_identity);
         Some(NewCore(done.founders))
     }
 
     /// The disks that want a seat of this cluster, and answer at its address.
-    pub(crate) fn claims(&self, cx: &Context) -> Claims {
-        let counts = |hello: &Hello, at| {
-            hello.claims
-                && hello.echo == self.standing.bid.disk
+    pub(crate) fn rejoin_requests(&self, cx: &Context) -> RejoinRequests {
+        let counts = |handshake: &Handshake, at| {
+            handshake.rejoin_requests
+                && handshake.echo == self.disk_identity.bid.disk
                 && cx.since(at) <= cx.election_timeout()
-                && rules::fits(&hello.standing, &self.standing)
+                && rules::fits(&handshake.disk_identity, &self.disk_identity)
         };
-        let claim = |hello: &Hello| Claim {
-            disk: hello.standing.bid.disk,
-            heals: hello.listed.is_some() && !hello.standing.runs(),
+        let claim = |handshake: &Handshake| RejoinRequest {
+            disk: handshake.disk_identity.bid.disk,
+            heals: handshake.listed.is_some() && !handshake.disk_identity.runs(),
         };
-        cx.hellos
+        cx.handshakes
             .iter()
-            .filter(|(_, (hello, at))| counts(hello, *at))
-            .map(|(id, (hello, _))| (*id, claim(hello)))
+            .filter(|(_, (handshake, at))| counts(handshake, *at))
+            .map(|(id, (handshake, _))| (*id, claim(handshake)))
             .collect()
     }
 
     pub(crate) fn waits_for(&self, cx: &Context, directory: &Directory) -> Option<String> {
-        waiting::reason(cx, &self.standing, directory)
+        waiting::reason(cx, &self.disk_identity, directory)
     }
 
     fn warn(&mut self, cx: &Context, directory: &Directory) {

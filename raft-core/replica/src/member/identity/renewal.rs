@@ -2,14 +2,14 @@
 
 use raft_core::{HardState, Membership};
 
+use crate::files::disk_identity::DiskIdentity;
 use crate::files::disk_record::DiskRecord;
-use crate::files::standing::Standing;
 use crate::member::context::Context;
-use crate::member::jobs::state_writer::Durable;
+use crate::member::jobs::state_writer::StateWriter;
 use crate::member::jobs::{Lane, Renew, Task};
 
 pub(super) struct Renewal {
-    pub(super) standing: Standing,
+    pub(super) disk_identity: DiskIdentity,
     /// `None` if the member joins.
     pub(super) founders: Option<Membership>,
     may_found: bool,
@@ -30,12 +30,12 @@ enum Stage {
 
 impl Renewal {
     pub(super) fn new(
-        standing: Standing,
+        disk_identity: DiskIdentity,
         founders: Option<Membership>,
         may_found: bool,
     ) -> Renewal {
         Renewal {
-            standing,
+            disk_identity,
             founders,
             may_found,
             stage: Stage::Drain,
@@ -44,11 +44,11 @@ impl Renewal {
     }
 
     pub(super) fn record(&self) -> DiskRecord {
-        DiskRecord::new(self.standing.bid.disk, self.founders.is_none())
+        DiskRecord::new(self.disk_identity.bid.disk, self.founders.is_none())
     }
 
     /// Begins the next stage. False if there is none.
-    pub(super) fn advance(&mut self, cx: &mut Context, durable: &mut Durable) -> bool {
+    pub(super) fn advance(&mut self, cx: &mut Context, state_writer: &mut StateWriter) -> bool {
         let (next, tasks) = match self.stage {
             Stage::Drain => (
                 Stage::SetAside,
@@ -63,8 +63,8 @@ impl Renewal {
                 }],
             ),
             Stage::Save => {
-                *durable = Durable::new(HardState::first_boot(), Default::default());
-                durable.save(cx, &self.standing);
+                *state_writer = StateWriter::new(HardState::first_boot(), Default::default());
+                state_writer.save(cx, &self.disk_identity);
                 (Stage::CreateLog, Vec::new())
             }
             Stage::CreateLog => (

@@ -33,7 +33,7 @@ impl Restart {
             return false;
         };
         let mut voters = cx.state().membership().voters();
-        if cx.now >= until || voters.all(|id| id == cx.id || cx.hellos.contains_key(&id)) {
+        if cx.now >= until || voters.all(|id| id == cx.id || cx.handshakes.contains_key(&id)) {
             *self = Restart::Over;
             return false;
         }

@@ -18,7 +18,7 @@ use crate::member::jobs::Task;
 const RECORD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a member has promised its peers: its term, its vote and the end of its log.
-pub(crate) type Promises = (HardState, LogPosition);
+pub(crate) type PersistedState = (HardState, LogPosition);
 
 pub(super) struct Rollback {
     /// The record as it should be, and as stable storage has it.
@@ -28,7 +28,7 @@ pub(super) struct Rollback {
     /// The counter when this process started.
     started_at: u64,
     /// The promises that the wanted counter covers.
-    counted: Promises,
+    counted: PersistedState,
     writer: Writer,
 }
 
@@ -50,13 +50,17 @@ impl Counter {
 }
 
 impl Rollback {
-    pub(super) fn new(record: DiskRecord, promises: Promises, process: u64) -> Rollback {
+    pub(super) fn new(
+        record: DiskRecord,
+        persisted_state: PersistedState,
+        process: u64,
+    ) -> Rollback {
         Rollback {
             started_at: record.counter,
             wanted: record.clone(),
             stored: record,
             process,
-            counted: promises,
+            counted: persisted_state,
             writer: Writer::Idle {
                 not_before: Duration::ZERO,
             },
@@ -105,13 +109,13 @@ impl Rollback {
     pub(super) fn serve(
         &mut self,
         cx: &mut Context,
-        promises: Promises,
+        persisted_state: PersistedState,
         is_peer: impl Fn(NodeId) -> bool,
     ) -> Option<Duration> {
         let Writer::Idle { not_before } = self.writer else {
             return None;
         };
-        if std::mem::replace(&mut self.counted, promises) != promises {
+        if std::mem::replace(&mut self.counted, persisted_state) != persisted_state {
             self.wanted.counter = self.stored.counter.saturating_add(1);
         }
         self.wanted.peers.retain(|id, _| is_peer(*id));
@@ -142,12 +146,12 @@ impl Rollback {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::files::standing::DiskId;
+    use crate::files::disk_identity::DiskId;
 
     #[test]
     fn a_peer_is_suspected_after_a_restart_below_its_counter_but_not_for_a_delayed_handshake() {
-        let promises = (HardState::first_boot(), LogPosition::default());
-        let mut rollback = Rollback::new(DiskRecord::new(DiskId(1), false), promises, 1);
+        let persisted_state = (HardState::first_boot(), LogPosition::default());
+        let mut rollback = Rollback::new(DiskRecord::new(DiskId(1), false), persisted_state, 1);
         // The peer's process, its counter at the start and now, and whether it went back.
         for (process, started_at, counter, went_back) in [
             (7, 0, 5, false),

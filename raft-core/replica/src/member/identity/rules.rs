@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use raft_core::{LogPosition, Membership, NodeId};
 
-use super::handshake::{Hello, Hellos};
-use crate::files::standing::{DiskId, Phase, Roll, Standing};
+use super::handshake::{Handshake, Handshakes};
+use crate::files::disk_identity::{DiskId, DiskIdentity, Phase, Roll};
 use crate::member::membership::incarnations::{Leaving, Seats};
 
 /// Members that leave before there is an identity stay pinned.
@@ -14,7 +14,7 @@ const MAX_PINS: usize = 2 * Membership::MAX_MEMBERS;
 /// The facts about the member that hears.
 pub(super) struct Own<'a> {
     pub(super) seat: NodeId,
-    pub(super) standing: &'a Standing,
+    pub(super) disk_identity: &'a DiskIdentity,
     pub(super) heals: bool,
     pub(super) log: Held,
     pub(super) votes: bool,
@@ -31,9 +31,9 @@ pub(super) enum Held {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// Store this standing, and go on.
-    Save(Standing),
+    Save(DiskIdentity),
     /// Begin a new log with this standing.
-    Begin(Standing),
+    Begin(DiskIdentity),
     /// Another disk has a higher bid for the seat, with this attempt.
     Outbid(u32),
     /// This directory must not vote again, for this reason.
@@ -51,12 +51,12 @@ const OLD_COPY: &str = "it lacks entries that it has acknowledged, so it is an o
 pub(super) const WENT_BACK: &str = "a peer has seen it in a later state, so it is an old copy";
 
 impl Own<'_> {
-    pub(super) fn claims(&self) -> bool {
-        !self.standing.runs() || self.standing.identity.is_none() && !self.votes
+    pub(super) fn rejoin_requests(&self) -> bool {
+        !self.disk_identity.runs() || self.disk_identity.identity.is_none() && !self.votes
     }
 
-    pub(super) fn judge(&self, from: NodeId, hello: &Hello) -> Option<Verdict> {
-        let (own, theirs) = (self.standing, &hello.standing);
+    pub(super) fn judge(&self, from: NodeId, handshake: &Handshake) -> Option<Verdict> {
+        let (own, theirs) = (self.disk_identity, &handshake.disk_identity);
         match (own.phase, theirs.phase) {
             (Phase::Blank, Phase::Blank) => Some(self.merge_bids(&theirs.roll)),
             (Phase::Running, Phase::Blank) => self.outbid(&theirs.roll),
@@ -64,19 +64,19 @@ impl Own<'_> {
             | (Phase::Retired | Phase::Diverged, _) => None,
             (Phase::Blank, Phase::Running) => self
                 .adopt_founding(from, theirs)
-                .or_else(|| self.admitted(hello))
+                .or_else(|| self.admitted(handshake))
                 .map(Verdict::Begin),
             _ if self.is_superseded(from, theirs) => Some(Verdict::Retired),
             (Phase::Lost, _) if !fits(own, theirs) => Some(Verdict::Stranger),
-            (Phase::Lost, _) => self.admitted(hello).map(Verdict::Begin),
-            _ if own.tag() == theirs.tag() && hello.shunned == Some(own.generation) => {
+            (Phase::Lost, _) => self.admitted(handshake).map(Verdict::Begin),
+            _ if own.tag() == theirs.tag() && handshake.fenced == Some(own.generation) => {
                 Some(Verdict::Lost(OLD_COPY))
             }
-            _ if own.identity.is_none() => self.without_identity(from, hello),
-            _ if own.identity == theirs.identity => self.follow_seat(hello),
+            _ if own.identity.is_none() => self.without_identity(from, handshake),
+            _ if own.identity == theirs.identity => self.follow_seat(handshake),
             _ if fits(theirs, own) => None,
             // The other founding has committed entries, and this one has none here.
-            _ if self.may_start_over() && hello.seat.is_some() => {
+            _ if self.may_start_over() && handshake.seat.is_some() => {
                 Some(Verdict::Outbid(own.bid.attempt))
             }
             _ => self.outbid(&theirs.roll).or(Some(Verdict::Stranger)),
@@ -84,7 +84,7 @@ impl Own<'_> {
     }
 
     fn merge_bids(&self, theirs: &Roll) -> Verdict {
-        let mut merged = self.standing.clone();
+        let mut merged = self.disk_identity.clone();
         for (seat, bid) in &mut merged.roll.0 {
             *bid = theirs.0.get(seat).copied().unwrap_or_default().max(*bid);
         }
@@ -92,21 +92,25 @@ impl Own<'_> {
     }
 
     fn may_start_over(&self) -> bool {
-        self.heals && self.log == Held::Founders && self.standing.identity.is_some()
+        self.heals && self.log == Held::Founders && self.disk_identity.identity.is_some()
     }
 
     fn outbid(&self, theirs: &Roll) -> Option<Verdict> {
         let higher = theirs
             .0
             .get(&self.seat)
-            .filter(|bid| **bid > self.standing.bid)?;
+            .filter(|bid| **bid > self.disk_identity.bid)?;
         self.may_start_over()
             .then_some(Verdict::Outbid(higher.attempt))
     }
 
     /// The next step of a blank member. It founds when the disks of all listed seats have sent its present roll.
-    pub(super) fn found(&self, listed: &BTreeSet<NodeId>, hellos: &Hellos) -> Option<Verdict> {
-        let own = self.standing;
+    pub(super) fn found(
+        &self,
+        listed: &BTreeSet<NodeId>,
+        handshakes: &Handshakes,
+    ) -> Option<Verdict> {
+        let own = self.disk_identity;
         let mut roll = Roll(
             listed
                 .iter()
@@ -119,7 +123,7 @@ impl Own<'_> {
             .and_modify(|bid| *bid = own.bid.max(*bid))
             .or_insert(own.bid);
         if roll != own.roll {
-            return Some(Verdict::Save(Standing {
+            return Some(Verdict::Save(DiskIdentity {
                 roll,
                 ..own.clone()
             }));
@@ -128,14 +132,16 @@ impl Own<'_> {
             return Some(Verdict::Outbid(highest.attempt));
         }
         let has_sent = |seat: &NodeId| {
-            let theirs = hellos.get(seat).map(|(hello, _)| &hello.standing);
+            let theirs = handshakes
+                .get(seat)
+                .map(|(handshake, _)| &handshake.disk_identity);
             *seat == self.seat
                 || theirs.is_some_and(|it| {
                     it.phase == Phase::Blank && it.roll == roll && it.is_enrolled(*seat)
                 })
         };
         listed.iter().all(has_sent).then(|| {
-            Verdict::Begin(Standing {
+            Verdict::Begin(DiskIdentity {
                 phase: Phase::Running,
                 identity: Some(roll.hash()),
                 ..own.clone()
@@ -144,29 +150,29 @@ impl Own<'_> {
     }
 
     /// A founder may have missed the last roll of a disk that is gone by now.
-    fn adopt_founding(&self, from: NodeId, theirs: &Standing) -> Option<Standing> {
-        let is_trusted = self.standing.roll.disk(from) == Some(theirs.bid.disk);
+    fn adopt_founding(&self, from: NodeId, theirs: &DiskIdentity) -> Option<DiskIdentity> {
+        let is_trusted = self.disk_identity.roll.disk(from) == Some(theirs.bid.disk);
         self.enrolled(theirs).filter(|_| is_trusted)
     }
 
-    fn enrolled(&self, theirs: &Standing) -> Option<Standing> {
+    fn enrolled(&self, theirs: &DiskIdentity) -> Option<DiskIdentity> {
         let is_named = theirs.identity.is_some()
-            && theirs.roll.disk(self.seat) == Some(self.standing.bid.disk);
+            && theirs.roll.disk(self.seat) == Some(self.disk_identity.bid.disk);
         is_named.then(|| self.adopt(theirs, 0, LogPosition::default()))
     }
 
-    fn admitted(&self, hello: &Hello) -> Option<Standing> {
-        let seat = hello
+    fn admitted(&self, handshake: &Handshake) -> Option<DiskIdentity> {
+        let seat = handshake
             .seat
-            .filter(|seat| seat.admits(self.standing.bid.disk) && seat.leaving.is_none())?;
+            .filter(|seat| seat.admits(self.disk_identity.bid.disk) && seat.leaving.is_none())?;
         // A log from before the change of generation would show this node as its predecessor.
         (self.log == Held::Nothing || seat.generation == 0)
-            .then(|| self.adopt(&hello.standing, seat.generation, seat.since))
+            .then(|| self.adopt(&handshake.disk_identity, seat.generation, seat.since))
     }
 
-    fn adopt(&self, theirs: &Standing, generation: u32, since: LogPosition) -> Standing {
-        Standing {
-            bid: self.standing.bid,
+    fn adopt(&self, theirs: &DiskIdentity, generation: u32, since: LogPosition) -> DiskIdentity {
+        DiskIdentity {
+            bid: self.disk_identity.bid,
             generation,
             since,
             ..theirs.clone()
@@ -174,8 +180,8 @@ impl Own<'_> {
     }
 
     /// Whether the sender's cluster is a recovery of this member's.
-    fn is_superseded(&self, from: NodeId, theirs: &Standing) -> bool {
-        let own = self.standing;
+    fn is_superseded(&self, from: NodeId, theirs: &DiskIdentity) -> bool {
+        let own = self.disk_identity;
         if theirs.former.is_empty()
             || own.identity == theirs.identity
             || own.former.contains(&theirs.tag())
@@ -193,38 +199,39 @@ impl Own<'_> {
             || was_left_out
     }
 
-    fn follow_seat(&self, hello: &Hello) -> Option<Verdict> {
-        let seat = hello
+    fn follow_seat(&self, handshake: &Handshake) -> Option<Verdict> {
+        let seat = handshake
             .seat
-            .filter(|seat| seat.generation >= self.standing.generation)?;
+            .filter(|seat| seat.generation >= self.disk_identity.generation)?;
         match seat.leaving {
             Some(Leaving::Removed) => Some(Verdict::Removed),
-            None if seat.generation == self.standing.generation => None,
+            None if seat.generation == self.disk_identity.generation => None,
             _ => Some(Verdict::Lost(REPLACED)),
         }
     }
 
     /// For a member that joins, was founded with `Start::Found`, or comes from a release without hellos.
-    fn without_identity(&self, from: NodeId, hello: &Hello) -> Option<Verdict> {
-        let (own, theirs) = (self.standing, &hello.standing);
-        if let Some(standing) = self.enrolled(theirs).or_else(|| self.admitted(hello)) {
-            return Some(Verdict::Save(standing));
+    fn without_identity(&self, from: NodeId, handshake: &Handshake) -> Option<Verdict> {
+        let (own, theirs) = (self.disk_identity, &handshake.disk_identity);
+        if let Some(disk_identity) = self.enrolled(theirs).or_else(|| self.admitted(handshake)) {
+            return Some(Verdict::Save(disk_identity));
         }
-        let is_taken = match hello.seat {
+        let is_taken = match handshake.seat {
             Some(seat) => seat.leaving.is_none() && !seat.is_open(),
             None => theirs
                 .roll
                 .disk(self.seat)
                 .is_some_and(|disk| disk != own.bid.disk),
         };
-        let is_vacant = hello
+        let is_vacant = handshake
             .seat
             .is_some_and(|seat| seat.leaving == Some(Leaving::Vacated));
         match self.log {
             Held::Nothing | Held::Founders if is_vacant && self.heals => Some(Verdict::Lost(WIPED)),
             // A follower may not know yet that an operator has added this number again.
-            Held::Nothing => (is_taken && hello.leader.as_ref().is_some_and(|(id, _)| *id == from))
-                .then_some(Verdict::Lost(WIPED)),
+            Held::Nothing => (is_taken
+                && handshake.leader.as_ref().is_some_and(|(id, _)| *id == from))
+            .then_some(Verdict::Lost(WIPED)),
             Held::Founders if is_taken => Some(Verdict::Lost(WIPED)),
             _ if !own.roll.agrees(&theirs.roll) => Some(Verdict::Stranger),
             _ if theirs.identity.is_none() => {
@@ -233,7 +240,7 @@ impl Own<'_> {
                 (merged.roll.0.len() <= MAX_PINS).then_some(Verdict::Save(merged))
             }
 
-            _ if hello
+            _ if handshake
                 .seat
                 .is_some_and(|seat| seat.leaving == Some(Leaving::Removed)) =>
             {
@@ -246,7 +253,7 @@ impl Own<'_> {
 }
 
 /// Whether a log with these seats is of another founding than the state file. A roll that was never committed is not.
-pub(super) fn is_foreign(seats: &Seats, own: &Standing) -> bool {
+pub(super) fn is_foreign(seats: &Seats, own: &DiskIdentity) -> bool {
     own.identity
         .is_some_and(|identity| identity != seats.identity)
         && !own.former.contains(&seats.identity)
@@ -260,7 +267,7 @@ pub(super) fn is_foreign(seats: &Seats, own: &Standing) -> bool {
 }
 
 /// Whether a disk may come to belong to this cluster.
-pub(super) fn fits(disk: &Standing, cluster: &Standing) -> bool {
+pub(super) fn fits(disk: &DiskIdentity, cluster: &DiskIdentity) -> bool {
     match (disk.identity, cluster.identity) {
         (Some(own), Some(theirs)) => own == theirs,
         _ => disk.phase == Phase::Blank || disk.roll.agrees(&cluster.roll),

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use super::handshake::Hellos;
+use super::handshake::Handshakes;
 use super::*;
-use crate::files::standing::DiskId;
+use crate::files::disk_identity::DiskId;
 
 struct Disk {
     seat: NodeId,
-    standing: Standing,
-    heard: Hellos,
+    disk_identity: DiskIdentity,
+    heard: Handshakes,
     outbid: Option<u32>,
 }
 
@@ -17,47 +17,49 @@ struct Founding {
     listed: BTreeSet<NodeId>,
     disks: Vec<Disk>,
     /// Every hello so far.
-    sent: Vec<(NodeId, Hello)>,
+    sent: Vec<(NodeId, Handshake)>,
     /// The seats that have ever run with each identity.
     founded: BTreeMap<u64, BTreeSet<NodeId>>,
     random: Random,
 }
 
-fn hello(standing: &Standing) -> Hello {
-    let hello = Hello {
-        standing: standing.clone(),
+fn handshake(disk_identity: &DiskIdentity) -> Handshake {
+    let handshake = Handshake {
+        disk_identity: disk_identity.clone(),
         listed: None,
-        claims: true,
+        rejoin_requests: true,
         wants_answer: false,
         echo: DiskId::NONE,
         leader: None,
         seat: None,
-        shunned: None,
+        fenced: None,
         history: None,
     };
-    Hello::decode(&hello.encode()).unwrap()
+    Handshake::decode(&handshake.encode()).unwrap()
 }
 
 impl Disk {
     fn own(&self) -> Own<'_> {
-        let log = if self.standing.runs() {
+        let log = if self.disk_identity.runs() {
             Held::Founders
         } else {
             Held::Nothing
         };
         Own {
             seat: self.seat,
-            standing: &self.standing,
+            disk_identity: &self.disk_identity,
             heals: true,
             log,
-            votes: self.standing.runs(),
+            votes: self.disk_identity.runs(),
         }
     }
 
     fn obey(&mut self, verdict: Option<Verdict>) {
         match verdict {
-            Some(Verdict::Save(standing)) => self.standing = standing,
-            Some(Verdict::Begin(standing)) => (self.standing, self.outbid) = (standing, None),
+            Some(Verdict::Save(disk_identity)) => self.disk_identity = disk_identity,
+            Some(Verdict::Begin(disk_identity)) => {
+                (self.disk_identity, self.outbid) = (disk_identity, None)
+            }
             Some(Verdict::Outbid(attempt)) => self.outbid = self.outbid.max(Some(attempt)),
             _ => {}
         }
@@ -69,8 +71,8 @@ impl Founding {
         let mut random = Random::new(seed);
         let disk = |seat: &u64| Disk {
             seat: NodeId(*seat),
-            standing: Standing::new(Phase::Blank, random.next()),
-            heard: Hellos::new(),
+            disk_identity: DiskIdentity::new(Phase::Blank, random.next()),
+            heard: Handshakes::new(),
             outbid: None,
         };
         let disks = seats.iter().map(disk).collect();
@@ -87,23 +89,23 @@ impl Founding {
 
     fn serve(&mut self, disk: usize) {
         let disk = &mut self.disks[disk];
-        if !disk.standing.runs() {
+        if !disk.disk_identity.runs() {
             disk.obey(disk.own().found(&self.listed, &disk.heard));
         }
-        if let Some(identity) = disk.standing.identity {
+        if let Some(identity) = disk.disk_identity.identity {
             self.founded.entry(identity).or_default().insert(disk.seat);
         }
-        let sent = (disk.seat, hello(&disk.standing));
+        let sent = (disk.seat, handshake(&disk.disk_identity));
         if !self.sent.contains(&sent) {
             self.sent.push(sent);
         }
     }
 
-    fn deliver(&mut self, (from, hello): (NodeId, Hello), to: usize) {
+    fn deliver(&mut self, (from, handshake): (NodeId, Handshake), to: usize) {
         let disk = &mut self.disks[to];
         if disk.seat != from {
-            disk.obey(disk.own().judge(from, &hello));
-            disk.heard.insert(from, (hello, Duration::ZERO));
+            disk.obey(disk.own().judge(from, &handshake));
+            disk.heard.insert(from, (handshake, Duration::ZERO));
             self.serve(to);
         }
     }
@@ -113,9 +115,9 @@ impl Founding {
         let (late, first) = (self.random.next() % steps, self.sent.pop().unwrap());
         for step in 0..steps {
             self.sent.extend((step == late).then(|| first.clone()));
-            let [hello, to] = [self.sent.len(), self.disks.len() - usize::from(step < late)]
+            let [handshake, to] = [self.sent.len(), self.disks.len() - usize::from(step < late)]
                 .map(|count| self.random.next() as usize % count);
-            self.deliver(self.sent[hello].clone(), to);
+            self.deliver(self.sent[handshake].clone(), to);
         }
     }
 
@@ -124,13 +126,16 @@ impl Founding {
         for to in (0..6).flat_map(|_| 0..3) {
             let disk = &mut self.disks[to];
             if let Some(attempt) = disk.outbid.take() {
-                disk.standing = Standing::new(Phase::Blank, self.random.next());
-                disk.standing.bid.attempt = attempt + 1;
+                disk.disk_identity = DiskIdentity::new(Phase::Blank, self.random.next());
+                disk.disk_identity.bid.attempt = attempt + 1;
             }
             self.serve(to);
             for from in 0..3 {
                 self.deliver(
-                    (self.disks[from].seat, hello(&self.disks[from].standing)),
+                    (
+                        self.disks[from].seat,
+                        handshake(&self.disks[from].disk_identity),
+                    ),
                     to,
                 );
             }
@@ -166,7 +171,7 @@ fn nobody_waits_for_a_dead_disk() {
             .disks
             .remove(2 + founding.random.next() as usize % 2);
         founding.settle();
-        let [first, second] = [0, 1].map(|disk| founding.disks[disk].standing.identity);
+        let [first, second] = [0, 1].map(|disk| founding.disks[disk].disk_identity.identity);
         assert!(first.is_some() && first == second, "seed {seed}");
     }
 }
@@ -174,7 +179,7 @@ fn nobody_waits_for_a_dead_disk() {
 /// These bytes are in state files and on the wire.
 #[test]
 fn golden_bytes() {
-    let standing = Standing::new(Phase::Running, 7).recovered(NodeId(1), &[], 9);
+    let disk_identity = DiskIdentity::new(Phase::Running, 7).recovered(NodeId(1), &[], 9);
     let (bid, former) = (
         [0, 7, 0, 0, 0, 0, 0, 0, 0],
         [1, 165, 198, 136, 161, 200, 156, 167, 249, 203, 1],
@@ -190,5 +195,5 @@ fn golden_bytes() {
         &[0; 11],
     ]
     .concat();
-    assert_eq!(hello(&standing).encode(), expected);
+    assert_eq!(handshake(&disk_identity).encode(), expected);
 }

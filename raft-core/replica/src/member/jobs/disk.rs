@@ -13,7 +13,7 @@ use crate::files::{StateFile, StoreError, is_full, renewal};
 use crate::log::DiskLog;
 use crate::member::error::Failure;
 use crate::member::jobs::{
-    Done, Fetched, Finished, ImageTask, Job, Lane, LogResult, LogTask, Renew, Task, TransferTask,
+    Done, Finished, ImageTask, Job, Lane, LogResult, LogTask, Received, Renew, Task, TransferTask,
 };
 use crate::member::startup::log_files::UnopenedLog;
 
@@ -57,9 +57,9 @@ impl Disk {
                 |error| Finished::Failed(Failure::Log(error)),
                 |()| Finished::Renewed,
             ),
-            (Task::Persist(state, last_log, standing), Some(file)) => {
-                if let Some(standing) = standing {
-                    file.set_standing(*standing);
+            (Task::Persist(state, last_log, disk_identity), Some(file)) => {
+                if let Some(disk_identity) = disk_identity {
+                    file.set_disk_identity(*disk_identity);
                 }
                 file.last_log = last_log;
                 match file.persist(&state) {
@@ -234,16 +234,16 @@ impl Disk {
                     .snapshots
                     .receive(position, self.floor / 2)
                     .map_err(failed);
-                begun.map(|incoming| Fetched::Begun(self.incoming.insert(incoming).offset()))
+                begun.map(|incoming| Received::Begun(self.incoming.insert(incoming).offset()))
             }
             (TransferTask::Append(bytes), Some(mut incoming)) => {
                 incoming.append(&bytes).map_err(failed).map(|()| {
                     self.incoming = Some(incoming);
-                    Fetched::Appended(bytes.len())
+                    Received::Appended(bytes.len())
                 })
             }
             (TransferTask::Finish(joining), Some(incoming)) => {
-                incoming.finish(joining).map(Fetched::Whole)
+                incoming.finish(joining).map(Received::Whole)
             }
             // An earlier job of this attempt has failed, and has told the member.
             (TransferTask::Append(_) | TransferTask::Finish(_), None) => return Finished::Nothing,
@@ -252,6 +252,6 @@ impl Disk {
             // Half a snapshot would keep a full disk full.
             let _ = self.snapshots.remove_received(None);
         }
-        Finished::Fetched(attempt, fetched)
+        Finished::Received(attempt, fetched)
     }
 }

@@ -13,9 +13,9 @@ use raft_core::{Entry, HardState, LogIndex, LogPosition, Membership, NodeId, Ter
 
 use super::error::Failure;
 use super::settings::Settings;
+use crate::files::disk_identity::DiskIdentity;
 use crate::files::disk_record::DiskRecord;
 use crate::files::snapshots::{CheckImage, Snapshot};
-use crate::files::standing::Standing;
 use crate::files::{File, StoreError};
 use crate::log::Batch;
 use crate::storage::WriteImage;
@@ -39,7 +39,7 @@ pub enum Lane {
 pub struct Job(pub(crate) Task);
 
 pub(crate) enum Task {
-    Persist(HardState, LogPosition, Option<Box<Standing>>),
+    Persist(HardState, LogPosition, Option<Box<DiskIdentity>>),
     Renew(Renew),
     Record(DiskRecord),
     /// With `true`, the free space is measured.
@@ -178,7 +178,7 @@ pub(crate) enum Finished {
     SnapshotRead(u64, io::Result<Bytes>),
     SnapshotChecked(LogPosition, Option<StoreError>),
     Pruned,
-    Fetched(u64, Result<Fetched, StoreError>),
+    Received(u64, Result<Received, StoreError>),
 }
 
 pub(crate) struct LogResult {
@@ -210,7 +210,7 @@ pub(crate) struct Applied {
     pub(crate) is_awaited: bool,
 }
 
-pub(crate) enum Fetched {
+pub(crate) enum Received {
     /// The file has this many bytes of an earlier attempt.
     Begun(u64),
     Appended(usize),

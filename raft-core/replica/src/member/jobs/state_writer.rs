@@ -6,11 +6,11 @@ use raft_core::trace::What;
 use raft_core::{HardState, LogPosition};
 
 use super::Task;
-use crate::files::standing::Standing;
+use crate::files::disk_identity::DiskIdentity;
 use crate::member::context::Context;
 use crate::member::status::timings::Timings;
 
-pub(crate) struct Durable {
+pub(crate) struct StateWriter {
     state: HardState,
     /// An entry that the log has on disk. At a start, a log that ends earlier counts as an old copy.
     last_log: LogPosition,
@@ -20,9 +20,9 @@ pub(crate) struct Durable {
     pub(crate) syncs: Timings,
 }
 
-impl Durable {
-    pub(crate) fn new(state: HardState, last_log: LogPosition) -> Durable {
-        Durable {
+impl StateWriter {
+    pub(crate) fn new(state: HardState, last_log: LogPosition) -> StateWriter {
+        StateWriter {
             state,
             last_log,
             began: None,
@@ -36,7 +36,7 @@ impl Durable {
     }
 
     /// The term, the vote and the end of the log.
-    pub(crate) fn promises(&self) -> (HardState, LogPosition) {
+    pub(crate) fn persisted_state(&self) -> (HardState, LogPosition) {
         (self.state, self.last_log)
     }
 
@@ -49,12 +49,12 @@ impl Durable {
         cx.run(Task::Persist(state, self.last_log, None));
     }
 
-    pub(crate) fn save(&mut self, cx: &mut Context, standing: &Standing) {
+    pub(crate) fn save(&mut self, cx: &mut Context, disk_identity: &DiskIdentity) {
         (self.began, self.is_for_core) = (Some(cx.now), false);
         cx.run(Task::Persist(
             self.state,
             self.last_log,
-            Some(Box::new(standing.clone())),
+            Some(Box::new(disk_identity.clone())),
         ));
     }
 

@@ -26,7 +26,7 @@ type Successor = Result<NodeId, TransferError>;
 const ALREADY_STARTED: TransferError = TransferError::Refused(TransferRefusal::AlreadyStarted);
 
 #[derive(Debug)]
-pub(crate) struct Handover {
+pub(crate) struct LeadershipState {
     pub(crate) tenure: Option<Tenure>,
     pub(crate) lost: Option<(Term, LostReason)>,
     pub(crate) contacts: Contacts,
@@ -51,10 +51,10 @@ fn outcome(action: &Action) -> Option<Successor> {
     }
 }
 
-impl Handover {
-    pub(crate) fn new(settings: &Settings) -> Handover {
+impl LeadershipState {
+    pub(crate) fn new(settings: &Settings) -> LeadershipState {
         let config = &settings.config;
-        Handover {
+        LeadershipState {
             tenure: None,
             lost: None,
             contacts: Contacts::default(),

@@ -5,11 +5,11 @@ use raft_core::{Change, ChangeRefusal, Event, LogIndex, NodeId};
 use super::directory::Directory;
 use super::incarnations::{Leaving, Origin, Seat};
 use super::record::Update;
-use crate::files::standing::DiskId;
+use crate::files::disk_identity::DiskId;
 use crate::member::admin::{MemberChange, Step, TransferError};
 use crate::member::context::Context;
 use crate::member::identity::handshake::{listed, names_majority};
-use crate::member::leadership::Handover;
+use crate::member::leadership::LeadershipState;
 use crate::member::markers::Marker;
 use crate::member::packet::Channel;
 use crate::member::replication::frames::{Frame, Note};
@@ -43,7 +43,7 @@ impl Changes {
             );
         };
         // It must not wait for a link: the operator may have given up by then.
-        if links.request_room(cx, leader, Channel::Ordered) {
+        if links.request_credit(cx, leader, Channel::Ordered) {
             let note = match cx.gate.identity() {
                 Some(_) => Note::ChangeAt(change.clone(), age(cx, directory, change)),
                 None => Note::Change(change.clone()),
@@ -79,7 +79,7 @@ fn age(cx: &Context, directory: &Directory, change: &MemberChange) -> u64 {
 /// held up could otherwise undo a later change.
 pub(crate) fn answer(
     cx: &mut Context,
-    handover: &mut Handover,
+    leadership: &mut LeadershipState,
     directory: &mut Directory,
     space: &Space,
     change: MemberChange,
@@ -93,7 +93,7 @@ pub(crate) fn answer(
         };
     let step = match is_late {
         true => waiting("this member has not seen the latest change of that node: ask the leader"),
-        false => lead(cx, handover, directory, space, &change),
+        false => lead(cx, leadership, directory, space, &change),
     };
     Note::ChangeIs(change, step)
 }
@@ -101,7 +101,7 @@ pub(crate) fn answer(
 /// A leader takes the next step.
 pub(crate) fn lead(
     cx: &mut Context,
-    handover: &mut Handover,
+    leadership: &mut LeadershipState,
     directory: &mut Directory,
     space: &Space,
     change: &MemberChange,
@@ -120,11 +120,11 @@ pub(crate) fn lead(
         ));
     }
     match change {
-        MemberChange::Add(id, address) => add(cx, handover, directory, *id, address),
+        MemberChange::Add(id, address) => add(cx, leadership, directory, *id, address),
         MemberChange::Remove(id) if space.needs_voter(cx, *id) => waiting(
             "without this node, no majority has room on its disks: free the full disks, or delete data",
         ),
-        MemberChange::Remove(id) => remove(cx, handover, directory, space, *id),
+        MemberChange::Remove(id) => remove(cx, leadership, directory, space, *id),
         MemberChange::Known(id) if directory.known_ids(cx).contains(id) => Step::Done,
         MemberChange::Known(id) => Step::Refused(format!(
             "node {id} was never a member: raft members shows their numbers"
@@ -145,7 +145,7 @@ fn short_list(cx: &Context, directory: &Directory, change: &MemberChange) -> Opt
         if id == cx.id {
             listed(&cx.settings)
         } else {
-            cx.hellos.get(&id)?.0.listed.clone()
+            cx.handshakes.get(&id)?.0.listed.clone()
         }
     };
     after.iter().copied().find(|id| {
@@ -156,7 +156,7 @@ fn short_list(cx: &Context, directory: &Directory, change: &MemberChange) -> Opt
 
 fn add(
     cx: &mut Context,
-    handover: &Handover,
+    leadership: &LeadershipState,
     directory: &mut Directory,
     id: NodeId,
     address: &String,
@@ -193,7 +193,7 @@ fn add(
         },
     };
     match cx.node.raft().check_change(change, None) {
-        Err(ChangeRefusal::Behind) if handover.contacts.get(id).is_none() => {
+        Err(ChangeRefusal::Behind) if leadership.contacts.get(id).is_none() => {
             return Step::Waiting(format!(
                 "node {id} at {address} has not answered: start it with --join (Start::Join), unless it runs"
             ));
@@ -215,7 +215,7 @@ fn add(
 
 fn remove(
     cx: &mut Context,
-    handover: &mut Handover,
+    leadership: &mut LeadershipState,
     directory: &mut Directory,
     space: &Space,
     id: NodeId,
@@ -238,7 +238,7 @@ fn remove(
         }
         cx.mark(Marker::LeaderAskedToRemoveItself);
         // A leader does not remove itself. Its successor does.
-        return match handover.transfer(cx, None) {
+        return match leadership.transfer(cx, None) {
             Ok(_) | Err(TransferError::Refused(_)) => {
                 waiting("the leader hands over before it is removed")
             }

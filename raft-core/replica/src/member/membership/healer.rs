@@ -8,7 +8,7 @@ use tracing::info;
 
 use super::directory::Directory;
 use super::incarnations::{Leaving, Origin, Seat, Seats};
-use crate::files::standing::{DiskId, Standing};
+use crate::files::disk_identity::{DiskId, DiskIdentity};
 use crate::member::context::Context;
 use crate::member::leadership::contacts::Contacts;
 use crate::member::markers::Marker;
@@ -20,13 +20,13 @@ const REMEMBERED: Duration = Duration::from_secs(3_600);
 
 /// A disk that wants a seat.
 #[derive(Clone, Copy)]
-pub(crate) struct Claim {
+pub(crate) struct RejoinRequest {
     pub(crate) disk: DiskId,
     /// Whether it may take the place of another disk.
     pub(crate) heals: bool,
 }
 
-pub(crate) type Claims = BTreeMap<NodeId, Claim>;
+pub(crate) type RejoinRequests = BTreeMap<NodeId, RejoinRequest>;
 
 #[derive(Default)]
 pub(crate) struct Healer {
@@ -48,8 +48,8 @@ impl Healer {
         cx: &mut Context,
         directory: &mut Directory,
         contacts: &Contacts,
-        standing: &Standing,
-        claims: &Claims,
+        disk_identity: &DiskIdentity,
+        rejoin_requests: &RejoinRequests,
     ) {
         self.taken.retain(|_, (at, _)| cx.since(*at) < REMEMBERED);
         if !directory.is_settled(cx) {
@@ -57,16 +57,17 @@ impl Healer {
         }
         let Some(seats) = directory.seats(cx) else {
             let is_lost = |id| {
-                claims.get(&id).is_some_and(|claim| claim.heals) && self.is_silent(cx, contacts, id)
+                rejoin_requests.get(&id).is_some_and(|claim| claim.heals)
+                    && self.is_silent(cx, contacts, id)
             };
             // Any earlier, members of a release without hellos would be cut off.
             if cx
                 .state()
                 .membership()
                 .iter()
-                .all(|id| standing.roll.disk(id).is_some() || is_lost(id))
+                .all(|id| disk_identity.roll.disk(id).is_some() || is_lost(id))
             {
-                enrol(cx, directory, standing);
+                enrol(cx, directory, disk_identity);
             }
             return;
         };
@@ -78,7 +79,7 @@ impl Healer {
                     contacts,
                     *id,
                     directory.seat(cx, *id)?,
-                    claims.get(id).copied(),
+                    rejoin_requests.get(id).copied(),
                 )?,
             ))
         };
@@ -100,7 +101,7 @@ impl Healer {
         contacts: &Contacts,
         id: NodeId,
         seat: Seat,
-        claim: Option<Claim>,
+        claim: Option<RejoinRequest>,
     ) -> Option<(Seat, Option<Change>)> {
         let healer = claim.filter(|claim| claim.heals);
         Some(match (cx.votes(id), seat.leaving) {
@@ -191,13 +192,13 @@ impl Healer {
 }
 
 /// Writes the roll to the log.
-fn enrol(cx: &mut Context, directory: &mut Directory, standing: &Standing) {
-    let (mut roll, members) = (standing.roll.clone(), cx.state().membership());
+fn enrol(cx: &mut Context, directory: &mut Directory, disk_identity: &DiskIdentity) {
+    let (mut roll, members) = (disk_identity.roll.clone(), cx.state().membership());
     members
         .iter()
         .for_each(|id| _ = roll.0.entry(id).or_default());
     let seats = Seats::new(
-        standing.identity.unwrap_or(roll.hash()),
+        disk_identity.identity.unwrap_or(roll.hash()),
         roll,
         members,
         directory.latest_seats(),

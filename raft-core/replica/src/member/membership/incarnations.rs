@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use raft_core::{LogPosition, Membership, NodeId};
 use serde::{Deserialize, Serialize};
 
-use crate::files::standing::{DiskId, Roll};
+use crate::files::disk_identity::{DiskId, Roll};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Seats {

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::incarnations::{Leaving, Origin, Seat, Seats};
-use crate::files::standing::DiskId;
+use crate::files::disk_identity::DiskId;
 
 /// The first byte of an entry with addresses. Requests are written in `MessagePack`, which never uses this byte.
 const ADDRESSES: u8 = 0xc1;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raft_core::{LogIndex, LogPosition, Membership};
 
-use super::batch_delay::Pace;
+use super::batch_delay::BatchDelay;
 use super::log::Log;
 use crate::files::snapshots::Snapshot;
 use crate::member::context::Context;
@@ -25,7 +25,7 @@ pub(crate) struct Applier {
     /// The snapshots that it has yet to load.
     loading: Vec<LogPosition>,
     unsaved_since: Option<Duration>,
-    pace: Pace,
+    batch_delay: BatchDelay,
     /// Whether the host may be keeping jobs until an urgent one follows.
     owes_urgent_job: bool,
 }
@@ -39,7 +39,7 @@ impl Applier {
             told: None,
             loading: Vec::new(),
             unsaved_since: None,
-            pace: Pace::default(),
+            batch_delay: BatchDelay::default(),
             owes_urgent_job: false,
         }
     }
@@ -111,18 +111,18 @@ impl Applier {
     fn give(&mut self, cx: &mut Context, committed: Committed) {
         self.owes_urgent_job = committed.may_wait;
         if !committed.may_wait && !cx.leads() {
-            self.pace.pause(cx);
+            self.batch_delay.pause(cx);
         }
         cx.run(Task::Apply(ApplyTask::Entries(committed)));
     }
 
     /// A caller or reader on this member has begun to wait.
     pub(crate) fn hurry(&mut self, cx: &Context) {
-        self.pace.hurry(cx);
+        self.batch_delay.hurry(cx);
     }
 
     pub(crate) fn deadline(&self, now: Duration) -> Option<Duration> {
-        self.pace.waits_until(now)
+        self.batch_delay.waits_until(now)
     }
 
     pub(crate) fn load(&mut self, cx: &mut Context, snapshot: &Snapshot) {

@@ -9,12 +9,12 @@ const PAUSE: Duration = Duration::from_millis(5);
 
 /// The pace of the news for one receiver.
 #[derive(Default)]
-pub(crate) struct Pace {
+pub(crate) struct BatchDelay {
     pause_ends: Duration,
     hurry_ends: Duration,
 }
 
-impl Pace {
+impl BatchDelay {
     /// The receiver has got all news.
     pub(crate) fn pause(&mut self, cx: &Context) {
         self.pause_ends = cx.now + PAUSE.min(cx.settings.config.heartbeat_interval() / 10);

@@ -9,18 +9,18 @@ use std::time::Duration;
 
 use raft_core::{AppendEntries, LogIndex, NodeId, SendMode};
 
-use super::batch_delay::Pace;
+use super::batch_delay::BatchDelay;
 use crate::member::context::Context;
 
 #[derive(Default)]
-pub(crate) struct Gather {
+pub(crate) struct Batching {
     followers: BTreeMap<NodeId, Follower>,
     answers: u64,
 }
 
 #[derive(Default)]
 struct Follower {
-    pace: Pace,
+    batch_delay: BatchDelay,
     /// The commit index in the latest message that has left.
     told: LogIndex,
     held: Option<AppendEntries>,
@@ -48,7 +48,7 @@ fn join(first: &AppendEntries, next: &AppendEntries) -> Option<AppendEntries> {
     })
 }
 
-impl Gather {
+impl Batching {
     /// Takes a message, and returns the messages that leave now.
     pub(crate) fn pass(
         &mut self,
@@ -65,7 +65,7 @@ impl Gather {
         };
         if earlier.is_none()
             && is_spare
-            && follower.pace.waits_until(cx.now).is_some()
+            && follower.batch_delay.waits_until(cx.now).is_some()
             && cx.state().membership().since() <= follower.told
             && cx
                 .progress(to)
@@ -76,7 +76,7 @@ impl Gather {
         }
         if message.leader_commit > follower.told {
             follower.told = message.leader_commit;
-            follower.pace.pause(cx);
+            follower.batch_delay.pause(cx);
         }
         [earlier, Some(message)]
     }
@@ -104,7 +104,7 @@ impl Gather {
     /// A follower has sent a request or begun a read.
     pub(crate) fn hurry(&mut self, cx: &Context, follower: NodeId) {
         if let Some(follower) = self.followers.get_mut(&follower) {
-            follower.pace.hurry(cx);
+            follower.batch_delay.hurry(cx);
         }
     }
 
@@ -113,7 +113,7 @@ impl Gather {
         let (commit, mut due) = (cx.state().commit(), Vec::new());
         self.followers.retain(|id, follower| {
             let is_follower = cx.progress(*id).is_some();
-            if is_follower && follower.pace.waits_until(cx.now).is_none() {
+            if is_follower && follower.batch_delay.waits_until(cx.now).is_none() {
                 let held = follower.held.take();
                 due.extend(held.map(|message| (*id, message)));
                 if follower.told < commit {
@@ -129,7 +129,7 @@ impl Gather {
     pub(crate) fn deadline(&self, now: Duration) -> Option<Duration> {
         self.followers
             .values()
-            .filter_map(|it| it.pace.waits_until(now))
+            .filter_map(|it| it.batch_delay.waits_until(now))
             .min()
     }
 }

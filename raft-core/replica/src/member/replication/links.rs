@@ -6,7 +6,7 @@ use raft_core::NodeId;
 
 use super::frames::{Frame, Note};
 use crate::member::context::Context;
-use crate::member::identity::header::Stamp;
+use crate::member::identity::header::Header;
 use crate::member::io::Output;
 use crate::member::packet::{Channel, LinkOrder, Packet};
 
@@ -39,7 +39,12 @@ impl Links {
     }
 
     /// Whether a channel takes a packet now. If not, the transport is asked for room.
-    pub(crate) fn request_room(&mut self, cx: &mut Context, to: NodeId, channel: Channel) -> bool {
+    pub(crate) fn request_credit(
+        &mut self,
+        cx: &mut Context,
+        to: NodeId,
+        channel: Channel,
+    ) -> bool {
         let window = self.window(to, channel);
         if window.room == 0 && !std::mem::replace(&mut window.is_requested, true) {
             cx.outputs
@@ -50,7 +55,7 @@ impl Links {
 
     pub(crate) fn send(&mut self, cx: &mut Context, to: NodeId, packet: Packet) {
         let window = self.window(to, packet.channel());
-        window.room = window.room.saturating_sub(packet.size() + Stamp::LENGTH);
+        window.room = window.room.saturating_sub(packet.size() + Header::LENGTH);
         cx.send(to, packet);
     }
 
@@ -60,7 +65,7 @@ impl Links {
 
     /// Sends a note, or lets it wait. It then leaves before any entries: the channel to a follower that lags is mostly full.
     pub(crate) fn send_note(&mut self, cx: &mut Context, to: NodeId, note: Note) {
-        if self.request_room(cx, to, Channel::Ordered) {
+        if self.request_credit(cx, to, Channel::Ordered) {
             return self.send_frame(cx, to, &Frame::Note(note));
         }
         let notes = &mut self.0.entry(to).or_default().notes;

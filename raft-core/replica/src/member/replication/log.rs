@@ -9,7 +9,7 @@ use super::recent::{Piece, Recent};
 use crate::files::snapshots::Snapshot;
 use crate::log::Batch;
 use crate::member::context::{Contents, Context};
-use crate::member::jobs::state_writer::Durable;
+use crate::member::jobs::state_writer::StateWriter;
 use crate::member::jobs::{ImageTask, LogResult, LogTask, Task, Wanted};
 use crate::member::markers::Marker;
 use crate::member::status::timings::Timings;
@@ -133,9 +133,9 @@ impl Log {
         self.lowest = Some(self.lowest.map_or(last, |lowest| lowest.min(last)));
     }
 
-    pub(crate) fn sync(&mut self, cx: &mut Context, durable: &mut Durable) {
+    pub(crate) fn sync(&mut self, cx: &mut Context, state_writer: &mut StateWriter) {
         if let Some(lowest) = self.lowest.take() {
-            durable.log_may_end(cx, lowest);
+            state_writer.log_may_end(cx, lowest);
         }
         self.syncing = (self.batch.bytes(), self.entries.last());
         let batch = std::mem::replace(&mut self.batch, std::mem::take(&mut self.spare));
@@ -143,9 +143,14 @@ impl Log {
     }
 
     /// Begins anew after a snapshot, which is on stable storage.
-    pub(crate) fn install(&mut self, cx: &mut Context, durable: &mut Durable, snapshot: &Snapshot) {
+    pub(crate) fn install(
+        &mut self,
+        cx: &mut Context,
+        state_writer: &mut StateWriter,
+        snapshot: &Snapshot,
+    ) {
         // The snapshot may replace later entries of an earlier term.
-        durable.log_may_end(cx, snapshot.position);
+        state_writer.log_may_end(cx, snapshot.position);
         let former = self.entries.reset(snapshot.position);
         cx.run(Task::Image(ImageTask::Free(former)));
         self.is_installing = true;
@@ -250,7 +255,12 @@ impl Log {
         cx.run(Task::Log(task, measures));
     }
 
-    pub(crate) fn finished(&mut self, cx: &mut Context, durable: &mut Durable, result: LogResult) {
+    pub(crate) fn finished(
+        &mut self,
+        cx: &mut Context,
+        state_writer: &mut StateWriter,
+        result: LogResult,
+    ) {
         let Some((awaited, began)) = self.running.take() else {
             return;
         };
@@ -291,7 +301,7 @@ impl Log {
             Awaited::Sync => {
                 self.syncing.0 = 0;
                 self.syncs.add(cx.since(began));
-                durable.log_synced(self.syncing.1);
+                state_writer.log_synced(self.syncing.1);
                 cx.node.synced();
             }
             Awaited::Install => self.is_installing = false,

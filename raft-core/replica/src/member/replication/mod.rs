@@ -28,23 +28,23 @@ use super::context::{Contents, Context};
 use super::error::Failure;
 use super::invariants::{Violation, ensure};
 use super::io::{Input, News, Notice};
-use super::jobs::state_writer::Durable;
+use super::jobs::state_writer::StateWriter;
 use super::jobs::{ApplyTask, Done, Finished, OldEntries, Task, Wanted};
-use super::leadership::Handover;
+use super::leadership::LeadershipState;
 use super::membership::changes::{self, Changes};
 use super::membership::directory::Directory;
-use super::membership::healer::{Claims, Healer};
+use super::membership::healer::{Healer, RejoinRequests};
 use super::packet::{LinkEvent, Packet};
 use super::plausibility::accepts_term;
 use super::snapshot::History;
-use super::startup::contents::FoundLog;
+use super::startup::contents::LogContents;
 use super::status::health::Health;
 use super::status::stats::LogStatus;
 use crate::files::StoreError;
-use crate::files::standing::Standing;
+use crate::files::disk_identity::DiskIdentity;
 use alarm::Alarm;
 use applier::Applier;
-use batching::Gather;
+use batching::Batching;
 use frames::{Frame, Note};
 use links::Links;
 use log::Log;
@@ -52,13 +52,13 @@ use reads::Reads;
 use recent::Piece;
 use replay::Replay;
 use requests::Requests;
-use send_queues::Feeds;
+use send_queues::SendQueues;
 
 pub(crate) struct Replication {
     log: Log,
     links: Links,
-    feeds: Feeds,
-    gather: Gather,
+    send_queues: SendQueues,
+    batching: Batching,
     alarm: Alarm,
     applier: Applier,
     replay: Replay,
@@ -76,7 +76,7 @@ pub(crate) struct Replication {
 }
 
 impl Replication {
-    pub(crate) fn new(cx: &Context, found: FoundLog, seed: u64) -> Replication {
+    pub(crate) fn new(cx: &Context, found: LogContents, seed: u64) -> Replication {
         let mut directory = Directory::default();
         let stored = found
             .snapshot
@@ -92,8 +92,8 @@ impl Replication {
         Replication {
             log: Log::new(found.entries.last(), found.commit, found.free),
             links: Links::default(),
-            feeds: Feeds::default(),
-            gather: Gather::default(),
+            send_queues: SendQueues::default(),
+            batching: Batching::default(),
             alarm: Alarm::default(),
             applier: Applier::new(given, found.applied),
             replay: Replay::default(),
@@ -113,7 +113,7 @@ impl Replication {
         &mut self,
         cx: &mut Context,
         next: Next<Contents>,
-        durable: &mut Durable,
+        state_writer: &mut StateWriter,
     ) -> Result<(), Failure> {
         match next {
             Next::Write(append, contents) => {
@@ -121,7 +121,7 @@ impl Replication {
                 self.log.write(&append, contents);
                 self.directory.follow_members(cx);
             }
-            Next::Sync => self.log.sync(cx, durable),
+            Next::Sync => self.log.sync(cx, state_writer),
             Next::CarryOut(Action::Send {
                 to,
                 message: Message::AppendEntries(message),
@@ -143,7 +143,7 @@ impl Replication {
                     node = cx.id.0,
                     index = position.index.0
                 );
-                self.log.install(cx, durable, &snapshot);
+                self.log.install(cx, state_writer, &snapshot);
                 self.directory.load(&snapshot.directory, None);
                 self.directory.commit(position.index);
                 self.directory.follow_members(cx);
@@ -157,10 +157,10 @@ impl Replication {
                 self.requests.begin_to_lead(cx, &self.applier)
             }
             Next::CarryOut(Action::Leadership(Leadership::Lost { .. })) => {
-                self.feeds.clear(cx, &mut self.links);
-                self.history.loans.clear();
+                self.send_queues.clear(cx, &mut self.links);
+                self.history.uploads.clear();
                 self.directory.leadership_ended();
-                self.gather = Gather::default();
+                self.batching = Batching::default();
             }
             Next::CarryOut(_) | Next::Wait(_) => {}
         }
@@ -195,15 +195,15 @@ impl Replication {
             Err(error) => return Err(Failure::Log(std::io::Error::other(error))),
         }
         match wanted.follower {
-            Some(follower) => self.feeds.read(follower, Piece { first, entries }),
+            Some(follower) => self.send_queues.read(follower, Piece { first, entries }),
             None => self.log.hold(Piece { first, entries }),
         }
         Ok(())
     }
 
     fn feed(&mut self, cx: &mut Context, to: NodeId, message: AppendEntries) {
-        for message in self.gather.pass(cx, to, message).into_iter().flatten() {
-            self.feeds
+        for message in self.batching.pass(cx, to, message).into_iter().flatten() {
+            self.send_queues
                 .send(cx, &mut self.links, &mut self.log, to, message);
         }
     }
@@ -212,8 +212,8 @@ impl Replication {
         &mut self,
         cx: &mut Context,
         input: Input,
-        durable: &mut Durable,
-        handover: &mut Handover,
+        state_writer: &mut StateWriter,
+        leadership: &mut LeadershipState,
     ) -> Result<(), Failure> {
         self.health.observe(cx, &input);
         if matches!(
@@ -226,10 +226,10 @@ impl Replication {
             Input::Packet {
                 from,
                 packet: Packet::Frame(parts),
-            } => self.receive(cx, handover, from, &parts),
+            } => self.receive(cx, leadership, from, &parts),
             Input::Packet { from, packet } => self.history.fetch.receive(cx, from, packet),
             Input::Link { peer, event } => self.link_changed(cx, peer, event),
-            Input::Done(Done(finished)) => return self.finished(cx, durable, finished),
+            Input::Done(Done(finished)) => return self.finished(cx, state_writer, finished),
             // The first request names the founding state, which the snapshot is about to replace.
             Input::Request(_) | Input::Checked(_)
                 if cx.is_joining() || !self.history.has_state() => {}
@@ -246,7 +246,7 @@ impl Replication {
     fn receive(
         &mut self,
         cx: &mut Context,
-        handover: &mut Handover,
+        leadership: &mut LeadershipState,
         from: NodeId,
         parts: &[Bytes],
     ) {
@@ -258,7 +258,7 @@ impl Replication {
             frame,
             Some(Frame::Request(_) | Frame::Note(Note::ReadIndex { .. }))
         ) {
-            self.gather.hurry(cx, from);
+            self.batching.hurry(cx, from);
         }
         match frame {
             // The frames after it are still in order, and Raft repairs a loss.
@@ -273,11 +273,17 @@ impl Replication {
             Some(Frame::Request(request)) if cx.leads() => self.requests.push(cx, request, false),
             // The caller repeats it to the right leader.
             Some(Frame::Request(_)) => {}
-            Some(Frame::Note(note)) => self.take_note(cx, handover, from, note),
+            Some(Frame::Note(note)) => self.take_note(cx, leadership, from, note),
         }
     }
 
-    fn take_note(&mut self, cx: &mut Context, handover: &mut Handover, from: NodeId, note: Note) {
+    fn take_note(
+        &mut self,
+        cx: &mut Context,
+        leadership: &mut LeadershipState,
+        from: NodeId,
+        note: Note,
+    ) {
         let links = &mut self.links;
         match note {
             Note::ReadIndex { question } => self.reads.begin_for(cx, from, question),
@@ -292,12 +298,12 @@ impl Replication {
                 self.history.lend(cx, from, position, offset)
             }
             Note::Full => self.history.space.leader_is_full(cx, links, from),
-            Note::HasRoom => self.history.space.give_way(cx, handover, from),
-            Note::Change(change) => self.take_note(cx, handover, from, Note::ChangeAt(change, 0)),
+            Note::HasRoom => self.history.space.give_way(cx, leadership, from),
+            Note::Change(change) => self.take_note(cx, leadership, from, Note::ChangeAt(change, 0)),
             Note::ChangeAt(change, seen) if cx.leads() => {
                 let answer = changes::answer(
                     cx,
-                    handover,
+                    leadership,
                     &mut self.directory,
                     &self.history.space,
                     change,
@@ -324,8 +330,8 @@ impl Replication {
             }
             _ => return,
         };
-        self.history.loans.answered(cx, from, result);
-        self.gather.answered(cx, from);
+        self.history.uploads.answered(cx, from, result);
+        self.batching.answered(cx, from);
         // The core offers no snapshot to a voter that has lost its disk. This one makes it stop, and name the remedy.
         if result == AppendResult::NoBase
             && cx.state().membership().voters().any(|voter| voter == from)
@@ -340,7 +346,7 @@ impl Replication {
             LinkEvent::Room(channel, room) => self.links.grant(cx, peer, channel, room),
             LinkEvent::Broken => {
                 self.links.broken(peer);
-                self.history.loans.broken(peer);
+                self.history.uploads.broken(peer);
                 if cx.state().leader() == Some(peer) {
                     self.repeat(cx);
                 }
@@ -357,7 +363,7 @@ impl Replication {
     fn finished(
         &mut self,
         cx: &mut Context,
-        durable: &mut Durable,
+        state_writer: &mut StateWriter,
         finished: Finished,
     ) -> Result<(), Failure> {
         match finished {
@@ -365,7 +371,7 @@ impl Replication {
                 if let Some(read) = result.read.take() {
                     self.read(cx, *read)?;
                 }
-                self.log.finished(cx, durable, result);
+                self.log.finished(cx, state_writer, result);
             }
             Finished::Applied(applied) => {
                 self.applier.finished(applied);
@@ -384,7 +390,7 @@ impl Replication {
     /// When [`serve`](Self::serve) is due without any input.
     pub(crate) fn deadline(&self) -> Option<Duration> {
         let pauses = [
-            self.gather.deadline(self.served),
+            self.batching.deadline(self.served),
             self.applier.deadline(self.served),
         ];
         pauses
@@ -402,12 +408,12 @@ impl Replication {
         let time = self.requests.follow_time(cx, &self.applier);
         self.alarm.serve(cx, self.applier.applied().alarm, time);
         self.served = cx.now;
-        for (to, message) in self.gather.serve(cx) {
+        for (to, message) in self.batching.serve(cx) {
             self.feed(cx, to, message);
         }
         self.reads.serve(cx, &mut self.links);
-        self.feeds.serve(cx, &mut self.links, &mut self.log);
-        self.history.loans.serve(cx, &mut self.links);
+        self.send_queues.serve(cx, &mut self.links, &mut self.log);
+        self.history.uploads.serve(cx, &mut self.links);
         self.applier.serve(cx);
         let uncommitted = self.requests.uncommitted(cx);
         self.history.make_room(
@@ -458,7 +464,8 @@ impl Replication {
     /// The work of each election timeout.
     pub(crate) fn tick(&mut self, cx: &mut Context) {
         self.links.tick(|id| self.directory.of_peer(id).is_some());
-        self.feeds.retain(|id| self.directory.of_peer(id).is_some());
+        self.send_queues
+            .retain(|id| self.directory.of_peer(id).is_some());
         self.reads.tick();
         self.history.tick(cx, &mut self.links);
         self.directory.tick(cx, &mut self.links);
@@ -473,13 +480,13 @@ impl Replication {
     pub(crate) fn change_members(
         &mut self,
         cx: &mut Context,
-        handover: &mut Handover,
+        leadership: &mut LeadershipState,
         change: &MemberChange,
     ) -> Step {
         match cx.leads() {
             true => changes::lead(
                 cx,
-                handover,
+                leadership,
                 &mut self.directory,
                 &self.history.space,
                 change,
@@ -499,8 +506,8 @@ impl Replication {
         !cx.node.is_stalled(cx.now) && (cx.leads() || backlog < cx.settings.limits.backlog)
     }
 
-    pub(crate) fn follower_has_room(&self, follower: NodeId) -> bool {
-        self.history.space.follower_has_room(follower)
+    pub(crate) fn follower_has_space(&self, follower: NodeId) -> bool {
+        self.history.space.follower_has_space(follower)
     }
 
     pub(crate) fn start_log_job(&mut self, cx: &mut Context) {
@@ -545,21 +552,21 @@ impl Replication {
     pub(crate) fn heal(
         &mut self,
         cx: &mut Context,
-        handover: &Handover,
-        standing: &Standing,
-        claims: &Claims,
+        leadership: &LeadershipState,
+        disk_identity: &DiskIdentity,
+        rejoin_requests: &RejoinRequests,
     ) {
         self.healer.serve(
             cx,
             &mut self.directory,
-            &handover.contacts,
-            standing,
-            claims,
+            &leadership.contacts,
+            disk_identity,
+            rejoin_requests,
         );
     }
 
     /// Begins anew with an empty log. The readers and the addresses stay.
-    pub(crate) fn start_over(&mut self, cx: &mut Context, found: FoundLog, seed: u64) {
+    pub(crate) fn start_over(&mut self, cx: &mut Context, found: LogContents, seed: u64) {
         let former = std::mem::replace(self, Replication::new(cx, found, seed));
         former
             .reads
@@ -615,7 +622,7 @@ impl Replication {
 
     pub(crate) fn memory(&self) -> usize {
         let entries = self.log.entries().bytes() + self.log.entries().old.bytes();
-        self.feeds.memory()
+        self.send_queues.memory()
             + entries
             + self.log.unsynced()
             + self.requests.bytes()

@@ -99,7 +99,7 @@ impl Requests {
             return self.clear();
         };
         while !self.waiting.is_empty()
-            && links.request_room(cx, leader, Channel::Ordered)
+            && links.request_credit(cx, leader, Channel::Ordered)
             && let Some((request, _)) = self.pop()
         {
             links.send_frame(cx, leader, &Frame::Request(request));

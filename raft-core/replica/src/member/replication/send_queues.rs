@@ -19,17 +19,17 @@ use crate::member::packet::{Channel, Packet};
 const MAX_WAITING: usize = 64;
 
 #[derive(Default)]
-pub(crate) struct Feeds(BTreeMap<NodeId, Feed>);
+pub(crate) struct SendQueues(BTreeMap<NodeId, SendQueue>);
 
 #[derive(Default)]
-struct Feed {
+struct SendQueue {
     waiting: VecDeque<AppendEntries>,
     /// Entries that only the disk still had.
     old: Piece,
     is_reading: bool,
 }
 
-impl Feeds {
+impl SendQueues {
     pub(crate) fn send(
         &mut self,
         cx: &mut Context,
@@ -98,7 +98,7 @@ fn end(message: &AppendEntries) -> u64 {
     message.prev_log.index.0 + u64::from(message.entries.count)
 }
 
-impl Feed {
+impl SendQueue {
     fn push(&mut self, message: AppendEntries) {
         // After a repair, the core repeats entries that still wait.
         let first = message.prev_log.index.0;
@@ -140,7 +140,7 @@ impl Feed {
     /// Sends as much as the channel takes, in pieces, so that the follower writes while it receives.
     fn serve(&mut self, cx: &mut Context, links: &mut Links, log: &mut Log, to: NodeId) {
         while let Some(&message) = self.waiting.front()
-            && links.request_room(cx, to, Channel::Ordered)
+            && links.request_credit(cx, to, Channel::Ordered)
         {
             let next = LogIndex(message.prev_log.index.0 + 1);
             let is_on_disk = next <= log.entries().after()

@@ -22,9 +22,9 @@ use super::space::Space;
 use crate::files::StoreError;
 use crate::files::snapshots::Snapshot;
 use compaction::Compaction;
-use receive::Fetch;
+use receive::Receiver;
 use retention::Retention;
-use send::Loans;
+use send::Uploads;
 
 /// After so many snapshots of its own on the way to one commit index, a follower with little room asks for the leader's.
 const CRAWL: u32 = 2;
@@ -34,8 +34,8 @@ pub(crate) struct History {
     pub(crate) space: Space,
     pub(crate) compaction: Compaction,
     retention: Retention,
-    pub(crate) loans: Loans,
-    pub(crate) fetch: Fetch,
+    pub(crate) uploads: Uploads,
+    pub(crate) fetch: Receiver,
     /// The free space that the leader's snapshot has lacked.
     awaited_room: Option<u64>,
     /// The highest commit index in a leader's messages, also in those that were dropped for lack of room.
@@ -49,7 +49,7 @@ pub(crate) struct History {
 impl History {
     pub(crate) fn new(snapshot: Option<Snapshot>, state_size: Option<u64>) -> History {
         let mut history = History {
-            fetch: Fetch::new(snapshot.clone()),
+            fetch: Receiver::new(snapshot.clone()),
             ..History::default()
         };
         history.compaction.measured(state_size.unwrap_or(0));
@@ -120,12 +120,12 @@ impl History {
         to: NodeId,
         at_least: LogPosition,
     ) {
-        if !self.space.follower_has_room(to) {
+        if !self.space.follower_has_space(to) {
             let newest = self.compaction.newest().map(|it| (it.position, it.length));
             let (position, bytes) = newest.unwrap_or_default();
             links.send_note(cx, to, Note::SnapshotSize { position, bytes });
         }
-        self.loans
+        self.uploads
             .offer(cx, links, &mut self.compaction, to, at_least);
     }
 
@@ -167,7 +167,8 @@ impl History {
     }
 
     pub(crate) fn lend(&mut self, cx: &Context, to: NodeId, position: LogPosition, offset: u64) {
-        self.loans.begin(cx, &self.compaction, to, position, offset);
+        self.uploads
+            .begin(cx, &self.compaction, to, position, offset);
     }
 
     /// A member without its state, or without room to catch up by entries, also needs a snapshot from a leader that still has them.
@@ -213,13 +214,13 @@ impl History {
                 log.measure_again();
             }
             Finished::SnapshotChecked(position, damage) => {
-                self.loans.checked();
+                self.uploads.checked();
                 if let Some(error) = damage {
                     self.compaction.damaged(cx, position, &error);
                 }
             }
-            Finished::SnapshotRead(attempt, piece) => self.loans.read(cx, links, attempt, piece),
-            Finished::Fetched(attempt, fetched) => {
+            Finished::SnapshotRead(attempt, piece) => self.uploads.read(cx, links, attempt, piece),
+            Finished::Received(attempt, fetched) => {
                 if fetched.is_err() {
                     self.awaited_room =
                         Some(self.fetch.needed_room(cx)).filter(|room| log.free() < *room);
@@ -245,15 +246,15 @@ impl History {
             space,
             compaction,
             retention,
-            loans,
+            uploads,
             fetch,
             awaited_room,
             ..
         } = self;
-        let is_waiting = space.has_full_follower() || loans.is_stuck();
+        let is_waiting = space.has_full_follower() || uploads.is_stuck();
         compaction.look_for_shrinking(cx, log.bytes(), is_waiting);
         let loading = applier.loading().iter().copied();
-        compaction.prune(cx, loans.positions().chain(loading));
+        compaction.prune(cx, uploads.positions().chain(loading));
         space.measure(
             cx,
             log,
@@ -267,7 +268,7 @@ impl History {
             fetch.retry_soon(cx);
         }
         fetch.tidy(cx, !space.has_room());
-        retention.trim(cx, log, space.needs_room(), |cx| loans.reached(cx));
+        retention.trim(cx, log, space.needs_room(), |cx| uploads.reached(cx));
     }
 
     /// Begins a snapshot or a placeholder, if it is due. The state machine must have been given all committed entries.

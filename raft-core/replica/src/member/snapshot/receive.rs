@@ -11,7 +11,7 @@ use crate::files::snapshots::Snapshot;
 use crate::files::{StoreError, is_full};
 use crate::member::context::Context;
 use crate::member::error::Failure;
-use crate::member::jobs::{Fetched, Task, TransferTask};
+use crate::member::jobs::{Received, Task, TransferTask};
 use crate::member::markers::Marker;
 use crate::member::packet::Packet;
 use crate::member::plausibility::is_possible_snapshot;
@@ -24,7 +24,7 @@ const MAX_DOUBLINGS: u32 = 4;
 const PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
-pub(crate) struct Fetch {
+pub(crate) struct Receiver {
     download: Option<Download>,
     attempt: u64,
     /// How often the sender was silent, and how often a file could not be stored, since the latest success.
@@ -75,12 +75,12 @@ fn is_needed(cx: &Context, snapshot: LogPosition) -> bool {
     cx.is_joining() || snapshot.index > cx.state().commit()
 }
 
-impl Fetch {
+impl Receiver {
     /// A crash may have come between the arrival of the `newest` snapshot and its install.
-    pub(crate) fn new(newest: Option<Snapshot>) -> Fetch {
-        Fetch {
+    pub(crate) fn new(newest: Option<Snapshot>) -> Receiver {
+        Receiver {
             received: newest.into_iter().collect(),
-            ..Fetch::default()
+            ..Receiver::default()
         }
     }
 
@@ -261,7 +261,7 @@ impl Fetch {
         cx: &mut Context,
         links: &mut Links,
         attempt: u64,
-        fetched: Result<Fetched, StoreError>,
+        fetched: Result<Received, StoreError>,
     ) -> Result<(), Failure> {
         let Some(download) = self.download.as_mut().filter(|_| attempt == self.attempt) else {
             return Ok(());
@@ -269,17 +269,17 @@ impl Fetch {
         let position = download.position;
         download.moved = cx.now;
         match fetched {
-            Ok(Fetched::Begun(offset)) => {
+            Ok(Received::Begun(offset)) => {
                 if offset > 0 {
                     cx.mark(Marker::DownloadResumed);
                 }
                 download.stage = Stage::Asked(bulk_header(position, offset));
                 links.send_note(cx, download.from, Note::SendSnapshot { position, offset });
             }
-            Ok(Fetched::Appended(bytes)) => {
+            Ok(Received::Appended(bytes)) => {
                 download.unwritten = download.unwritten.saturating_sub(bytes)
             }
-            Ok(Fetched::Whole(snapshot)) => {
+            Ok(Received::Whole(snapshot)) => {
                 (self.download, self.lacked_room) = (None, false);
                 (self.silences, self.failures) = (0, 0);
                 let members = Box::new(snapshot.members.clone());

@@ -18,7 +18,7 @@ use crate::member::replication::links::Links;
 const PATIENCE: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
-pub(crate) struct Loans {
+pub(crate) struct Uploads {
     by_follower: BTreeMap<NodeId, Loan>,
     /// The members whose latest answer showed that they have a log.
     with_log: BTreeSet<NodeId>,
@@ -44,7 +44,7 @@ struct Upload {
     is_reading: bool,
 }
 
-impl Loans {
+impl Uploads {
     /// The snapshots that followers are fetching.
     pub(crate) fn positions(&self) -> impl Iterator<Item = LogPosition> {
         self.by_follower.values().map(|loan| loan.position)
@@ -165,7 +165,7 @@ impl Loans {
         });
         for (to, loan) in &mut self.by_follower {
             if let Some(upload) = loan.upload.as_mut().filter(|upload| !upload.is_reading)
-                && links.request_room(cx, *to, Channel::Bulk)
+                && links.request_credit(cx, *to, Channel::Bulk)
             {
                 let (position, offset, limit) = (
                     loan.position,

@@ -19,7 +19,7 @@ use tracing::{info, warn};
 
 use super::context::Context;
 use super::io::{News, Notice};
-use super::leadership::Handover;
+use super::leadership::LeadershipState;
 use super::markers::Marker;
 use super::replication::frames::Note;
 use super::replication::links::Links;
@@ -310,7 +310,7 @@ impl Space {
                     .filter(|it| Some(*it) != without)
             };
             let has_room =
-                |it: &NodeId| self.follower_has_room(*it) && (*it != cx.id || self.has_room());
+                |it: &NodeId| self.follower_has_space(*it) && (*it != cx.id || self.has_room());
             voters().all(|it| has_room(&it))
                 || 2 * voters().filter(has_room).count() > voters().count()
         };
@@ -338,7 +338,7 @@ impl Space {
         !self.full_followers.is_empty()
     }
 
-    pub(crate) fn follower_has_room(&self, follower: NodeId) -> bool {
+    pub(crate) fn follower_has_space(&self, follower: NodeId) -> bool {
         !self.full_followers.contains_key(&follower)
     }
 
@@ -362,8 +362,13 @@ impl Space {
     }
 
     /// Gives way to a follower that has room, if this leader still has none.
-    pub(crate) fn give_way(&mut self, cx: &mut Context, handover: &mut Handover, to: NodeId) {
-        if self.is_full && self.gave_way.is_none() && handover.transfer(cx, Some(to)).is_ok() {
+    pub(crate) fn give_way(
+        &mut self,
+        cx: &mut Context,
+        leadership: &mut LeadershipState,
+        to: NodeId,
+    ) {
+        if self.is_full && self.gave_way.is_none() && leadership.transfer(cx, Some(to)).is_ok() {
             cx.mark(Marker::FullLeaderTransfers);
             self.gave_way = Some(cx.now);
             info!(event = "giving_way", node = cx.id.0, to = to.0);

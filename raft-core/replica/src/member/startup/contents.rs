@@ -5,25 +5,25 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use raft_core::{HardState, LogError, LogIndex, LogPosition, Membership, StoredLog};
 
+use crate::files::disk_identity::DiskIdentity;
 use crate::files::disk_record::DiskRecord;
 use crate::files::snapshots::Snapshot;
-use crate::files::standing::Standing;
 use crate::log::Outline;
 use crate::member::jobs::Applied;
 
-pub(crate) struct Found {
+pub(crate) struct DiskContents {
     pub(crate) state: HardState,
     /// An entry that the log had when the state was written.
     pub(crate) last_log: LogPosition,
     /// The voters of a member that only elects.
     pub(crate) voters: Membership,
-    pub(crate) log: Option<FoundLog>,
+    pub(crate) log: Option<LogContents>,
     /// With the path of the directory, for errors. `None` if the member only elects.
-    pub(crate) standing: Option<(Standing, PathBuf)>,
+    pub(crate) disk_identity: Option<(DiskIdentity, PathBuf)>,
     pub(crate) record: Option<DiskRecord>,
 }
 
-pub(crate) struct FoundLog {
+pub(crate) struct LogContents {
     pub(crate) entries: Outline<Bytes>,
     /// The snapshot from which the state machine has started.
     pub(crate) snapshot: Option<Snapshot>,
@@ -34,10 +34,10 @@ pub(crate) struct FoundLog {
     pub(crate) checks: RequestChecks,
 }
 
-impl FoundLog {
+impl LogContents {
     /// The same disk and state machine with a new log: that of these founders, or of a node that joins.
-    pub(crate) fn emptied(&self, founders: Option<Membership>) -> FoundLog {
-        FoundLog {
+    pub(crate) fn emptied(&self, founders: Option<Membership>) -> LogContents {
+        LogContents {
             entries: Outline::new(founders),
             snapshot: None,
             commit: LogPosition::default(),

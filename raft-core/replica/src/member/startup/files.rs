@@ -12,10 +12,10 @@ use tracing::warn;
 use super::log_files::UnopenedLog;
 use super::mode::{Beginning, examine, lost_state};
 use super::read_log::ReadLog;
+use crate::files::disk_identity::DiskIdentity;
 use crate::files::disk_record::{self, DiskRecord};
 use crate::files::segments::{self, SegmentFiles};
 use crate::files::snapshots::{CheckImage, Snapshots};
-use crate::files::standing::Standing;
 use crate::files::{Dir, Identity, StateFile, StoreError, founding, is_full};
 use crate::log::Outline;
 use crate::member::error::OpenError;
@@ -98,17 +98,17 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
             )
         };
         let (entries, log) = match beginning {
-            Beginning::Found => new(Some(voters(settings)?)),
+            Beginning::DiskContents => new(Some(voters(settings)?)),
             Beginning::Join => new(None),
             Beginning::Blank | Beginning::Lost => (Outline::new(None), None),
             Beginning::Restart => {
                 match ReadLog::read(&dir, files(), &settings.cluster, settings.config.id()) {
                     Ok((log, entries)) => (entries, Some(UnopenedLog::Read(log))),
-                    Err(StoreError::NoLog(_)) => match state.standing().filter(|it| {
+                    Err(StoreError::NoLog(_)) => match state.disk_identity().filter(|it| {
                         it.identity.is_some() && state.state() == HardState::first_boot()
                     }) {
                         // A crash came between the admission and the new log.
-                        Some(standing) => new(standing.founders(settings.config.id())),
+                        Some(disk_identity) => new(disk_identity.founders(settings.config.id())),
                         None => new(Some(
                             former_voters(settings, &state)?.ok_or(StoreError::NoLog(folder))?,
                         )),
@@ -148,8 +148,8 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
         })
     }
 
-    pub(crate) fn standing(&self) -> Option<(Standing, PathBuf)> {
-        Some((self.state.standing()?.clone(), self.dir.path("")))
+    pub(crate) fn disk_identity(&self) -> Option<(DiskIdentity, PathBuf)> {
+        Some((self.state.disk_identity()?.clone(), self.dir.path("")))
     }
 
     /// The disk record with which the member will run.
@@ -159,7 +159,7 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
         {
             return Ok(record);
         }
-        let disk = self.state.standing().map(|it| it.bid.disk);
+        let disk = self.state.disk_identity().map(|it| it.bid.disk);
         let record = DiskRecord::new(disk.unwrap_or_default(), joins);
         self.new_record = self.log.is_some().then(|| record.clone());
         Ok(record)

@@ -25,7 +25,7 @@ use crate::files::snapshots::{Snapshot, Snapshots};
 use crate::files::{Dir, StoreError, founding, log_end, segments};
 use crate::log::Outline;
 use crate::{Caller, Replica, StateMachine, Storage};
-use contents::{Found, FoundLog, RequestChecks};
+use contents::{DiskContents, LogContents, RequestChecks};
 use files::{Opening, cannot_found, voters};
 use mode::{Beginning, check_mark};
 
@@ -105,7 +105,7 @@ pub fn open_with_backup<S: Storage>(
     let commit = log_end::read(&*dir)?
         .map(|(_, commit)| commit)
         .filter(|it| entries.position(it.index) == Some(*it));
-    let log = FoundLog {
+    let log = LogContents {
         commit: commit.unwrap_or_default(),
         entries,
         snapshot,
@@ -118,7 +118,7 @@ pub fn open_with_backup<S: Storage>(
     };
     let member = Member::restore(
         settings,
-        Found {
+        DiskContents {
             record: Some(record),
             ..found(&files, Membership::new(&[])?, Some(log))
         },
@@ -283,13 +283,13 @@ pub fn open_without_log(
     Ok((Member::restore(settings, found, rng)?, files))
 }
 
-fn found(files: &Opening, voters: Membership, log: Option<FoundLog>) -> Found {
-    Found {
+fn found(files: &Opening, voters: Membership, log: Option<LogContents>) -> DiskContents {
+    DiskContents {
         state: files.state.state(),
         last_log: files.state.last_log,
         voters,
         log,
-        standing: files.standing(),
+        disk_identity: files.disk_identity(),
         record: None,
     }
 }

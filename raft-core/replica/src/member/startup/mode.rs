@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use raft_core::{HardState, Membership};
 
+use crate::files::disk_identity::{DiskIdentity, Phase};
 use crate::files::segments::{self, SegmentFiles};
-use crate::files::standing::{Phase, Standing};
 use crate::files::{Dir, Identity, StateFile, StoreError, renewal};
 use crate::log::Files;
 use crate::member::error::OpenError;
@@ -13,7 +13,7 @@ use crate::member::settings::{Settings, Start};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Beginning {
-    Found,
+    DiskContents,
     Join,
     /// The peers decide whether the member founds or joins.
     Blank,
@@ -24,7 +24,7 @@ pub(crate) enum Beginning {
 
 impl Beginning {
     pub(crate) fn may_found(self) -> bool {
-        matches!(self, Beginning::Found | Beginning::Blank)
+        matches!(self, Beginning::DiskContents | Beginning::Blank)
     }
 }
 
@@ -51,7 +51,7 @@ pub(crate) fn examine(
         .is_empty();
     let stored = StateFile::with_any_voters(Arc::clone(dir), identity(settings)?);
     let first = if settings.start == Start::Found {
-        Beginning::Found
+        Beginning::DiskContents
     } else {
         Beginning::Join
     };
@@ -80,7 +80,7 @@ pub(crate) fn examine(
         (Ok(state), Start::Join) if state.voters.as_deref() != Some(&[]) => {
             return Err(StoreError::Exists(state.path()).into());
         }
-        (Ok(state), start) => match state.standing().filter(|it| it.phase == Phase::Blank) {
+        (Ok(state), start) => match state.disk_identity().filter(|it| it.phase == Phase::Blank) {
             // Only a founder that was outbid has a log, which is empty.
             Some(blank) if start == Start::Auto && (!has_log || blank.bid.attempt > 0) => {
                 (state, Beginning::Blank)
@@ -89,8 +89,8 @@ pub(crate) fn examine(
             None => (state, Beginning::Restart),
         },
     };
-    if state.standing().is_none() || beginning == first {
-        state.set_standing(Standing::new(
+    if state.disk_identity().is_none() || beginning == first {
+        state.set_disk_identity(DiskIdentity::new(
             if beginning == Beginning::Blank {
                 Phase::Blank
             } else {
@@ -105,7 +105,7 @@ pub(crate) fn examine(
 fn has_promised_nothing(state: &StateFile) -> bool {
     state.state() == HardState::first_boot()
         && state
-            .standing()
+            .disk_identity()
             .is_none_or(|it| it.identity.is_none() && it.phase != Phase::Lost)
 }
 
@@ -115,7 +115,7 @@ pub(crate) fn check_mark(
     dir: &dyn Dir,
     state: &StateFile,
 ) -> Result<(), StoreError> {
-    match state.standing().map(|it| it.phase) {
+    match state.disk_identity().map(|it| it.phase) {
         Some(Phase::Lost) => Err(StoreError::Unfit(
             dir.path(""),
             settings.config.id(),
@@ -135,18 +135,18 @@ pub(crate) fn lost_state(
 ) -> Result<StateFile, OpenError> {
     let stored = StateFile::with_any_voters(Arc::clone(dir), identity(settings)?);
     let mut state = StateFile::new(Arc::clone(dir), identity(settings)?);
-    state.set_standing(
+    state.set_disk_identity(
         match stored
             .as_ref()
             .ok()
-            .and_then(StateFile::standing)
+            .and_then(StateFile::disk_identity)
             .map(|it| (it.phase, it))
         {
             Some((Phase::Retired, _)) => return Err(StoreError::Retired(dir.path("")).into()),
             Some((Phase::Diverged, _)) => return Err(StoreError::Diverged(dir.path("")).into()),
-            Some((Phase::Lost, standing)) => standing.clone(),
-            Some((Phase::Running, standing)) => standing.lost(random),
-            Some((Phase::Blank, _)) | None => Standing::new(Phase::Lost, random),
+            Some((Phase::Lost, disk_identity)) => disk_identity.clone(),
+            Some((Phase::Running, disk_identity)) => disk_identity.lost(random),
+            Some((Phase::Blank, _)) | None => DiskIdentity::new(Phase::Lost, random),
         },
     );
     Ok(state)

@@ -92,8 +92,8 @@ pub fn recover(
         .state
         .zip(disk.log)
         .ok_or(StoreError::NoLog(folder.clone()))?;
-    if let Some(standing) = state.standing() {
-        state.set_standing(standing.recovered(
+    if let Some(disk_identity) = state.disk_identity() {
+        state.set_disk_identity(disk_identity.recovered(
             id,
             &members.peers_of(id).collect::<Vec<_>>(),
             identity,

@@ -97,7 +97,7 @@ impl Health {
                 .trouble(cx, space, peer)
                 .filter(|it| *it == Cause::EntriesLost);
             if is_needed
-                && links.request_room(cx, peer, Channel::Ordered)
+                && links.request_credit(cx, peer, Channel::Ordered)
                 && cx.leads()
                 && let Some(cause) = verdict.or(own)
             {
@@ -123,7 +123,7 @@ impl Health {
     fn trouble(&self, cx: &Context, space: &Space, id: NodeId) -> Option<Cause> {
         if cx.gate.is_fenced(id) || cx.progress(id).is_some_and(|it| it.lost_entries) {
             Some(Cause::EntriesLost)
-        } else if !space.follower_has_room(id) || id == cx.id && !space.has_room() {
+        } else if !space.follower_has_space(id) || id == cx.id && !space.has_room() {
             Some(Cause::DiskFull)
         } else {
             self.blocked.get(&id).copied()

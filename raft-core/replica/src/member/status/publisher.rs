@@ -6,8 +6,8 @@ use super::counters::Counters;
 use super::view::View;
 use crate::member::context::Context;
 use crate::member::io::Output;
-use crate::member::jobs::state_writer::Durable;
-use crate::member::leadership::Handover;
+use crate::member::jobs::state_writer::StateWriter;
+use crate::member::leadership::LeadershipState;
 
 pub(crate) struct Publisher {
     view: View,
@@ -32,21 +32,21 @@ impl Publisher {
     pub(crate) fn follow(
         &mut self,
         cx: &mut Context,
-        durable: &Durable,
-        handover: &Handover,
+        state_writer: &StateWriter,
+        leadership: &LeadershipState,
         counters: &mut Counters,
         is_removed: bool,
     ) {
         let mut view = View {
-            tenure: handover.tenure,
-            lost: handover.lost,
+            tenure: leadership.tenure,
+            lost: leadership.lost,
             lease: cx.node.lease().term_and_end(),
-            handing_over: handover.is_under_way(),
+            handing_over: leadership.is_under_way(),
             removed: is_removed,
             ..self.view
         };
         let state = cx.state();
-        if durable.holds(state.hard_state()) {
+        if state_writer.holds(state.hard_state()) {
             (view.role, view.leader) = (state.role().kind(), cx.known_leader());
             (view.term, view.voted_for) = (state.current_term(), state.voted_for());
         }
@@ -66,9 +66,9 @@ impl Publisher {
     }
 
     /// The member has a new core.
-    pub(crate) fn start_over(&mut self, cx: &mut Context, handover: &Handover) {
+    pub(crate) fn start_over(&mut self, cx: &mut Context, leadership: &LeadershipState) {
         let view = View {
-            lost: handover.lost,
+            lost: leadership.lost,
             ..View::default()
         };
         self.publish(cx, view);

@@ -4,7 +4,7 @@ use raft_core::{AppendEntries, Entries, Heartbeat, LogPosition, Message, Round, 
 
 use super::*;
 use crate::files::MAX_TERM;
-use crate::member::identity::header::Stamp;
+use crate::member::identity::header::Header;
 
 fn heartbeat(term: Term) -> Vec<u8> {
     let (round, lease) = (Round(1), Duration::ZERO);
@@ -42,7 +42,7 @@ fn a_term_that_no_cluster_can_reach_is_dropped_on_every_path() {
     hosts.pass(8 * T);
     let tag = hosts.member(2).identity().unwrap();
     let stamped = |bytes: Vec<u8>| {
-        Stamp {
+        Header {
             tag,
             from: 0,
             to: 0,
@@ -90,7 +90,7 @@ fn a_snapshot_with_an_impossible_position_is_not_received() {
         let tag = hosts.member(2).identity().unwrap();
         // `Note::HaveSnapshot`.
         let note = postcard::to_extend(&(2u8, 3u8, term, index), Vec::new()).unwrap();
-        let frame = Stamp {
+        let frame = Header {
             tag,
             from: 0,
             to: 0,

@@ -76,7 +76,7 @@ pub(crate) enum Phase {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Standing {
+pub(crate) struct DiskIdentity {
     pub(crate) phase: Phase,
     pub(crate) bid: Bid,
     /// Without an identity: the bids that a blank member has heard, or the disks that a running member has pinned.
@@ -90,10 +90,10 @@ pub(crate) struct Standing {
     pub(crate) former: Vec<u64>,
 }
 
-impl Standing {
+impl DiskIdentity {
     /// A new disk that knows no cluster.
-    pub(crate) fn new(phase: Phase, random: u64) -> Standing {
-        Standing {
+    pub(crate) fn new(phase: Phase, random: u64) -> DiskIdentity {
+        DiskIdentity {
             phase,
             bid: Bid::new(random),
             roll: Roll::default(),
@@ -127,8 +127,8 @@ impl Standing {
     }
 
     /// The same directory as a new disk, whose files do not count.
-    pub(crate) fn lost(&self, random: u64) -> Standing {
-        Standing {
+    pub(crate) fn lost(&self, random: u64) -> DiskIdentity {
+        DiskIdentity {
             phase: Phase::Lost,
             bid: Bid::new(random),
             ..self.clone()
@@ -136,10 +136,10 @@ impl Standing {
     }
 
     /// The same disk as the only one of a new cluster, whose `others` seats are empty.
-    pub(crate) fn recovered(&self, seat: NodeId, others: &[NodeId], identity: u64) -> Standing {
+    pub(crate) fn recovered(&self, seat: NodeId, others: &[NodeId], identity: u64) -> DiskIdentity {
         let empty = others.iter().map(|seat| (*seat, Bid::default()));
         let former = [self.tag()].into_iter().chain(self.former.iter().copied());
-        Standing {
+        DiskIdentity {
             phase: Phase::Running,
             roll: Roll(empty.chain([(seat, self.bid)]).collect()),
             identity: Some(identity),
