@@ -78,7 +78,7 @@ pub enum Opened<'a> {
 /// # Ok::<(), raft_core::ConfigError>(())
 /// ```
 ///
-#[doc = include_str!("../docs/transport.md")]
+/// `docs/transport.md` in the crate `raft-net` specifies the protocol.
 #[derive(Debug)]
 pub struct Transport(raft_net::Transport);
 

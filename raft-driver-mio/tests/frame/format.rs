@@ -94,7 +94,7 @@ fn the_timing_digest_covers_exactly_the_shared_settings() {
     assert_ne!(digest(default, ms(1)), ours);
 }
 
-/// The sizes in docs/transport.md.
+/// The sizes in raft-core/net/docs/transport.md.
 #[test]
 fn sizes_of_datagrams() {
     let sizes = |term, index, round| {
