@@ -1,5 +1,5 @@
 //! The trace of a node: each event and action of the core with its time, and the state after each event, as JSON
-//! lines. `raft-driver-sim/docs/trace.md` describes the format, and `raft-sim view` draws it.
+//! lines. `raft-driver-sim/docs/timelines.md` describes the format, and `raft-sim view` draws it.
 //!
 //! A thread writes the file, because a slow disk must not stop the node. If the thread falls too far behind, records
 //! are dropped and counted in the trace.

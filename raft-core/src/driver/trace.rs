@@ -1,5 +1,5 @@
 //! The lines of a trace: a header, then a record for each event, as JSON. The drivers write it, and the simulator draws it.
-//! `raft-driver-sim/docs/trace.md` describes the format.
+//! `raft-driver-sim/docs/timelines.md` describes the format.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,4 +1,4 @@
-//! Recordings in memory and in files: a header line, then a record for each event. `docs/trace.md` describes the format.
+//! Recordings in memory and in files: a header line, then a record for each event. `docs/timelines.md` describes the format.
 
 use core::fmt;
 use std::io::{BufRead, Write};

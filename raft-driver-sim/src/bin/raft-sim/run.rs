@@ -75,7 +75,7 @@ pub(crate) struct Output {
     /// The time window of the still picture, such as 500ms..2s [default: that of the scenario, or the whole run].
     #[arg(long, value_name = "FROM..TO", requires = "svg")]
     window: Option<String>,
-    /// Write a trace: one JSON object a line (raft-driver-sim/docs/trace.md).
+    /// Write a trace: one JSON object a line (raft-driver-sim/docs/timelines.md).
     #[arg(long, value_name = "FILE", value_parser = files::path())]
     trace: Option<PathBuf>,
 }
