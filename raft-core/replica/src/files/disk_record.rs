@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 
-use raft_core::NodeId;
+use raft_core::{LogIndex, LogPosition, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
 use super::dir::{Dir, read_part};
@@ -29,6 +29,29 @@ pub(crate) struct DiskRecord {
     pub(crate) counter: u64,
     /// The highest counter that each peer has announced.
     pub(crate) peers: BTreeMap<NodeId, Sighting>,
+    /// The starts of the latest terms with committed entries, in ascending order.
+    pub(crate) term_starts: Vec<TermStart>,
+}
+
+/// Where the committed entries of a term begin. All members agree on this unless the cluster has lost writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TermStart {
+    pub(crate) term: Term,
+    /// The last entry before the term.
+    pub(crate) previous: LogPosition,
+    /// The CRC-32 of the index and content of the term's first request, if this member has seen it. A leader adds a random seed to each
+    /// request, so two leaders of one term have different checksums.
+    pub(crate) first_request: Option<u32>,
+}
+
+impl TermStart {
+    /// The first entry of the term.
+    pub(crate) fn first(&self) -> LogPosition {
+        LogPosition {
+            term: self.term,
+            index: LogIndex(self.previous.index.0.saturating_add(1)),
+        }
+    }
 }
 
 /// A value of a disk's counter, and the process that announced it.
@@ -48,6 +71,7 @@ impl DiskRecord {
             awaits_state,
             counter: 0,
             peers: BTreeMap::new(),
+            term_starts: Vec::new(),
         }
     }
 
@@ -112,10 +136,15 @@ mod tests {
         let record = DiskRecord {
             counter: 300,
             peers: [(NodeId(7), seen)].into(),
+            term_starts: vec![TermStart {
+                term: Term(9),
+                previous: crate::files::tests::at(5, 6),
+                first_request: Some(8),
+            }],
             ..DiskRecord::new(DiskId(1), true)
         };
         let bytes = record.encode();
-        let golden = b"raftdsk1\x01\0\0\0\0\0\0\0\x01\xac\x02\x01\x07\x02\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\x04";
+        let golden = b"raftdsk1\x01\0\0\0\0\0\0\0\x01\xac\x02\x01\x07\x02\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\x04\x01\x09\x05\x06\x01\x08";
         assert_eq!(bytes[..bytes.len() - 4], *golden);
         assert_eq!(DiskRecord::decode(&bytes), Some(record));
         for bit in 0..8 * bytes.len() {

@@ -12,6 +12,7 @@ use raft_core::{
 };
 use rand_core::Rng;
 
+use super::identity::divergence::CommittedTerms;
 use super::identity::gate::Gate;
 use super::identity::handshake::Handshakes;
 use super::io::{Notice, Output};
@@ -32,6 +33,7 @@ pub(crate) struct Context {
     pub(crate) now: Duration,
     pub(crate) gate: Gate,
     pub(crate) handshakes: Handshakes,
+    pub(crate) committed_terms: CommittedTerms,
     pub(crate) outputs: VecDeque<Output>,
     /// A bit for each [`Marker`] that this process has reached.
     pub(crate) markers: Cell<u64>,

@@ -100,6 +100,7 @@ impl Member {
             now: Duration::ZERO,
             gate: Default::default(),
             handshakes: Default::default(),
+            committed_terms: Default::default(),
             outputs: Default::default(),
             markers: Default::default(),
         };
@@ -288,7 +289,7 @@ impl Member {
     fn serve_admission(&mut self) -> bool {
         let cx = &mut self.cx;
         let (Some(admission), Some(replication)) = (
-            self.admission.as_mut().filter(|it| it.due() <= cx.now),
+            self.admission.as_mut().filter(|it| it.is_due(cx)),
             &mut self.replication,
         ) else {
             return false;

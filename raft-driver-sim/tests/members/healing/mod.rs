@@ -33,6 +33,7 @@ fn started(founders: usize, start: Start) -> Hosts {
         heartbeat_interval: T / 4,
         ..setup.options
     };
+    setup.limits.log = 32 << 10;
     Ledger::cluster(&setup, 1).unwrap()
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use raft_driver_sim::{Random, Stream};
+use raft_replica::Prepared;
 use raft_replica::member::recover;
 
 use super::*;
@@ -195,4 +196,146 @@ fn a_member_whose_committed_entries_were_replaced_stops_and_keeps_its_files() {
         recover_node(&mut hosts, A);
         assert_eq!(write(&mut hosts, A), 4);
     }
+}
+
+/// Writes through `node` until its log has lost the entries that it has now.
+fn compact(hosts: &mut Hosts, node: NodeId) {
+    let last = member(hosts, node).state().last_log().index;
+    while member(hosts, node).state().log().unwrap().base().index <= last {
+        hosts
+            .call(node, &Write::put(0, 500), 20 * T)
+            .unwrap()
+            .unwrap();
+    }
+}
+
+/// Starts the node that holds the lost writes, and checks that it stops before it installs a snapshot over them.
+#[track_caller]
+fn returns_and_keeps_its_files(hosts: &mut Hosts, node: NodeId) {
+    hosts.excuse(node);
+    hosts.start(node);
+    stops(hosts, node, "may hold the only copy");
+    assert_eq!(hosts.disk(node).files("snapshots/"), []);
+}
+
+/// `A` has won a term with the vote of `C`, has committed a write and is down. `B` leads the same term with an old copy of `C`.
+fn with_two_leaders_of_one_term() -> Hosts {
+    let mut hosts = founded(3, Start::Auto);
+    pass(&mut hosts, 12);
+    let copy = copy_of(&hosts, C);
+    hosts.crash(B, Crash::PowerCut);
+    hosts.admin(C, Admin::SetPaused(true));
+    restart(&mut hosts, A, Start::Auto);
+    assert_eq!(write(&mut hosts, A), 2);
+    pass(&mut hosts, 6);
+    let term = hosts.view(A).unwrap().term;
+    hosts.crash(A, Crash::PowerCut);
+    put_back(&mut hosts, C, &copy);
+    hosts.waive(Promise::EqualStates);
+    hosts.waive(Promise::OneLeader);
+    [B, C].into_iter().for_each(|node| hosts.start(node));
+    hosts.admin(C, Admin::SetPaused(true));
+    assert_eq!(write(&mut hosts, B), 2);
+    assert_eq!(hosts.view(B).unwrap().term, term);
+    hosts
+}
+
+#[test]
+fn writes_that_a_second_leader_of_their_term_has_replaced_are_reported() {
+    for compacts in [false, true] {
+        let mut hosts = with_two_leaders_of_one_term();
+        (0..4).for_each(|_| _ = write(&mut hosts, B));
+        if compacts {
+            compact(&mut hosts, B);
+        }
+        returns_and_keeps_its_files(&mut hosts, A);
+        assert_eq!(hosts.error(B), None);
+        [B, C]
+            .into_iter()
+            .for_each(|it| hosts.crash(it, Crash::Kill));
+        recover_node(&mut hosts, A);
+        assert_eq!(write(&mut hosts, A), 3);
+    }
+}
+
+#[test]
+fn lost_writes_are_reported_after_the_cluster_has_compacted_past_them() {
+    // The lost write is the last entry of `A`, and has the index at which the next term starts. If the handshakes come late,
+    // the snapshot must wait for them.
+    for delay in [0, 8] {
+        let mut hosts = with_one_copy_of_a_write(false);
+        hosts.waive(Promise::EqualStates);
+        [B, C].into_iter().for_each(|node| hosts.start(node));
+        pass(&mut hosts, 8);
+        for node in [B, C] {
+            compact(&mut hosts, node);
+            pass(&mut hosts, 4);
+            restart(&mut hosts, node, Start::Auto);
+        }
+        pass(&mut hosts, 8);
+        hosts.excuse(A);
+        [B, C]
+            .into_iter()
+            .for_each(|it| hosts.set_drops_hellos(it, true));
+        hosts.start(A);
+        pass(&mut hosts, delay);
+        [B, C]
+            .into_iter()
+            .for_each(|it| hosts.set_drops_hellos(it, false));
+        stops(&mut hosts, A, "may hold the only copy");
+        assert_eq!(hosts.disk(A).files("snapshots/"), []);
+    }
+}
+
+#[test]
+fn lost_writes_are_reported_if_entries_of_an_earlier_term_have_replaced_them() {
+    let mut hosts = founded(3, Start::Auto);
+    pass(&mut hosts, 12);
+    let copy = copy_of(&hosts, C);
+    // `A` is left with entries that nobody else has.
+    hosts.partition(&[A]);
+    for _ in 0..8 {
+        let command = Prepared::new(&Write::put(0, 10)).unwrap().in_any_order();
+        let now = hosts.local_time(A);
+        hosts.member_mut(A).unwrap().submit(command, now).unwrap();
+        hosts.run_for(T / 20).unwrap();
+    }
+    let last = member(&hosts, A).state().last_log();
+    hosts.crash(A, Crash::PowerCut);
+    hosts.admin(C, Admin::SetPaused(true));
+    assert_eq!(write(&mut hosts, B), 2);
+    pass(&mut hosts, 6);
+    assert!(member(&hosts, B).state().last_log().index <= last.index);
+    hosts.crash(B, Crash::PowerCut);
+    put_back(&mut hosts, C, &copy);
+    hosts.waive(Promise::EqualStates);
+    hosts.waive(Promise::OneLeader);
+    hosts.heal(A);
+    [A, C].into_iter().for_each(|node| hosts.start(node));
+    // The term of `B` is over before the next request.
+    pass(&mut hosts, 8);
+    hosts.admin(A, Admin::Transfer(Some(C)));
+    pass(&mut hosts, 4);
+    [A, C].into_iter().for_each(|it| compact(&mut hosts, it));
+    returns_and_keeps_its_files(&mut hosts, B);
+}
+
+#[test]
+fn a_follower_asks_for_the_handshake_that_a_snapshot_waits_for() {
+    let mut hosts = founded(3, Start::Auto);
+    // The latest handshake that `C` has from the leader is older than its commit index.
+    hosts.set_drops_hellos(A, true);
+    write(&mut hosts, C);
+    hosts.partition(&[C]);
+    pass(&mut hosts, 30);
+    compact(&mut hosts, A);
+    pass(&mut hosts, 8);
+    hosts.heal(C);
+    for _ in 0..4 {
+        pass(&mut hosts, 1);
+        assert_eq!(hosts.disk(C).files("snapshots/"), []);
+    }
+    hosts.set_drops_hellos(A, false);
+    let has_begun = |it: &Hosts| !it.disk(C).files("snapshots/").is_empty();
+    assert!(hosts.run_until(T * 3 / 4, |it| has_begun(it)).unwrap());
 }

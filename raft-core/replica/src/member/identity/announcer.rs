@@ -60,6 +60,7 @@ impl Greetings {
         // The hellos of a learner make the leader look whether it can vote.
         let waits = !own.votes && !directory.is_removed();
         let mut is_urgent = waits;
+        let awaited_leader = cx.committed_terms.awaited_leader.take();
         for peer in directory.peers() {
             let is_fenced = cx.gate.is_fenced(peer.id) && !peer.is_former;
             let theirs = cx
@@ -69,7 +70,8 @@ impl Greetings {
             let differs =
                 !peer.is_former && theirs.is_none_or(|it| it.tag() != own.disk_identity.tag());
             is_urgent |= is_fenced || differs && is_recent;
-            let wants_answer = greets_some && (waits || is_fenced || differs);
+            let wants_answer =
+                greets_some && (waits || is_fenced || differs) || awaited_leader == Some(peer.id);
             if greets_all || wants_answer || self.askers.contains(&peer.id) {
                 let handshake = Handshake {
                     history: Some(history(cx, peer.id)),

@@ -126,7 +126,7 @@ impl Gate {
         self.peers.get(&seat).copied().unwrap_or_default()
     }
 
-    fn uses_headers(&self, seat: NodeId) -> bool {
+    pub(super) fn uses_headers(&self, seat: NodeId) -> bool {
         self.identity.is_some() || self.pinned.contains(&seat)
     }
 

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{LogIndex, LogPosition, NodeId};
+use raft_core::{LogIndex, LogPosition, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
 use crate::files::disk_identity::{DiskId, DiskIdentity};
-use crate::files::disk_record::Sighting;
+use crate::files::disk_record::{Sighting, TermStart};
 use crate::member::membership::incarnations::Seat;
 use crate::member::packet::Packet;
 use crate::member::settings::{Settings, Start};
@@ -37,7 +37,7 @@ pub(crate) struct Handshake {
 
 /// How far both ends have been. It follows the other fields, and the CRC-32 of the whole handshake follows it: a flipped bit must not
 /// make a member give up its disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct History {
     pub(crate) counter: Counter,
     /// The highest counter that the sender has seen of the receiver.
@@ -46,6 +46,10 @@ pub(crate) struct History {
     pub(crate) commit: LogIndex,
     /// The entry that the sender has committed at the lower of both commit indexes, unless it is compacted.
     pub(crate) committed: Option<LogPosition>,
+    /// The sender's term, if it is the leader.
+    pub(crate) leads: Option<Term>,
+    /// The starts of the sender's latest committed terms, in ascending order.
+    pub(crate) term_starts: Vec<TermStart>,
 }
 
 /// The counter of a running member's disk.
@@ -60,7 +64,20 @@ pub(crate) struct Counter {
 pub(crate) type Handshakes = BTreeMap<NodeId, (Handshake, Duration)>;
 
 impl Handshake {
-    pub(crate) fn encode(&self) -> Bytes {
+    /// In a very large cluster, the oldest term starts are left out so that the rest fits into a packet.
+    pub(crate) fn encode(mut self) -> Bytes {
+        loop {
+            let bytes = self.to_bytes();
+            match &mut self.history {
+                Some(it) if bytes.len() > Packet::MAX_HELLO && !it.term_starts.is_empty() => {
+                    it.term_starts.remove(0);
+                }
+                _ => return bytes,
+            }
+        }
+    }
+
+    fn to_bytes(&self) -> Bytes {
         // Only a sequence without a length cannot be written, and there is none.
         let mut bytes = postcard::to_extend(self, Vec::new()).unwrap_or_default();
         if let Some(history) = &self.history {

@@ -1,7 +1,7 @@
 //! Whether this disk belongs to a cluster: it founds one, claims its seat, or learns that it must not vote again.
 
 mod announcer;
-mod divergence;
+pub(super) mod divergence;
 pub(super) mod gate;
 pub(super) mod handshake;
 pub(super) mod header;
@@ -33,7 +33,7 @@ use crate::files::disk_record::DiskRecord;
 use crate::member::membership::directory::Directory;
 use crate::member::membership::healer::{RejoinRequest, RejoinRequests};
 use announcer::{Greetings, PERIOD};
-use divergence::Conflicts;
+use divergence::{CommittedTerms, Conflicts};
 use handshake::{Handshake, History, listed, names_majority};
 use renewal::Renewal;
 use restart::Restart;
@@ -101,6 +101,7 @@ impl Admission {
         seed: u64,
     ) -> Admission {
         cx.gate.follow_identity(cx.id, &disk_identity);
+        cx.committed_terms = CommittedTerms::new(record.term_starts.clone());
         let has_run = disk_identity.runs() && cx.state().current_term().0 > 0;
         Admission {
             disk_identity,
@@ -145,6 +146,11 @@ impl Admission {
     /// When to call [`serve`](Self::serve).
     pub(crate) fn due(&self) -> Duration {
         self.due
+    }
+
+    pub(crate) fn is_due(&self, cx: &Context) -> bool {
+        self.due <= cx.now
+            || cx.committed_terms.awaited_leader.is_some() && self.disk_identity.runs()
     }
 
     pub(crate) fn wake(&mut self) {
@@ -206,6 +212,7 @@ impl Admission {
         if cx.gate.is_newest(from, theirs.generation) {
             let went_back = handshake
                 .history
+                .as_ref()
                 .is_some_and(|it| self.rollback.went_back(from, &it.counter));
             if went_back {
                 cx.mark(Marker::PeerSuspected);
@@ -213,9 +220,9 @@ impl Admission {
             cx.gate
                 .set_suspected(from, went_back.then_some(theirs.generation));
         }
-        let history = handshake.history?;
-        if let (Some(own), Some(theirs)) = (self.committed, history.committed)
-            && divergence::is_replaced(cx, own, theirs)
+        let history = handshake.history.as_ref()?;
+        if let Some(own) = self.committed
+            && divergence::has_diverged(cx, own, history)
         {
             return Some(Verdict::Diverged);
         }
@@ -319,7 +326,7 @@ impl Admission {
             let theirs = cx
                 .handshakes
                 .get(&to)
-                .and_then(|(handshake, _)| handshake.history);
+                .and_then(|(handshake, _)| handshake.history.as_ref());
             let index = theirs.map_or(LogIndex(u64::MAX), |it| it.commit);
             History {
                 counter: self.rollback.counter(),
@@ -328,6 +335,8 @@ impl Admission {
                 committed: self
                     .committed
                     .and_then(|own| divergence::committed_at(cx, own, index)),
+                leads: cx.leads().then(|| cx.state().current_term()),
+                term_starts: cx.committed_terms.starts().to_vec(),
             }
         };
         let own = own(cx, &self.disk_identity);
@@ -509,6 +518,7 @@ impl Admission {
             self.rollback.counter().now.process,
         );
         self.restart = Restart::Over;
+        cx.committed_terms = CommittedTerms::default();
         self.assume(cx, done.disk_identity);
         Some(NewCore(done.founders))
     }

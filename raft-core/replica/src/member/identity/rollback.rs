@@ -119,6 +119,9 @@ impl Rollback {
             self.wanted.counter = self.stored.counter.saturating_add(1);
         }
         self.wanted.peers.retain(|id, _| is_peer(*id));
+        cx.committed_terms
+            .starts()
+            .clone_into(&mut self.wanted.term_starts);
         if self.wanted == self.stored {
             return None;
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::handshake::Handshakes;
 use super::*;
 use crate::files::disk_identity::DiskId;
+use crate::files::disk_record::{Sighting, TermStart};
 
 struct Disk {
     seat: NodeId,
@@ -174,6 +175,41 @@ fn nobody_waits_for_a_dead_disk() {
         let [first, second] = [0, 1].map(|disk| founding.disks[disk].disk_identity.identity);
         assert!(first.is_some() && first == second, "seed {seed}");
     }
+}
+
+#[test]
+fn term_starts_never_make_a_handshake_too_long() {
+    let huge = crate::files::tests::at(u64::MAX, u64::MAX);
+    let start = TermStart {
+        term: huge.term,
+        previous: huge,
+        first_request: Some(u32::MAX),
+    };
+    let ids = (0..2 * Membership::MAX_MEMBERS as u64).map(|id| NodeId(u64::MAX - id));
+    let mut own = DiskIdentity::new(Phase::Running, 7);
+    own.roll.0 = ids.clone().map(|id| (id, own.bid)).collect();
+    own.former = vec![u64::MAX; 16];
+    let now = Sighting {
+        disk: DiskId(7),
+        process: 1,
+        counter: 1,
+    };
+    let history = History {
+        counter: handshake::Counter { now, started_at: 0 },
+        seen: Some(now),
+        commit: huge.index,
+        committed: Some(huge),
+        leads: Some(huge.term),
+        term_starts: vec![start; 16],
+    };
+    let largest = Handshake {
+        listed: Some(ids.take(Membership::MAX_MEMBERS).collect()),
+        leader: Some((NodeId(u64::MAX), Some("a".repeat(260)))),
+        history: Some(history),
+        ..handshake(&own)
+    };
+    let received = Handshake::decode(&largest.encode()).unwrap();
+    assert!((1..16).contains(&received.history.unwrap().term_starts.len()));
 }
 
 /// These bytes are in state files and on the wire.

@@ -289,3 +289,35 @@ impl<S: Storage> Machine<S> {
         Failure::Apply(error)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use raft_core::Membership;
+
+    use super::*;
+    use crate::files::tests::{Memory, Text, at};
+
+    #[test]
+    fn no_job_runs_after_a_failed_one() {
+        let replica = Replica::open(Text::default()).unwrap();
+        let mut machine = Machine::new(NodeId(1), replica, Snapshots(Memory::default().dir()));
+        let missing = Snapshot {
+            position: at(1, 5),
+            members: Membership::new(&[NodeId(1)]).unwrap(),
+            directory: Vec::new(),
+            length: 0,
+            awaits: None,
+        };
+        let mut run = |task| machine.run(Job(Task::Apply(task))).0.0;
+        assert!(matches!(run(ApplyTask::Load(missing)), Finished::Failed(_)));
+        // These entries follow the snapshot that was not loaded.
+        let entries = Committed {
+            through: LogIndex(6),
+            ..Committed::default()
+        };
+        for task in [ApplyTask::Entries(entries), ApplyTask::TakeImage] {
+            assert!(matches!(run(task), Finished::Nothing));
+        }
+        assert_eq!(machine.through, LogIndex(0));
+    }
+}

@@ -89,6 +89,8 @@ impl Applier {
         if members.is_some() {
             self.told.clone_from(&members);
         }
+        let entry_at = |index| log.entries().entry(index);
+        cx.committed_terms.commit(self.given, through, entry_at);
         self.backlog += bytes;
         self.given = self.given.max(through);
         self.unsaved_since.get_or_insert(cx.now);

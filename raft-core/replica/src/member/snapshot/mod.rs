@@ -12,6 +12,7 @@ use raft_core::{AppendEntries, Event, LogIndex, LogPosition, NodeId};
 
 use super::context::{Contents, Context};
 use super::error::Failure;
+use super::identity::divergence::may_accept_snapshot;
 use super::jobs::Finished;
 use super::membership::directory::Directory;
 use super::replication::applier::Applier;
@@ -160,7 +161,10 @@ impl History {
     pub(crate) fn offered(&mut self, cx: &mut Context, from: NodeId, position: LogPosition) {
         self.postponed = (self.crawls(cx) && self.compaction.is_busy()).then_some(cx.now);
         // The core does not install a snapshot whose last entry is in its log.
-        let is_of_use = self.has_state() || position.index > cx.state().last_log().index;
+        let is_of_use = match self.has_state() {
+            true => may_accept_snapshot(cx, from),
+            false => position.index > cx.state().last_log().index,
+        };
         if is_of_use && self.postponed.is_none() {
             self.fetch.offered(cx, from, position);
         }
