@@ -1,59 +1,62 @@
-//! The part of the state file that names the disk and its cluster. Hellos carry it too.
+//! The part of the state file that identifies a data directory and its cluster. Handshakes carry it too.
+//!
+//! These types are stored and sent in postcard, so the order of fields and variants is fixed.
 
 use std::collections::BTreeMap;
 
 use raft_core::{LogPosition, Membership, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// How many identities from before recoveries a member remembers.
-const MAX_FORMER: usize = 16;
+/// How many cluster ids from before recoveries a member remembers.
+const MAX_FORMER_IDS: usize = 16;
 
-/// The random name of a state directory.
+/// The random number that identifies a data directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct DiskId(#[serde(with = "postcard::fixint::le")] pub(crate) u64);
 
 impl DiskId {
-    /// In a roll: a disk that was not heard yet, or is gone.
+    /// Stands for a disk that is not known yet, or is gone.
     pub(crate) const NONE: DiskId = DiskId(0);
 }
 
-/// A disk that wants a seat. Among blank members the highest bid counts.
+/// A disk and its priority. If two empty disks want the same node id during a bootstrap, all nodes choose the higher one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Bid {
+pub(crate) struct DiskRank {
+    /// Rises when an outranked node starts over, so that a disk that is gone cannot block the bootstrap for ever.
     pub(crate) attempt: u32,
     pub(crate) disk: DiskId,
 }
 
-impl Bid {
-    pub(crate) fn new(random: u64) -> Bid {
-        Bid {
+impl DiskRank {
+    fn new(random: u64) -> DiskRank {
+        DiskRank {
             attempt: 0,
             disk: DiskId(random.max(1)),
         }
     }
 }
 
-/// The first disk of each seat.
+/// The first disk of each node id. Its hash is the cluster id.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Roll(pub(crate) BTreeMap<NodeId, Bid>);
+pub(crate) struct BootstrapRecord(pub(crate) BTreeMap<NodeId, DiskRank>);
 
-impl Roll {
-    pub(crate) fn disk(&self, seat: NodeId) -> Option<DiskId> {
-        self.0.get(&seat).map(|bid| bid.disk)
+impl BootstrapRecord {
+    pub(crate) fn disk(&self, id: NodeId) -> Option<DiskId> {
+        self.0.get(&id).map(|rank| rank.disk)
     }
 
-    /// Whether no seat has two different disks.
-    pub(crate) fn agrees(&self, other: &Roll) -> bool {
-        self.0.iter().all(|(seat, bid)| {
+    /// Whether `other` names no different disk for any node id of this record.
+    pub(crate) fn agrees(&self, other: &BootstrapRecord) -> bool {
+        self.0.iter().all(|(id, rank)| {
             other
-                .disk(*seat)
-                .is_none_or(|disk| disk == bid.disk || disk == DiskId::NONE)
+                .disk(*id)
+                .is_none_or(|disk| disk == rank.disk || disk == DiskId::NONE)
         })
     }
 
-    /// FNV-1a. The disks are random, so it need not resist anybody.
+    /// FNV-1a. Disk ids are random, so no cryptographic hash is needed.
     pub(crate) fn hash(&self) -> u64 {
-        let numbers = self.0.iter().flat_map(|(seat, bid)| [seat.0, bid.disk.0]);
+        let numbers = self.0.iter().flat_map(|(id, rank)| [id.0, rank.disk.0]);
         numbers
             .flat_map(u64::to_le_bytes)
             .fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
@@ -62,14 +65,16 @@ impl Roll {
     }
 }
 
+/// Whether a data directory may take part in Raft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Phase {
-    /// It has no entries and runs no core. It may found a cluster, or claim its seat.
-    Blank,
-    Running,
-    /// Its files must not be used again. It may claim its seat, but never founds.
+pub(crate) enum DiskStatus {
+    /// It has no entries. It may bootstrap a cluster, or ask to rejoin one.
+    Empty,
+    /// It belongs to a cluster. Only this status runs the core.
+    Admitted,
+    /// Its files are damaged or outdated, and must not be used again. It may ask to rejoin, but never bootstraps.
     Lost,
-    /// Its cluster was recovered without it.
+    /// Its cluster was recovered without it. It may hold writes that the recovery has dropped, so it never heals.
     Retired,
     /// Its cluster has replaced entries that it has committed. It may hold the only copy, so it never heals.
     Diverged,
@@ -77,73 +82,80 @@ pub(crate) enum Phase {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DiskIdentity {
-    pub(crate) phase: Phase,
-    pub(crate) bid: Bid,
-    /// Without an identity: the bids that a blank member has heard, or the disks that a running member has pinned.
-    pub(crate) roll: Roll,
-    pub(crate) identity: Option<u64>,
-    /// How often the seat has changed its disk before this one.
-    pub(crate) generation: u32,
-    /// The entry that began this generation. An earlier snapshot would show this node as its predecessor.
+    pub(crate) status: DiskStatus,
+    pub(crate) rank: DiskRank,
+    /// Provisional until there is a cluster id. An empty member keeps the highest rank that it has seen for each node id, and an admitted
+    /// one the first disk.
+    pub(crate) bootstrap: BootstrapRecord,
+    pub(crate) cluster_id: Option<u64>,
+    /// How often the node id had moved to a new disk before it came to this one.
+    pub(crate) incarnation: u32,
+    /// The entry that began this incarnation. An earlier snapshot would make this node take itself for the previous disk.
     pub(crate) since: LogPosition,
-    /// The identities of the cluster before its recoveries.
-    pub(crate) former: Vec<u64>,
+    /// The ids that the cluster had before its recoveries, the latest first.
+    pub(crate) former_cluster_ids: Vec<u64>,
 }
 
 impl DiskIdentity {
-    /// A new disk that knows no cluster.
-    pub(crate) fn new(phase: Phase, random: u64) -> DiskIdentity {
+    /// A new disk that belongs to no cluster.
+    pub(crate) fn new(status: DiskStatus, random: u64) -> DiskIdentity {
         DiskIdentity {
-            phase,
-            bid: Bid::new(random),
-            roll: Roll::default(),
-            identity: None,
-            generation: 0,
+            status,
+            rank: DiskRank::new(random),
+            bootstrap: BootstrapRecord::default(),
+            cluster_id: None,
+            incarnation: 0,
             since: LogPosition::default(),
-            former: Vec::new(),
+            former_cluster_ids: Vec::new(),
         }
     }
 
-    pub(crate) fn runs(&self) -> bool {
-        self.phase == Phase::Running
+    pub(crate) fn disk_id(&self) -> DiskId {
+        self.rank.disk
     }
 
-    /// The number in the stamps of packets.
-    pub(crate) fn tag(&self) -> u64 {
-        self.identity.unwrap_or_else(|| self.roll.hash())
+    pub(crate) fn is_admitted(&self) -> bool {
+        self.status == DiskStatus::Admitted
     }
 
-    /// Whether this is the first disk of its seat in its roll.
-    pub(crate) fn is_enrolled(&self, seat: NodeId) -> bool {
-        self.generation == 0 && self.roll.disk(seat) == Some(self.bid.disk)
+    /// The cluster id, or the one that the provisional bootstrap record would give. Packet headers carry this.
+    pub(crate) fn effective_cluster_id(&self) -> u64 {
+        self.cluster_id.unwrap_or_else(|| self.bootstrap.hash())
+    }
+
+    /// Whether the bootstrap record names this disk for this node id.
+    pub(crate) fn is_initial_disk(&self, id: NodeId) -> bool {
+        self.incarnation == 0 && self.bootstrap.disk(id) == Some(self.disk_id())
     }
 
     /// The voters with which a new log of this disk begins. `None` if it joins.
-    pub(crate) fn founders(&self, seat: NodeId) -> Option<Membership> {
-        let seats: Vec<NodeId> = self.roll.0.keys().copied().collect();
-        Membership::new(&seats)
+    pub(crate) fn initial_members(&self, id: NodeId) -> Option<Membership> {
+        let ids: Vec<NodeId> = self.bootstrap.0.keys().copied().collect();
+        Membership::new(&ids)
             .ok()
-            .filter(|_| self.is_enrolled(seat))
+            .filter(|_| self.is_initial_disk(id))
     }
 
-    /// The same directory as a new disk, whose files do not count.
+    /// The same directory under a new disk id, with files that must not be used.
     pub(crate) fn lost(&self, random: u64) -> DiskIdentity {
         DiskIdentity {
-            phase: Phase::Lost,
-            bid: Bid::new(random),
+            status: DiskStatus::Lost,
+            rank: DiskRank::new(random),
             ..self.clone()
         }
     }
 
-    /// The same disk as the only one of a new cluster, whose `others` seats are empty.
-    pub(crate) fn recovered(&self, seat: NodeId, others: &[NodeId], identity: u64) -> DiskIdentity {
-        let empty = others.iter().map(|seat| (*seat, Bid::default()));
-        let former = [self.tag()].into_iter().chain(self.former.iter().copied());
+    /// The same disk as the only one of a new cluster, in which the node ids `others` are vacant.
+    pub(crate) fn recovered(&self, id: NodeId, others: &[NodeId], cluster_id: u64) -> DiskIdentity {
+        let vacant = others.iter().map(|other| (*other, DiskRank::default()));
+        let former = [self.effective_cluster_id()]
+            .into_iter()
+            .chain(self.former_cluster_ids.iter().copied());
         DiskIdentity {
-            phase: Phase::Running,
-            roll: Roll(empty.chain([(seat, self.bid)]).collect()),
-            identity: Some(identity),
-            former: former.take(MAX_FORMER).collect(),
+            status: DiskStatus::Admitted,
+            bootstrap: BootstrapRecord(vacant.chain([(id, self.rank)]).collect()),
+            cluster_id: Some(cluster_id),
+            former_cluster_ids: former.take(MAX_FORMER_IDS).collect(),
             ..*self
         }
     }

@@ -12,6 +12,7 @@
 //!
 //! The host supplies the file calls as a [`Dir`]. The crate `raft-files` has those of Unix.
 
+pub(crate) mod aside;
 mod damaged;
 mod dir;
 pub(crate) mod disk_identity;
@@ -20,7 +21,6 @@ mod error;
 pub(crate) mod founding;
 mod identity;
 pub(crate) mod log_end;
-pub(crate) mod renewal;
 pub(crate) mod segments;
 pub(crate) mod snapshots;
 mod state_file;

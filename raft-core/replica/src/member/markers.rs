@@ -37,7 +37,7 @@ markers! {
     LeaderAskedToRemoveItself,
     RemovalWaitsForFollowers,
     // Bootstrap and healing.
-    BootstrapOutbid,
+    BootstrapOutranked,
     DiskGivenUp,
     PreviousDiskRemoved,
     PreviousDiskRemovedAgain,

@@ -255,7 +255,7 @@ impl Member {
     fn runs_core(&self) -> bool {
         self.admission
             .as_ref()
-            .is_none_or(|it| it.disk_identity().runs())
+            .is_none_or(|it| it.disk_identity().is_admitted())
     }
 
     /// A blank or lost member only exchanges hellos, and answers its host.
@@ -568,15 +568,12 @@ impl Member {
                 }
             }
         }
-        if let (
-            Some(
-                Action::Leadership(Leadership::Gained { .. })
-                | Action::Report(Report::EntriesLost { .. }),
-            ),
-            Some(admission),
-        ) = (action, &mut self.admission)
-        {
-            admission.wake();
+        match (action, &mut self.admission) {
+            (Some(Action::Leadership(Leadership::Gained { .. })), Some(it)) => it.wake(),
+            (Some(Action::Report(Report::EntriesLost { follower })), Some(it)) => {
+                it.entries_lost(cx, follower)
+            }
+            _ => {}
         }
         // At once: the next action may tell a peer that the lease has ended, or that an entry is committed.
         match action {
@@ -694,18 +691,18 @@ impl Member {
 
     /// The random name of this member's files. It changes when the member starts over as a new disk. `None` without a log.
     pub fn disk(&self) -> Option<u64> {
-        Some(self.admission.as_ref()?.disk_identity().bid.disk.0)
+        Some(self.admission.as_ref()?.disk_identity().disk_id().0)
     }
 
     /// The number that tells this cluster from other foundings with its name, once this member runs in a cluster that has one.
     pub fn identity(&self) -> Option<u64> {
-        self.cx.gate.identity().filter(|_| self.runs_core())
+        self.cx.gate.cluster_id().filter(|_| self.runs_core())
     }
 
     /// The voters that founded the cluster. A member that has not joined yet knows none.
     pub fn founders(&self) -> Vec<NodeId> {
         match &self.replication {
-            Some(replication) => replication.directory.founders().to_vec(),
+            Some(replication) => replication.directory.initial_members().to_vec(),
             None => self.state().membership().voters().collect(),
         }
     }

@@ -73,7 +73,7 @@ fn a_damaged_disk_joins_no_other_cluster() {
     hosts.swap_disk(C, damaged);
     hosts.start(C);
     pass(&mut hosts, 30);
-    assert!(waits_for(&hosts, C).contains("another founding"));
+    assert!(waits_for(&hosts, C).contains("separately bootstrapped"));
 }
 
 #[test]
@@ -174,5 +174,5 @@ fn the_log_of_another_founding_is_refused() {
     file.write_at(0, &contents(&own, "state")[0].1).unwrap();
     hosts.settings_mut(C).start = Start::Restart;
     hosts.start(C);
-    stops(&mut hosts, C, "another founding");
+    stops(&mut hosts, C, "separately bootstrapped");
 }

@@ -9,7 +9,7 @@ fn founding_waits_until_all_have_synced_the_roll() {
     hosts.set_stalled(C, Lane::State, true);
     pass(&mut hosts, 10);
     assert_eq!(member(&hosts, A).identity(), None);
-    assert!(waits_for(&hosts, A).contains("node 2 has not answered"));
+    assert!(waits_for(&hosts, A).contains("node 2 has not responded"));
     restart(&mut hosts, C, Start::Auto);
     hosts.heal(C);
     assert_eq!(write(&mut hosts, C), 1);
@@ -65,7 +65,7 @@ fn two_foundings_never_mix() {
         let last = member(&hosts, A).state().last_log();
         pass(&mut hosts, 20);
         assert_eq!(member(&hosts, A).state().last_log(), last);
-        assert!(waits_for(&hosts, A).contains("another founding"));
+        assert!(waits_for(&hosts, A).contains("separately bootstrapped"));
     }
 }
 

@@ -20,8 +20,8 @@
 //! | The log is an old copy | `a_log_that_ends_too_early_is_refused` |
 //! | An entry that holds a log looks like frames behind a torn one | replica, `an_entry_that_holds_the_log_is_torn_like_any_other` |
 
+mod aside;
 mod memory;
-mod renewal;
 mod segments;
 mod snapshots;
 

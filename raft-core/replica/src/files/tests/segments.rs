@@ -315,7 +315,7 @@ fn the_record_of_the_end_is_set_aside_only_when_the_log_is_durably_gone() {
         let (memory, mut files) = one_empty_segment();
         files.record_end((1, 900), at(3, 4)).unwrap();
         memory.content().syncs_left = Some(syncs);
-        let _ = crate::files::renewal::set_aside(&memory, false);
+        let _ = crate::files::aside::set_aside(&memory, false);
         assert!(
             memory.files().contains_key(log_end::NAME) || !memory.durable().contains_key(&name(1))
         );

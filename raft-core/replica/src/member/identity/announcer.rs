@@ -1,119 +1,117 @@
-//! When hellos leave, and what they tell.
+//! Decides when to send handshakes.
+//!
+//! Handshakes are datagrams and may be lost, so they are repeated instead of acknowledged. Members that agree send one every few election
+//! timeouts. While something is unsettled, a member sends one with each heartbeat interval, and asks for a response.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use raft_core::NodeId;
 
-use super::handshake::{Handshake, History, listed};
-use super::rules::Own;
+use super::handshake::{Handshake, History, configured_ids};
+use super::rules::LocalNode;
 use crate::files::disk_identity::DiskId;
 use crate::member::context::Context;
 use crate::member::membership::directory::Directory;
 use crate::member::packet::Packet;
 
-/// Settled members greet each other once in this many election timeouts. After a change they do so with each heartbeat for as long.
-pub(super) const PERIOD: u32 = 4;
+/// The time between periodic handshakes, in election timeouts. After a change of identity, the fast rate lasts equally long.
+pub(super) const HANDSHAKE_TIMEOUTS: u32 = 4;
 
 #[derive(Default)]
-pub(super) struct Greetings {
-    /// The peers that wait for an answer.
-    askers: BTreeSet<NodeId>,
-    /// When the standing has changed. `None` if no peer was told yet.
-    changed: Option<Duration>,
-    /// When all peers were greeted last, and when those that need it were. `None` if all have news to hear.
-    all: Option<Duration>,
-    some: Duration,
+pub(super) struct Announcer {
+    /// The peers that have asked for a response.
+    waiting_peers: BTreeSet<NodeId>,
+    /// When the current identity was first announced.
+    identity_announced: Option<Duration>,
+    /// When all peers were last sent a handshake. `None` if the next one is due at once.
+    last_broadcast: Option<Duration>,
+    /// When the unsettled peers were last asked for a response.
+    last_request: Duration,
 }
 
-impl Greetings {
-    pub(super) fn note(&mut self, cx: &mut Context, from: NodeId, handshake: Handshake) {
-        self.askers.extend(handshake.wants_answer.then_some(from));
+impl Announcer {
+    pub(super) fn received(&mut self, cx: &mut Context, from: NodeId, handshake: Handshake) {
+        self.waiting_peers
+            .extend(handshake.wants_response.then_some(from));
         cx.handshakes.insert(from, (handshake, cx.now));
     }
 
     pub(super) fn identity_changed(&mut self) {
-        self.changed = None;
+        self.identity_announced = None;
     }
 
     pub(super) fn counter_changed(&mut self) {
-        self.all = None;
+        self.last_broadcast = None;
     }
 
-    /// Sends the hellos that are due. Returns when the next ones are, unless the next election timeout is early enough.
+    /// Sends the handshakes that are due. Returns when the next ones are, or `None` if the next election timeout is early enough.
     pub(super) fn send(
         &mut self,
         cx: &mut Context,
-        own: &Own<'_>,
+        local: &LocalNode<'_>,
         directory: &Directory,
         history: impl Fn(&Context, NodeId) -> History,
     ) -> Option<Duration> {
         cx.handshakes
             .retain(|id, _| directory.of_peer(*id).is_some());
-        let (period, heartbeat) = (
-            PERIOD * cx.election_timeout(),
-            cx.settings.config.heartbeat_interval(),
-        );
-        let greets_all = self.changed.is_none() || self.all.is_none_or(|at| cx.since(at) >= period);
-        let is_recent = cx.since(*self.changed.get_or_insert(cx.now)) < period;
-        let greets_some = greets_all || cx.since(self.some) >= heartbeat;
-        // The hellos of a learner make the leader look whether it can vote.
-        let waits = !own.votes && !directory.is_removed();
-        let mut is_urgent = waits;
+        let period = HANDSHAKE_TIMEOUTS * cx.election_timeout();
+        let heartbeat = cx.settings.config.heartbeat_interval();
+        let broadcasts = self.identity_announced.is_none()
+            || self.last_broadcast.is_none_or(|at| cx.since(at) >= period);
+        let is_new_identity = cx.since(*self.identity_announced.get_or_insert(cx.now)) < period;
+        let requests = broadcasts || cx.since(self.last_request) >= heartbeat;
+        // Each handshake of a learner makes the leader check whether it can be promoted.
+        let awaits_vote = !local.votes && !directory.is_removed();
         let awaited_leader = cx.committed_terms.awaited_leader.take();
+        let cluster_id = local.disk_identity.effective_cluster_id();
+        let mut is_urgent = awaits_vote;
         for peer in directory.peers() {
             let is_fenced = cx.gate.is_fenced(peer.id) && !peer.is_former;
-            let theirs = cx
-                .handshakes
-                .get(&peer.id)
-                .map(|(handshake, _)| &handshake.disk_identity);
-            let differs =
-                !peer.is_former && theirs.is_none_or(|it| it.tag() != own.disk_identity.tag());
-            is_urgent |= is_fenced || differs && is_recent;
-            let wants_answer =
-                greets_some && (waits || is_fenced || differs) || awaited_leader == Some(peer.id);
-            if greets_all || wants_answer || self.askers.contains(&peer.id) {
+            let theirs = cx.handshakes.get(&peer.id).map(|(it, _)| &it.disk_identity);
+            let disagrees =
+                !peer.is_former && theirs.is_none_or(|it| it.effective_cluster_id() != cluster_id);
+            is_urgent |= is_fenced || disagrees && is_new_identity;
+            let wants_response = requests && (awaits_vote || is_fenced || disagrees)
+                || awaited_leader == Some(peer.id);
+            if broadcasts || wants_response || self.waiting_peers.contains(&peer.id) {
                 let handshake = Handshake {
+                    wants_response,
                     history: Some(history(cx, peer.id)),
-                    ..Greetings::handshake(cx, own, directory, peer.id, wants_answer)
+                    ..handshake_for(cx, local, directory, peer.id)
                 };
                 cx.send(peer.id, Packet::Hello(handshake.encode()));
             }
         }
-        self.askers.clear();
-        if greets_all {
-            self.all = Some(cx.now);
+        self.waiting_peers.clear();
+        if broadcasts {
+            self.last_broadcast = Some(cx.now);
         }
-        if greets_some {
-            self.some = cx.now;
+        if requests {
+            self.last_request = cx.now;
         }
-        is_urgent.then_some(self.some + heartbeat)
+        is_urgent.then_some(self.last_request + heartbeat)
     }
+}
 
-    fn handshake(
-        cx: &Context,
-        own: &Own<'_>,
-        directory: &Directory,
-        to: NodeId,
-        wants_answer: bool,
-    ) -> Handshake {
-        let theirs = cx.handshakes.get(&to).map(|(handshake, _)| handshake);
-        let address = |id| {
-            directory
-                .of_peer(id)
-                .filter(|_| theirs.is_some_and(|it| it.rejoin_requests))
-                .cloned()
-        };
-        Handshake {
-            disk_identity: own.disk_identity.clone(),
-            listed: listed(&cx.settings),
-            rejoin_requests: own.rejoin_requests(),
-            wants_answer,
-            echo: theirs.map_or(DiskId::NONE, |it| it.disk_identity.bid.disk),
-            leader: cx.known_leader().map(|id| (id, address(id))),
-            seat: directory.committed_seat(cx, to),
-            fenced: cx.gate.fenced(to),
-            history: None,
-        }
+fn handshake_for(
+    cx: &Context,
+    local: &LocalNode<'_>,
+    directory: &Directory,
+    to: NodeId,
+) -> Handshake {
+    let theirs = cx.handshakes.get(&to).map(|(handshake, _)| handshake);
+    let asks_to_join = theirs.is_some_and(|it| it.asks_to_join);
+    let address = |id| directory.of_peer(id).filter(|_| asks_to_join).cloned();
+    Handshake {
+        disk_identity: local.disk_identity.clone(),
+        configured_ids: configured_ids(&cx.settings),
+        asks_to_join: local.asks_to_join(),
+        wants_response: false,
+        echo: theirs.map_or(DiskId::NONE, |it| it.disk_identity.disk_id()),
+        leader: cx.known_leader().map(|id| (id, address(id))),
+        incarnation: directory.committed_incarnation(cx, to),
+        fenced: cx.gate.fenced(to),
+        history: None,
     }
 }

@@ -9,28 +9,28 @@ use raft_core::{LogPosition, NodeId, wire};
 
 use super::header::Header;
 use crate::files::disk_identity::DiskIdentity;
-use crate::member::membership::incarnations::Seats;
+use crate::member::membership::incarnations::Incarnations;
 use crate::member::packet::Packet;
 
 /// Up to this size, a copy of a frame is cheaper than a further part.
-const SMALL: usize = 1 << 10;
+const MAX_COPIED: usize = 1 << 10;
 
 /// The default lets all packets pass unstamped, for a member that only elects.
 #[derive(Debug, Default)]
 pub(crate) struct Gate {
-    identity: Option<u64>,
+    cluster_id: Option<u64>,
     /// The present tag is the last. The others are those of fewer pins, which peers may still use.
-    tags: Vec<u64>,
-    generation: u32,
+    accepted_ids: Vec<u64>,
+    incarnation: u32,
     since: LogPosition,
     /// Without an identity: the peers that use stamps, and those whose pins differ. All others may run a release without hellos.
-    pinned: BTreeSet<NodeId>,
-    strangers: BTreeSet<NodeId>,
-    peers: BTreeMap<NodeId, Generations>,
+    known_disks: BTreeSet<NodeId>,
+    foreign_peers: BTreeSet<NodeId>,
+    peers: BTreeMap<NodeId, PeerIncarnations>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Generations {
+struct PeerIncarnations {
     /// The node that the core means by this number.
     logged: u32,
     /// All earlier nodes have left for good.
@@ -43,51 +43,51 @@ struct Generations {
 
 impl Gate {
     pub(crate) fn follow_identity(&mut self, own: NodeId, disk_identity: &DiskIdentity) {
-        (self.identity, self.generation) = (disk_identity.identity, disk_identity.generation);
+        (self.cluster_id, self.incarnation) = (disk_identity.cluster_id, disk_identity.incarnation);
         self.since = disk_identity.since;
-        self.tags.push(disk_identity.tag());
-        self.tags.dedup();
-        self.pinned = disk_identity
-            .roll
+        self.accepted_ids.push(disk_identity.effective_cluster_id());
+        self.accepted_ids.dedup();
+        self.known_disks = disk_identity
+            .bootstrap
             .0
             .keys()
             .copied()
-            .filter(|_| disk_identity.is_enrolled(own))
+            .filter(|_| disk_identity.is_initial_disk(own))
             .collect();
     }
 
-    pub(crate) fn follow_log(&mut self, seats: Option<&Seats>) {
+    pub(crate) fn follow_log(&mut self, logged: Option<&Incarnations>) {
         self.peers.values_mut().for_each(|peer| peer.logged = 0);
-        for (id, seat) in seats.iter().flat_map(|seats| &seats.all) {
-            self.peers.entry(*id).or_default().logged = seat.generation;
-            self.expect(*id, seat.generation);
+        for (id, it) in logged.iter().flat_map(|it| &it.all) {
+            self.peers.entry(*id).or_default().logged = it.number;
+            self.expect(*id, it.number);
         }
     }
 
     /// Earlier nodes of this seat have left for good.
-    pub(crate) fn expect(&mut self, seat: NodeId, generation: u32) {
-        let peer = self.peers.entry(seat).or_default();
-        peer.newest = peer.newest.max(generation);
+    pub(crate) fn expect(&mut self, id: NodeId, incarnation: u32) {
+        let peer = self.peers.entry(id).or_default();
+        peer.newest = peer.newest.max(incarnation);
     }
 
-    pub(crate) fn set_stranger(&mut self, seat: NodeId, is_stranger: bool) {
-        match is_stranger {
-            true => self.strangers.insert(seat),
-            false => self.strangers.remove(&seat),
+    pub(crate) fn set_foreign(&mut self, id: NodeId, is_foreign: bool) {
+        match is_foreign {
+            true => self.foreign_peers.insert(id),
+            false => self.foreign_peers.remove(&id),
         };
     }
 
     /// Stops hearing a node that has lost entries. A release without hellos could not be told.
-    pub(crate) fn fence(&mut self, seat: NodeId) {
-        if self.uses_headers(seat) {
-            let peer = self.peers.entry(seat).or_default();
+    pub(crate) fn fence(&mut self, id: NodeId) {
+        if self.uses_headers(id) {
+            let peer = self.peers.entry(id).or_default();
             peer.fenced = Some(peer.logged);
         }
     }
 
     /// The generation of a seat's latest node, if that has lost entries.
-    pub(crate) fn fenced(&self, seat: NodeId) -> Option<u32> {
-        let peer = self.peer(seat);
+    pub(crate) fn fenced(&self, id: NodeId) -> Option<u32> {
+        let peer = self.peer(id);
         peer.fenced.filter(|fenced| *fenced == peer.newest)
     }
 
@@ -107,8 +107,8 @@ impl Gate {
         self.peer(id).newest <= incarnation
     }
 
-    pub(crate) fn identity(&self) -> Option<u64> {
-        self.identity
+    pub(crate) fn cluster_id(&self) -> Option<u64> {
+        self.cluster_id
     }
 
     /// The oldest snapshot that this node may install.
@@ -117,26 +117,26 @@ impl Gate {
     }
 
     /// Whether the log means the latest node of this seat.
-    pub(crate) fn is_current(&self, seat: NodeId) -> bool {
-        let peer = self.peer(seat);
+    pub(crate) fn is_current(&self, id: NodeId) -> bool {
+        let peer = self.peer(id);
         peer.logged == peer.newest
     }
 
-    fn peer(&self, seat: NodeId) -> Generations {
-        self.peers.get(&seat).copied().unwrap_or_default()
+    fn peer(&self, id: NodeId) -> PeerIncarnations {
+        self.peers.get(&id).copied().unwrap_or_default()
     }
 
-    pub(super) fn uses_headers(&self, seat: NodeId) -> bool {
-        self.identity.is_some() || self.pinned.contains(&seat)
+    pub(super) fn uses_headers(&self, id: NodeId) -> bool {
+        self.cluster_id.is_some() || self.known_disks.contains(&id)
     }
 
     pub(crate) fn add_header(&self, to: NodeId, packet: Packet) -> Packet {
-        let Some(&tag) = self.tags.last().filter(|_| self.uses_headers(to)) else {
+        let Some(&cluster_id) = self.accepted_ids.last().filter(|_| self.uses_headers(to)) else {
             return packet;
         };
         let header = Header {
-            tag,
-            from: self.generation,
+            cluster_id,
+            from: self.incarnation,
             to: self.peer(to).newest,
         };
         match packet {
@@ -146,7 +146,7 @@ impl Gate {
                     .into(),
             ),
             Packet::Frame(mut parts) => {
-                match parts.first_mut().filter(|first| first.len() <= SMALL) {
+                match parts.first_mut().filter(|first| first.len() <= MAX_COPIED) {
                     Some(first) => *first = header.before(first).into(),
                     None => parts.insert(0, header.before(&[]).into()),
                 }
@@ -175,9 +175,11 @@ impl Gate {
         let header = match first
             .and_then(|first| Header::read(first).inspect(|_| first.advance(Header::LENGTH)))
         {
-            Some(header) if uses_headers && self.tags.contains(&header.tag) => header,
+            Some(header) if uses_headers && self.accepted_ids.contains(&header.cluster_id) => {
+                header
+            }
             None if !uses_headers
-                && !self.strangers.contains(&from)
+                && !self.foreign_peers.contains(&from)
                 && !matches!(packet, Packet::Datagram(_)) =>
             {
                 return Ok(packet);
@@ -188,7 +190,7 @@ impl Gate {
         // A node runs only after its generation was committed.
         peer.newest = peer.newest.max(header.from);
         if header.from < peer.newest
-            || header.to != self.generation
+            || header.to != self.incarnation
             || peer.fenced == Some(header.from)
             || peer.suspected == Some(header.from)
         {
@@ -217,7 +219,7 @@ mod tests {
     use raft_core::{Message, RequestVote, RequestVoteResponse, Term};
 
     use super::*;
-    use crate::files::disk_identity::Phase;
+    use crate::files::disk_identity::DiskStatus;
 
     const REQUEST: Message = Message::RequestVote(RequestVote {
         term: Term(1),
@@ -232,17 +234,17 @@ mod tests {
         vote_granted: true,
     });
 
-    fn node(seat: u64, identity: u64, generation: u32) -> (NodeId, Gate) {
+    fn node(id: u64, cluster_id: u64, incarnation: u32) -> (NodeId, Gate) {
         let mut gate = Gate::default();
         gate.follow_identity(
-            NodeId(seat),
+            NodeId(id),
             &DiskIdentity {
-                identity: Some(identity),
-                generation,
-                ..DiskIdentity::new(Phase::Running, 1)
+                cluster_id: Some(cluster_id),
+                incarnation,
+                ..DiskIdentity::new(DiskStatus::Admitted, 1)
             },
         );
-        (NodeId(seat), gate)
+        (NodeId(id), gate)
     }
 
     fn passes(from: &(NodeId, Gate), to: &mut (NodeId, Gate), message: Message) -> bool {
@@ -267,7 +269,7 @@ mod tests {
             (node(2, 8, 0).1, false),
             (Gate::default(), false),
         ] {
-            let frames = [3, 2 * SMALL].map(|size| Packet::Frame(vec![vec![1; size].into()]));
+            let frames = [3, 2 * MAX_COPIED].map(|size| Packet::Frame(vec![vec![1; size].into()]));
             for packet in frames
                 .into_iter()
                 .chain([Packet::Message(REQUEST), Packet::BulkBegan("header".into())])

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::files::disk_identity::{DiskId, DiskIdentity};
 use crate::files::disk_record::{Sighting, TermStart};
-use crate::member::membership::incarnations::Seat;
+use crate::member::membership::incarnations::Incarnation;
 use crate::member::packet::Packet;
 use crate::member::settings::{Settings, Start};
 
@@ -18,16 +18,16 @@ use crate::member::settings::{Settings, Start};
 pub(crate) struct Handshake {
     pub(crate) disk_identity: DiskIdentity,
     /// The seats in the sender's settings, if it heals.
-    pub(crate) listed: Option<BTreeSet<NodeId>>,
+    pub(crate) configured_ids: Option<BTreeSet<NodeId>>,
     /// Whether the sender wants its seat.
-    pub(crate) rejoin_requests: bool,
-    pub(crate) wants_answer: bool,
+    pub(crate) asks_to_join: bool,
+    pub(crate) wants_response: bool,
     /// The receiver's disk, as proof that its packets reach the sender.
     pub(crate) echo: DiskId,
     /// The leader, with its address for a claimant.
     pub(crate) leader: Option<(NodeId, Option<String>)>,
     /// The receiver's seat, as the sender's log has committed it.
-    pub(crate) seat: Option<Seat>,
+    pub(crate) incarnation: Option<Incarnation>,
     /// The generation of the receiver's seat that has lost entries.
     pub(crate) fenced: Option<u32>,
     /// `None` from 0.1.1, which ignores it.
@@ -96,13 +96,13 @@ impl Handshake {
             }
             handshake.history = Some(postcard::from_bytes(rest).ok()?);
         }
-        (bytes.len() <= Packet::MAX_HELLO && handshake.disk_identity.bid.disk != DiskId::NONE)
+        (bytes.len() <= Packet::MAX_HELLO && handshake.disk_identity.rank.disk != DiskId::NONE)
             .then_some(handshake)
     }
 }
 
 /// The seats with which a member would found a cluster if it were blank. `None` unless it heals.
-pub(crate) fn listed(settings: &Settings) -> Option<BTreeSet<NodeId>> {
+pub(crate) fn configured_ids(settings: &Settings) -> Option<BTreeSet<NodeId>> {
     (settings.start == Start::Auto).then(|| {
         settings
             .peers
@@ -114,6 +114,6 @@ pub(crate) fn listed(settings: &Settings) -> Option<BTreeSet<NodeId>> {
 }
 
 /// With a shorter list, a wiped minority could found a second cluster.
-pub(crate) fn names_majority(listed: &BTreeSet<NodeId>, seats: &BTreeSet<NodeId>) -> bool {
-    2 * listed.intersection(seats).count() > seats.len()
+pub(crate) fn is_majority(configured_ids: &BTreeSet<NodeId>, members: &BTreeSet<NodeId>) -> bool {
+    2 * configured_ids.intersection(members).count() > members.len()
 }

@@ -5,7 +5,7 @@ const MARK: u8 = 0xf5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
-    pub(crate) tag: u64,
+    pub(crate) cluster_id: u64,
     /// The generations of the sender and of the receiver.
     pub(crate) from: u32,
     pub(crate) to: u32,
@@ -18,7 +18,7 @@ impl Header {
     pub(crate) fn before(self, content: &[u8]) -> Vec<u8> {
         [
             &[MARK][..],
-            &self.tag.to_le_bytes(),
+            &self.cluster_id.to_le_bytes(),
             &self.from.to_le_bytes(),
             &self.to.to_le_bytes(),
             content,
@@ -27,10 +27,10 @@ impl Header {
     }
 
     pub(crate) fn read(bytes: &[u8]) -> Option<Header> {
-        let (tag, rest) = bytes.strip_prefix(&[MARK])?.split_first_chunk()?;
+        let (cluster_id, rest) = bytes.strip_prefix(&[MARK])?.split_first_chunk()?;
         let (from, rest) = rest.split_first_chunk()?;
         Some(Header {
-            tag: u64::from_le_bytes(*tag),
+            cluster_id: u64::from_le_bytes(*cluster_id),
             from: u32::from_le_bytes(*from),
             to: u32::from_le_bytes(*rest.first_chunk()?),
         })

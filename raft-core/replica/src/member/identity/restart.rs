@@ -8,33 +8,33 @@ use raft_core::{Message, Protocol};
 use crate::member::context::Context;
 
 /// The longest wait, in election timeouts. The core refuses votes during the first one anyway.
-const RESTART_WAIT: u32 = 2;
+const MAX_WAIT_TIMEOUTS: u32 = 2;
 
-pub(crate) enum Restart {
+pub(crate) enum RestartWait {
     /// The member has not seen the clock yet.
-    Opened,
+    NotStarted,
     Waiting {
         until: Duration,
     },
     Over,
 }
 
-impl Restart {
-    pub(super) fn begin(&mut self, cx: &Context) {
-        if let Restart::Opened = self {
-            let until = cx.now + RESTART_WAIT * cx.election_timeout();
-            *self = Restart::Waiting { until };
+impl RestartWait {
+    pub(super) fn start(&mut self, cx: &Context) {
+        if let RestartWait::NotStarted = self {
+            let until = cx.now + MAX_WAIT_TIMEOUTS * cx.election_timeout();
+            *self = RestartWait::Waiting { until };
         }
     }
 
     /// Whether a message is dropped because of the wait. A leadership transfer passes: its candidate has the leader's whole log.
     pub(crate) fn holds_back(&mut self, cx: &Context, message: &Message) -> bool {
-        let Restart::Waiting { until } = *self else {
+        let RestartWait::Waiting { until } = *self else {
             return false;
         };
         let mut voters = cx.state().membership().voters();
         if cx.now >= until || voters.all(|id| id == cx.id || cx.handshakes.contains_key(&id)) {
-            *self = Restart::Over;
+            *self = RestartWait::Over;
             return false;
         }
         match message {

@@ -1,179 +1,250 @@
-//! The conclusions that a member draws from a hello.
+//! The rules of bootstrap and self-healing, as pure functions from a handshake or the log to a [`Decision`].
 
 use std::collections::BTreeSet;
 
 use raft_core::{LogPosition, Membership, NodeId};
 
 use super::handshake::{Handshake, Handshakes};
-use crate::files::disk_identity::{DiskId, DiskIdentity, Phase, Roll};
-use crate::member::membership::incarnations::{Leaving, Seats};
+use crate::files::disk_identity::{BootstrapRecord, DiskId, DiskIdentity, DiskStatus};
+use crate::member::membership::incarnations::{Incarnations, Leaving};
 
-/// Members that leave before there is an identity stay pinned.
-const MAX_PINS: usize = 2 * Membership::MAX_MEMBERS;
+/// The size limit of a provisional bootstrap record. Members that leave before there is a cluster id stay in it.
+const MAX_PROVISIONAL_DISKS: usize = 2 * Membership::MAX_MEMBERS;
 
-/// The facts about the member that hears.
-pub(super) struct Own<'a> {
-    pub(super) seat: NodeId,
+/// What the rules need to know about this member.
+pub(super) struct LocalNode<'a> {
+    pub(super) id: NodeId,
     pub(super) disk_identity: &'a DiskIdentity,
+    /// Whether it runs with `Start::Auto`.
     pub(super) heals: bool,
-    pub(super) log: Held,
+    pub(super) log: LocalLog,
     pub(super) votes: bool,
 }
 
-/// How much of a log a member holds.
+/// How much of a log this member has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Held {
-    Nothing,
-    Founders,
+pub(super) enum LocalLog {
+    /// It joins, and waits for a snapshot.
+    Missing,
+    /// The log names the initial members, and has no entries.
+    InitialMembers,
     Entries,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
-    /// Store this standing, and go on.
+pub(super) enum Decision {
+    /// Store this identity, and keep the log.
     Save(DiskIdentity),
-    /// Begin a new log with this standing.
-    Begin(DiskIdentity),
-    /// Another disk has a higher bid for the seat, with this attempt.
-    Outbid(u32),
-    /// This directory must not vote again, for this reason.
-    Lost(&'static str),
+    /// The disk is admitted with this identity, and needs an empty log.
+    CreateLog(DiskIdentity),
+    /// Another disk has a higher rank for this node id, so start over with a later attempt.
+    Outranked { attempt: u32 },
+    /// This directory must never vote again.
+    GiveUpDisk(Unfit),
+    /// The cluster was recovered without this member.
     Retired,
+    /// The cluster has replaced entries that this member has committed.
     Diverged,
+    /// An operator has removed this member.
     Removed,
-    /// The sender belongs to another founding.
-    Stranger,
+    /// The sender belongs to a cluster that was bootstrapped separately.
+    ForeignPeer,
 }
 
-const REPLACED: &str = "another disk has taken its place";
-const WIPED: &str = "it is empty, and the cluster knows another disk under its id";
-const OLD_COPY: &str = "it lacks entries that it has acknowledged, so it is an old copy";
-pub(super) const WENT_BACK: &str = "a peer has seen it in a later state, so it is an old copy";
+/// Why a directory must never vote again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Unfit {
+    Replaced,
+    Wiped,
+    EntriesLost,
+    CounterWentBack,
+    ForeignLog,
+}
 
-impl Own<'_> {
-    pub(super) fn rejoin_requests(&self) -> bool {
-        !self.disk_identity.runs() || self.disk_identity.identity.is_none() && !self.votes
-    }
-
-    pub(super) fn judge(&self, from: NodeId, handshake: &Handshake) -> Option<Verdict> {
-        let (own, theirs) = (self.disk_identity, &handshake.disk_identity);
-        match (own.phase, theirs.phase) {
-            (Phase::Blank, Phase::Blank) => Some(self.merge_bids(&theirs.roll)),
-            (Phase::Running, Phase::Blank) => self.outbid(&theirs.roll),
-            (_, Phase::Blank | Phase::Lost | Phase::Retired | Phase::Diverged)
-            | (Phase::Retired | Phase::Diverged, _) => None,
-            (Phase::Blank, Phase::Running) => self
-                .adopt_founding(from, theirs)
-                .or_else(|| self.admitted(handshake))
-                .map(Verdict::Begin),
-            _ if self.is_superseded(from, theirs) => Some(Verdict::Retired),
-            (Phase::Lost, _) if !fits(own, theirs) => Some(Verdict::Stranger),
-            (Phase::Lost, _) => self.admitted(handshake).map(Verdict::Begin),
-            _ if own.tag() == theirs.tag() && handshake.fenced == Some(own.generation) => {
-                Some(Verdict::Lost(OLD_COPY))
+impl Unfit {
+    pub(super) fn reason(self) -> &'static str {
+        match self {
+            Unfit::Replaced => "another disk has replaced it",
+            Unfit::Wiped => "it is empty, and the cluster knows another disk under its id",
+            Unfit::EntriesLost => {
+                "entries that it has acknowledged are missing, so it is an old copy"
             }
-            _ if own.identity.is_none() => self.without_identity(from, handshake),
-            _ if own.identity == theirs.identity => self.follow_seat(handshake),
-            _ if fits(theirs, own) => None,
-            // The other founding has committed entries, and this one has none here.
-            _ if self.may_start_over() && handshake.seat.is_some() => {
-                Some(Verdict::Outbid(own.bid.attempt))
-            }
-            _ => self.outbid(&theirs.roll).or(Some(Verdict::Stranger)),
+            Unfit::CounterWentBack => "a peer has seen it in a later state, so it is an old copy",
+            Unfit::ForeignLog => "its log belongs to a separately bootstrapped cluster",
         }
     }
+}
 
-    fn merge_bids(&self, theirs: &Roll) -> Verdict {
-        let mut merged = self.disk_identity.clone();
-        for (seat, bid) in &mut merged.roll.0 {
-            *bid = theirs.0.get(seat).copied().unwrap_or_default().max(*bid);
-        }
-        Verdict::Save(merged)
-    }
-
-    fn may_start_over(&self) -> bool {
-        self.heals && self.log == Held::Founders && self.disk_identity.identity.is_some()
-    }
-
-    fn outbid(&self, theirs: &Roll) -> Option<Verdict> {
-        let higher = theirs
-            .0
-            .get(&self.seat)
-            .filter(|bid| **bid > self.disk_identity.bid)?;
-        self.may_start_over()
-            .then_some(Verdict::Outbid(higher.attempt))
-    }
-
-    /// The next step of a blank member. It founds when the disks of all listed seats have sent its present roll.
-    pub(super) fn found(
-        &self,
-        listed: &BTreeSet<NodeId>,
-        handshakes: &Handshakes,
-    ) -> Option<Verdict> {
+impl LocalNode<'_> {
+    /// Whether this member waits for a leader to record its disk id.
+    pub(super) fn asks_to_join(&self) -> bool {
         let own = self.disk_identity;
-        let mut roll = Roll(
-            listed
-                .iter()
-                .map(|seat| (*seat, own.roll.0.get(seat).copied().unwrap_or_default()))
-                .collect(),
-        );
-        let highest = *roll
+        !own.is_admitted() || own.cluster_id.is_none() && !self.votes
+    }
+
+    pub(super) fn on_handshake(&self, from: NodeId, handshake: &Handshake) -> Option<Decision> {
+        use DiskStatus::{Admitted, Diverged, Empty, Lost, Retired};
+
+        let (own, theirs) = (self.disk_identity, &handshake.disk_identity);
+        let is_fenced = own.effective_cluster_id() == theirs.effective_cluster_id()
+            && handshake.fenced == Some(own.incarnation);
+        match (own.status, theirs.status) {
+            (Empty, Empty) => Some(self.merge_ranks(&theirs.bootstrap)),
+            (Admitted, Empty) => self.outranked_in(&theirs.bootstrap),
+            // Only an admitted sender speaks for a cluster.
+            (_, Empty | Lost | Retired | Diverged) | (Retired | Diverged, _) => None,
+            (Empty, Admitted) => self
+                .finished_bootstrap(from, theirs)
+                .or_else(|| self.as_admitted_disk(handshake))
+                .map(Decision::CreateLog),
+            _ if self.is_superseded(from, theirs) => Some(Decision::Retired),
+            (Lost, _) if !may_belong_to(own, theirs) => Some(Decision::ForeignPeer),
+            (Lost, _) => self.as_admitted_disk(handshake).map(Decision::CreateLog),
+            // From here on, both ends are admitted.
+            _ if is_fenced => Some(Decision::GiveUpDisk(Unfit::EntriesLost)),
+            _ if own.cluster_id.is_none() => self.without_cluster_id(from, handshake),
+            _ if own.cluster_id == theirs.cluster_id => self.follow_incarnation(handshake),
+            // The sender has yet to learn the cluster id.
+            _ if may_belong_to(theirs, own) => None,
+            // The other cluster has committed entries, and this member has none to lose.
+            _ if self.may_start_over() && handshake.incarnation.is_some() => {
+                Some(Decision::Outranked {
+                    attempt: own.rank.attempt,
+                })
+            }
+            _ => self
+                .outranked_in(&theirs.bootstrap)
+                .or(Some(Decision::ForeignPeer)),
+        }
+    }
+
+    /// Compares the state file with the latest and the committed incarnations in the log, and adopts a committed cluster id.
+    pub(super) fn on_log(
+        &self,
+        latest: Option<&Incarnations>,
+        committed: Option<&Incarnations>,
+    ) -> Option<Decision> {
+        let own = self.disk_identity;
+        if latest.is_some_and(|it| is_foreign_log(it, own)) {
+            return Some(Decision::GiveUpDisk(Unfit::ForeignLog));
+        }
+        if own.cluster_id.is_some() || self.log == LocalLog::Missing {
+            return None;
+        }
+        let mut next = own.clone();
+        match committed.filter(|it| it.bootstrap.disk(self.id) == Some(own.disk_id())) {
+            Some(committed) => {
+                next.cluster_id = Some(committed.cluster_id);
+                next.bootstrap = committed.bootstrap.clone();
+            }
+            None => _ = next.bootstrap.0.insert(self.id, own.rank),
+        }
+        Some(Decision::Save(next))
+    }
+
+    /// The next step of an empty member. It bootstraps when the disks of all configured node ids have sent the record that it has stored.
+    /// A majority would not do: the missing node may be the only one that still has the data of an existing cluster.
+    pub(super) fn bootstrap(
+        &self,
+        configured: &BTreeSet<NodeId>,
+        handshakes: &Handshakes,
+    ) -> Option<Decision> {
+        let own = self.disk_identity;
+        let known = |id: &NodeId| (*id, own.bootstrap.0.get(id).copied().unwrap_or_default());
+        let mut bootstrap = BootstrapRecord(configured.iter().map(known).collect());
+        let highest = *bootstrap
             .0
-            .entry(self.seat)
-            .and_modify(|bid| *bid = own.bid.max(*bid))
-            .or_insert(own.bid);
-        if roll != own.roll {
-            return Some(Verdict::Save(DiskIdentity {
-                roll,
+            .entry(self.id)
+            .and_modify(|rank| *rank = own.rank.max(*rank))
+            .or_insert(own.rank);
+        if bootstrap != own.bootstrap {
+            return Some(Decision::Save(DiskIdentity {
+                bootstrap,
                 ..own.clone()
             }));
         }
-        if highest != own.bid {
-            return Some(Verdict::Outbid(highest.attempt));
+        if highest != own.rank {
+            return Some(Decision::Outranked {
+                attempt: highest.attempt,
+            });
         }
-        let has_sent = |seat: &NodeId| {
-            let theirs = handshakes
-                .get(seat)
-                .map(|(handshake, _)| &handshake.disk_identity);
-            *seat == self.seat
+        let has_sent = |id: &NodeId| {
+            let theirs = handshakes.get(id).map(|(it, _)| &it.disk_identity);
+            *id == self.id
                 || theirs.is_some_and(|it| {
-                    it.phase == Phase::Blank && it.roll == roll && it.is_enrolled(*seat)
+                    it.status == DiskStatus::Empty
+                        && it.bootstrap == bootstrap
+                        && it.is_initial_disk(*id)
                 })
         };
-        listed.iter().all(has_sent).then(|| {
-            Verdict::Begin(DiskIdentity {
-                phase: Phase::Running,
-                identity: Some(roll.hash()),
+        configured.iter().all(has_sent).then(|| {
+            Decision::CreateLog(DiskIdentity {
+                status: DiskStatus::Admitted,
+                cluster_id: Some(bootstrap.hash()),
                 ..own.clone()
             })
         })
     }
 
-    /// A founder may have missed the last roll of a disk that is gone by now.
-    fn adopt_founding(&self, from: NodeId, theirs: &DiskIdentity) -> Option<DiskIdentity> {
-        let is_trusted = self.disk_identity.roll.disk(from) == Some(theirs.bid.disk);
-        self.enrolled(theirs).filter(|_| is_trusted)
+    /// Keeps the higher rank for each node id. Ranks only rise, so the records of all empty members converge.
+    fn merge_ranks(&self, theirs: &BootstrapRecord) -> Decision {
+        let mut merged = self.disk_identity.clone();
+        for (id, rank) in &mut merged.bootstrap.0 {
+            *rank = theirs.0.get(id).copied().unwrap_or_default().max(*rank);
+        }
+        Decision::Save(merged)
     }
 
-    fn enrolled(&self, theirs: &DiskIdentity) -> Option<DiskIdentity> {
-        let is_named = theirs.identity.is_some()
-            && theirs.roll.disk(self.seat) == Some(self.disk_identity.bid.disk);
+    /// A member that has bootstrapped but has no entries loses nothing by becoming a new disk.
+    fn may_start_over(&self) -> bool {
+        self.heals
+            && self.log == LocalLog::InitialMembers
+            && self.disk_identity.cluster_id.is_some()
+    }
+
+    fn outranked_in(&self, theirs: &BootstrapRecord) -> Option<Decision> {
+        let higher = theirs
+            .0
+            .get(&self.id)
+            .filter(|rank| **rank > self.disk_identity.rank)?;
+        self.may_start_over().then_some(Decision::Outranked {
+            attempt: higher.attempt,
+        })
+    }
+
+    /// Follows a peer that has already bootstrapped with this disk. This member may have missed the last handshake of a disk that is gone.
+    /// It trusts only the disk in its own record, because two disks with the sender's node id could otherwise each gather a majority.
+    fn finished_bootstrap(&self, from: NodeId, theirs: &DiskIdentity) -> Option<DiskIdentity> {
+        let is_trusted = self.disk_identity.bootstrap.disk(from) == Some(theirs.disk_id());
+        self.as_initial_disk(theirs).filter(|_| is_trusted)
+    }
+
+    /// This disk's identity in the sender's cluster, if its bootstrap record names this disk.
+    fn as_initial_disk(&self, theirs: &DiskIdentity) -> Option<DiskIdentity> {
+        let is_named = theirs.cluster_id.is_some()
+            && theirs.bootstrap.disk(self.id) == Some(self.disk_identity.disk_id());
         is_named.then(|| self.adopt(theirs, 0, LogPosition::default()))
     }
 
-    fn admitted(&self, handshake: &Handshake) -> Option<DiskIdentity> {
-        let seat = handshake
-            .seat
-            .filter(|seat| seat.admits(self.disk_identity.bid.disk) && seat.leaving.is_none())?;
-        // A log from before the change of generation would show this node as its predecessor.
-        (self.log == Held::Nothing || seat.generation == 0)
-            .then(|| self.adopt(&handshake.disk_identity, seat.generation, seat.since))
+    /// This disk's identity in the sender's cluster, if that has committed an incarnation for this disk.
+    fn as_admitted_disk(&self, handshake: &Handshake) -> Option<DiskIdentity> {
+        let incarnation = handshake
+            .incarnation
+            .filter(|it| it.admits(self.disk_identity.disk_id()) && it.leaving.is_none())?;
+        // A log from before this incarnation would make this node take itself for the previous disk.
+        (self.log == LocalLog::Missing || incarnation.number == 0).then(|| {
+            self.adopt(
+                &handshake.disk_identity,
+                incarnation.number,
+                incarnation.since,
+            )
+        })
     }
 
-    fn adopt(&self, theirs: &DiskIdentity, generation: u32, since: LogPosition) -> DiskIdentity {
+    fn adopt(&self, theirs: &DiskIdentity, incarnation: u32, since: LogPosition) -> DiskIdentity {
         DiskIdentity {
-            bid: self.disk_identity.bid,
-            generation,
+            rank: self.disk_identity.rank,
+            incarnation,
             since,
             ..theirs.clone()
         }
@@ -182,94 +253,99 @@ impl Own<'_> {
     /// Whether the sender's cluster is a recovery of this member's.
     fn is_superseded(&self, from: NodeId, theirs: &DiskIdentity) -> bool {
         let own = self.disk_identity;
-        if theirs.former.is_empty()
-            || own.identity == theirs.identity
-            || own.former.contains(&theirs.tag())
+        if theirs.former_cluster_ids.is_empty()
+            || own.cluster_id == theirs.cluster_id
+            || own
+                .former_cluster_ids
+                .contains(&theirs.effective_cluster_id())
         {
             return false;
         }
-        // The survivor or this member may not have had the identity yet.
-        let was_left_out = own.identity.is_none()
-            && self.log == Held::Entries
-            && theirs.roll.disk(self.seat) == Some(DiskId::NONE);
-        let knows_survivor = own.roll.disk(from) == Some(theirs.bid.disk);
-        own.identity
-            .is_some_and(|identity| theirs.former.contains(&identity))
+        // The survivor or this member may have had no cluster id at the time of the recovery.
+        let was_left_out = own.cluster_id.is_none()
+            && self.log == LocalLog::Entries
+            && theirs.bootstrap.disk(self.id) == Some(DiskId::NONE);
+        let knows_survivor = own.bootstrap.disk(from) == Some(theirs.disk_id());
+        own.cluster_id
+            .is_some_and(|id| theirs.former_cluster_ids.contains(&id))
             || knows_survivor
             || was_left_out
     }
 
-    fn follow_seat(&self, handshake: &Handshake) -> Option<Verdict> {
-        let seat = handshake
-            .seat
-            .filter(|seat| seat.generation >= self.disk_identity.generation)?;
-        match seat.leaving {
-            Some(Leaving::Removed) => Some(Verdict::Removed),
-            None if seat.generation == self.disk_identity.generation => None,
-            _ => Some(Verdict::Lost(REPLACED)),
+    /// Notices that the cluster has ended this member's incarnation. A sender that knows only earlier incarnations lags, and is ignored.
+    fn follow_incarnation(&self, handshake: &Handshake) -> Option<Decision> {
+        let own = self.disk_identity.incarnation;
+        let committed = handshake.incarnation.filter(|it| it.number >= own)?;
+        match committed.leaving {
+            Some(Leaving::Removed) => Some(Decision::Removed),
+            None if committed.number == own => None,
+            _ => Some(Decision::GiveUpDisk(Unfit::Replaced)),
         }
     }
 
-    /// For a member that joins, was founded with `Start::Found`, or comes from a release without hellos.
-    fn without_identity(&self, from: NodeId, handshake: &Handshake) -> Option<Verdict> {
+    /// The rules for a member that was started with `Start::Join` or `Start::Found`, or was upgraded from 0.1.0. Such members remember the
+    /// first disk that they see for each node id, and merge these provisional records until the leader commits one.
+    fn without_cluster_id(&self, from: NodeId, handshake: &Handshake) -> Option<Decision> {
         let (own, theirs) = (self.disk_identity, &handshake.disk_identity);
-        if let Some(disk_identity) = self.enrolled(theirs).or_else(|| self.admitted(handshake)) {
-            return Some(Verdict::Save(disk_identity));
+        if let Some(disk_identity) = self
+            .as_initial_disk(theirs)
+            .or_else(|| self.as_admitted_disk(handshake))
+        {
+            return Some(Decision::Save(disk_identity));
         }
-        let is_taken = match handshake.seat {
-            Some(seat) => seat.leaving.is_none() && !seat.is_open(),
+        let has_other_disk = match handshake.incarnation {
+            Some(it) => it.leaving.is_none() && !it.is_unassigned(),
             None => theirs
-                .roll
-                .disk(self.seat)
-                .is_some_and(|disk| disk != own.bid.disk),
+                .bootstrap
+                .disk(self.id)
+                .is_some_and(|disk| disk != own.disk_id()),
         };
-        let is_vacant = handshake
-            .seat
-            .is_some_and(|seat| seat.leaving == Some(Leaving::Vacated));
+        let leaving = handshake.incarnation.and_then(|it| it.leaving);
+        let is_from_leader = handshake.leader.as_ref().is_some_and(|(id, _)| *id == from);
+        let wiped = Decision::GiveUpDisk(Unfit::Wiped);
         match self.log {
-            Held::Nothing | Held::Founders if is_vacant && self.heals => Some(Verdict::Lost(WIPED)),
-            // A follower may not know yet that an operator has added this number again.
-            Held::Nothing => (is_taken
-                && handshake.leader.as_ref().is_some_and(|(id, _)| *id == from))
-            .then_some(Verdict::Lost(WIPED)),
-            Held::Founders if is_taken => Some(Verdict::Lost(WIPED)),
-            _ if !own.roll.agrees(&theirs.roll) => Some(Verdict::Stranger),
-            _ if theirs.identity.is_none() => {
-                let mut merged = own.clone();
-                merged.roll.0.extend(&theirs.roll.0);
-                (merged.roll.0.len() <= MAX_PINS).then_some(Verdict::Save(merged))
-            }
-
-            _ if handshake
-                .seat
-                .is_some_and(|seat| seat.leaving == Some(Leaving::Removed)) =>
+            LocalLog::Missing | LocalLog::InitialMembers
+                if leaving == Some(Leaving::Vacated) && self.heals =>
             {
-                Some(Verdict::Removed)
+                Some(wiped)
             }
-            // It may be the only survivor of another founding, so its files stay until an operator decides.
-            _ => self.votes.then_some(Verdict::Stranger),
+            // A follower may not know yet that an operator has added this node id again.
+            LocalLog::Missing => (has_other_disk && is_from_leader).then_some(wiped),
+            LocalLog::InitialMembers if has_other_disk => Some(wiped),
+            _ if !own.bootstrap.agrees(&theirs.bootstrap) => Some(Decision::ForeignPeer),
+            _ if theirs.cluster_id.is_none() => {
+                let mut merged = own.clone();
+                merged.bootstrap.0.extend(&theirs.bootstrap.0);
+                (merged.bootstrap.0.len() <= MAX_PROVISIONAL_DISKS)
+                    .then_some(Decision::Save(merged))
+            }
+            _ if leaving == Some(Leaving::Removed) => Some(Decision::Removed),
+            // This member may be the only survivor of another cluster, so its files stay until an operator decides.
+            _ => self.votes.then_some(Decision::ForeignPeer),
         }
     }
 }
 
-/// Whether a log with these seats is of another founding than the state file. A roll that was never committed is not.
-pub(super) fn is_foreign(seats: &Seats, own: &DiskIdentity) -> bool {
-    own.identity
-        .is_some_and(|identity| identity != seats.identity)
-        && !own.former.contains(&seats.identity)
-        && seats.roll.0.iter().any(|(seat, bid)| {
-            bid.disk != DiskId::NONE
-                && own
-                    .roll
-                    .disk(*seat)
-                    .is_some_and(|disk| disk != DiskId::NONE && disk != bid.disk)
-        })
+/// Whether a log comes from another cluster than the state file. A different cluster id alone is no proof, because a leader may have
+/// proposed a bootstrap record that was never committed. The two records must also contradict each other.
+fn is_foreign_log(logged: &Incarnations, own: &DiskIdentity) -> bool {
+    let contradicts = |id: NodeId, disk: DiskId| {
+        let stored = own.bootstrap.disk(id);
+        disk != DiskId::NONE && stored.is_some_and(|it| it != DiskId::NONE && it != disk)
+    };
+    own.cluster_id.is_some_and(|id| id != logged.cluster_id)
+        && !own.former_cluster_ids.contains(&logged.cluster_id)
+        && logged
+            .bootstrap
+            .0
+            .iter()
+            .any(|(id, rank)| contradicts(*id, rank.disk))
 }
 
-/// Whether a disk may come to belong to this cluster.
-pub(super) fn fits(disk: &DiskIdentity, cluster: &DiskIdentity) -> bool {
-    match (disk.identity, cluster.identity) {
+/// Whether a disk belongs to the cluster of `member`, or may still come to belong to it.
+pub(super) fn may_belong_to(disk: &DiskIdentity, member: &DiskIdentity) -> bool {
+    match (disk.cluster_id, member.cluster_id) {
         (Some(own), Some(theirs)) => own == theirs,
-        _ => disk.phase == Phase::Blank || disk.roll.agrees(&cluster.roll),
+        _ => disk.status == DiskStatus::Empty || disk.bootstrap.agrees(&member.bootstrap),
     }
 }

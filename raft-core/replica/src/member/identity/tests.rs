@@ -1,38 +1,39 @@
 //! The rules of founding alone, with twins, and with hellos that are lost, late and repeated.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::handshake::Handshakes;
+use super::handshake::History;
 use super::*;
 use crate::files::disk_identity::DiskId;
 use crate::files::disk_record::{Sighting, TermStart};
 
 struct Disk {
-    seat: NodeId,
+    id: NodeId,
     disk_identity: DiskIdentity,
-    heard: Handshakes,
-    outbid: Option<u32>,
+    handshakes: Handshakes,
+    outranked: Option<u32>,
 }
 
-struct Founding {
-    listed: BTreeSet<NodeId>,
+struct Bootstrap {
+    configured_ids: BTreeSet<NodeId>,
     disks: Vec<Disk>,
     /// Every hello so far.
     sent: Vec<(NodeId, Handshake)>,
     /// The seats that have ever run with each identity.
-    founded: BTreeMap<u64, BTreeSet<NodeId>>,
+    bootstrapped: BTreeMap<u64, BTreeSet<NodeId>>,
     random: Random,
 }
 
 fn handshake(disk_identity: &DiskIdentity) -> Handshake {
     let handshake = Handshake {
         disk_identity: disk_identity.clone(),
-        listed: None,
-        rejoin_requests: true,
-        wants_answer: false,
+        configured_ids: None,
+        asks_to_join: true,
+        wants_response: false,
         echo: DiskId::NONE,
         leader: None,
-        seat: None,
+        incarnation: None,
         fenced: None,
         history: None,
     };
@@ -40,63 +41,71 @@ fn handshake(disk_identity: &DiskIdentity) -> Handshake {
 }
 
 impl Disk {
-    fn own(&self) -> Own<'_> {
-        let log = if self.disk_identity.runs() {
-            Held::Founders
+    fn local(&self) -> LocalNode<'_> {
+        let log = if self.disk_identity.is_admitted() {
+            LocalLog::InitialMembers
         } else {
-            Held::Nothing
+            LocalLog::Missing
         };
-        Own {
-            seat: self.seat,
+        LocalNode {
+            id: self.id,
             disk_identity: &self.disk_identity,
             heals: true,
             log,
-            votes: self.disk_identity.runs(),
+            votes: self.disk_identity.is_admitted(),
         }
     }
 
-    fn obey(&mut self, verdict: Option<Verdict>) {
-        match verdict {
-            Some(Verdict::Save(disk_identity)) => self.disk_identity = disk_identity,
-            Some(Verdict::Begin(disk_identity)) => {
-                (self.disk_identity, self.outbid) = (disk_identity, None)
+    fn carry_out(&mut self, decision: Option<Decision>) {
+        match decision {
+            Some(Decision::Save(disk_identity)) => self.disk_identity = disk_identity,
+            Some(Decision::CreateLog(disk_identity)) => {
+                (self.disk_identity, self.outranked) = (disk_identity, None)
             }
-            Some(Verdict::Outbid(attempt)) => self.outbid = self.outbid.max(Some(attempt)),
+            Some(Decision::Outranked { attempt }) => {
+                self.outranked = self.outranked.max(Some(attempt))
+            }
             _ => {}
         }
     }
 }
 
-impl Founding {
-    fn new(seats: &[u64], seed: u64) -> Founding {
+impl Bootstrap {
+    fn new(ids: &[u64], seed: u64) -> Bootstrap {
         let mut random = Random::new(seed);
-        let disk = |seat: &u64| Disk {
-            seat: NodeId(*seat),
-            disk_identity: DiskIdentity::new(Phase::Blank, random.next()),
-            heard: Handshakes::new(),
-            outbid: None,
+        let disk = |id: &u64| Disk {
+            id: NodeId(*id),
+            disk_identity: DiskIdentity::new(DiskStatus::Empty, random.next()),
+            handshakes: Handshakes::new(),
+            outranked: None,
         };
-        let disks = seats.iter().map(disk).collect();
-        let mut founding = Founding {
-            listed: seats.iter().copied().map(NodeId).collect(),
+        let disks = ids.iter().map(disk).collect();
+        let mut run = Bootstrap {
+            configured_ids: ids.iter().copied().map(NodeId).collect(),
             disks,
             sent: Vec::new(),
-            founded: BTreeMap::new(),
+            bootstrapped: BTreeMap::new(),
             random,
         };
-        (0..seats.len()).for_each(|disk| founding.serve(disk));
-        founding
+        (0..ids.len()).for_each(|disk| run.serve(disk));
+        run
     }
 
     fn serve(&mut self, disk: usize) {
         let disk = &mut self.disks[disk];
-        if !disk.disk_identity.runs() {
-            disk.obey(disk.own().found(&self.listed, &disk.heard));
+        if !disk.disk_identity.is_admitted() {
+            disk.carry_out(
+                disk.local()
+                    .bootstrap(&self.configured_ids, &disk.handshakes),
+            );
         }
-        if let Some(identity) = disk.disk_identity.identity {
-            self.founded.entry(identity).or_default().insert(disk.seat);
+        if let Some(cluster_id) = disk.disk_identity.cluster_id {
+            self.bootstrapped
+                .entry(cluster_id)
+                .or_default()
+                .insert(disk.id);
         }
-        let sent = (disk.seat, handshake(&disk.disk_identity));
+        let sent = (disk.id, handshake(&disk.disk_identity));
         if !self.sent.contains(&sent) {
             self.sent.push(sent);
         }
@@ -104,9 +113,9 @@ impl Founding {
 
     fn deliver(&mut self, (from, handshake): (NodeId, Handshake), to: usize) {
         let disk = &mut self.disks[to];
-        if disk.seat != from {
-            disk.obey(disk.own().judge(from, &handshake));
-            disk.heard.insert(from, (handshake, Duration::ZERO));
+        if disk.id != from {
+            disk.carry_out(disk.local().on_handshake(from, &handshake));
+            disk.handshakes.insert(from, (handshake, Duration::ZERO));
             self.serve(to);
         }
     }
@@ -126,15 +135,15 @@ impl Founding {
     fn settle(&mut self) {
         for to in (0..6).flat_map(|_| 0..3) {
             let disk = &mut self.disks[to];
-            if let Some(attempt) = disk.outbid.take() {
-                disk.disk_identity = DiskIdentity::new(Phase::Blank, self.random.next());
-                disk.disk_identity.bid.attempt = attempt + 1;
+            if let Some(attempt) = disk.outranked.take() {
+                disk.disk_identity = DiskIdentity::new(DiskStatus::Empty, self.random.next());
+                disk.disk_identity.rank.attempt = attempt + 1;
             }
             self.serve(to);
             for from in 0..3 {
                 self.deliver(
                     (
-                        self.disks[from].seat,
+                        self.disks[from].id,
                         handshake(&self.disks[from].disk_identity),
                     ),
                     to,
@@ -144,35 +153,33 @@ impl Founding {
     }
 
     fn majorities(&self) -> usize {
-        self.founded
+        self.bootstrapped
             .values()
-            .filter(|seats| 2 * seats.len() > self.listed.len())
+            .filter(|ids| 2 * ids.len() > self.configured_ids.len())
             .count()
     }
 }
 
 #[test]
-fn twins_never_found_twice() {
-    let mut founded = 0;
+fn two_disks_with_one_node_id_never_cause_two_bootstraps() {
+    let mut bootstrapped = 0;
     for seed in 0..2_000 {
-        let mut founding = Founding::new(&[1, 2, 3, 3], seed);
-        founding.shuffle(150);
-        assert!(founding.majorities() <= 1, "seed {seed}");
-        founded += founding.majorities();
+        let mut run = Bootstrap::new(&[1, 2, 3, 3], seed);
+        run.shuffle(150);
+        assert!(run.majorities() <= 1, "seed {seed}");
+        bootstrapped += run.majorities();
     }
-    assert!(founded > 1_000, "{founded}");
+    assert!(bootstrapped > 1_000, "{bootstrapped}");
 }
 
 #[test]
 fn nobody_waits_for_a_dead_disk() {
     for seed in 0..1_000 {
-        let mut founding = Founding::new(&[1, 2, 3, 3], seed);
-        founding.shuffle(1 + seed % 80);
-        founding
-            .disks
-            .remove(2 + founding.random.next() as usize % 2);
-        founding.settle();
-        let [first, second] = [0, 1].map(|disk| founding.disks[disk].disk_identity.identity);
+        let mut run = Bootstrap::new(&[1, 2, 3, 3], seed);
+        run.shuffle(1 + seed % 80);
+        run.disks.remove(2 + run.random.next() as usize % 2);
+        run.settle();
+        let [first, second] = [0, 1].map(|disk| run.disks[disk].disk_identity.cluster_id);
         assert!(first.is_some() && first == second, "seed {seed}");
     }
 }
@@ -186,9 +193,9 @@ fn term_starts_never_make_a_handshake_too_long() {
         first_request: Some(u32::MAX),
     };
     let ids = (0..2 * Membership::MAX_MEMBERS as u64).map(|id| NodeId(u64::MAX - id));
-    let mut own = DiskIdentity::new(Phase::Running, 7);
-    own.roll.0 = ids.clone().map(|id| (id, own.bid)).collect();
-    own.former = vec![u64::MAX; 16];
+    let mut local = DiskIdentity::new(DiskStatus::Admitted, 7);
+    local.bootstrap.0 = ids.clone().map(|id| (id, local.rank)).collect();
+    local.former_cluster_ids = vec![u64::MAX; 16];
     let now = Sighting {
         disk: DiskId(7),
         process: 1,
@@ -203,10 +210,10 @@ fn term_starts_never_make_a_handshake_too_long() {
         term_starts: vec![start; 16],
     };
     let largest = Handshake {
-        listed: Some(ids.take(Membership::MAX_MEMBERS).collect()),
+        configured_ids: Some(ids.take(Membership::MAX_MEMBERS).collect()),
         leader: Some((NodeId(u64::MAX), Some("a".repeat(260)))),
         history: Some(history),
-        ..handshake(&own)
+        ..handshake(&local)
     };
     let received = Handshake::decode(&largest.encode()).unwrap();
     assert!((1..16).contains(&received.history.unwrap().term_starts.len()));
@@ -215,18 +222,18 @@ fn term_starts_never_make_a_handshake_too_long() {
 /// These bytes are in state files and on the wire.
 #[test]
 fn golden_bytes() {
-    let disk_identity = DiskIdentity::new(Phase::Running, 7).recovered(NodeId(1), &[], 9);
-    let (bid, former) = (
+    let disk_identity = DiskIdentity::new(DiskStatus::Admitted, 7).recovered(NodeId(1), &[], 9);
+    let (rank, former_cluster_ids) = (
         [0, 7, 0, 0, 0, 0, 0, 0, 0],
         [1, 165, 198, 136, 161, 200, 156, 167, 249, 203, 1],
     );
     let expected = [
         &[1][..],
-        &bid,
+        &rank,
         &[1, 1],
-        &bid,
+        &rank,
         &[1, 9, 0, 0, 0],
-        &former,
+        &former_cluster_ids,
         &[0, 1, 0],
         &[0; 11],
     ]

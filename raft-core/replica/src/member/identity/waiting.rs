@@ -1,69 +1,162 @@
-//! Tells an operator why a member does not vote yet.
+//! Explains to the operator why a member does not vote yet, and warns of unsafe setups. No decision depends on this.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::time::Duration;
 
 use raft_core::NodeId;
+use tracing::{info, warn};
 
-use super::announcer::PERIOD;
-use super::handshake::{Handshake, listed};
-use super::rules::fits;
-use crate::files::disk_identity::{DiskIdentity, Phase};
+use super::announcer::HANDSHAKE_TIMEOUTS;
+use super::handshake::{Handshake, configured_ids, is_majority};
+use super::rules::may_belong_to;
+use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::member::context::Context;
 use crate::member::membership::directory::Directory;
 use crate::member::membership::incarnations::{Leaving, Origin};
 
-pub(super) const OTHER_FOUNDING: &str =
-    "choose the cluster whose data you keep, and empty the state directories of the other one";
+const CHOOSE_CLUSTER: &str = "choose the cluster whose data you want to keep, and empty the data directories of the other one";
 
-pub(super) fn reason(cx: &Context, own: &DiskIdentity, directory: &Directory) -> Option<String> {
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reason {
+    ForeignPeer(NodeId),
+    CatchingUp,
+    Rejoining,
+    NotAMember(NodeId),
+    NoClusterId,
+    NoLeader,
+    OtherPeerList(NodeId),
+    SilentPeer(NodeId),
+    Bootstrapping,
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Reason::ForeignPeer(id) => write!(f, "node {id} belongs to a separately bootstrapped cluster: {CHOOSE_CLUSTER}"),
+            Reason::CatchingUp => f.write_str("this node is receiving the log, and will vote when it has caught up"),
+            Reason::Rejoining => f.write_str("this node has asked to rejoin, and will be admitted when its previous disk has been silent for long enough"),
+            Reason::NotAMember(id) => write!(f, "the cluster has no member {id}: add it with raft add"),
+            Reason::NoClusterId => f.write_str(
+                "self-healing begins when all members have run this release: upgrade and start them, or remove those that are \
+                 gone (see raft members)",
+            ),
+            Reason::NoLeader => f.write_str(
+                "this node has no usable data, and there is no leader to admit it: start a majority of the previous voters, or see \
+                 raft recover. If the cluster has never run, empty the damaged directories",
+            ),
+            Reason::OtherPeerList(id) => write!(f, "node {id} lists other members: give all initial members the same list"),
+            Reason::SilentPeer(id) => write!(f, "node {id} has not responded, and a new cluster needs all listed nodes: start it with --auto"),
+            Reason::Bootstrapping => f.write_str("the listed nodes are bootstrapping the cluster"),
+        }
+    }
+}
+
+/// `None` if the member is not waiting.
+pub(super) fn reason(cx: &Context, own: &DiskIdentity, directory: &Directory) -> Option<Reason> {
     let recent = cx
         .handshakes
         .iter()
-        .filter(|(_, (_, at))| cx.since(*at) <= 2 * PERIOD * cx.election_timeout());
-    let find = |is_it: &dyn Fn(&Handshake) -> bool| {
+        .filter(|(_, (_, at))| cx.since(*at) <= 2 * HANDSHAKE_TIMEOUTS * cx.election_timeout());
+    let find = |matches: &dyn Fn(&Handshake) -> bool| {
         recent
             .clone()
-            .find(|(_, (handshake, _))| is_it(handshake))
+            .find(|(_, (handshake, _))| matches(handshake))
             .map(|(id, _)| *id)
     };
-    let stranger = find(&|it| it.disk_identity.runs() && !fits(own, &it.disk_identity));
-    if let Some(id) = stranger.filter(|_| cx.known_leader().is_none()) {
-        return Some(format!(
-            "node {id} belongs to another founding: {OTHER_FOUNDING}"
-        ));
+    let foreign =
+        find(&|it| it.disk_identity.is_admitted() && !may_belong_to(own, &it.disk_identity));
+    if let Some(id) = foreign.filter(|_| cx.known_leader().is_none()) {
+        return Some(Reason::ForeignPeer(id));
     }
-    if own.runs() {
-        let is_new = own.identity.is_some() && cx.is_joining()
-            || directory
-                .seat(cx, cx.id)
-                .is_some_and(|seat| seat.origin != Origin::Roll);
-        // After a restart, only a leader can tell a voter that its promotion is committed.
-        let lacks_leader = cx.known_leader().is_none() && cx.votes(cx.id) == Some(true);
-        return (is_new && !lacks_leader && !directory.is_promoted(cx) && !directory.is_removed())
-            .then(|| "this node receives the log, and votes when it has caught up".to_owned());
+    if own.is_admitted() {
+        return is_catching_up(cx, own, directory).then_some(Reason::CatchingUp);
     }
-    let has_seat = |it: &Handshake| {
-        it.seat
-            .is_some_and(|seat| seat.leaving != Some(Leaving::Removed))
-    };
-    Some(if find(&|it| it.leader.is_some()).is_some() {
-        match (find(&has_seat), find(&|it| it.disk_identity.identity.is_some())) {
-            (Some(_), _) => "this node claims its place, and gets it when its former disk has been silent for long enough".to_owned(),
-            (None, Some(_)) => format!("the cluster has no member {}: add it with raft add", cx.id),
-            (None, None) => "the cluster heals when all members have run this release: upgrade and start them, or remove those that are gone (raft members)".to_owned(),
-        }
-    } else if own.phase == Phase::Lost
-        || find(&|it| it.disk_identity.phase != Phase::Blank).is_some()
+    if find(&|it| it.leader.is_some()).is_some() {
+        let knows_this_id = |it: &Handshake| {
+            it.incarnation
+                .is_some_and(|it| it.leaving != Some(Leaving::Removed))
+        };
+        return Some(
+            match (
+                find(&knows_this_id),
+                find(&|it| it.disk_identity.cluster_id.is_some()),
+            ) {
+                (Some(_), _) => Reason::Rejoining,
+                (None, Some(_)) => Reason::NotAMember(cx.id),
+                (None, None) => Reason::NoClusterId,
+            },
+        );
+    }
+    if own.status == DiskStatus::Lost
+        || find(&|it| it.disk_identity.status != DiskStatus::Empty).is_some()
     {
-        "this node has no usable data, and no leader can admit it: start a majority of the old voters, or see raft recover. If the cluster has never run, empty the damaged directories".to_owned()
-    } else if let Some(id) = find(&|it| it.listed != listed(&cx.settings)) {
-        format!("node {id} lists other members: give all founders the same list")
-    } else {
-        let is_silent =
-            |id: &&NodeId| **id != cx.id && recent.clone().all(|(heard, _)| heard != *id);
-        match cx.settings.peers.keys().find(is_silent) {
-            Some(id) => format!(
-                "node {id} has not answered, and a new cluster needs all listed nodes: start it with --auto"
-            ),
-            None => "the listed nodes are founding the cluster".to_owned(),
+        return Some(Reason::NoLeader);
+    }
+    if let Some(id) = find(&|it| it.configured_ids != configured_ids(&cx.settings)) {
+        return Some(Reason::OtherPeerList(id));
+    }
+    let is_silent = |id: &NodeId| *id != cx.id && recent.clone().all(|(sender, _)| sender != id);
+    let silent = cx.settings.peers.keys().copied().find(is_silent);
+    Some(silent.map_or(Reason::Bootstrapping, Reason::SilentPeer))
+}
+
+fn is_catching_up(cx: &Context, own: &DiskIdentity, directory: &Directory) -> bool {
+    let is_new = own.cluster_id.is_some() && cx.is_joining()
+        || directory
+            .incarnation(cx, cx.id)
+            .is_some_and(|it| it.origin != Origin::Bootstrap);
+    // After a restart, a voter learns only from a leader that its promotion is committed.
+    let is_leaderless_voter = cx.known_leader().is_none() && cx.votes(cx.id) == Some(true);
+    is_new && !is_leaderless_voter && !directory.is_promoted(cx) && !directory.is_removed()
+}
+
+/// Logs each condition once, when it begins.
+#[derive(Default)]
+pub(super) struct Warnings {
+    foreign_peers: BTreeSet<NodeId>,
+    has_short_peer_list: bool,
+    reason: Option<Reason>,
+    /// When to log the reason. Most waits end before that. `None` once it is logged.
+    log_at: Option<Duration>,
+}
+
+impl Warnings {
+    pub(super) fn peer_checked(&mut self, cx: &Context, peer: NodeId, is_foreign: bool) {
+        if !is_foreign {
+            self.foreign_peers.remove(&peer);
+        } else if self.foreign_peers.insert(peer) {
+            warn!(
+                event = "other_founding",
+                node = cx.id.0,
+                peer = peer.0,
+                remedy = CHOOSE_CLUSTER
+            );
         }
-    })
+    }
+
+    pub(super) fn serve(&mut self, cx: &Context, own: &DiskIdentity, directory: &Directory) {
+        let reason = reason(cx, own, directory);
+        if reason != self.reason {
+            self.reason = reason;
+            self.log_at = Some(cx.now + HANDSHAKE_TIMEOUTS * cx.election_timeout());
+        }
+        if let Some(reason) = reason
+            && self.log_at.take_if(|at| *at <= cx.now).is_some()
+        {
+            info!(
+                event = "waiting",
+                node = cx.id.0,
+                reason = reason.to_string()
+            );
+        }
+        let is_short = !cx.is_joining()
+            && configured_ids(&cx.settings)
+                .is_some_and(|ids| !is_majority(&ids, &directory.node_ids(cx)));
+        if is_short && !self.has_short_peer_list {
+            let remedy = "list all members as peers: the listed nodes would bootstrap a second cluster if they lost their disks";
+            warn!(event = "short_peer_list", node = cx.id.0, remedy);
+        }
+        self.has_short_peer_list = is_short;
+    }
 }

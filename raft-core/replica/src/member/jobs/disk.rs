@@ -9,7 +9,7 @@ use tracing::warn;
 
 use crate::files::segments::{SegmentFiles, explain};
 use crate::files::snapshots::{self, Incoming, Snapshots};
-use crate::files::{StateFile, StoreError, is_full, renewal};
+use crate::files::{StateFile, StoreError, aside, is_full};
 use crate::log::DiskLog;
 use crate::member::error::Failure;
 use crate::member::jobs::{
@@ -92,8 +92,8 @@ impl Disk {
             Renew::Drain(Lane::Log) => self.log = None,
             Renew::Drain(Lane::Transfer) => self.incoming = None,
             Renew::Drain(_) | Renew::Bind(_) => {}
-            Renew::SetAside { may_found } => {
-                if let Some(folder) = renewal::set_aside(&**dir, may_found)? {
+            Renew::SetAside { may_bootstrap } => {
+                if let Some(folder) = aside::set_aside(&**dir, may_bootstrap)? {
                     warn!(event = "files_set_aside", path = %dir.path(&folder).display(), remedy = "delete this folder when the cluster is whole");
                 }
             }

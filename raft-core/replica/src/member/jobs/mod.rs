@@ -54,7 +54,7 @@ pub(crate) enum Renew {
     /// Ends after all earlier jobs of the lane, and closes its files.
     Drain(Lane),
     SetAside {
-        may_found: bool,
+        may_bootstrap: bool,
     },
     /// With the initial members, unless the node joins.
     CreateLog(Box<(Settings, Option<Membership>)>, DiskRecord),

@@ -40,13 +40,13 @@ impl Contacts {
     }
 
     /// A leadership begins: answers to an earlier one do not count.
-    pub(crate) fn forget_answers(&mut self) {
+    pub(crate) fn forget_responses(&mut self) {
         self.by_id
             .values_mut()
             .for_each(|contact| contact.is_unwilling = false);
     }
 
-    pub(crate) fn forget_strangers(&mut self, members: &Membership) {
+    pub(crate) fn retain_members(&mut self, members: &Membership) {
         self.by_id.retain(|id, _| members.slot_of(*id).is_some());
     }
 
@@ -88,14 +88,14 @@ mod tests {
             (7, 3, true, 5, 1, Some(5)),
             (7, 3, true, 6, 1, Some(6)),
         ] {
-            let answer = HeartbeatResponse {
+            let response = HeartbeatResponse {
                 term: Term(term),
                 success,
                 round: Round(round),
                 can_campaign: true,
                 commit: raft_core::LogIndex(0),
             };
-            contacts.note(NodeId(2), &Message::HeartbeatResponse(answer), at(time));
+            contacts.note(NodeId(2), &Message::HeartbeatResponse(response), at(time));
             let peer = contacts.get(NodeId(2)).expect("a peer");
             assert_eq!(
                 (peer.round_trips.count, peer.acknowledged),

@@ -18,7 +18,7 @@ use super::settings::Settings;
 use super::status::names::snake_case;
 use super::status::view::Tenure;
 use contacts::Contacts;
-use preferred::TakeBack;
+use preferred::PreferredLeaders;
 use takeover::takeover_wait;
 
 type Successor = Result<NodeId, TransferError>;
@@ -30,7 +30,7 @@ pub(crate) struct LeadershipState {
     pub(crate) tenure: Option<Tenure>,
     pub(crate) lost: Option<(Term, LostReason)>,
     pub(crate) contacts: Contacts,
-    take_back: TakeBack,
+    take_back: PreferredLeaders,
     /// A transfer that waits for the host: the named successor, and the deadline.
     requested: Option<(Option<NodeId>, Duration)>,
     /// A transfer whose successor first receives the rest of the log, and the requests that wait for it.
@@ -58,7 +58,11 @@ impl LeadershipState {
             tenure: None,
             lost: None,
             contacts: Contacts::default(),
-            take_back: TakeBack::new(config.id(), &settings.take_back, config.election_timeout()),
+            take_back: PreferredLeaders::new(
+                config.id(),
+                &settings.take_back,
+                config.election_timeout(),
+            ),
             requested: None,
             pending: None,
             replies: Vec::new(),
@@ -85,8 +89,8 @@ impl LeadershipState {
                     term = term.0,
                     predecessor_stopped
                 );
-                self.contacts.forget_answers();
-                self.take_back.forget_answers();
+                self.contacts.forget_responses();
+                self.take_back.forget_responses();
                 let may_start = match predecessor_stopped {
                     true => cx.now,
                     false => cx.now + takeover_wait(&cx.settings.config, cx.settings.kill_delay),
@@ -246,12 +250,12 @@ impl LeadershipState {
     }
 
     /// Gives way to a preferred voter.
-    pub(crate) fn tick(&mut self, cx: &mut Context, has_room: impl Fn(NodeId) -> bool) {
-        self.contacts.forget_strangers(cx.state().membership());
+    pub(crate) fn tick(&mut self, cx: &mut Context, has_space: impl Fn(NodeId) -> bool) {
+        self.contacts.retain_members(cx.state().membership());
         if let (Some(term), None, None) =
             (cx.node.lease().valid_at(cx.now), self.requested, self.end)
             && let Some(to) = self.take_back.successor(cx.now)
-            && has_room(to)
+            && has_space(to)
         {
             info!(event = "giving_way", node = cx.id.0, to = to.0);
             // After a refusal the next tick tries again.

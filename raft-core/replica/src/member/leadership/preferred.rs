@@ -12,7 +12,7 @@ const MAX_BACK_OFF: Duration = Duration::from_secs(3600);
 
 /// Selects the voter to which a leader gives way.
 #[derive(Debug)]
-pub(crate) struct TakeBack {
+pub(crate) struct PreferredLeaders {
     node: NodeId,
     election_timeout: Duration,
     /// The voters that are preferred to this node, the most preferred first. Empty without `--take-back`.
@@ -31,9 +31,13 @@ struct Preferred {
     failures: u32,
 }
 
-impl TakeBack {
+impl PreferredLeaders {
     /// `prefer` are the preferred voters, the most preferred first.
-    pub(crate) fn new(node: NodeId, prefer: &[NodeId], election_timeout: Duration) -> TakeBack {
+    pub(crate) fn new(
+        node: NodeId,
+        prefer: &[NodeId],
+        election_timeout: Duration,
+    ) -> PreferredLeaders {
         let before = prefer.iter().take_while(|id| **id != node);
         let preferred = before.map(|id| Preferred {
             id: *id,
@@ -41,7 +45,7 @@ impl TakeBack {
             asked: None,
             failures: 0,
         });
-        TakeBack {
+        PreferredLeaders {
             node,
             election_timeout,
             preferred: preferred.collect(),
@@ -71,7 +75,7 @@ impl TakeBack {
     }
 
     /// A leadership begins: answers to an earlier one do not count.
-    pub(crate) fn forget_answers(&mut self) {
+    pub(crate) fn forget_responses(&mut self) {
         self.preferred
             .iter_mut()
             .for_each(|voter| voter.steady = None);
@@ -127,8 +131,8 @@ mod tests {
 
     /// Time passes, and the preferred voter answers a heartbeat every T. Returns how many T it takes to become the
     /// successor.
-    fn answers_needed(take_back: &mut TakeBack, now: &mut Duration) -> u32 {
-        let answer = HeartbeatResponse {
+    fn responses_needed(take_back: &mut PreferredLeaders, now: &mut Duration) -> u32 {
+        let response = HeartbeatResponse {
             term: Term(1),
             success: true,
             round: Round(1),
@@ -138,7 +142,7 @@ mod tests {
         (0..)
             .find(|_| {
                 *now += T;
-                take_back.note(PREFERRED, &Message::HeartbeatResponse(answer), *now);
+                take_back.note(PREFERRED, &Message::HeartbeatResponse(response), *now);
                 take_back.successor(*now).is_some()
             })
             .expect("a successor")
@@ -147,13 +151,13 @@ mod tests {
     #[test]
     fn a_voter_that_does_not_take_over_backs_off_until_it_has_led() {
         let mut now = T;
-        let mut take_back = TakeBack::new(ME, &[PREFERRED, ME], T);
-        assert_eq!(answers_needed(&mut take_back, &mut now), 10);
+        let mut take_back = PreferredLeaders::new(ME, &[PREFERRED, ME], T);
+        assert_eq!(responses_needed(&mut take_back, &mut now), 10);
         for (term, needed) in [(1, 20), (2, 40), (3, 80)] {
             take_back.asked(PREFERRED, Term(term));
             // The failure is found with the next question for a successor, which forgets the answers.
             assert_eq!(take_back.successor(now), None);
-            assert_eq!(answers_needed(&mut take_back, &mut now), needed);
+            assert_eq!(responses_needed(&mut take_back, &mut now), needed);
         }
         let heartbeat = |term| {
             Message::Heartbeat(Heartbeat {
@@ -168,24 +172,24 @@ mod tests {
         assert_eq!(take_back.successor(now), None);
         take_back.asked(PREFERRED, Term(5));
         take_back.note(PREFERRED, &heartbeat(6), now);
-        take_back.forget_answers();
-        assert_eq!(answers_needed(&mut take_back, &mut now), 10);
+        take_back.forget_responses();
+        assert_eq!(responses_needed(&mut take_back, &mut now), 10);
     }
 
     #[test]
     fn a_silent_voter_must_answer_steadily_anew() {
         let mut now = T;
-        let mut take_back = TakeBack::new(ME, &[PREFERRED], T);
-        assert_eq!(answers_needed(&mut take_back, &mut now), 10);
+        let mut take_back = PreferredLeaders::new(ME, &[PREFERRED], T);
+        assert_eq!(responses_needed(&mut take_back, &mut now), 10);
         now += T * 2;
         assert_eq!(take_back.successor(now), None);
-        assert_eq!(answers_needed(&mut take_back, &mut now), 10);
+        assert_eq!(responses_needed(&mut take_back, &mut now), 10);
     }
 
     #[test]
     fn a_leader_gives_way_only_to_voters_before_it_and_only_if_enabled() {
         for prefer in [&[ME, PREFERRED][..], &[]] {
-            assert!(TakeBack::new(ME, prefer, T).preferred.is_empty());
+            assert!(PreferredLeaders::new(ME, prefer, T).preferred.is_empty());
         }
     }
 }

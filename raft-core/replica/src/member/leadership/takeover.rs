@@ -13,8 +13,8 @@ use std::time::Duration;
 use raft_core::Config;
 
 /// (1 - d) / (1 + d) and its inverse, for d = 1 %.
-const LESS: u128 = 99;
-const MORE: u128 = 101;
+const SLOW_CLOCK: u128 = 99;
+const FAST_CLOCK: u128 = 101;
 
 /// How long work may outlive its lease without any wait for a successor: the rest of the election timeout, less clock
 /// drift of up to 1 %. Zero in plain Raft.
@@ -22,8 +22,8 @@ pub fn kill_budget(config: &Config) -> Duration {
     let Some(lease) = config.lease() else {
         return Duration::ZERO;
     };
-    let promise = nanoseconds(config.election_timeout().as_nanos() * LESS / MORE);
-    promise.saturating_sub(lease)
+    let guaranteed = nanoseconds(config.election_timeout().as_nanos() * SLOW_CLOCK / FAST_CLOCK);
+    guaranteed.saturating_sub(lease)
 }
 
 /// How long a new leader waits for earlier work that may outlive its lease by `kill_delay`. Zero if that fits into
@@ -33,7 +33,7 @@ pub fn takeover_wait(config: &Config, kill_delay: Duration) -> Duration {
         return Duration::ZERO;
     }
     let dead_after = config.lease().unwrap_or_default() + kill_delay;
-    let surely = nanoseconds((dead_after.as_nanos() * MORE).div_ceil(LESS));
+    let surely = nanoseconds((dead_after.as_nanos() * FAST_CLOCK).div_ceil(SLOW_CLOCK));
     surely.saturating_sub(config.election_timeout())
 }
 

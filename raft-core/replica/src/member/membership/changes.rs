@@ -3,12 +3,12 @@
 use raft_core::{Change, ChangeRefusal, Event, LogIndex, NodeId};
 
 use super::directory::Directory;
-use super::incarnations::{Leaving, Origin, Seat};
+use super::incarnations::{Incarnation, Leaving, Origin};
 use super::record::Update;
 use crate::files::disk_identity::DiskId;
 use crate::member::admin::{MemberChange, Step, TransferError};
 use crate::member::context::Context;
-use crate::member::identity::handshake::{listed, names_majority};
+use crate::member::identity::handshake::{configured_ids, is_majority};
 use crate::member::leadership::LeadershipState;
 use crate::member::markers::Marker;
 use crate::member::packet::Channel;
@@ -44,8 +44,8 @@ impl Changes {
         };
         // It must not wait for a link: the operator may have given up by then.
         if links.request_credit(cx, leader, Channel::Ordered) {
-            let note = match cx.gate.identity() {
-                Some(_) => Note::ChangeAt(change.clone(), age(cx, directory, change)),
+            let note = match cx.gate.cluster_id() {
+                Some(_) => Note::ChangeAt(change.clone(), revision(cx, directory, change)),
                 None => Note::Change(change.clone()),
             };
             links.send_frame(cx, leader, &Frame::Note(note));
@@ -56,7 +56,11 @@ impl Changes {
             MemberChange::Known(_) => true,
         };
         // The answer of the leader comes before the next repetition.
-        match self.0.take().filter(|(answered, _)| answered == change) {
+        match self
+            .0
+            .take()
+            .filter(|(leader_responded, _)| leader_responded == change)
+        {
             Some((_, Step::Done)) if !is_done => waiting("this member has not seen the change yet"),
             Some((_, step)) => step,
             None => waiting(
@@ -65,19 +69,21 @@ impl Changes {
         }
     }
 
-    pub(crate) fn answered(&mut self, change: MemberChange, step: Step) {
+    pub(crate) fn leader_responded(&mut self, change: MemberChange, step: Step) {
         self.0 = Some((change, step));
     }
 }
 
-fn age(cx: &Context, directory: &Directory, change: &MemberChange) -> u64 {
+fn revision(cx: &Context, directory: &Directory, change: &MemberChange) -> u64 {
     let (MemberChange::Add(id, _) | MemberChange::Remove(id) | MemberChange::Known(id)) = change;
-    directory.seat(cx, *id).map_or(0, |seat| seat.age())
+    directory
+        .incarnation(cx, *id)
+        .map_or(0, |incarnation| incarnation.revision())
 }
 
 /// A leader answers a follower that knew the seat at the age `seen`. A number may return, so a request that the network has
 /// held up could otherwise undo a later change.
-pub(crate) fn answer(
+pub(crate) fn respond(
     cx: &mut Context,
     leadership: &mut LeadershipState,
     directory: &mut Directory,
@@ -85,7 +91,7 @@ pub(crate) fn answer(
     change: MemberChange,
     seen: u64,
 ) -> Note {
-    let is_late = seen < age(cx, directory, &change)
+    let is_late = seen < revision(cx, directory, &change)
         && match change {
             MemberChange::Add(id, _) => cx.votes(id).is_none(),
             MemberChange::Remove(id) => !directory.was_removed(cx, id),
@@ -109,8 +115,11 @@ pub(crate) fn lead(
     if cx.node.is_stalled(cx.now) {
         return waiting("the disk of the leader hangs");
     }
-    let lacks_roll = cx.gate.identity().is_some() && directory.seats(cx).is_none();
-    if (lacks_roll || !directory.is_settled(cx)) && !matches!(change, MemberChange::Known(_)) {
+    let awaits_bootstrap_record =
+        cx.gate.cluster_id().is_some() && directory.incarnations(cx).is_none();
+    if (awaits_bootstrap_record || !directory.is_settled(cx))
+        && !matches!(change, MemberChange::Known(_))
+    {
         return refusal(ChangeRefusal::Pending);
     }
     if let Some(id) = short_list(cx, directory, change) {
@@ -134,7 +143,7 @@ pub(crate) fn lead(
 
 /// A member that heals, and whose list would name no majority after the change.
 fn short_list(cx: &Context, directory: &Directory, change: &MemberChange) -> Option<NodeId> {
-    let before = directory.seat_ids(cx);
+    let before = directory.node_ids(cx);
     let mut after = before.clone();
     match change {
         MemberChange::Add(id, _) => after.insert(*id),
@@ -143,14 +152,13 @@ fn short_list(cx: &Context, directory: &Directory, change: &MemberChange) -> Opt
     };
     let list = |id| {
         if id == cx.id {
-            listed(&cx.settings)
+            configured_ids(&cx.settings)
         } else {
-            cx.handshakes.get(&id)?.0.listed.clone()
+            cx.handshakes.get(&id)?.0.configured_ids.clone()
         }
     };
     after.iter().copied().find(|id| {
-        list(*id)
-            .is_some_and(|list| names_majority(&list, &before) && !names_majority(&list, &after))
+        list(*id).is_some_and(|list| is_majority(&list, &before) && !is_majority(&list, &after))
     })
 }
 
@@ -179,7 +187,7 @@ fn add(
         ));
     }
     // Without an identity, nothing tells the new node from the removed one.
-    if directory.seats(cx).is_none() && directory.was_removed(cx, id) {
+    if directory.incarnations(cx).is_none() && directory.was_removed(cx, id) {
         return Step::Refused(format!(
             "node {id} was removed: choose another id, such as {free_id}"
         ));
@@ -201,16 +209,18 @@ fn add(
         Err(reason) => return refusal(reason),
         Ok(()) => {}
     }
-    let seat = directory.seats(cx).map(|_| match directory.seat(cx, id) {
-        Some(seat) if seat.leaving.is_some() => seat.successor(DiskId::NONE, Origin::Added),
-        seat => seat.unwrap_or(Seat::new(0, DiskId::NONE, Origin::Added)),
-    });
+    let incarnation = directory
+        .incarnations(cx)
+        .map(|_| match directory.incarnation(cx, id) {
+            Some(last) if last.leaving.is_some() => last.successor(DiskId::NONE, Origin::Added),
+            incarnation => incarnation.unwrap_or(Incarnation::new(0, DiskId::NONE, Origin::Added)),
+        });
     if change == Change::AddLearner(id)
-        && let Err(reason) = directory.propose_seat(cx, id, seat, Some(address))
+        && let Err(reason) = directory.propose_incarnation(cx, id, incarnation, Some(address))
     {
         return Step::Waiting(reason.to_string());
     }
-    begin(cx, change)
+    start_change(cx, change)
 }
 
 fn remove(
@@ -220,12 +230,14 @@ fn remove(
     space: &Space,
     id: NodeId,
 ) -> Step {
-    let removed = directory.seat(cx, id).map(|seat| Seat {
-        leaving: Some(Leaving::Removed),
-        ..seat
-    });
+    let removed = directory
+        .incarnation(cx, id)
+        .map(|incarnation| Incarnation {
+            leaving: Some(Leaving::Removed),
+            ..incarnation
+        });
     let Some(is_voter) = cx.votes(id) else {
-        return match directory.propose_seat(cx, id, removed, None) {
+        return match directory.propose_incarnation(cx, id, removed, None) {
             Ok(()) if directory.is_settled(cx) => Step::Done,
             Ok(()) => refusal(ChangeRefusal::Pending),
             Err(reason) => Step::Waiting(reason.to_string()),
@@ -259,18 +271,18 @@ fn remove(
             &Update {
                 addresses,
                 removed: Some(id),
-                seats: None,
+                incarnations: None,
             },
         ),
-        seat => directory.propose_seat(cx, id, seat, None),
+        incarnation => directory.propose_incarnation(cx, id, incarnation, None),
     };
     if let Err(reason) = told {
         return Step::Waiting(reason.to_string());
     }
-    begin(cx, change)
+    start_change(cx, change)
 }
 
-fn begin(cx: &mut Context, change: Change) -> Step {
+fn start_change(cx: &mut Context, change: Change) -> Step {
     cx.step(Event::ChangeMembers {
         change,
         since: None,

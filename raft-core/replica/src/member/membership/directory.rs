@@ -8,7 +8,7 @@ use raft_core::{LogIndex, LogPosition, Membership, NodeId, ProposalRefusal};
 
 use tracing::warn;
 
-use super::incarnations::{Leaving, Seat, Seats};
+use super::incarnations::{Incarnation, Incarnations, Leaving};
 use super::record::{Addresses, Record, Update, read};
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
@@ -22,7 +22,7 @@ const MAX_HINTS: usize = 2 * Membership::MAX_MEMBERS;
 /// After this many election timeouts with a leader, the log has all addresses that matter.
 const HINT_TICKS: u32 = 20;
 /// After this many election timeouts without a leader, a member asks whether the cluster has moved on without it.
-const LONELY_TICKS: u32 = 3;
+const LEADERLESS_TICKS: u32 = 3;
 
 #[derive(Default)]
 pub(crate) struct Directory {
@@ -38,9 +38,9 @@ pub(crate) struct Directory {
     announced: Option<LogPosition>,
     /// The election timeouts with a leader since the latest hint, and without a leader in a row.
     hint_age: u32,
-    lonely: u32,
+    leaderless_ticks: u32,
     /// Whether this leader has proposed seats that the core has not let it write yet.
-    awaits_seats: bool,
+    awaits_incarnations: bool,
     is_called: bool,
     is_removed: bool,
 }
@@ -57,12 +57,14 @@ fn own_address<'a>(set: Option<&'a String>, stored: Option<&'a String>) -> Optio
 
 impl Directory {
     /// Begins anew with the record of a snapshot, or with the founders at the start of the log.
-    pub(crate) fn load(&mut self, stored: &[u8], founders: Option<&Membership>) {
+    pub(crate) fn load(&mut self, stored: &[u8], initial_members: Option<&Membership>) {
         self.committed = read(stored).unwrap_or_default();
-        if self.committed.founders.is_empty() {
-            self.committed
-                .founders
-                .extend(founders.iter().flat_map(|founders| founders.voters()));
+        if self.committed.initial_members.is_empty() {
+            self.committed.initial_members.extend(
+                initial_members
+                    .iter()
+                    .flat_map(|initial_members| initial_members.voters()),
+            );
         }
         self.pending.clear();
         self.announced = None;
@@ -96,7 +98,7 @@ impl Directory {
         }
         for (index, content) in (after.0 + 1..).zip(contents) {
             if let Some(update) = content.as_deref().and_then(Update::decode) {
-                self.awaits_seats &= update.seats.is_none();
+                self.awaits_incarnations &= update.incarnations.is_none();
                 let record = self.latest().after(update);
                 self.pending.push_back((LogIndex(index), record));
                 self.hints.clear();
@@ -130,8 +132,8 @@ impl Directory {
         }
     }
 
-    pub(crate) fn founders(&self) -> &[NodeId] {
-        &self.committed.founders
+    pub(crate) fn initial_members(&self) -> &[NodeId] {
+        &self.committed.initial_members
     }
 
     pub(crate) fn was_removed(&self, cx: &Context, id: NodeId) -> bool {
@@ -146,16 +148,20 @@ impl Directory {
     /// The members, and the former ones. A node that left before it voted is forgotten after a while.
     pub(crate) fn known_ids(&self, cx: &Context) -> BTreeSet<NodeId> {
         let Record {
-            founders,
+            initial_members,
             addresses,
             removed,
-            seats,
+            incarnations,
         } = self.latest();
-        let told = founders
+        let told = initial_members
             .iter()
             .chain(addresses.keys())
             .chain(removed)
-            .chain(seats.iter().flat_map(|seats| seats.all.keys()));
+            .chain(
+                incarnations
+                    .iter()
+                    .flat_map(|incarnations| incarnations.all.keys()),
+            );
         cx.state()
             .membership()
             .iter()
@@ -187,49 +193,52 @@ impl Directory {
                 .or(self.stored(id))
                 .or(self.of_peer(id)),
         };
-        self.seat_ids(cx)
+        self.node_ids(cx)
             .into_iter()
             .filter_map(|id| Some((id, address(id)?.clone())))
             .collect()
     }
 
-    pub(crate) fn latest_seats(&self) -> Option<&Seats> {
-        self.latest().seats.as_ref()
+    pub(crate) fn latest_incarnations(&self) -> Option<&Incarnations> {
+        self.latest().incarnations.as_ref()
     }
 
-    pub(crate) fn committed_seats(&self) -> Option<&Seats> {
-        self.committed.seats.as_ref()
+    pub(crate) fn committed_incarnations(&self) -> Option<&Incarnations> {
+        self.committed.incarnations.as_ref()
     }
 
     /// The latest seats, unless they are from before a recovery.
-    pub(crate) fn seats(&self, cx: &Context) -> Option<&Seats> {
-        self.latest_seats()
-            .filter(|seats| cx.gate.identity().is_none_or(|own| own == seats.identity))
+    pub(crate) fn incarnations(&self, cx: &Context) -> Option<&Incarnations> {
+        self.latest_incarnations().filter(|incarnations| {
+            cx.gate
+                .cluster_id()
+                .is_none_or(|own| own == incarnations.cluster_id)
+        })
     }
 
-    pub(crate) fn seat(&self, cx: &Context, id: NodeId) -> Option<Seat> {
-        self.latest().seat(id, cx.state().membership())
+    pub(crate) fn incarnation(&self, cx: &Context, id: NodeId) -> Option<Incarnation> {
+        self.latest().incarnation(id, cx.state().membership())
     }
 
-    pub(crate) fn committed_seat(&self, cx: &Context, id: NodeId) -> Option<Seat> {
-        self.committed_seats()
-            .filter(|seats| Some(seats.identity) == cx.gate.identity())?;
+    pub(crate) fn committed_incarnation(&self, cx: &Context, id: NodeId) -> Option<Incarnation> {
+        self.committed_incarnations()
+            .filter(|incarnations| Some(incarnations.cluster_id) == cx.gate.cluster_id())?;
         self.committed
-            .seat(id, cx.state().members_at(self.through)?)
+            .incarnation(id, cx.state().members_at(self.through)?)
     }
 
     fn is_vacant(&self, cx: &Context, id: NodeId) -> bool {
-        self.seat(cx, id)
-            .is_some_and(|seat| seat.leaving == Some(Leaving::Vacated))
+        self.incarnation(cx, id)
+            .is_some_and(|incarnation| incarnation.leaving == Some(Leaving::Vacated))
     }
 
     /// The members, and the seats that wait for a disk.
-    pub(crate) fn seat_ids(&self, cx: &Context) -> BTreeSet<NodeId> {
-        let seats = self
-            .latest_seats()
+    pub(crate) fn node_ids(&self, cx: &Context) -> BTreeSet<NodeId> {
+        let incarnations = self
+            .latest_incarnations()
             .into_iter()
-            .flat_map(|seats| seats.all.keys().copied());
-        seats
+            .flat_map(|incarnations| incarnations.all.keys().copied());
+        incarnations
             .filter(|id| !self.was_removed(cx, *id))
             .chain(cx.state().membership().iter())
             .collect()
@@ -244,13 +253,13 @@ impl Directory {
 
     /// Whether all changes of members and seats are committed. Only then may the next one begin.
     pub(crate) fn is_settled(&self, cx: &Context) -> bool {
-        !self.awaits_seats
-            && self.latest_seats() == self.committed_seats()
+        !self.awaits_incarnations
+            && self.latest_incarnations() == self.committed_incarnations()
             && self.is_committed(cx.state().membership().since())
     }
 
     pub(crate) fn leadership_ended(&mut self) {
-        self.awaits_seats = false;
+        self.awaits_incarnations = false;
     }
 
     pub(crate) fn propose(
@@ -259,11 +268,15 @@ impl Directory {
         update: &Update,
     ) -> Result<(), ProposalRefusal> {
         cx.propose(vec![Some(update.encode())])?;
-        self.awaits_seats |= update.seats.is_some();
+        self.awaits_incarnations |= update.incarnations.is_some();
         Ok(())
     }
 
-    pub(crate) fn propose_roll(&mut self, cx: &mut Context, seats: Seats) {
+    pub(crate) fn propose_bootstrap_record(
+        &mut self,
+        cx: &mut Context,
+        incarnations: Incarnations,
+    ) {
         // The seats that a recovery has emptied keep their addresses.
         let mut addresses = self.latest().addresses.clone();
         addresses.extend(self.addresses(cx));
@@ -273,34 +286,34 @@ impl Directory {
             &Update {
                 addresses,
                 removed: None,
-                seats: Some(seats),
+                incarnations: Some(incarnations),
             },
         );
     }
 
     /// Writes a seat and its address to the log, unless they are there.
-    pub(crate) fn propose_seat(
+    pub(crate) fn propose_incarnation(
         &mut self,
         cx: &mut Context,
         id: NodeId,
-        seat: Option<Seat>,
+        incarnation: Option<Incarnation>,
         address: Option<&String>,
     ) -> Result<(), ProposalRefusal> {
-        let (before, mut addresses) = (self.seat(cx, id), self.addresses(cx));
-        let mut seat = seat.filter(|seat| Some(*seat) != before);
-        if seat.is_none() && address.is_none_or(|address| self.stored(id) == Some(address)) {
+        let (before, mut addresses) = (self.incarnation(cx, id), self.addresses(cx));
+        let mut incarnation = incarnation.filter(|incarnation| Some(*incarnation) != before);
+        if incarnation.is_none() && address.is_none_or(|address| self.stored(id) == Some(address)) {
             return Ok(());
         }
-        if let Some(seat) = seat
+        if let Some(incarnation) = incarnation
             .as_mut()
-            .filter(|seat| before.is_some_and(|before| before.generation < seat.generation))
+            .filter(|incarnation| before.is_some_and(|before| before.number < incarnation.number))
         {
-            seat.since = LogPosition {
+            incarnation.since = LogPosition {
                 term: cx.state().current_term(),
                 index: LogIndex(cx.state().last_log().index.0 + 1),
             };
             // At once: a late answer of the former disk must not count as one of the learner.
-            cx.gate.expect(id, seat.generation);
+            cx.gate.expect(id, incarnation.number);
         }
         // An operator who repeats an unfinished change must find the address of its request.
         addresses.extend(
@@ -308,16 +321,16 @@ impl Directory {
                 .or(self.stored(id))
                 .map(|address| (id, address.clone())),
         );
-        let seats = self
-            .seats(cx)
-            .zip(seat)
-            .map(|(seats, seat)| seats.with(id, seat));
+        let incarnations = self
+            .incarnations(cx)
+            .zip(incarnation)
+            .map(|(incarnations, incarnation)| incarnations.with(id, incarnation));
         self.propose(
             cx,
             &Update {
                 addresses,
                 removed: None,
-                seats,
+                incarnations,
             },
         )
     }
@@ -329,7 +342,7 @@ impl Directory {
     /// A new leader writes to the log where the members are, unless it is there. So a member finds the others without settings.
     pub(crate) fn propose_if_changed(&mut self, cx: &mut Context) {
         let addresses = self.addresses(cx);
-        if addresses != self.latest().addresses && !self.awaits_seats {
+        if addresses != self.latest().addresses && !self.awaits_incarnations {
             // The next leader does it otherwise.
             let _ = self.propose(
                 cx,
@@ -364,8 +377,10 @@ impl Directory {
     /// Asks the peers for the members, if this member may not know them all.
     pub(crate) fn tick(&mut self, cx: &mut Context, links: &mut Links) {
         match cx.known_leader() {
-            Some(_) => (self.lonely, self.hint_age) = (0, self.hint_age.saturating_add(1)),
-            None => self.lonely = self.lonely.saturating_add(1),
+            Some(_) => {
+                (self.leaderless_ticks, self.hint_age) = (0, self.hint_age.saturating_add(1))
+            }
+            None => self.leaderless_ticks = self.leaderless_ticks.saturating_add(1),
         }
         let members = cx.state().membership();
         if self.hint_age == HINT_TICKS {
@@ -374,7 +389,9 @@ impl Directory {
         }
         let knows_all =
             !cx.is_joining() && members.peers_of(cx.id).all(|id| self.of_peer(id).is_some());
-        if (std::mem::take(&mut self.is_called) || !knows_all || self.lonely > LONELY_TICKS)
+        if (std::mem::take(&mut self.is_called)
+            || !knows_all
+            || self.leaderless_ticks > LEADERLESS_TICKS)
             && !self.is_removed
         {
             self.peers
@@ -383,19 +400,19 @@ impl Directory {
         }
     }
 
-    pub(crate) fn tell_if_removed(&self, cx: &mut Context, links: &mut Links, to: NodeId) {
+    pub(crate) fn notify_if_removed(&self, cx: &mut Context, links: &mut Links, to: NodeId) {
         let committed = cx.state().members_at(self.through);
         if committed.is_some_and(|members| self.committed.was_removed(to, members))
             && cx.gate.is_current(to)
-            && !self.seat_ids(cx).contains(&to)
+            && !self.node_ids(cx).contains(&to)
         {
             links.send_note(cx, to, Note::Removed);
         }
     }
 
     /// Answers [`Note::FindMembers`].
-    pub(crate) fn tell_members(&self, cx: &mut Context, links: &mut Links, to: NodeId) {
-        self.tell_if_removed(cx, links, to);
+    pub(crate) fn send_members(&self, cx: &mut Context, links: &mut Links, to: NodeId) {
+        self.notify_if_removed(cx, links, to);
         let addresses = self.addresses(cx);
         links.send_note(cx, to, Note::MembersAre(addresses));
     }
@@ -410,7 +427,7 @@ impl Directory {
     /// Tells the transport the peers. Former members stay until the next change of addresses, to learn that they were removed.
     pub(crate) fn announce(&mut self, cx: &mut Context) {
         self.announced = Some(cx.state().membership().entry());
-        cx.gate.follow_log(self.latest_seats());
+        cx.gate.follow_log(self.latest_incarnations());
         // The leader stays in any case: a new member reads from it addresses that are older than this leader.
         let leader = cx
             .state()

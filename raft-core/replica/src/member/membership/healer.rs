@@ -7,16 +7,16 @@ use raft_core::{Change, Event, NodeId};
 use tracing::info;
 
 use super::directory::Directory;
-use super::incarnations::{Leaving, Origin, Seat, Seats};
+use super::incarnations::{Incarnation, Incarnations, Leaving, Origin};
 use crate::files::disk_identity::{DiskId, DiskIdentity};
 use crate::member::context::Context;
 use crate::member::leadership::contacts::Contacts;
 use crate::member::markers::Marker;
 
 /// How many election timeouts a holder must be silent before it loses its seat.
-const SILENCE: u32 = 10;
+const SILENT_TIMEOUTS: u32 = 10;
 /// That time doubles when a seat is healed again within this one, so that two living disks do not evict each other for ever.
-const REMEMBERED: Duration = Duration::from_secs(3_600);
+const BACKOFF_WINDOW: Duration = Duration::from_secs(3_600);
 
 /// A disk that wants a seat.
 #[derive(Clone, Copy)]
@@ -32,15 +32,15 @@ pub(crate) type RejoinRequests = BTreeMap<NodeId, RejoinRequest>;
 pub(crate) struct Healer {
     leads_since: Duration,
     /// When this member last gave each seat to a disk.
-    given: BTreeMap<NodeId, Duration>,
+    assigned: BTreeMap<NodeId, Duration>,
     /// When it last took each seat from a disk, and how often in a row.
-    taken: BTreeMap<NodeId, (Duration, u32)>,
+    vacated: BTreeMap<NodeId, (Duration, u32)>,
 }
 
 impl Healer {
     pub(crate) fn begin_to_lead(&mut self, cx: &Context) {
         self.leads_since = cx.now;
-        self.given.clear();
+        self.assigned.clear();
     }
 
     pub(crate) fn serve(
@@ -51,13 +51,16 @@ impl Healer {
         disk_identity: &DiskIdentity,
         rejoin_requests: &RejoinRequests,
     ) {
-        self.taken.retain(|_, (at, _)| cx.since(*at) < REMEMBERED);
+        self.vacated
+            .retain(|_, (at, _)| cx.since(*at) < BACKOFF_WINDOW);
         if !directory.is_settled(cx) {
             return;
         }
-        let Some(seats) = directory.seats(cx) else {
+        let Some(incarnations) = directory.incarnations(cx) else {
             let is_lost = |id| {
-                rejoin_requests.get(&id).is_some_and(|claim| claim.heals)
+                rejoin_requests
+                    .get(&id)
+                    .is_some_and(|request| request.heals)
                     && self.is_silent(cx, contacts, id)
             };
             // Any earlier, members of a release without hellos would be cut off.
@@ -65,9 +68,9 @@ impl Healer {
                 .state()
                 .membership()
                 .iter()
-                .all(|id| disk_identity.roll.disk(id).is_some() || is_lost(id))
+                .all(|id| disk_identity.bootstrap.disk(id).is_some() || is_lost(id))
             {
-                enrol(cx, directory, disk_identity);
+                propose_cluster_id(cx, directory, disk_identity);
             }
             return;
         };
@@ -78,19 +81,19 @@ impl Healer {
                     cx,
                     contacts,
                     *id,
-                    directory.seat(cx, *id)?,
+                    directory.incarnation(cx, *id)?,
                     rejoin_requests.get(id).copied(),
                 )?,
             ))
         };
         let is_possible = |change| cx.node.raft().check_change(change, None).is_ok();
-        if let Some((id, (seat, change))) = seats
+        if let Some((id, (incarnation, change))) = incarnations
             .all
             .keys()
             .filter_map(step)
             .find(|(_, (_, change))| change.is_none_or(is_possible))
         {
-            self.take_step(cx, directory, id, seat, change);
+            self.take_step(cx, directory, id, incarnation, change);
         }
     }
 
@@ -100,37 +103,41 @@ impl Healer {
         cx: &Context,
         contacts: &Contacts,
         id: NodeId,
-        seat: Seat,
-        claim: Option<RejoinRequest>,
-    ) -> Option<(Seat, Option<Change>)> {
-        let healer = claim.filter(|claim| claim.heals);
-        Some(match (cx.votes(id), seat.leaving) {
+        incarnation: Incarnation,
+        request: Option<RejoinRequest>,
+    ) -> Option<(Incarnation, Option<Change>)> {
+        let healer = request.filter(|request| request.heals);
+        Some(match (cx.votes(id), incarnation.leaving) {
             (_, Some(Leaving::Removed)) => return None,
             (_, Some(Leaving::Vacated)) => (
-                seat.successor(healer?.disk, Origin::Healed),
+                incarnation.successor(healer?.disk, Origin::Healed),
                 Some(Change::AddLearner(id)),
             ),
-            (None, _) if seat.origin == Origin::Healed => (seat, Some(Change::AddLearner(id))),
-            (Some(false), _) if seat.is_open() => (
-                Seat {
-                    disk: claim?.disk,
-                    ..seat
+            (None, _) if incarnation.origin == Origin::Healed => {
+                (incarnation, Some(Change::AddLearner(id)))
+            }
+            (Some(false), _) if incarnation.is_unassigned() => (
+                Incarnation {
+                    disk: request?.disk,
+                    ..incarnation
                 },
                 None,
             ),
             (Some(_), _)
-                if healer.is_some_and(|claim| !seat.admits(claim.disk))
+                if healer.is_some_and(|request| !incarnation.admits(request.disk))
                     && self.is_silent(cx, contacts, id) =>
             {
                 (
-                    Seat {
+                    Incarnation {
                         leaving: Some(Leaving::Vacated),
-                        ..seat
+                        ..incarnation
                     },
                     Some(Change::Remove(id)),
                 )
             }
-            (Some(false), _) if seat.origin == Origin::Healed => (seat, Some(Change::Promote(id))),
+            (Some(false), _) if incarnation.origin == Origin::Healed => {
+                (incarnation, Some(Change::Promote(id)))
+            }
             _ => return None,
         })
     }
@@ -140,15 +147,18 @@ impl Healer {
         cx: &mut Context,
         directory: &mut Directory,
         id: NodeId,
-        seat: Seat,
+        incarnation: Incarnation,
         change: Option<Change>,
     ) {
-        if directory.propose_seat(cx, id, Some(seat), None).is_err() {
+        if directory
+            .propose_incarnation(cx, id, Some(incarnation), None)
+            .is_err()
+        {
             return;
         }
         let step = match change {
             Some(Change::Remove(_)) => {
-                let (at, count) = self.taken.entry(id).or_default();
+                let (at, count) = self.vacated.entry(id).or_default();
                 (*at, *count) = (cx.now, *count + 1);
                 cx.mark(match count {
                     1 => Marker::PreviousDiskRemoved,
@@ -161,7 +171,7 @@ impl Healer {
                 "seat_healed"
             }
             Some(Change::AddLearner(_)) | None => {
-                self.given.insert(id, cx.now);
+                self.assigned.insert(id, cx.now);
                 "seat_given"
             }
         };
@@ -169,7 +179,7 @@ impl Healer {
             event = step,
             node = cx.id.0,
             peer = id.0,
-            generation = seat.generation
+            generation = incarnation.number
         );
         if let Some(change) = change {
             cx.step(Event::ChangeMembers {
@@ -184,24 +194,24 @@ impl Healer {
             .get(id)
             .map(|it| it.heard)
             .into_iter()
-            .chain(self.given.get(&id).copied());
-        let doublings = self.taken.get(&id).map_or(0, |(_, count)| *count).min(16);
+            .chain(self.assigned.get(&id).copied());
+        let doublings = self.vacated.get(&id).map_or(0, |(_, count)| *count).min(16);
         cx.since(signs.fold(self.leads_since, Duration::max))
-            >= cx.election_timeout() * (SILENCE << doublings)
+            >= cx.election_timeout() * (SILENT_TIMEOUTS << doublings)
     }
 }
 
 /// Writes the roll to the log.
-fn enrol(cx: &mut Context, directory: &mut Directory, disk_identity: &DiskIdentity) {
-    let (mut roll, members) = (disk_identity.roll.clone(), cx.state().membership());
+fn propose_cluster_id(cx: &mut Context, directory: &mut Directory, disk_identity: &DiskIdentity) {
+    let (mut bootstrap, members) = (disk_identity.bootstrap.clone(), cx.state().membership());
     members
         .iter()
-        .for_each(|id| _ = roll.0.entry(id).or_default());
-    let seats = Seats::new(
-        disk_identity.identity.unwrap_or(roll.hash()),
-        roll,
+        .for_each(|id| _ = bootstrap.0.entry(id).or_default());
+    let incarnations = Incarnations::new(
+        disk_identity.cluster_id.unwrap_or(bootstrap.hash()),
+        bootstrap,
         members,
-        directory.latest_seats(),
+        directory.latest_incarnations(),
     );
-    directory.propose_roll(cx, seats);
+    directory.propose_bootstrap_record(cx, incarnations);
 }

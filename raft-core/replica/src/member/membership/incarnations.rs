@@ -8,19 +8,19 @@ use std::collections::BTreeMap;
 use raft_core::{LogPosition, Membership, NodeId};
 use serde::{Deserialize, Serialize};
 
-use crate::files::disk_identity::{DiskId, Roll};
+use crate::files::disk_identity::{BootstrapRecord, DiskId};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Seats {
-    pub(crate) identity: u64,
-    pub(crate) roll: Roll,
+pub(crate) struct Incarnations {
+    pub(crate) cluster_id: u64,
+    pub(crate) bootstrap: BootstrapRecord,
     /// Removed seats stay, because their generations must not repeat.
-    pub(crate) all: BTreeMap<NodeId, Seat>,
+    pub(crate) all: BTreeMap<NodeId, Incarnation>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Seat {
-    pub(crate) generation: u32,
+pub(crate) struct Incarnation {
+    pub(crate) number: u32,
     /// The entry that began this generation.
     pub(crate) since: LogPosition,
     pub(crate) disk: DiskId,
@@ -31,7 +31,7 @@ pub(crate) struct Seat {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Origin {
-    Roll,
+    Bootstrap,
     /// An operator has added it, and promotes it.
     Added,
     /// A leader has given it to a claimant, and any leader promotes it.
@@ -45,10 +45,10 @@ pub(crate) enum Leaving {
     Removed,
 }
 
-impl Seat {
-    pub(crate) fn new(generation: u32, disk: DiskId, origin: Origin) -> Seat {
-        Seat {
-            generation,
+impl Incarnation {
+    pub(crate) fn new(number: u32, disk: DiskId, origin: Origin) -> Incarnation {
+        Incarnation {
+            number,
             disk,
             since: LogPosition::default(),
             origin,
@@ -56,38 +56,40 @@ impl Seat {
         }
     }
 
-    pub(crate) fn successor(&self, disk: DiskId, origin: Origin) -> Seat {
-        Seat::new(self.generation.saturating_add(1), disk, origin)
+    pub(crate) fn successor(&self, disk: DiskId, origin: Origin) -> Incarnation {
+        Incarnation::new(self.number.saturating_add(1), disk, origin)
     }
 
     /// It rises each time the seat is removed, or gets another node.
-    pub(crate) fn age(&self) -> u64 {
-        2 * u64::from(self.generation) + u64::from(self.leaving == Some(Leaving::Removed))
+    pub(crate) fn revision(&self) -> u64 {
+        2 * u64::from(self.number) + u64::from(self.leaving == Some(Leaving::Removed))
     }
 
     /// Whether the claim of this disk was granted.
     pub(crate) fn admits(&self, disk: DiskId) -> bool {
-        self.origin != Origin::Roll && self.disk == disk
+        self.origin != Origin::Bootstrap && self.disk == disk
     }
 
     /// Whether the first claimant gets it.
-    pub(crate) fn is_open(&self) -> bool {
+    pub(crate) fn is_unassigned(&self) -> bool {
         self.admits(DiskId::NONE)
     }
 }
 
-impl Seats {
+impl Incarnations {
     /// The seats of a cluster that gets its identity. After a recovery, the generations go on from `before`.
     pub(crate) fn new(
-        identity: u64,
-        roll: Roll,
+        cluster_id: u64,
+        bootstrap: BootstrapRecord,
         members: &Membership,
-        before: Option<&Seats>,
-    ) -> Seats {
-        let mut all = before.map(|seats| seats.all.clone()).unwrap_or_default();
-        for (id, bid) in &roll.0 {
-            let generation = all.get(id).map_or(0, |seat| seat.generation);
-            let leaving = match (members.slot_of(*id), bid.disk) {
+        before: Option<&Incarnations>,
+    ) -> Incarnations {
+        let mut all = before
+            .map(|incarnations| incarnations.all.clone())
+            .unwrap_or_default();
+        for (id, rank) in &bootstrap.0 {
+            let number = all.get(id).map_or(0, |incarnation| incarnation.number);
+            let leaving = match (members.slot_of(*id), rank.disk) {
                 (Some(_), _) => None,
                 (None, DiskId::NONE) => Some(Leaving::Vacated),
                 // A node that was pinned and has left. Its number is handled like any other from before the identity.
@@ -95,37 +97,39 @@ impl Seats {
             };
             all.insert(
                 *id,
-                Seat {
+                Incarnation {
                     leaving,
-                    ..Seat::new(generation, bid.disk, Origin::Roll)
+                    ..Incarnation::new(number, rank.disk, Origin::Bootstrap)
                 },
             );
         }
-        for (_, seat) in all
+        for (_, incarnation) in all
             .iter_mut()
             .filter(|(id, _)| members.slot_of(**id).is_none())
         {
-            seat.leaving.get_or_insert(Leaving::Vacated);
+            incarnation.leaving.get_or_insert(Leaving::Vacated);
         }
-        Seats {
-            identity,
-            roll,
+        Incarnations {
+            cluster_id,
+            bootstrap,
             all,
         }
     }
 
-    pub(crate) fn with(&self, id: NodeId, seat: Seat) -> Seats {
-        let mut seats = self.clone();
-        seats.all.insert(id, seat);
-        seats
+    pub(crate) fn with(&self, id: NodeId, incarnation: Incarnation) -> Incarnations {
+        let mut incarnations = self.clone();
+        incarnations.all.insert(id, incarnation);
+        incarnations
     }
 
     /// A seat, with the reason of its leaving only if it has left these members.
-    pub(crate) fn get(&self, id: NodeId, members: &Membership) -> Option<Seat> {
-        let seat = *self.all.get(&id)?;
-        Some(Seat {
-            leaving: seat.leaving.filter(|_| members.slot_of(id).is_none()),
-            ..seat
+    pub(crate) fn get(&self, id: NodeId, members: &Membership) -> Option<Incarnation> {
+        let incarnation = *self.all.get(&id)?;
+        Some(Incarnation {
+            leaving: incarnation
+                .leaving
+                .filter(|_| members.slot_of(id).is_none()),
+            ..incarnation
         })
     }
 }

@@ -7,7 +7,7 @@ use raft_core::{Membership, NodeId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::incarnations::{Leaving, Origin, Seat, Seats};
+use super::incarnations::{Incarnation, Incarnations, Leaving, Origin};
 use crate::files::disk_identity::DiskId;
 
 /// The first byte of an entry with addresses. Requests are written in `MessagePack`, which never uses this byte.
@@ -18,13 +18,13 @@ pub(crate) type Addresses = BTreeMap<NodeId, String>;
 /// The directory as of an entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Record {
-    pub(crate) founders: Vec<NodeId>,
+    pub(crate) initial_members: Vec<NodeId>,
     pub(crate) addresses: Addresses,
     /// The voters that were to be removed before there were seats.
     pub(crate) removed: BTreeSet<NodeId>,
     /// `None` until the cluster has an identity.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) seats: Option<Seats>,
+    pub(crate) incarnations: Option<Incarnations>,
 }
 
 /// An entry for the directory.
@@ -33,7 +33,7 @@ pub(crate) struct Update {
     pub(crate) addresses: Addresses,
     pub(crate) removed: Option<NodeId>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) seats: Option<Seats>,
+    pub(crate) incarnations: Option<Incarnations>,
 }
 
 /// Reads a value whose last two fields older programs did not write. They are then empty.
@@ -64,31 +64,31 @@ impl Record {
         let mut record = self.clone();
         record.addresses = update.addresses;
         record.removed.extend(update.removed);
-        record.seats = update.seats.or(record.seats);
+        record.incarnations = update.incarnations.or(record.incarnations);
         record
     }
 
     /// Whether a former member has no seat any more.
     pub(crate) fn was_removed(&self, id: NodeId, members: &Membership) -> bool {
-        match self.seat(id, members) {
-            Some(seat) => seat.leaving == Some(Leaving::Removed),
+        match self.incarnation(id, members) {
+            Some(incarnation) => incarnation.leaving == Some(Leaving::Removed),
             None => self.has_voted(id) && members.slot_of(id).is_none(),
         }
     }
 
     fn has_voted(&self, id: NodeId) -> bool {
-        self.removed.contains(&id) || self.founders.contains(&id)
+        self.removed.contains(&id) || self.initial_members.contains(&id)
     }
 
     /// A number that has left before there were seats counts as a removed seat.
-    pub(crate) fn seat(&self, id: NodeId, members: &Membership) -> Option<Seat> {
-        let seats = self.seats.as_ref()?;
-        let removed = Seat {
+    pub(crate) fn incarnation(&self, id: NodeId, members: &Membership) -> Option<Incarnation> {
+        let incarnations = self.incarnations.as_ref()?;
+        let removed = Incarnation {
             leaving: Some(Leaving::Removed),
-            ..Seat::new(0, DiskId::NONE, Origin::Roll)
+            ..Incarnation::new(0, DiskId::NONE, Origin::Bootstrap)
         };
-        seats
-            .get(id, members)
-            .or((self.has_voted(id) || seats.roll.disk(id).is_some()).then_some(removed))
+        incarnations.get(id, members).or((self.has_voted(id)
+            || incarnations.bootstrap.disk(id).is_some())
+        .then_some(removed))
     }
 }

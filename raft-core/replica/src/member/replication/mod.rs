@@ -301,7 +301,7 @@ impl Replication {
             Note::HasRoom => self.history.space.give_way(cx, leadership, from),
             Note::Change(change) => self.take_note(cx, leadership, from, Note::ChangeAt(change, 0)),
             Note::ChangeAt(change, seen) if cx.leads() => {
-                let answer = changes::answer(
+                let answer = changes::respond(
                     cx,
                     leadership,
                     &mut self.directory,
@@ -312,10 +312,10 @@ impl Replication {
                 links.send_note(cx, from, answer);
             }
             Note::ChangeAt(..) => {}
-            Note::ChangeIs(change, step) => self.changes.answered(change, step),
-            Note::FindMembers => self.directory.tell_members(cx, links, from),
+            Note::ChangeIs(change, step) => self.changes.leader_responded(change, step),
+            Note::FindMembers => self.directory.send_members(cx, links, from),
             Note::Removed => self.directory.removed(cx),
-            Note::CannotCommit(cause) => self.health.told(cx, from, cause),
+            Note::CannotCommit(cause) => self.health.leader_reported(cx, from, cause),
             Note::NoRoom => self.history.space.follower_is_full(cx, from),
             Note::MembersAre(addresses) => self.directory.hint(addresses),
         }
@@ -326,7 +326,7 @@ impl Replication {
         let result = match message {
             Message::AppendEntriesResponse(response) => response.result,
             Message::RequestPreVote(_) | Message::RequestVote(_) => {
-                return self.directory.tell_if_removed(cx, &mut self.links, from);
+                return self.directory.notify_if_removed(cx, &mut self.links, from);
             }
             _ => return,
         };

@@ -36,9 +36,9 @@ pub(crate) struct LogContents {
 
 impl LogContents {
     /// The same disk and state machine with a new log: that of these founders, or of a node that joins.
-    pub(crate) fn emptied(&self, founders: Option<Membership>) -> LogContents {
+    pub(crate) fn emptied(&self, initial_members: Option<Membership>) -> LogContents {
         LogContents {
-            entries: Outline::new(founders),
+            entries: Outline::new(initial_members),
             snapshot: None,
             commit: LogPosition::default(),
             applied: Applied {

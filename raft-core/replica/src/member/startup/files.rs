@@ -10,7 +10,7 @@ use rand_core::Rng;
 use tracing::warn;
 
 use super::log_files::UnopenedLog;
-use super::mode::{Beginning, examine, lost_state};
+use super::mode::{StartMode, lost_state, read_state_file};
 use super::read_log::ReadLog;
 use crate::files::disk_identity::DiskIdentity;
 use crate::files::disk_record::{self, DiskRecord};
@@ -30,7 +30,7 @@ pub struct Opening {
     settings: Settings,
     dir: Arc<dyn Dir>,
     pub(crate) state: StateFile,
-    pub(crate) beginning: Beginning,
+    pub(crate) mode: StartMode,
     log: Option<UnopenedLog>,
     /// A founding state that the directory lacks.
     pub(crate) founding: Option<(WriteImage, CheckImage)>,
@@ -51,7 +51,7 @@ pub(crate) fn voters(settings: &Settings) -> Result<Membership, OpenError> {
     Ok(Membership::new(&voters)?)
 }
 
-pub(crate) fn cannot_found(error: io::Error) -> OpenError {
+pub(crate) fn cannot_bootstrap(error: io::Error) -> OpenError {
     OpenError::Settings(format!("this state cannot found a cluster: {error}"))
 }
 
@@ -75,7 +75,7 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
             dir,
             state,
             log: None,
-            beginning: Beginning::Restart,
+            mode: StartMode::Restart,
             founding: None,
             new_record: None,
         })
@@ -86,29 +86,34 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
         dir: Arc<dyn Dir>,
         rng: &mut dyn Rng,
     ) -> Result<(Opening, Outline<Bytes>), OpenError> {
-        let (seed, (state, beginning)) = (rng.next_u64(), examine(settings, &dir, rng.next_u64())?);
+        let (seed, (state, mode)) = (
+            rng.next_u64(),
+            read_state_file(settings, &dir, rng.next_u64())?,
+        );
         let (files, folder) = (
             || SegmentFiles::new(Arc::clone(&dir), seed),
             dir.path(segments::FOLDER),
         );
-        let new = |founders: Option<Membership>| {
+        let new = |initial_members: Option<Membership>| {
             (
-                Outline::new(founders.clone()),
-                Some(UnopenedLog::New(files(), founders)),
+                Outline::new(initial_members.clone()),
+                Some(UnopenedLog::New(files(), initial_members)),
             )
         };
-        let (entries, log) = match beginning {
-            Beginning::DiskContents => new(Some(voters(settings)?)),
-            Beginning::Join => new(None),
-            Beginning::Blank | Beginning::Lost => (Outline::new(None), None),
-            Beginning::Restart => {
+        let (entries, log) = match mode {
+            StartMode::Bootstrap => new(Some(voters(settings)?)),
+            StartMode::Join => new(None),
+            StartMode::Empty | StartMode::Lost => (Outline::new(None), None),
+            StartMode::Restart => {
                 match ReadLog::read(&dir, files(), &settings.cluster, settings.config.id()) {
                     Ok((log, entries)) => (entries, Some(UnopenedLog::Read(log))),
                     Err(StoreError::NoLog(_)) => match state.disk_identity().filter(|it| {
-                        it.identity.is_some() && state.state() == HardState::first_boot()
+                        it.cluster_id.is_some() && state.state() == HardState::first_boot()
                     }) {
                         // A crash came between the admission and the new log.
-                        Some(disk_identity) => new(disk_identity.founders(settings.config.id())),
+                        Some(disk_identity) => {
+                            new(disk_identity.initial_members(settings.config.id()))
+                        }
                         None => new(Some(
                             former_voters(settings, &state)?.ok_or(StoreError::NoLog(folder))?,
                         )),
@@ -123,7 +128,7 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
                 dir,
                 state,
                 log,
-                beginning,
+                mode,
                 founding: None,
                 new_record: None,
             },
@@ -141,7 +146,7 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
             settings: settings.clone(),
             state: lost_state(settings, &dir, random)?,
             dir,
-            beginning: Beginning::Lost,
+            mode: StartMode::Lost,
             log: None,
             founding: None,
             new_record: None,
@@ -159,7 +164,7 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
         {
             return Ok(record);
         }
-        let disk = self.state.disk_identity().map(|it| it.bid.disk);
+        let disk = self.state.disk_identity().map(|it| it.disk_id());
         let record = DiskRecord::new(disk.unwrap_or_default(), joins);
         self.new_record = self.log.is_some().then(|| record.clone());
         Ok(record)
@@ -186,8 +191,8 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
     pub fn accept(mut self) -> Result<Disk, OpenError> {
         // After a crash, the same start must work again: a first start needs its state before its log, and a migration needs the
         // old state until there is a log.
-        let is_first = self.beginning.may_found() || self.beginning == Beginning::Join;
-        self.store_founding()?;
+        let is_first = self.mode.may_bootstrap() || self.mode == StartMode::Join;
+        self.store_initial_state()?;
         if is_first {
             self.state.accept()?;
         }
@@ -198,7 +203,7 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
             .map(|log| log.open(&*self.dir, &self.settings))
             .transpose();
         let log = log.map_err(StoreError::io("write", &self.dir.path(segments::FOLDER)))?;
-        if self.beginning == Beginning::Restart {
+        if self.mode == StartMode::Restart {
             self.state.accept()?;
         }
         Ok(Disk {
@@ -226,7 +231,7 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
         }
     }
 
-    fn store_founding(&mut self) -> Result<(), OpenError> {
+    fn store_initial_state(&mut self) -> Result<(), OpenError> {
         let Some(Err(error)) = self
             .founding
             .take()
@@ -234,14 +239,14 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
         else {
             return Ok(());
         };
-        if !self.beginning.may_found() {
+        if !self.mode.may_bootstrap() {
             // An older release has run without the file.
             let remedy = "pass the same state at the next start";
             warn!(event = "founding_state_not_stored", node = self.settings.config.id().0, %error, remedy);
             return Ok(());
         }
         Err(match error.kind() {
-            io::ErrorKind::InvalidData => cannot_found(error),
+            io::ErrorKind::InvalidData => cannot_bootstrap(error),
             _ => StoreError::Io(self.dir.path(founding::NAME), "write", error).into(),
         })
     }

@@ -48,8 +48,8 @@ impl UnopenedLog {
         dir.sync("")?;
         let id = settings.config.id();
         let mut log = match self {
-            UnopenedLog::New(files, founders) => {
-                DiskLog::create(files, &settings.cluster, id, founders.as_ref())?
+            UnopenedLog::New(files, initial_members) => {
+                DiskLog::create(files, &settings.cluster, id, initial_members.as_ref())?
             }
             UnopenedLog::Read(log) => log.repair(id)?,
         };

@@ -16,7 +16,7 @@ use raft_core::{LogIndex, Membership};
 use rand_core::Rng;
 
 use super::error::OpenError;
-use super::identity::warn_of_loss;
+use super::identity::log_disk_lost;
 use super::jobs::machine::Machine;
 use super::settings::{Settings, Start};
 use super::turn::Member;
@@ -26,11 +26,11 @@ use crate::files::{Dir, StoreError, founding, log_end, segments};
 use crate::log::Outline;
 use crate::{Caller, Replica, StateMachine, Storage};
 use contents::{DiskContents, LogContents, RequestChecks};
-use files::{Opening, cannot_found, voters};
-use mode::{Beginning, check_mark};
+use files::{Opening, cannot_bootstrap, voters};
+use mode::{StartMode, check_status};
 
 /// After this many election timeouts without an answer, a caller repeats its requests.
-const PATIENCE: u32 = 4;
+const RETRY_TIMEOUTS: u32 = 4;
 
 /// The parts of a member, for a host that spreads them over threads. [`Inline`](super::Inline) connects them on one thread.
 #[non_exhaustive]
@@ -95,7 +95,7 @@ pub fn open_with_backup<S: Storage>(
         id,
         &machine.replica,
         rng.next_u64(),
-        PATIENCE * settings.config.election_timeout(),
+        RETRY_TIMEOUTS * settings.config.election_timeout(),
         now,
     );
     let free = dir
@@ -163,7 +163,7 @@ fn read_or_heal<S: Storage>(
             if may_heal && error.is_lost() && !matches!(error, StoreError::NotAFile(..)) =>
         {
             let mut files = Opening::lost(settings, Arc::clone(dir), rng.next_u64())?;
-            warn_of_loss(settings.config.id(), &error);
+            log_disk_lost(settings.config.id(), &error);
             Ok(Stored {
                 record: files.read_record(true)?,
                 files,
@@ -184,9 +184,9 @@ fn read<S: Storage>(
     rng: &mut dyn Rng,
 ) -> Result<Stored, OpenError> {
     let (mut files, entries) = Opening::with_log(settings, Arc::clone(dir), rng)?;
-    check_mark(settings, &**dir, &files.state)?;
-    let founds = files.beginning.may_found();
-    if backup.is_some() && !founds {
+    check_status(settings, &**dir, &files.state)?;
+    let bootstraps = files.mode.may_bootstrap();
+    if backup.is_some() && !bootstraps {
         let error = "a backup founds a new cluster: join or restart without it";
         return Err(OpenError::Settings(error.to_owned()));
     }
@@ -195,11 +195,11 @@ fn read<S: Storage>(
             move them away, and restore again";
         return Err(OpenError::Settings(error.to_owned()));
     }
-    if files.beginning == Beginning::Blank && machine.replica.has_begun() {
+    if files.mode == StartMode::Empty && machine.replica.has_begun() {
         // A state machine on disk has outlived the directory.
         return Err(StoreError::Absent(files.state.path()).into());
     }
-    let record = files.read_record(entries.is_joining() && !founds)?;
+    let record = files.read_record(entries.is_joining() && !bootstraps)?;
     let has_saved_here = check_owner(machine, &record, &**dir)?;
     // A new disk id must not reach the state machine's files before it is durable.
     if files.new_record.is_none() || record.awaits_state {
@@ -226,19 +226,19 @@ fn read<S: Storage>(
     // A node that joins will get a snapshot.
     let replays_all = snapshot.is_none() && !entries.is_joining() && !replica.has_begun();
     // A founder that waits for the others keeps the state of its first start, which may be from a backup.
-    let waits = files.beginning == Beginning::Blank && backup.is_none();
-    if (waits || !founds && replays_all)
+    let waits = files.mode == StartMode::Empty && backup.is_none();
+    if (waits || !bootstraps && replays_all)
         && let Some(image) = founding::read(&**dir)?
     {
         replica.restore(image).map_err(OpenError::State)?;
-    } else if founds || replays_all {
-        let founded = match backup {
+    } else if bootstraps || replays_all {
+        let initialized = match backup {
             Some((backup, unix)) => replica.found_from(backup, unix),
             None => replica.found(),
         };
-        let image = founded
+        let image = initialized
             .and_then(|()| replica.image())
-            .map_err(cannot_found)?;
+            .map_err(cannot_bootstrap)?;
         files.founding = Some((image, |image| Replica::<S>::check_image(image)));
     }
     Ok(Stored {

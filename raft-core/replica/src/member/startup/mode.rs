@@ -4,27 +4,27 @@ use std::sync::Arc;
 
 use raft_core::{HardState, Membership};
 
-use crate::files::disk_identity::{DiskIdentity, Phase};
+use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::files::segments::{self, SegmentFiles};
-use crate::files::{Dir, Identity, StateFile, StoreError, renewal};
+use crate::files::{Dir, Identity, StateFile, StoreError, aside};
 use crate::log::Files;
 use crate::member::error::OpenError;
 use crate::member::settings::{Settings, Start};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Beginning {
-    DiskContents,
+pub(crate) enum StartMode {
+    Bootstrap,
     Join,
     /// The peers decide whether the member founds or joins.
-    Blank,
+    Empty,
     Restart,
     /// The files stay untouched until a cluster has admitted the member as a new disk.
     Lost,
 }
 
-impl Beginning {
-    pub(crate) fn may_found(self) -> bool {
-        matches!(self, Beginning::DiskContents | Beginning::Blank)
+impl StartMode {
+    pub(crate) fn may_bootstrap(self) -> bool {
+        matches!(self, StartMode::Bootstrap | StartMode::Empty)
     }
 }
 
@@ -38,11 +38,11 @@ pub(crate) fn identity(settings: &Settings) -> Result<Identity, OpenError> {
 }
 
 /// Reads the state file of a member with a log. A file without a disk id gets one.
-pub(crate) fn examine(
+pub(crate) fn read_state_file(
     settings: &Settings,
     dir: &Arc<dyn Dir>,
     random: u64,
-) -> Result<(StateFile, Beginning), OpenError> {
+) -> Result<(StateFile, StartMode), OpenError> {
     let (root, folder) = (dir.path(""), dir.path(segments::FOLDER));
     let unreadable = StoreError::io("read", &root);
     let has_log = !SegmentFiles::new(Arc::clone(dir), 0)
@@ -51,11 +51,11 @@ pub(crate) fn examine(
         .is_empty();
     let stored = StateFile::with_any_voters(Arc::clone(dir), identity(settings)?);
     let first = if settings.start == Start::Found {
-        Beginning::DiskContents
+        StartMode::Bootstrap
     } else {
-        Beginning::Join
+        StartMode::Join
     };
-    let (mut state, beginning) = match (stored, settings.start) {
+    let (mut state, mode) = match (stored, settings.start) {
         (Err(StoreError::Absent(_)), Start::Found | Start::Join) if has_log => {
             return Err(StoreError::Exists(folder).into());
         }
@@ -63,16 +63,16 @@ pub(crate) fn examine(
             (StateFile::new(Arc::clone(dir), identity(settings)?), first)
         }
         (Err(StoreError::Absent(_)), Start::Auto)
-            if !renewal::was_used(&**dir).map_err(&unreadable)? =>
+            if !aside::was_used(&**dir).map_err(&unreadable)? =>
         {
             (
                 StateFile::new(Arc::clone(dir), identity(settings)?),
-                Beginning::Blank,
+                StartMode::Empty,
             )
         }
         (Err(error), _) => return Err(error.into()),
         // A first start may have been interrupted before there was a log.
-        (Ok(state), Start::Found | Start::Join) if !has_log && has_promised_nothing(&state) => {
+        (Ok(state), Start::Found | Start::Join) if !has_log && has_never_run(&state) => {
             (state, first)
         }
         (Ok(state), Start::Found) => return Err(StoreError::Exists(state.path()).into()),
@@ -80,49 +80,52 @@ pub(crate) fn examine(
         (Ok(state), Start::Join) if state.voters.as_deref() != Some(&[]) => {
             return Err(StoreError::Exists(state.path()).into());
         }
-        (Ok(state), start) => match state.disk_identity().filter(|it| it.phase == Phase::Blank) {
+        (Ok(state), start) => match state
+            .disk_identity()
+            .filter(|it| it.status == DiskStatus::Empty)
+        {
             // Only a founder that was outbid has a log, which is empty.
-            Some(blank) if start == Start::Auto && (!has_log || blank.bid.attempt > 0) => {
-                (state, Beginning::Blank)
+            Some(blank) if start == Start::Auto && (!has_log || blank.rank.attempt > 0) => {
+                (state, StartMode::Empty)
             }
             Some(_) => return Err(StoreError::NoLog(folder).into()),
-            None => (state, Beginning::Restart),
+            None => (state, StartMode::Restart),
         },
     };
-    if state.disk_identity().is_none() || beginning == first {
+    if state.disk_identity().is_none() || mode == first {
         state.set_disk_identity(DiskIdentity::new(
-            if beginning == Beginning::Blank {
-                Phase::Blank
+            if mode == StartMode::Empty {
+                DiskStatus::Empty
             } else {
-                Phase::Running
+                DiskStatus::Admitted
             },
             random,
         ));
     }
-    Ok((state, beginning))
+    Ok((state, mode))
 }
 
-fn has_promised_nothing(state: &StateFile) -> bool {
+fn has_never_run(state: &StateFile) -> bool {
     state.state() == HardState::first_boot()
         && state
             .disk_identity()
-            .is_none_or(|it| it.identity.is_none() && it.phase != Phase::Lost)
+            .is_none_or(|it| it.cluster_id.is_none() && it.status != DiskStatus::Lost)
 }
 
 /// Refuses a directory that was marked while its member ran.
-pub(crate) fn check_mark(
+pub(crate) fn check_status(
     settings: &Settings,
     dir: &dyn Dir,
     state: &StateFile,
 ) -> Result<(), StoreError> {
-    match state.disk_identity().map(|it| it.phase) {
-        Some(Phase::Lost) => Err(StoreError::Unfit(
+    match state.disk_identity().map(|it| it.status) {
+        Some(DiskStatus::Lost) => Err(StoreError::Unfit(
             dir.path(""),
             settings.config.id(),
             "the cluster has found it empty, outdated or replaced",
         )),
-        Some(Phase::Retired) => Err(StoreError::Retired(dir.path(""))),
-        Some(Phase::Diverged) => Err(StoreError::Diverged(dir.path(""))),
+        Some(DiskStatus::Retired) => Err(StoreError::Retired(dir.path(""))),
+        Some(DiskStatus::Diverged) => Err(StoreError::Diverged(dir.path(""))),
         _ => Ok(()),
     }
 }
@@ -140,13 +143,15 @@ pub(crate) fn lost_state(
             .as_ref()
             .ok()
             .and_then(StateFile::disk_identity)
-            .map(|it| (it.phase, it))
+            .map(|it| (it.status, it))
         {
-            Some((Phase::Retired, _)) => return Err(StoreError::Retired(dir.path("")).into()),
-            Some((Phase::Diverged, _)) => return Err(StoreError::Diverged(dir.path("")).into()),
-            Some((Phase::Lost, disk_identity)) => disk_identity.clone(),
-            Some((Phase::Running, disk_identity)) => disk_identity.lost(random),
-            Some((Phase::Blank, _)) | None => DiskIdentity::new(Phase::Lost, random),
+            Some((DiskStatus::Retired, _)) => return Err(StoreError::Retired(dir.path("")).into()),
+            Some((DiskStatus::Diverged, _)) => {
+                return Err(StoreError::Diverged(dir.path("")).into());
+            }
+            Some((DiskStatus::Lost, disk_identity)) => disk_identity.clone(),
+            Some((DiskStatus::Admitted, disk_identity)) => disk_identity.lost(random),
+            Some((DiskStatus::Empty, _)) | None => DiskIdentity::new(DiskStatus::Lost, random),
         },
     );
     Ok(state)

@@ -54,7 +54,7 @@ pub fn recover(
         Start::Restart,
     );
     let (files, entries) = Opening::with_log(&settings, Arc::clone(&dir), &mut *rng)?;
-    let identity = rng.next_u64();
+    let cluster_id = rng.next_u64();
     let snapshots = Snapshots(Arc::clone(&dir));
     let newest = snapshots
         .reaching(entries.base())?
@@ -96,7 +96,7 @@ pub fn recover(
         state.set_disk_identity(disk_identity.recovered(
             id,
             &members.peers_of(id).collect::<Vec<_>>(),
-            identity,
+            cluster_id,
         ));
     }
     remove_damaged_record(&*dir)?;
@@ -110,7 +110,7 @@ pub fn recover(
         // The log ends before the snapshot.
         log.install(last, members).map_err(&failed)?;
     }
-    let mut batch = leave_alone(id, members, last.index, raised.current_term);
+    let mut batch = sole_voter_entries(id, members, last.index, raised.current_term);
     if !batch.is_empty() {
         log.write(&mut batch)
             .and_then(|()| mark(&mut log, Default::default()))
@@ -129,7 +129,7 @@ fn remove_damaged_record(dir: &dyn Dir) -> Result<(), StoreError> {
 }
 
 /// The entries that make `id` the only voter.
-fn leave_alone(id: NodeId, members: &Membership, last: LogIndex, term: Term) -> Batch {
+fn sole_voter_entries(id: NodeId, members: &Membership, last: LogIndex, term: Term) -> Batch {
     let votes = members.slot_of(id).map(|slot| members.is_voter(slot));
     let joins = [
         votes.is_none().then_some(Change::AddLearner(id)),

@@ -100,7 +100,6 @@ impl Counters {
                 cx.warn_of_drop("lease_too_long", Some(leader));
             }
             Report::EntriesLost { follower } => {
-                cx.gate.fence(follower);
                 // The leader finds it again with each answer.
                 let loss = Some((follower, term));
                 if std::mem::replace(&mut self.latest_loss, loss) != loss {

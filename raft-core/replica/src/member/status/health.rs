@@ -16,10 +16,10 @@ use crate::member::replication::links::Links;
 use crate::member::space::Space;
 
 /// A wait counts after this many election timeouts, and not before this time.
-const PATIENCE: u32 = 8;
-const MIN_PATIENCE: Duration = Duration::from_secs(4);
+const STALL_TIMEOUTS: u32 = 8;
+const MIN_STALL_TIME: Duration = Duration::from_secs(4);
 /// For how many election timeouts the leader's verdict holds. The leader repeats it in each.
-const VALID: u32 = 3;
+const REPORT_TIMEOUTS: u32 = 3;
 
 /// Waits grow with each tick, not with the clock, so that a process that was suspended raises no alarm.
 #[derive(Default)]
@@ -27,7 +27,7 @@ pub(crate) struct Health {
     /// The peers that the transport cannot serve.
     blocked: BTreeMap<NodeId, Cause>,
     /// The leader's verdict, and when it came.
-    told: Option<(Cause, Duration)>,
+    reported: Option<(Cause, Duration)>,
     /// The commit index at the latest tick, and for how long it should have risen. That outlasts a leader, because a leader
     /// that commits nothing soon gives up.
     commit: LogIndex,
@@ -64,9 +64,9 @@ impl Health {
         }
     }
 
-    pub(crate) fn told(&mut self, cx: &Context, from: NodeId, cause: Cause) {
+    pub(crate) fn leader_reported(&mut self, cx: &Context, from: NodeId, cause: Cause) {
         if cx.state().leader() == Some(from) {
-            self.told = Some((cause, cx.now));
+            self.reported = Some((cause, cx.now));
         }
     }
 
@@ -87,8 +87,8 @@ impl Health {
             _ => Duration::ZERO,
         };
         (self.commit, self.ticked) = (state.commit(), cx.now);
-        let verdict = self.verdict(cx, space);
-        self.log(cx, verdict);
+        let diagnosis = self.diagnosis(cx, space);
+        self.log(cx, diagnosis);
         for peer in peers {
             // The transport notices an obstacle, and its end, only where it is asked for a connection.
             let is_needed =
@@ -99,16 +99,16 @@ impl Health {
             if is_needed
                 && links.request_credit(cx, peer, Channel::Ordered)
                 && cx.leads()
-                && let Some(cause) = verdict.or(own)
+                && let Some(cause) = diagnosis.or(own)
             {
                 links.send_note(cx, peer, Note::CannotCommit(cause));
             }
         }
     }
 
-    fn log(&mut self, cx: &Context, verdict: Option<Cause>) {
-        match verdict {
-            _ if verdict == self.logged => {}
+    fn log(&mut self, cx: &Context, diagnosis: Option<Cause>) {
+        match diagnosis {
+            _ if diagnosis == self.logged => {}
             Some(cause) => {
                 warn!(event = "cannot_commit", node = cx.id.0, %cause, remedy = cause.remedy())
             }
@@ -116,7 +116,7 @@ impl Health {
             None if cx.known_leader().is_none() || !is_term_committed(cx) => return,
             None => info!(event = "can_commit", node = cx.id.0),
         }
-        self.logged = verdict;
+        self.logged = diagnosis;
     }
 
     /// Why a member takes no entries.
@@ -130,7 +130,7 @@ impl Health {
         }
     }
 
-    fn verdict(&self, cx: &Context, space: &Space) -> Option<Cause> {
+    fn diagnosis(&self, cx: &Context, space: &Space) -> Option<Cause> {
         let (members, trouble) = (cx.state().membership(), |id| self.trouble(cx, space, id));
         let suspect = members.voters().find_map(trouble);
         let known = match cx.known_leader() {
@@ -139,35 +139,34 @@ impl Health {
                 let helps = |id: &NodeId| {
                     trouble(*id).is_none() && (leader.is_none() || cx.is_in_touch(*id))
                 };
-                let lacks_majority = members.voters().filter(helps).count() < members.majority();
-                suspect.filter(|_| lacks_majority)
+                let has_no_majority = members.voters().filter(helps).count() < members.majority();
+                suspect.filter(|_| has_no_majority)
             }
         };
-        let told = self
-            .told
-            .filter(|(_, at)| !cx.leads() && cx.since(*at) < VALID * cx.election_timeout());
+        let reported = self.reported.filter(|(_, at)| {
+            !cx.leads() && cx.since(*at) < REPORT_TIMEOUTS * cx.election_timeout()
+        });
         trouble(cx.id)
             .or(known)
-            .or(told.map(|(cause, _)| cause))
+            .or(reported.map(|(cause, _)| cause))
             .or_else(|| self.long_wait(cx).map(|plain| suspect.unwrap_or(plain)))
     }
 
     fn long_wait(&self, cx: &Context) -> Option<Cause> {
-        let patience = MIN_PATIENCE.max(PATIENCE * cx.election_timeout());
-        if cx.node.is_stalled(cx.now) && cx.since(self.ticked) >= patience {
+        let limit = MIN_STALL_TIME.max(STALL_TIMEOUTS * cx.election_timeout());
+        if cx.node.is_stalled(cx.now) && cx.since(self.ticked) >= limit {
             // A member has no ticks while its disk hangs.
             Some(Cause::Stalled)
-        } else if cx.known_leader().is_none() && self.leaderless >= patience {
+        } else if cx.known_leader().is_none() && self.leaderless >= limit {
             Some(Cause::NoLeader)
         } else {
-            (self.stalled >= patience && self.commit == cx.state().commit())
-                .then_some(Cause::Stalled)
+            (self.stalled >= limit && self.commit == cx.state().commit()).then_some(Cause::Stalled)
         }
     }
 
     /// Adds the verdicts to a status.
     pub(crate) fn complete(&self, cx: &Context, space: &Space, mut status: LogStatus) -> LogStatus {
-        status.cannot_commit = self.verdict(cx, space);
+        status.cannot_commit = self.diagnosis(cx, space);
         status.term_committed = is_term_committed(cx);
         for member in &mut status.members {
             member.trouble = self.trouble(cx, space, member.id);

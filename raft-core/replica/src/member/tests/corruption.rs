@@ -43,7 +43,7 @@ fn a_term_that_no_cluster_can_reach_is_dropped_on_every_path() {
     let tag = hosts.member(2).identity().unwrap();
     let stamped = |bytes: Vec<u8>| {
         Header {
-            tag,
+            cluster_id: tag,
             from: 0,
             to: 0,
         }
@@ -91,7 +91,7 @@ fn a_snapshot_with_an_impossible_position_is_not_received() {
         // `Note::HaveSnapshot`.
         let note = postcard::to_extend(&(2u8, 3u8, term, index), Vec::new()).unwrap();
         let frame = Header {
-            tag,
+            cluster_id: tag,
             from: 0,
             to: 0,
         }

@@ -4,7 +4,7 @@ fn entry_of(addresses: &Addresses, removed: Option<NodeId>) -> Bytes {
     Update {
         addresses: addresses.clone(),
         removed,
-        seats: None,
+        incarnations: None,
     }
     .encode()
 }
@@ -23,7 +23,7 @@ fn golden_bytes() {
     let mut directory = Directory::default();
     // Older programs wrote no removed ids.
     directory.load(b"\x02\x01\x02\x01\x01\x03a:1", None);
-    assert_eq!(directory.founders(), [NodeId(1), NodeId(2)]);
+    assert_eq!(directory.initial_members(), [NodeId(1), NodeId(2)]);
     assert_eq!(directory.latest().addresses, at("a:1"));
     directory.write(
         LogIndex(0),

@@ -27,18 +27,18 @@ pub(crate) fn was_used(dir: &dyn Dir) -> io::Result<bool> {
     Ok(!data(dir)?.is_empty() || !dir.list(ASIDE)?.is_empty())
 }
 
-/// Returns the folder, unless there was nothing to move. A member that `may_found` keeps its founding state.
+/// Returns the folder, unless there was nothing to move. A member that `may_bootstrap` keeps its founding state.
 ///
 /// The state file is only copied, so that the directory never looks new. That copy comes last, and completes the folder.
-pub(crate) fn set_aside(dir: &dyn Dir, may_found: bool) -> io::Result<Option<String>> {
+pub(crate) fn set_aside(dir: &dyn Dir, may_bootstrap: bool) -> io::Result<Option<String>> {
     let mut names = data(dir)?;
-    if may_found && names.is_empty() {
+    if may_bootstrap && names.is_empty() {
         return Ok(None);
     }
     names.extend(
         dir.list("")?
             .into_iter()
-            .filter(|name| name == founding::NAME && !may_found || name == disk_record::NAME),
+            .filter(|name| name == founding::NAME && !may_bootstrap || name == disk_record::NAME),
     );
     let target = choose_folder(dir, &names)?;
     let folders = [

@@ -2,7 +2,7 @@
 
 use super::with_folder;
 use crate::files::Dir;
-use crate::files::renewal::set_aside;
+use crate::files::aside::set_aside;
 
 const NAMES: [&str; 4] = ["state", "log-end", "log/0000000001", "log/0000000002"];
 

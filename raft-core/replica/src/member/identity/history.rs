@@ -1,0 +1,94 @@
+//! Sends and checks the [`History`] in handshakes, which connects [`rollback`](super::rollback) and [`divergence`] with the peers.
+
+use std::time::Duration;
+
+use raft_core::{LogIndex, NodeId};
+
+use super::handshake::{Handshake, History};
+use super::rules::{Decision, Unfit};
+use super::{Admission, divergence, local_node};
+use crate::member::context::Context;
+use crate::member::jobs::state_writer::StateWriter;
+use crate::member::markers::Marker;
+use crate::member::membership::directory::Directory;
+
+impl Admission {
+    /// Looks for an old copy at either end, and for replaced entries. Only two admitted members of one cluster can be compared.
+    pub(super) fn compare_histories(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        handshake: &Handshake,
+    ) -> Option<Decision> {
+        let (own, theirs) = (&self.disk_identity, &handshake.disk_identity);
+        if !own.is_admitted()
+            || !theirs.is_admitted()
+            || own.effective_cluster_id() != theirs.effective_cluster_id()
+        {
+            return None;
+        }
+        let history = handshake.history.as_ref();
+        if cx.gate.is_newest(from, theirs.incarnation) {
+            let went_back = history.is_some_and(|it| self.rollback.went_back(from, &it.counter));
+            if went_back {
+                cx.mark(Marker::PeerSuspected);
+            }
+            cx.gate
+                .set_suspected(from, went_back.then_some(theirs.incarnation));
+        }
+        let history = history?;
+        if let Some(own) = self.committed
+            && divergence::has_diverged(cx, own, history)
+        {
+            return Some(Decision::Diverged);
+        }
+        let is_old_copy = self.rollback.counter().is_behind(&history.seen?);
+        is_old_copy.then(|| {
+            cx.mark(Marker::OldCopyRefused);
+            Decision::GiveUpDisk(Unfit::CounterWentBack)
+        })
+    }
+
+    /// Sends the handshakes that are due, and returns when to call this again.
+    pub(super) fn send_handshakes(
+        &mut self,
+        cx: &mut Context,
+        directory: &Directory,
+    ) -> Option<Duration> {
+        let history = |cx: &Context, to: NodeId| {
+            let theirs = cx
+                .handshakes
+                .get(&to)
+                .and_then(|(it, _)| it.history.as_ref());
+            let their_commit = theirs.map_or(LogIndex(u64::MAX), |it| it.commit);
+            History {
+                counter: self.rollback.counter(),
+                seen: self.rollback.seen(to),
+                commit: self.committed.unwrap_or_default().index,
+                committed: self
+                    .committed
+                    .and_then(|own| divergence::committed_at(cx, own, their_commit)),
+                leads: cx.leads().then(|| cx.state().current_term()),
+                term_starts: cx.committed_terms.starts().to_vec(),
+            }
+        };
+        let local = local_node(cx, &self.disk_identity);
+        self.announcer.send(cx, &local, directory, history)
+    }
+
+    /// Writes the disk record if it has changed, and returns when to call this again.
+    pub(super) fn write_record(
+        &mut self,
+        cx: &mut Context,
+        state_writer: &StateWriter,
+        directory: &Directory,
+    ) -> Option<Duration> {
+        // The files of an empty or lost member stay as they are.
+        if !self.disk_identity.is_admitted() {
+            return None;
+        }
+        let is_peer = |id| directory.of_peer(id).is_some();
+        self.rollback
+            .serve(cx, state_writer.persisted_state(), is_peer)
+    }
+}

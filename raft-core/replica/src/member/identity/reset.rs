@@ -1,0 +1,96 @@
+//! Gives a newly admitted disk an empty log, and moves its previous files to `aside/`.
+//!
+//! The stages run one after the other. The old files are gone before the state file says "admitted", so that they are never used under
+//! the new identity. After a crash between any two stages, the next start repeats or completes the reset.
+
+use raft_core::{HardState, Membership, NodeId};
+
+use crate::files::disk_identity::{DiskIdentity, DiskStatus};
+use crate::files::disk_record::DiskRecord;
+use crate::member::context::Context;
+use crate::member::jobs::state_writer::StateWriter;
+use crate::member::jobs::{Lane, Renew, Task};
+
+pub(super) struct DiskReset {
+    /// The identity with which the member will run.
+    pub(super) disk_identity: DiskIdentity,
+    /// `None` if the member joins.
+    pub(super) initial_members: Option<Membership>,
+    previous_status: DiskStatus,
+    next_stage: Stage,
+    running_jobs: usize,
+}
+
+#[derive(Clone, Copy)]
+enum Stage {
+    /// Waits for the jobs that still use the previous files.
+    Drain,
+    SetAside,
+    SaveIdentity,
+    CreateLog,
+    Done,
+}
+
+impl DiskReset {
+    pub(super) fn new(
+        id: NodeId,
+        previous_status: DiskStatus,
+        disk_identity: DiskIdentity,
+    ) -> DiskReset {
+        DiskReset {
+            initial_members: disk_identity.initial_members(id),
+            disk_identity,
+            previous_status,
+            next_stage: Stage::Drain,
+            running_jobs: 0,
+        }
+    }
+
+    pub(super) fn record(&self) -> DiskRecord {
+        DiskRecord::new(self.disk_identity.disk_id(), self.initial_members.is_none())
+    }
+
+    pub(super) fn has_running_jobs(&self) -> bool {
+        self.running_jobs > 0
+    }
+
+    pub(super) fn job_finished(&mut self) {
+        self.running_jobs = self.running_jobs.saturating_sub(1);
+    }
+
+    /// Returns false if the reset is complete.
+    pub(super) fn start_next_stage(
+        &mut self,
+        cx: &mut Context,
+        state_writer: &mut StateWriter,
+    ) -> bool {
+        let (next_stage, tasks) = match self.next_stage {
+            Stage::Drain => {
+                let lanes = [Lane::Log, Lane::Apply, Lane::Image, Lane::Transfer];
+                (Stage::SetAside, lanes.map(Renew::Drain).into())
+            }
+            Stage::SetAside => {
+                let may_bootstrap = self.previous_status == DiskStatus::Empty;
+                (Stage::SaveIdentity, vec![Renew::SetAside { may_bootstrap }])
+            }
+            Stage::SaveIdentity => {
+                *state_writer = StateWriter::new(HardState::first_boot(), Default::default());
+                state_writer.save(cx, &self.disk_identity);
+                (Stage::CreateLog, Vec::new())
+            }
+            Stage::CreateLog => {
+                let log = Box::new((cx.settings.clone(), self.initial_members.clone()));
+                let tasks = vec![
+                    Renew::CreateLog(log, self.record()),
+                    Renew::Bind(self.record()),
+                ];
+                (Stage::Done, tasks)
+            }
+            Stage::Done => return false,
+        };
+        self.next_stage = next_stage;
+        self.running_jobs = tasks.len();
+        tasks.into_iter().for_each(|task| cx.run(Task::Renew(task)));
+        true
+    }
+}
