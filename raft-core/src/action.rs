@@ -166,7 +166,7 @@ pub struct Actions {
     /// Where the actions of the current step begin.
     step: usize,
     /// The entry behind which the current step writes, if it does. A step writes at most once.
-    writes_behind: Option<LogIndex>,
+    writes_after: Option<LogIndex>,
     /// Only the list of a [`Node`](crate::Node) with a log has them. Otherwise each commit is told to all followers.
     pub(crate) notices: Option<Box<Notices>>,
 }
@@ -184,20 +184,20 @@ impl Actions {
     pub(crate) fn clear(&mut self) {
         self.list.clear();
         self.step = 0;
-        self.writes_behind = None;
+        self.writes_after = None;
     }
 
     /// Begins a step whose actions follow the ones in the list.
     #[inline]
     pub(crate) fn begin_step(&mut self) {
         self.step = self.list.len();
-        self.writes_behind = None;
+        self.writes_after = None;
     }
 
     /// The entry behind which the current step writes, if it does.
     #[inline]
-    pub(crate) fn writes_behind(&self) -> Option<LogIndex> {
-        self.writes_behind
+    pub(crate) fn writes_after(&self) -> Option<LogIndex> {
+        self.writes_after
     }
 
     /// The actions of the current step.
@@ -238,7 +238,7 @@ impl Actions {
     #[inline]
     pub(crate) fn send_entries(&mut self, slot: usize, to: NodeId, message: AppendEntries) {
         if let Some(notices) = &mut self.notices {
-            notices.note_told(slot, message.leader_commit);
+            notices.note_sent(slot, message.leader_commit);
         }
         self.send(to, Message::AppendEntries(message));
     }
@@ -265,7 +265,7 @@ impl Actions {
     #[inline]
     pub(crate) fn log(&mut self, action: LogAction) {
         if let LogAction::Append(append) = &action {
-            self.writes_behind = Some(append.after);
+            self.writes_after = Some(append.after);
         }
         self.push(Action::Log(action));
     }

@@ -61,11 +61,11 @@ fn refuse_entries(
     result: AppendResult,
     actions: &mut Actions,
 ) {
-    answer_append(raft, to, round, result, actions);
+    respond_to_append(raft, to, round, result, actions);
 }
 
 #[inline(always)]
-fn answer_append(
+fn respond_to_append(
     raft: &Raft<impl Rng>,
     to: NodeId,
     round: Round,
@@ -104,7 +104,7 @@ fn take_entries(
         if request.compacted {
             fetch_snapshot(from, prev, actions);
         }
-        let (prev, hint) = (prev.index, log.last_like(prev));
+        let (prev, hint) = (prev.index, log.last_possible_match(prev));
         let result = AppendResult::Refused { prev, hint };
         refuse_entries(raft, from, request.round, result, actions);
         return Ok(());
@@ -114,7 +114,7 @@ fn take_entries(
         let members = &mut raft.state.membership;
         write(log, members, known, through, request, actions)?;
     }
-    let learnt = through > log.verified;
+    let verified_more = through > log.verified;
     log.verified = log.verified.max(through);
     // "5. If leaderCommit > commitIndex, set commitIndex = min(leaderCommit, index of last new entry)." Entries that were
     // not checked against this leader's log do not count.
@@ -123,13 +123,13 @@ fn take_entries(
         actions.log(LogAction::Commit { through });
         // The leader learns this from the next answer to a heartbeat. If an answer about the log was lost, the next
         // round asks again.
-        if !learnt {
+        if !verified_more {
             return Ok(());
         }
     }
     let through = log.verified;
     let result = AppendResult::Matched { through };
-    answer_append(raft, from, request.round, result, actions);
+    respond_to_append(raft, from, request.round, result, actions);
     Ok(())
 }
 
@@ -198,7 +198,7 @@ fn write(
     let index = through;
     let continues = known == log.last().index;
     let equal = if !continues && log.term_at(known.next()) == Some(term) {
-        log.last_like(LogPosition { term, index }).index
+        log.last_possible_match(LogPosition { term, index }).index
     } else {
         known
     };

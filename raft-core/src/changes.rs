@@ -39,7 +39,7 @@ pub(crate) fn check_change(
         return Err(ChangeRefusal::NotLeader);
     };
     let members = &raft.state.membership;
-    if leader.hands_over() {
+    if leader.is_transferring() {
         return Err(ChangeRefusal::Transferring);
     }
     // Otherwise two leaders could change the members by one server each, and their majorities need not overlap.

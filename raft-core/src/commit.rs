@@ -29,13 +29,13 @@ pub(crate) fn advance_commit(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
         return;
     };
     let prev_log = log.last();
-    replication.break_silence(raft.state.round);
+    replication.reset_stall_timeout(raft.state.round);
     // Before any message that tells the commit index: nobody sees an entry before the leader's own readers.
     actions.log(LogAction::Commit { through });
     let changed = raft.state.membership.since();
     let commits_change = earlier < changed && changed <= through.index;
     // While further entries wait, another commit follows soon.
-    let tells_all = commits_change
+    let notifies_all = commits_change
         || earlier < replication.first
         || actions
             .notices
@@ -59,8 +59,8 @@ pub(crate) fn advance_commit(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
         };
         progress.knows_commit = false;
         let notices = actions.notices.as_ref();
-        let tells = tells_all || notices.is_some_and(|it| it.is_awaited(slot, through.index));
-        if tells && progress.was_sent(prev_log.index) {
+        let notifies = notifies_all || notices.is_some_and(|it| it.is_awaited(slot, through.index));
+        if notifies && progress.was_sent(prev_log.index) {
             actions.send_entries(slot, to, notice);
         }
     }
@@ -137,19 +137,19 @@ pub(crate) fn log_stalled(raft: &mut Raft<impl Rng>) -> bool {
         }
     }
     if raft.state.membership.is_majority(heard) {
-        replication.break_silence(raft.state.round);
+        replication.reset_stall_timeout(raft.state.round);
     }
     let silent = raft
         .state
         .round
         .0
         .saturating_sub(replication.silent_since.0);
-    let patience = u64::from(raft.config.rounds_in_timeout) << (1 + log.stalls.min(16));
-    last > log.commit && silent > patience
+    let stall_timeout = u64::from(raft.config.rounds_in_timeout) << (1 + log.stalls.min(16));
+    last > log.commit && silent > stall_timeout
 }
 
 /// Gives up a leadership that commits nothing.
-pub(crate) fn give_up_stalled(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
+pub(crate) fn step_down_stalled(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     if let Some(log) = &mut raft.state.log {
         log.stalls = log.stalls.saturating_add(1);
     }

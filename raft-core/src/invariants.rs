@@ -107,12 +107,12 @@ impl State {
     fn check_votes(&self, config: &Config, granted: MemberSet) -> Result<(), Violation> {
         let idle = (config.witness || self.paused) && !self.stands_in();
         ensure(!idle, Violation::CampaignsPaused)?;
-        let strangers =
+        let has_unknown_voter =
             (self.membership.slots()..Membership::MAX_MEMBERS).any(|i| granted.contains(i));
         let own = self.membership.slot_of(config.id);
         let own = own.is_some_and(|slot| granted.contains(slot));
         ensure(
-            own && !strangers && !self.membership.is_majority(granted),
+            own && !has_unknown_voter && !self.membership.is_majority(granted),
             Violation::Votes,
         )
     }

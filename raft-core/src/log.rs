@@ -127,7 +127,7 @@ impl Log {
     }
 
     /// The last entry at or before `position.index` whose term is at most `position.term`. It is never before the base.
-    pub(crate) fn last_like(&self, position: LogPosition) -> LogPosition {
+    pub(crate) fn last_possible_match(&self, position: LogPosition) -> LogPosition {
         let mut index = position.index.min(self.last.index);
         for run in self.runs.iter().rev() {
             if run.first <= index {

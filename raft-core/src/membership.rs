@@ -404,13 +404,13 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_to_a_newer_round_counts_for_an_older_round() {
+    fn a_response_to_a_newer_round_counts_for_an_older_round() {
         let rounds = [6, 5, 3, 0, 0];
         assert_eq!(members(&[1, 2, 3, 4, 5]).reached(|slot| rounds[slot]), 3);
     }
 
     #[test]
-    fn a_set_holds_a_member_once_and_has_room_for_sixty_four() {
+    fn a_set_holds_up_to_64_members_once_each() {
         let set = MemberSet::default().with(63).with(63).with(0);
         assert_eq!(set.len(), 2);
         assert!(set.contains(63) && set.contains(0) && !set.contains(64));

@@ -17,7 +17,7 @@ pub(crate) struct Notices {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Follower {
     /// The commit index in the latest message.
-    told: LogIndex,
+    sent_commit: LogIndex,
     /// The last entry whose commit the follower waits for.
     awaited: LogIndex,
 }
@@ -32,9 +32,9 @@ impl Notices {
     }
 
     #[inline]
-    pub(crate) fn note_told(&mut self, slot: usize, commit: LogIndex) {
+    pub(crate) fn note_sent(&mut self, slot: usize, commit: LogIndex) {
         if let Some(follower) = self.followers.get_mut(slot) {
-            follower.told = commit;
+            follower.sent_commit = commit;
         }
     }
 
@@ -48,6 +48,6 @@ impl Notices {
     #[inline]
     pub(crate) fn is_awaited(&self, slot: usize, commit: LogIndex) -> bool {
         let follower = self.followers.get(slot);
-        follower.is_some_and(|it| it.told < it.awaited.min(commit))
+        follower.is_some_and(|it| it.sent_commit < it.awaited.min(commit))
     }
 }

@@ -37,7 +37,11 @@ impl Progress {
         }
         // A late refusal may tell less than is known by now.
         let holds = hint.index <= self.matched || log.holds(hint);
-        let last = if holds { hint } else { log.last_like(hint) };
+        let last = if holds {
+            hint
+        } else {
+            log.last_possible_match(hint)
+        };
         self.next = last.index.max(self.matched).next();
         Ok(holds)
     }

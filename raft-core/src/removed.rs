@@ -18,13 +18,13 @@ pub(crate) fn removal_committed(raft: &Raft<impl Rng>, actions: &mut Actions) {
     };
     let index = raft.state.membership.since();
     if let Some((_, Change::Remove(id))) = log.change_from(index, &raft.state.membership) {
-        tell_removed(raft, id, index.previous(), actions);
+        notify_removed(raft, id, index.previous(), actions);
     }
 }
 
 /// A removed member that has missed its removal asks for votes. Its answers tell how much of the log it knows, so that the
 /// leader need not remember it.
-pub(crate) fn on_answer_of_stranger(
+pub(crate) fn on_response_from_non_member(
     raft: &Raft<impl Rng>,
     from: NodeId,
     message: &Message,
@@ -41,16 +41,16 @@ pub(crate) fn on_answer_of_stranger(
         None
     };
     let current = message.term() == raft.state.hard.current_term;
-    let stranger = from != raft.config.id && raft.state.log.is_some();
-    let Some(known) = known.filter(|_| current && stranger) else {
+    let may_be_removed = from != raft.config.id && raft.state.log.is_some();
+    let Some(known) = known.filter(|_| current && may_be_removed) else {
         return Err(DropReason::UnknownSender);
     };
-    tell_removed(raft, from, known, actions);
+    notify_removed(raft, from, known, actions);
     Ok(())
 }
 
 /// Sends a removed member the committed entries behind `known`, or offers it a snapshot, unless it knows of its removal.
-fn tell_removed(raft: &Raft<impl Rng>, to: NodeId, known: LogIndex, actions: &mut Actions) {
+fn notify_removed(raft: &Raft<impl Rng>, to: NodeId, known: LogIndex, actions: &mut Actions) {
     let (Some(log), Role::Leader(_)) = (&raft.state.log, &raft.state.role) else {
         return;
     };
@@ -72,7 +72,9 @@ fn tell_removed(raft: &Raft<impl Rng>, to: NodeId, known: LogIndex, actions: &mu
             return;
         }
         message.prev_log = prev_log;
-        (message.entries, message.change) = log.entries_from(known.next(), most, members);
+        let (entries, change) = log.entries_from(known.next(), most, members);
+        message.entries = entries;
+        message.change = change;
     }
     actions.send(to, Message::AppendEntries(message));
 }

@@ -17,7 +17,7 @@ use crate::{commit, transfer};
 
 /// The number of messages with entries that a step sends to a follower. A message holds entries of one term, so a log with
 /// many short terms takes several answers.
-const MESSAGES: usize = 8;
+const MAX_MESSAGES_PER_STEP: usize = 8;
 
 /// A new leader appends an entry at once. Section 8: "Raft handles this by having each leader commit a blank no-op entry
 /// into the log at the start of its term."
@@ -68,7 +68,7 @@ pub(crate) fn proposal_refusal(raft: &Raft<impl Rng>) -> Option<ProposalRefusal>
         return Some(ProposalRefusal::NotLeader);
     };
     let waiting = log.last().index.0.saturating_sub(log.commit.0);
-    if leader.hands_over() {
+    if leader.is_transferring() {
         Some(ProposalRefusal::Transferring)
     } else if waiting >= u64::from(raft.config.uncommitted) {
         Some(ProposalRefusal::TooManyUncommitted)
@@ -101,7 +101,7 @@ pub(crate) fn lead_entries(
         return Err(ProposalRefusal::LogFull);
     }
     if prev_log.index == log.commit {
-        replication.break_silence(raft.state.round);
+        replication.reset_stall_timeout(raft.state.round);
     }
     if let Some(own) = replication.progress.get_mut(usize::from(leader.own)) {
         own.matched = log.last().index;
@@ -221,20 +221,20 @@ fn replicate(raft: &mut Raft<impl Rng>, slot: usize, actions: &mut Actions) {
     let Some(progress) = replication.and_then(|it| it.progress.get_mut(slot)) else {
         return;
     };
-    for _ in 0..MESSAGES {
+    for _ in 0..MAX_MESSAGES_PER_STEP {
         let prev = progress.next.previous();
         let sent = prev.0.saturating_sub(progress.matched.0);
-        let room = u64::from(raft.config.window).saturating_sub(sent);
-        let idle = progress.next > log.last().index || room == 0;
+        let window_left = u64::from(raft.config.window).saturating_sub(sent);
+        let idle = progress.next > log.last().index || window_left == 0;
         if idle || progress.mode != SendMode::Stream {
             return;
         }
         let Some(prev_log) = log.position(prev) else {
             return;
         };
-        let room = u32::try_from(room).unwrap_or(u32::MAX);
+        let window_left = u32::try_from(window_left).unwrap_or(u32::MAX);
         let members = &raft.state.membership;
-        let (entries, change) = log.entries_from(progress.next, room, members);
+        let (entries, change) = log.entries_from(progress.next, window_left, members);
         progress.next = LogIndex(prev.0 + u64::from(entries.count)).next();
         let message = AppendEntries {
             prev_log,
@@ -263,7 +263,9 @@ fn probe(raft: &mut Raft<impl Rng>, slot: usize, with_entries: bool, actions: &m
     message.compacted = progress.mode == SendMode::Snapshot;
     if with_entries && progress.next <= log.last().index {
         let (members, window) = (&raft.state.membership, raft.config.window);
-        (message.entries, message.change) = log.entries_from(progress.next, window, members);
+        let (entries, change) = log.entries_from(progress.next, window, members);
+        message.entries = entries;
+        message.change = change;
     }
     actions.send_entries(slot, to, message);
 }
@@ -335,12 +337,12 @@ pub(crate) fn on_append_entries_response(
                 progress.mode = SendMode::Stream;
             }
             progress.next = progress.next.max(progress.matched.next());
-            let lacks_entries = progress.next <= log.last().index;
+            let lags = progress.next <= log.last().index;
             let transfers = replication.pending_transfer.is_some();
             if rose && through > log.commit {
                 commit::advance_commit(raft, actions);
             }
-            if lacks_entries {
+            if lags {
                 replicate(raft, slot, actions);
             }
             if transfers {

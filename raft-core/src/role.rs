@@ -167,7 +167,7 @@ impl Leader {
     }
 
     /// Whether a transfer is under way, or waits until its target has the whole log.
-    pub(crate) fn hands_over(&self) -> bool {
+    pub(crate) fn is_transferring(&self) -> bool {
         let pending = self.replication.as_ref().and_then(|it| it.pending_transfer);
         self.transfer.is_some() || pending.is_some()
     }
@@ -181,13 +181,13 @@ impl Leader {
         let [mark, _] = replication.marks;
         let progress = replication.progress.get(slot);
         self.answered.get(slot).is_some_and(|it| *it >= since)
-            && progress.is_some_and(|it| it.has_its_log() && it.matched >= mark)
+            && progress.is_some_and(|it| it.has_intact_log() && it.matched >= mark)
     }
 }
 
 impl Replication {
     /// A majority has said something about its log, or nothing waits for it.
-    pub(crate) fn break_silence(&mut self, round: Round) {
+    pub(crate) fn reset_stall_timeout(&mut self, round: Round) {
         self.silent_since = round;
         self.heard = MemberSet::default();
     }
@@ -226,7 +226,7 @@ pub struct Progress {
 
 impl Progress {
     /// Whether the follower has what it acknowledged, and needs no snapshot.
-    pub(crate) fn has_its_log(&self) -> bool {
+    pub(crate) fn has_intact_log(&self) -> bool {
         !self.lost_entries && self.mode != SendMode::Snapshot
     }
 

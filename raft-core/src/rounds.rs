@@ -16,7 +16,7 @@ use crate::{commit, replication, transfer};
 /// idle periods to prevent election timeouts (section 5.2)."
 pub(crate) fn begin_round(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     if commit::log_stalled(raft) {
-        commit::give_up_stalled(raft, actions);
+        commit::step_down_stalled(raft, actions);
         return;
     }
     let config = &raft.config;
@@ -89,7 +89,7 @@ pub(crate) fn on_first_heartbeat(
 ) -> Result<(), DropReason> {
     if request.term < raft.state.hard.current_term {
         // The sender learns the current term from this answer and steps down.
-        answer(raft, from, request.round, false, actions);
+        respond_to_heartbeat(raft, from, request.round, false, actions);
     } else if accept_leader(raft, from, request.term, request.round, actions)? {
         follow(raft, from, request, actions);
     } else {
@@ -142,14 +142,14 @@ pub(crate) fn accept_leader(
 #[inline(always)]
 fn follow(raft: &Raft<impl Rng>, leader: NodeId, request: &Heartbeat, actions: &mut Actions) {
     if raft.config.honours(request.lease) {
-        answer(raft, leader, request.round, true, actions);
+        respond_to_heartbeat(raft, leader, request.round, true, actions);
     } else {
         actions.report(Report::LeaseTooLong { leader });
     }
 }
 
 #[inline]
-fn answer(
+fn respond_to_heartbeat(
     raft: &Raft<impl Rng>,
     leader: NodeId,
     round: Round,

@@ -26,7 +26,7 @@ use crate::{
 
 /// The highest term that a driver can ask for. Elections must not run out of terms, and drivers take the upper half of all
 /// terms for damage.
-const HIGHEST_RAISED: Term = Term(u64::MAX / 4);
+const MAX_RAISED_TERM: Term = Term(u64::MAX / 4);
 
 impl<R: Rng> Raft<R> {
     /// Makes a node from the content of its disk, after every crash and at its first start. Only a first start that
@@ -144,7 +144,7 @@ impl<R: Rng> Raft<R> {
     /// steps allocate nothing.
     pub fn step_into(&mut self, event: Event, actions: &mut Actions) {
         actions.clear();
-        self.take(event, actions);
+        self.handle(event, actions);
     }
 
     /// The reason why [`Event::Propose`](crate::Event::Propose) would be refused now, if there is one.
@@ -188,7 +188,7 @@ impl<R: Rng> Raft<R> {
     }
 
     pub(crate) fn raise_term_onto(&mut self, at_least: Term, actions: &mut Actions) {
-        let term = at_least.min(HIGHEST_RAISED);
+        let term = at_least.min(MAX_RAISED_TERM);
         if term > self.state.hard.current_term {
             self.learn_term(term, actions);
         }
@@ -209,7 +209,7 @@ impl<R: Rng> Raft<R> {
 
     /// Adds the actions of a step to the list. Only the handler of a heartbeat is inlined, so that it takes few instructions.
     #[inline(always)]
-    pub(crate) fn take(&mut self, event: Event, actions: &mut Actions) {
+    pub(crate) fn handle(&mut self, event: Event, actions: &mut Actions) {
         if let Event::Receive { from, message } = &event {
             if let Some(request) = self.expected_heartbeat(*from, message) {
                 rounds::on_heartbeat(self, *from, request, actions);
@@ -217,7 +217,7 @@ impl<R: Rng> Raft<R> {
                 return;
             }
         }
-        self.take_other(event, actions);
+        self.handle_other(event, actions);
         debug_assert_eq!(self.state.check(&self.config), Ok(()));
     }
 
@@ -231,7 +231,7 @@ impl<R: Rng> Raft<R> {
     }
 
     #[inline(never)]
-    fn take_other(&mut self, event: Event, actions: &mut Actions) {
+    fn handle_other(&mut self, event: Event, actions: &mut Actions) {
         match event {
             Event::Receive { from, message } => self.receive(from, &message, actions),
             Event::TimerFired { timer, number } => {
@@ -284,7 +284,8 @@ impl<R: Rng> Raft<R> {
             self.state.membership.slot_of(from)
         };
         if (slot.is_none() && !open) || from == self.config.id {
-            if let Err(reason) = removed::on_answer_of_stranger(self, from, message, actions) {
+            if let Err(reason) = removed::on_response_from_non_member(self, from, message, actions)
+            {
                 actions.drop_message(from, message.kind(), reason);
             }
             return;

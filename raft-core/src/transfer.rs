@@ -33,25 +33,25 @@ pub(crate) fn transfer_leadership(
         }
     };
     let transfer = Transfer { to, stopped };
-    if lacks_entries(raft, to) {
+    if lags(raft, to) {
         let until = Round(raft.state.round.0 + u64::from(raft.config.rounds_in_timeout));
         if let Some(replication) = raft.state.role.replication_mut() {
             replication.pending_transfer = Some((transfer, until));
         }
         return;
     }
-    hand_over(raft, transfer, actions);
+    begin_transfer(raft, transfer, actions);
 }
 
 /// Whether this voter lacks entries of the leader's log. It could not win an election.
-fn lacks_entries(raft: &mut Raft<impl Rng>, id: NodeId) -> bool {
+fn lags(raft: &mut Raft<impl Rng>, id: NodeId) -> bool {
     let slot = raft.state.membership.slot_of(id);
     let replication = raft.state.role.replication_mut();
     let (Some(log), Some(replication)) = (&raft.state.log, replication) else {
         return false;
     };
     let progress = slot.and_then(|slot| replication.progress.get(slot));
-    progress.is_some_and(|it| !it.has_its_log() || it.matched < log.last().index)
+    progress.is_some_and(|it| !it.has_intact_log() || it.matched < log.last().index)
 }
 
 /// Hands over as soon as the successor has the whole log.
@@ -59,8 +59,8 @@ pub(crate) fn continue_transfer(raft: &mut Raft<impl Rng>, actions: &mut Actions
     let Some((transfer, until)) = pending_transfer(raft) else {
         return;
     };
-    if !lacks_entries(raft, transfer.to) {
-        hand_over(raft, transfer, actions);
+    if !lags(raft, transfer.to) {
+        begin_transfer(raft, transfer, actions);
     } else if raft.state.round < until {
         return;
     } else {
@@ -76,7 +76,7 @@ fn pending_transfer(raft: &mut Raft<impl Rng>) -> Option<(Transfer, Round)> {
     raft.state.role.replication_mut()?.pending_transfer
 }
 
-fn hand_over(raft: &mut Raft<impl Rng>, transfer: Transfer, actions: &mut Actions) {
+fn begin_transfer(raft: &mut Raft<impl Rng>, transfer: Transfer, actions: &mut Actions) {
     let Transfer { to, stopped } = transfer;
     raft.lose_leadership(LostReason::Transfer, actions);
     let mut may_work = !stopped;
@@ -107,7 +107,7 @@ pub(crate) fn transfer_target(
     let Role::Leader(leader) = &raft.state.role else {
         return Err(TransferRefusal::NotLeader);
     };
-    if leader.hands_over() {
+    if leader.is_transferring() {
         return Err(TransferRefusal::AlreadyStarted);
     }
     if raft.state.hard.current_term.next().is_none() {
@@ -128,8 +128,9 @@ pub(crate) fn transfer_target(
                 let slot = members.slot_of(id)?;
                 Some((replication.progress.get(slot)?, leader.answered.get(slot)?))
             };
-            let able = voters
-                .filter(|id| known(*id).is_some_and(|(it, _)| it.can_campaign && it.has_its_log()));
+            let able = voters.filter(|id| {
+                known(*id).is_some_and(|(it, _)| it.can_campaign && it.has_intact_log())
+            });
             // In an idle cluster a dead voter may have the whole log, too.
             let best = able.max_by_key(|id| known(*id).map(|(it, round)| (it.matched, round)));
             best.ok_or(TransferRefusal::NobodyAnswered)

@@ -9,7 +9,7 @@ use crate::types::{Round, Term};
 
 /// The largest number of unconfirmed rounds to remember. A further round replaces the newest one, because
 /// followers answer older rounds first.
-const REMEMBERED: usize = 256;
+const MAX_UNCONFIRMED_ROUNDS: usize = 256;
 
 /// Whether this node leads, and until when no other node can lead. `I` is the driver's instant.
 ///
@@ -62,7 +62,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I>> Lease<I> {
                 self.term = Some(term);
             }
             Leadership::RoundStarted { round, .. } => {
-                if self.begun.len() == REMEMBERED {
+                if self.begun.len() == MAX_UNCONFIRMED_ROUNDS {
                     self.begun.pop_back();
                 }
                 self.begun.push_back((round, now()));

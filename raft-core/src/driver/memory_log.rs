@@ -12,7 +12,7 @@ use crate::stored_log::StoredLog;
 use crate::types::{LogIndex, LogPosition, Term};
 
 /// After a deletion, a log keeps room for up to so many entries. It will grow to its former length again.
-const SHORT: usize = 4_096;
+const MAX_RETAINED_CAPACITY: usize = 4_096;
 
 /// An entry of a log, as a driver stores it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -134,8 +134,8 @@ impl<T> MemoryLog<T> {
 
     /// An entry, if the log holds it.
     pub fn entry(&self, index: LogIndex) -> Option<&Entry<T>> {
-        let place = index.0.checked_sub(self.base.index.next().0)?;
-        self.entries.get(usize::try_from(place).ok()?)
+        let offset = index.0.checked_sub(self.base.index.next().0)?;
+        self.entries.get(usize::try_from(offset).ok()?)
     }
 
     /// The position of an entry, if the log holds it or begins behind it.
@@ -165,8 +165,9 @@ impl<T> MemoryLog<T> {
     /// Returns the deleted entries. Freeing millions takes longer than a heartbeat may: drop them on another thread.
     pub fn delete(&mut self, through: LogPosition, members: Membership) -> VecDeque<Entry<T>> {
         let count = self.count_through(through.index);
-        (self.base, self.members) = (through, Some(members));
-        let mut kept = Vec::with_capacity(self.entries.len().min(SHORT));
+        self.base = through;
+        self.members = Some(members);
+        let mut kept = Vec::with_capacity(self.entries.len().min(MAX_RETAINED_CAPACITY));
         kept.extend(self.entries.drain(count..));
         core::mem::replace(&mut self.entries, kept).into()
     }

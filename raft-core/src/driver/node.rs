@@ -18,13 +18,13 @@ use crate::stored_log::{RestoreError, StoredLog};
 use crate::types::{HardState, LogPosition, NodeId, Term};
 
 /// Where to drop the actions that were carried out while others still wait.
-const COMPACT: usize = 64;
+const DRAIN_THRESHOLD: usize = 64;
 
 /// How long a node without timers waits.
 const LONGEST_WAIT: Duration = Duration::from_secs(3_600);
 
 /// Added to each wait, because many runtimes round timeouts down to milliseconds.
-const MILLISECOND: Duration = Duration::from_millis(1);
+const ROUNDING_MARGIN: Duration = Duration::from_millis(1);
 
 /// A [`Raft`] with its [`Deadlines`], its [`Lease`] and its pending actions. `I` is the driver's instant.
 ///
@@ -167,7 +167,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
             let read = now();
             match self.deadlines.earliest() {
                 None => return Next::Wait(LONGEST_WAIT),
-                Some(due) if due > read => return Next::Wait(due - read + MILLISECOND),
+                Some(due) if due > read => return Next::Wait(due - read + ROUNDING_MARGIN),
                 Some(_) => {
                     if let Some(event) = self.expire(read) {
                         self.step(event);
@@ -187,7 +187,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         if self.writes.is_some() {
             self.step_with_log(event);
         } else {
-            self.take(event);
+            self.handle(event);
         }
         self.actions.latest_step()
     }
@@ -198,8 +198,8 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
             self.begin_step();
             return;
         }
-        self.take(event);
-        if self.actions.writes_behind().is_some() {
+        self.handle(event);
+        if self.actions.writes_after().is_some() {
             self.queue_entries(E::blank());
         }
     }
@@ -216,7 +216,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
             prev = Some(request.prev_log.index);
         }
         self.raft.receive_onto(from, &message, &mut self.actions);
-        if let Some(after) = self.actions.writes_behind() {
+        if let Some(after) = self.actions.writes_after() {
             let known = prev.map_or(0, |prev| after.0.saturating_sub(prev.0));
             if known > 0 {
                 entries.skip(u32::try_from(known).unwrap_or(u32::MAX));
@@ -242,9 +242,9 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
     }
 
     #[inline]
-    fn take(&mut self, event: Event) {
+    fn handle(&mut self, event: Event) {
         self.begin_step();
-        self.raft.take(event, &mut self.actions);
+        self.raft.handle(event, &mut self.actions);
     }
 
     #[inline]
@@ -253,14 +253,14 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
             self.actions.clear();
             self.carried_out = 0;
         } else {
-            self.begin_step_behind_pending();
+            self.begin_step_after_pending();
         }
     }
 
     #[inline(never)]
-    fn begin_step_behind_pending(&mut self) {
+    fn begin_step_after_pending(&mut self) {
         self.hold_back();
-        if self.carried_out == self.actions.len() || self.carried_out >= COMPACT {
+        if self.carried_out == self.actions.len() || self.carried_out >= DRAIN_THRESHOLD {
             self.actions.remove_first(self.carried_out);
             self.carried_out = 0;
         }

@@ -57,7 +57,8 @@ impl Payload for u32 {
         let Some(sum) = self.checked_add(*later) else {
             return false;
         };
-        (*self, *later) = (sum, 0);
+        *self = sum;
+        *later = 0;
         true
     }
 }

@@ -29,7 +29,7 @@ pub(super) struct Writes<I, E> {
     /// How many of `waiting` install a snapshot, or write behind it. Nothing may pass them.
     waiting_writes: usize,
     /// The numbers of writes that were asked for, handed out, in the current sync, and synced.
-    asked: u64,
+    requested: u64,
     written: u64,
     syncing: u64,
     synced: u64,
@@ -52,7 +52,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
             waiting: VecDeque::new(),
             waiting_sends: 0,
             waiting_writes: 0,
-            asked: 0,
+            requested: 0,
             written: 0,
             syncing: 0,
             synced: 0,
@@ -67,7 +67,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
     /// Whether everything that was asked for is on stable storage, and nothing waits.
     #[inline]
     pub(super) fn is_complete(&self) -> bool {
-        self.asked == self.synced && self.waiting.is_empty()
+        self.requested == self.synced && self.waiting.is_empty()
     }
 
     /// Whether an action must wait for a write before it, if there is an unfinished one.
@@ -112,8 +112,8 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
 
     /// Lets an action wait, so that later ones may pass it.
     pub(super) fn wait(&mut self, action: Action) {
-        self.waiting.push_back((self.asked, action));
-        self.asked += u64::from(appends(&action));
+        self.waiting.push_back((self.requested, action));
+        self.requested += u64::from(appends(&action));
         self.waiting_writes += usize::from(appends(&action) || installs(&action));
         self.waiting_sends += usize::from(commit_sent_with(&action).is_some());
     }
@@ -123,7 +123,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
     pub(super) fn next_waiting(&mut self) -> Option<Action> {
         while self.has_waiting() {
             let (_, action) = self.waiting.pop_front()?;
-            self.asked -= u64::from(appends(&action));
+            self.requested -= u64::from(appends(&action));
             self.waiting_writes -= usize::from(appends(&action) || installs(&action));
             self.waiting_sends -= usize::from(commit_sent_with(&action).is_some());
             let later = self
@@ -147,12 +147,12 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
     /// Whether there is nothing to do before an event or the end of a sync. `pending` are the actions that were not looked at.
     pub(super) fn is_idle(&self, pending: &[Action]) -> bool {
         let begins = self.sync_since.is_none() && self.written > self.synced;
-        let (mut behind_snapshot, complete) = (false, self.is_complete());
-        let passes = pending.iter().enumerate().any(|(place, action)| {
+        let (mut after_snapshot, complete) = (false, self.is_complete());
+        let passes = pending.iter().enumerate().any(|(offset, action)| {
             let waits = (!complete && self.holds_back(action))
-                || (behind_snapshot && action.rests_on_log())
-                || (place > 0 && self.commits_stable(action));
-            behind_snapshot |= matches!(action, Action::Log(LogAction::InstallSnapshot { .. }));
+                || (after_snapshot && action.rests_on_log())
+                || (offset > 0 && self.commits_stable(action));
+            after_snapshot |= matches!(action, Action::Log(LogAction::InstallSnapshot { .. }));
             !waits
         });
         !begins && !self.has_waiting() && !passes
@@ -168,7 +168,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
         let stable = append.change.map_or(append.after, |_| LogIndex(0));
         self.stable = self.stable.min(stable);
         self.next_stable = self.next_stable.min(stable);
-        self.asked += 1;
+        self.requested += 1;
         self.written += 1;
         let entries = self.entries.pop_front();
         Next::Write(*append, entries.unwrap_or_else(E::blank))
