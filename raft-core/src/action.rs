@@ -1,4 +1,7 @@
-//! The actions that a node asks its driver to carry out.
+//! The output of the state machine: actions for the driver to execute.
+//!
+//! The order of the actions in a step is part of the contract. For example, a vote is persisted before the response that grants it is sent,
+//! so a crash between the two cannot lead to a second vote in the same term.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -14,15 +17,14 @@ use crate::notices::Notices;
 use crate::report::{DropReason, LostReason, Report};
 use crate::types::{HardState, LogIndex, LogPosition, NodeId, Round, Term};
 
-/// Something to do. Exhaustive on purpose: a driver that overlooks a group of actions must fail
-/// to compile.
+/// An instruction for the driver. The enum is deliberately exhaustive, so that a driver that overlooks a group of actions fails to compile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Action {
-    /// Put this on stable storage, in place of the previous state, before any later action is carried
-    /// out. If that fails, drop the node and restore it from the disk.
+    /// Replace the stored state with this one, and make it durable before you execute any later action. If the write fails, drop the node
+    /// and restore it from disk.
     Persist(HardState),
-    /// Send a message. The network may lose, repeat, reorder and delay it.
+    /// Send a message. The network may lose, duplicate, reorder and delay it.
     Send {
         /// The receiver.
         to: NodeId,
@@ -31,16 +33,17 @@ pub enum Action {
     },
     /// Set or clear a timer.
     Timer(TimerAction),
-    /// The leadership of this node changed.
+    /// This node's leadership or lease changed.
     Leadership(Leadership),
-    /// Write to the log, or use what is committed. A node without a [`Log`](crate::Log) never asks for it.
+    /// Write to the log, or apply committed entries. A node without a [`Log`](crate::Log) never returns this action.
     Log(LogAction),
-    /// Nothing to carry out: an event worth a log line or a counter.
+    /// An event to log or count. The driver may ignore it.
     Report(Report),
 }
 
 impl Action {
-    /// Whether the action rests on the log: it waits for a slow disk, while others may pass it.
+    /// Whether the action depends on the log. Such an action may have to wait for a log write to become durable, while other actions can
+    /// overtake it.
     #[inline]
     pub const fn rests_on_log(&self) -> bool {
         matches!(
@@ -54,60 +57,61 @@ impl Action {
     }
 }
 
-/// What to do with the log.
+/// An operation on the log or on the replicated state machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum LogAction {
-    /// Delete all entries behind `after`, then add new ones. They are on stable storage before any later action is carried
-    /// out. If that fails, drop the node and restore it from the disk.
+    /// Delete all entries after the index `after`, then append new ones. Make them durable before you execute any later action. If the
+    /// write fails, drop the node and restore it from disk.
     Append(Append),
-    /// All entries up to this one are committed: apply them to the state machine, if it does not have them from a snapshot.
+    /// All entries up to and including `through` are committed. Apply those that the state machine has not already received in a snapshot.
     Commit {
         /// The last committed entry.
         through: LogPosition,
     },
-    /// Fetch a snapshot that contains at least this entry from another node, then step
-    /// [`Event::SnapshotReceived`](crate::Event::SnapshotReceived). The core repeats this until it has the snapshot, so
-    /// continue a transfer under way. Drop a snapshot that is older than the node's own state: if it
-    /// replaced a newer one, a restart would lose entries.
+    /// Obtain a snapshot that includes the entry `at_least` from another node, then step
+    /// [`Event::SnapshotReceived`](crate::Event::SnapshotReceived).
+    ///
+    /// The core repeats this action until it has the snapshot, so do not restart a transfer that is in progress. Discard a snapshot that is
+    /// older than the node's own state: if it replaced a newer one, a restart would lose entries.
     FetchSnapshot {
         /// The leader, which has the snapshot.
         from: NodeId,
-        /// The last entry that the leader has deleted. At index 0 it has deleted none, and may have no snapshot yet.
-        /// Then it makes one, or sends the empty state and the founding members, at [`LogPosition::default`].
+        /// The last entry that the leader has compacted. Index 0 means that it has compacted nothing and may have no snapshot yet. It must
+        /// then take one, or send the empty state and the initial members with the position [`LogPosition::default`].
         at_least: LogPosition,
     },
-    /// Replace the whole log and the state machine by the snapshot that was received with this position. The log begins
-    /// behind it. This is on stable storage before any later action is carried out.
+    /// Replace the whole log and the state machine with the received snapshot that has this position. The log continues after the snapshot.
+    /// Make the change durable before you execute any later action.
     InstallSnapshot {
         /// The last entry in the snapshot.
         position: LogPosition,
     },
 }
 
-/// Entries to write. Their bytes came with the event of this step. The core itself makes two kinds of entries, without
-/// bytes: a change of members, and a leader's first entry.
+/// Entries to write to the log. Their content arrived with the event that caused this step. The core itself creates two kinds of entries,
+/// which have no content: membership changes, and the no-op entry that starts a leader's term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Append {
-    /// The entry before the new ones. All entries behind it are deleted.
+    /// The index of the entry that precedes the new ones. All existing entries after it are deleted.
     pub after: LogIndex,
     /// The new entries. Store their term.
     pub entries: Entries,
-    /// The change of members, if the only entry is one. Store it, too.
+    /// The membership change, if this append consists of one. Store it with the entry.
     pub change: Option<Change>,
 }
 
-/// What to do with a timer. [`Deadlines`](crate::Deadlines) does it.
+/// An operation on a timer. [`Deadlines`](crate::Deadlines) implements it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum TimerAction {
-    /// Set a timer and replace its previous deadline. The duration counts from a clock reading made
-    /// after the event of this step was received.
+    /// Set a timer, replacing its previous deadline. Measure the duration from a clock reading taken after this step's event was received,
+    /// so that the timer cannot fire early.
     Set {
         /// The timer.
         timer: Timer,
-        /// The number that [`Event::TimerFired`](crate::Event::TimerFired) must return.
+        /// Identifies this deadline. Pass it back in [`Event::TimerFired`](crate::Event::TimerFired).
         number: u64,
         /// How long the timer runs.
         after: Duration,
@@ -116,15 +120,15 @@ pub enum TimerAction {
     Cancel(Timer),
 }
 
-/// A change in the leadership of this node. [`Lease`](crate::Lease) follows these changes and does the arithmetic.
+/// A change in this node's leadership. Pass each one to a [`Lease`](crate::Lease), which computes when the lease expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Leadership {
-    /// This node won an election. It leads, but has no lease before a majority confirms a round.
+    /// This node won an election. It is the leader, but it has no lease until a majority acknowledges a round of heartbeats.
     Gained {
-        /// The term: a fencing token, greater than the token of every earlier leader.
+        /// The term. It is greater than the term of every earlier leader, so it can serve as a fencing token.
         term: Term,
-        /// Whether the previous leader handed over after all of its work had stopped.
+        /// Whether the previous leader transferred leadership after all of its work had stopped.
         predecessor_stopped: bool,
     },
     /// The leader starts a round of heartbeats. Read the clock now, before any later action.
@@ -134,47 +138,46 @@ pub enum Leadership {
         /// The round.
         round: Round,
     },
-    /// A majority followed this leader at `round`. Its lease ends L after the clock reading of that
-    /// round's [`RoundStarted`](Leadership::RoundStarted). The lease may be over already if the answers
-    /// came late. Plain Raft never confirms a round.
+    /// A majority has acknowledged `round`. The lease now lasts until L ([`Config::lease`](crate::Config::lease)) after the clock reading
+    /// taken at that round's [`RoundStarted`](Leadership::RoundStarted). If the responses were slow, that time may already have passed.
+    /// Plain Raft never confirms a round.
     Confirmed {
         /// The leader's term.
         term: Term,
-        /// The newest round that a majority has answered.
+        /// The newest round that a majority has acknowledged.
         round: Round,
     },
-    /// The leadership and the lease are over. Each [`Gained`](Leadership::Gained) is followed by exactly one of
-    /// these, before any Persist or TimeoutNow of its step.
+    /// This node has lost its leadership and its lease. Each [`Gained`](Leadership::Gained) is followed by exactly one `Lost`, which
+    /// precedes any `Persist` or `TimeoutNow` in the same step.
     ///
-    /// Do not wait for this action to stop work. A partitioned leader steps down about 2T after its last
-    /// confirmed round, when another node may lead already. Work must stop when the
-    /// [`Lease`](crate::Lease) ends, which no action announces.
+    /// Do not wait for this action to stop work. A partitioned leader steps down about two election timeouts after its last confirmed
+    /// round, and another node may be the leader by then. Work must stop when the [`Lease`](crate::Lease) expires, and no action announces
+    /// that moment.
     Lost {
-        /// The term that was led.
+        /// The term in which this node was the leader.
         term: Term,
         /// Why it ended.
         reason: LostReason,
     },
 }
 
-/// The actions of a step, in the order in which a driver carries them out. The list derefs to a slice and iterates by
-/// value.
+/// The actions of a step, in the order in which the driver must execute them. The list dereferences to a slice and iterates by value.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 #[must_use = "carry out every action, in order"]
 pub struct Actions {
     list: Vec<Action>,
     /// Where the actions of the current step begin.
     step: usize,
-    /// The entry behind which the current step writes, if it does. A step writes at most once.
+    /// The index after which the current step appends entries, if it does. A step writes to the log at most once.
     writes_after: Option<LogIndex>,
-    /// Only the list of a [`Node`](crate::Node) with a log has them. Otherwise each commit is told to all followers.
+    /// Set only by a [`Node`](crate::Node) with a log. Without it, the leader notifies all followers of every commit.
     pub(crate) notices: Option<Box<Notices>>,
 }
 
 impl Actions {
-    /// Whether a leader's write comes before the messages with its entries. By itself, the leader sends first, so that the
-    /// followers write while it writes. A [`Node`](crate::Node) lets messages pass an unfinished write, but its driver must be
-    /// able to read their entries.
+    /// Whether a leader's write precedes the messages that carry its entries. A bare `Raft` sends first, so that the followers write in
+    /// parallel with the leader. A [`Node`](crate::Node) writes first, because its driver reads the entries from the log to send them. It
+    /// stays parallel by letting the messages overtake the sync.
     #[inline]
     pub(crate) fn writes_first(&self) -> bool {
         self.notices.is_some()
@@ -187,14 +190,14 @@ impl Actions {
         self.writes_after = None;
     }
 
-    /// Begins a step whose actions follow the ones in the list.
+    /// Begins a new step, keeping the actions that are already in the list.
     #[inline]
     pub(crate) fn begin_step(&mut self) {
         self.step = self.list.len();
         self.writes_after = None;
     }
 
-    /// The entry behind which the current step writes, if it does.
+    /// The index after which the current step appends entries, if it does.
     #[inline]
     pub(crate) fn writes_after(&self) -> Option<LogIndex> {
         self.writes_after
@@ -212,7 +215,7 @@ impl Actions {
         self.step
     }
 
-    /// The actions from this place on.
+    /// The actions from position `first` to the end.
     #[inline]
     pub(crate) fn tail_mut(&mut self, first: usize) -> &mut [Action] {
         self.list.get_mut(first..).unwrap_or_default()
@@ -234,7 +237,7 @@ impl Actions {
         self.push(Action::Send { to, message });
     }
 
-    /// Sends a part of the log to the follower in this slot.
+    /// Sends `AppendEntries` to the follower in this slot, and records which commit index it carries.
     #[inline]
     pub(crate) fn send_entries(&mut self, slot: usize, to: NodeId, message: AppendEntries) {
         if let Some(notices) = &mut self.notices {
@@ -250,8 +253,8 @@ impl Actions {
         }
     }
 
-    /// Persists this state. A second state within a step replaces the first one in its place, because
-    /// every message of the step follows it.
+    /// Adds a `Persist`. If the step already has one, this updates it in place, which is safe because all messages of the step come after
+    /// it.
     pub(crate) fn persist(&mut self, state: HardState) {
         for action in self.list.iter_mut().skip(self.step) {
             if let Action::Persist(earlier) = action {

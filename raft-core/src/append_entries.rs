@@ -1,4 +1,7 @@
-//! The follower's part of log replication: section 5.3, and Figure 2's "AppendEntries RPC, receiver implementation".
+//! The follower's side of log replication: section 5.3, and Figure 2's "AppendEntries RPC, receiver implementation".
+//!
+//! Messages may be late or duplicated. So a follower deletes entries only on a real conflict, and it acknowledges and commits only the
+//! prefix of its log that it has verified against the current leader's log.
 
 use rand_core::Rng;
 
@@ -26,17 +29,17 @@ pub(crate) fn on_append_entries(
         // "1. Reply false if term < currentTerm."
         let (prev, hint) = (request.prev_log.index, LogPosition::default());
         let result = AppendResult::Refused { prev, hint };
-        // The sender may lead the current term, too. It would take a round of its earlier term for a recent round, and the
-        // refusal for a loss of entries.
+        // Do not echo the round. The sender may also be the leader of the current term. It would mistake a round of its earlier term for a
+        // recent one, and conclude from the rejection that this node has lost entries.
         refuse_entries(raft, from, Round(0), result, actions);
         return Ok(());
     }
-    // Most messages are of a round that this node has seen.
+    // Most messages belong to a round that this node has already seen, and skip these checks.
     if request.round > raft.state.round || !raft.follows(from, request.term) {
         let campaigned = raft.state.role.kind() != RoleKind::Follower;
         let new_round = rounds::accept_leader(raft, from, request.term, request.round, actions)?;
         if campaigned {
-            // The entries come again with the next round.
+            // A candidate only steps down here. The leader retries the entries after its next round.
             return if new_round {
                 Ok(())
             } else {
@@ -44,7 +47,8 @@ pub(crate) fn on_append_entries(
             };
         }
     }
-    // The leader counts an answer as a part of its majority, like a promise.
+    // The leader counts this response towards its majority, as it does a heartbeat response. So a node that cannot honour the leader's
+    // lease must not respond.
     if !raft.config.honours(request.lease) {
         actions.report(Report::LeaseTooLong { leader: from });
         return Ok(());
@@ -52,7 +56,7 @@ pub(crate) fn on_append_entries(
     take_entries(raft, from, request, actions)
 }
 
-/// Not inlined, so that the usual answer is.
+/// A separate cold function, so that only the successful response is inlined into the hot path.
 #[cold]
 fn refuse_entries(
     raft: &Raft<impl Rng>,
@@ -116,13 +120,13 @@ fn take_entries(
     }
     let verified_more = through > log.verified;
     log.verified = log.verified.max(through);
-    // "5. If leaderCommit > commitIndex, set commitIndex = min(leaderCommit, index of last new entry)." Entries that were
-    // not checked against this leader's log do not count.
+    // "5. If leaderCommit > commitIndex, set commitIndex = min(leaderCommit, index of last new entry)." Entries that have not been verified
+    // against this leader's log must not be committed, because the leader may have different ones.
     log.leader_commit = log.leader_commit.max(request.leader_commit);
     if let Some(through) = log.commit_to(log.leader_commit.min(log.verified)) {
         actions.log(LogAction::Commit { through });
-        // The leader learns this from the next answer to a heartbeat. If an answer about the log was lost, the next
-        // round asks again.
+        // A message that only advances the commit index needs no response, because the next heartbeat response reports that index. If an
+        // earlier acknowledgement was lost, the leader probes again in its next round.
         if !verified_more {
             return Ok(());
         }
@@ -133,7 +137,7 @@ fn take_entries(
     Ok(())
 }
 
-/// Checks the entries of a message, and returns the index of the last one.
+/// Validates the terms and indexes in a message, and returns the index of its last entry.
 fn check_entries(request: &AppendEntries) -> Result<LogIndex, DropReason> {
     let AppendEntries {
         prev_log,
@@ -145,7 +149,7 @@ fn check_entries(request: &AppendEntries) -> Result<LogIndex, DropReason> {
     let Some(through) = prev_log.index.0.checked_add(count.into()) else {
         return Err(DropReason::Impossible);
     };
-    // Without entries, the term of the last one is that of the entry before.
+    // In an empty message, `prev_log` is the last entry.
     let last = if count == 0 { prev_log.term } else { term };
     let ordered = prev_log.term <= last && last <= request.term && (count == 0 || term > Term(0));
     let alone = change.is_none() || count == 1;
@@ -156,8 +160,8 @@ fn check_entries(request: &AppendEntries) -> Result<LogIndex, DropReason> {
     }
 }
 
-/// Checks that the message has the same entries up to the last verified one. Every leader has all committed entries, and never
-/// replaces an entry of its own log. So what is missing here was compacted, and is no conflict.
+/// Checks that the message agrees with the verified prefix of the log. Every leader has all committed entries and never overwrites its own
+/// log, so a correct leader cannot contradict that prefix. An entry that is missing from it was compacted, which is not a conflict.
 #[inline]
 fn check_verified(log: &Log, request: &AppendEntries, through: LogIndex) -> Result<(), DropReason> {
     let prev = request.prev_log;
@@ -183,8 +187,8 @@ fn check_verified(log: &Log, request: &AppendEntries, through: LogIndex) -> Resu
 /// "3. If an existing entry conflicts with a new one (same index but different terms), delete the existing entry and all that
 /// follow it. 4. Append any new entries not already in the log."
 ///
-/// The entries up to `known` are known to be equal. Equal entries behind it stay, and so does all that follows them: the
-/// message may be an old one.
+/// The entries up to `known` are known to match. Matching entries after it are kept, and if nothing conflicts, so is the rest of the log.
+/// Otherwise a delayed message would delete entries that this node has already acknowledged.
 #[inline(always)]
 fn write(
     log: &mut Log,

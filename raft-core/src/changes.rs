@@ -1,4 +1,7 @@
-//! Changes of members, one server at a time (thesis chapter 4).
+//! Membership changes, one server at a time (thesis chapter 4).
+//!
+//! The leader accepts a change only if the majorities of all configurations that can be in use at once overlap, and if the new
+//! configuration can still commit entries.
 
 use rand_core::Rng;
 
@@ -26,7 +29,7 @@ pub(crate) fn change_members(
     }
 }
 
-/// Whether a change is safe now, and leaves a majority that can commit.
+/// Checks that a change is safe now, and that it leaves a majority that can commit.
 pub(crate) fn check_change(
     raft: &Raft<impl Rng>,
     change: Change,
@@ -42,7 +45,8 @@ pub(crate) fn check_change(
     if leader.is_transferring() {
         return Err(ChangeRefusal::Transferring);
     }
-    // Otherwise two leaders could change the members by one server each, and their majorities need not overlap.
+    // A new leader must first commit an entry of its own term. Otherwise it and an earlier leader could each change the membership by one
+    // server, and the majorities of the two results need not overlap.
     if log.commit < replication.first {
         return Err(ChangeRefusal::TooEarly);
     }
@@ -67,7 +71,8 @@ pub(crate) fn check_change(
     let alive = |slot| leader.answered.get(slot).is_some_and(|it| *it >= recent);
     let keeps_up =
         |members: &Membership| members.reached(|slot| leader.has_caught_up(Some(slot), recent));
-    // A majority of dead voters could never be repaired. A majority that needs a snapshot would stop all commits.
+    // Without a majority of live voters, the cluster could not even undo the change. If the new majority depended on a voter that still has
+    // to catch up, all commits would stall until it has.
     if !changed.reached(alive) || (keeps_up(members) && !keeps_up(&changed)) {
         return Err(ChangeRefusal::NoMajority);
     }

@@ -1,4 +1,5 @@
-//! A leader's commit index: how it rises, how followers learn of it, and the end of a leadership that commits nothing.
+//! Advances the leader's commit index and announces it to the followers. Also makes a leader step down when it can send heartbeats but
+//! cannot commit.
 
 use rand_core::Rng;
 
@@ -20,7 +21,7 @@ pub(crate) fn advance_commit(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     let progress = &replication.progress;
     let matched = |slot: usize| progress.get(slot).map_or(LogIndex(0), |it| it.matched);
     let index = raft.state.membership.reached_above(log.commit, matched);
-    // All entries from the first of this leadership on are of the current term.
+    // Only entries of the current term are committed by counting replicas (Figure 8). They start at `first`.
     if index < replication.first {
         return;
     }
@@ -30,11 +31,11 @@ pub(crate) fn advance_commit(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     };
     let prev_log = log.last();
     replication.reset_stall_timeout(raft.state.round);
-    // Before any message that tells the commit index: nobody sees an entry before the leader's own readers.
+    // The commit precedes every message that announces it, so that no follower exposes an entry before the leader's own readers can see it.
     actions.log(LogAction::Commit { through });
     let changed = raft.state.membership.since();
     let commits_change = earlier < changed && changed <= through.index;
-    // While further entries wait, another commit follows soon.
+    // While later entries are uncommitted, another commit will follow soon, so this one usually needs no message of its own.
     let notifies_all = commits_change
         || earlier < replication.first
         || actions
@@ -69,7 +70,8 @@ pub(crate) fn advance_commit(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     }
 }
 
-/// Repeats a commit from before a restart. A log that holds this entry equals the committed one up to there (section 5.3).
+/// Restores the commit index from before a restart. If the log contains this entry, it matches the committed log up to that entry (the Log
+/// Matching Property, section 5.3).
 pub(crate) fn restore(raft: &mut Raft<impl Rng>, position: LogPosition, actions: &mut Actions) {
     let log = raft.state.log.as_mut().filter(|log| log.holds(position));
     if let Some(through) = log.and_then(|log| log.commit_to(position.index)) {
@@ -77,7 +79,7 @@ pub(crate) fn restore(raft: &mut Raft<impl Rng>, position: LogPosition, actions:
     }
 }
 
-/// A leader learns of the commit of an earlier leader.
+/// Advances a leader's commit index to an entry of an earlier term that the driver knows to be committed.
 pub(crate) fn learn(raft: &mut Raft<impl Rng>, position: LogPosition, actions: &mut Actions) {
     if matches!(raft.state.role, Role::Leader(_)) && position.term < raft.state.hard.current_term {
         let (earlier, changed) = (raft.state.commit(), raft.state.membership.since());
@@ -89,7 +91,7 @@ pub(crate) fn learn(raft: &mut Raft<impl Rng>, position: LogPosition, actions: &
     debug_assert_eq!(raft.state.check(&raft.config), Ok(()));
 }
 
-/// Notes that a follower waits for the commit of an entry, and tells it the commit index if this is news.
+/// Records that a follower is waiting for the commit of `through`, and sends it the commit index if it has not been sent that index yet.
 pub(crate) fn tell_commit(
     raft: &mut Raft<impl Rng>,
     to: NodeId,
@@ -119,10 +121,10 @@ pub(crate) fn tell_commit(
     }
 }
 
-/// Whether entries have waited for two election timeouts, and no majority has said anything about its log. Heartbeats
-/// alone would keep a leader that can commit nothing, and its followers could not elect another.
+/// Whether uncommitted entries have waited for two election timeouts without `AppendEntries` responses from a majority. Without this check,
+/// heartbeats would keep a leader in office that cannot commit, and its followers could not elect another.
 ///
-/// The time doubles with each leadership that ends so, because a large entry on a slow line must arrive some time.
+/// The timeout doubles each time this node steps down for this reason, so that a large entry on a slow link eventually gets through.
 pub(crate) fn log_stalled(raft: &mut Raft<impl Rng>) -> bool {
     let replication = raft.state.role.replication_mut();
     let (Some(log), Some(replication)) = (&raft.state.log, replication) else {
@@ -131,7 +133,7 @@ pub(crate) fn log_stalled(raft: &mut Raft<impl Rng>) -> bool {
     let last = log.last().index;
     let mut heard = replication.heard;
     for (slot, progress) in replication.progress.iter().enumerate() {
-        // Whoever has all entries is not asked any more.
+        // A follower that has all entries receives no requests, so its silence is not a sign of a stall.
         if progress.matched == last {
             heard = heard.with(slot);
         }
@@ -148,7 +150,7 @@ pub(crate) fn log_stalled(raft: &mut Raft<impl Rng>) -> bool {
     last > log.commit && silent > stall_timeout
 }
 
-/// Gives up a leadership that commits nothing.
+/// Steps down because this leader cannot commit.
 pub(crate) fn step_down_stalled(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     if let Some(log) = &mut raft.state.log {
         log.stalls = log.stalls.saturating_add(1);

@@ -1,4 +1,4 @@
-//! The configuration of a node and its bounds.
+//! The options of a node, and their validation.
 
 use core::fmt;
 use core::time::Duration;
@@ -26,23 +26,24 @@ pub struct Options {
     /// The time between two rounds of heartbeats. At least [`Config::MIN_HEARTBEAT`], at most a third of the election
     /// timeout. Default: 50 ms.
     pub heartbeat_interval: Duration,
-    /// T. A follower without heartbeats presumes its leader lost after T, and campaigns within another T. At most
-    /// [`Config::MAX_ELECTION_TIMEOUT`]. Default: 500 ms.
+    /// The minimum election timeout, called T in this documentation. A follower that receives no heartbeats presumes its leader lost after
+    /// T, and campaigns within another T. At most [`Config::MAX_ELECTION_TIMEOUT`]. Default: 500 ms.
     pub election_timeout: Duration,
-    /// L: how long after it began a round a leader is undisturbed if a majority answered
-    /// it, at most T times 99/101 (clocks that drift apart by 1 % each way). `None` takes 0.8 T. Parts of a
-    /// microsecond are dropped.
+    /// The lease length, called L in this documentation. Once a majority acknowledges a round of heartbeats, no other leader can be elected
+    /// until L after the start of that round. At most 99/101 of T, which allows each clock to drift by 1 % in either direction. Rounded
+    /// down to whole microseconds. Default (`None`): 0.8 T.
     pub lease: Option<Duration>,
-    /// Which rules hold. Default: [`Protocol::Standard`].
+    /// The election rules. Default: [`Protocol::Standard`].
     pub protocol: Protocol,
-    /// Whether this voter is a witness, which does not campaign. With a log it does if no other voter seems able to, and hands
-    /// over as soon as it can. Default: no.
+    /// Whether this voter is a witness, which votes but does not campaign. As an exception, a witness with a log campaigns if no other
+    /// voter seems able to win, and then transfers leadership as soon as it can. Default: `false`.
     pub witness: bool,
-    /// The order in which voters campaign that lost their leader at the same time. Default: [`Turn::ANY`].
+    /// The election priority: which voters campaign first when they lose their leader at the same time. Default: [`Turn::ANY`].
     pub turn: Turn,
-    /// The number of entries that a leader sends to a follower without an answer. At least 1. Default: 4,096.
+    /// The maximum number of unacknowledged entries in flight to each follower. At least 1. Default: 4,096.
+    #[doc(alias = "max_inflight")]
     pub window: u32,
-    /// The number of uncommitted entries from which on a leader refuses new ones. At least 1. Default: 65,536.
+    /// A leader rejects proposals while it has this many uncommitted entries or more. At least 1. Default: 65,536.
     pub uncommitted: u32,
 }
 
@@ -61,13 +62,16 @@ impl Default for Options {
     }
 }
 
-/// The range for the random part of a node's timeouts. [0, T) is divided into `of` equal ranges, and the node draws from
-/// number `index`, counted from 0. A voter with a lower index campaigns first and wins among equal logs.
+/// An election priority, expressed as the range from which a node draws the random part of its election timeouts.
 ///
-/// Every timeout stays within [T, 2T), so votes and leases do not depend on it. The voters need not agree. Elections fail
-/// more often if many voters share a range, or if a range is not much longer than a round trip.
+/// The interval [0, T) is divided into `of` equal ranges, and the node uses range number `index`, counted from 0. A voter with a lower
+/// index campaigns first, and so wins if the logs are equally up to date.
+///
+/// Every timeout stays within [T, 2T), so the safety of votes and leases does not depend on this setting, and the voters need not agree on
+/// it. Elections fail more often if many voters share a range, or if a range is not much longer than a network round trip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[doc(alias = "priority")]
 pub struct Turn {
     /// The number of the range, below `of`.
     pub index: u8,
@@ -76,16 +80,16 @@ pub struct Turn {
 }
 
 impl Turn {
-    /// All of [0, T). No voter has precedence.
+    /// The whole interval [0, T), which gives no voter priority.
     pub const ANY: Turn = Turn { index: 0, of: 1 };
 }
 
-/// The rules of elections. All voters of a cluster must use the same.
+/// The election rules. All voters of a cluster must use the same protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Protocol {
-    /// Pre-vote, leader stickiness and check-quorum, and leases, which need them. They cannot be chosen one by one:
-    /// stickiness without check-quorum can keep a connected majority from electing a leader.
+    /// Pre-vote, leader stickiness and check-quorum, plus the leases that depend on them. They cannot be enabled separately, because
+    /// stickiness without check-quorum can prevent a connected majority from electing a leader.
     #[default]
     Standard,
     /// Only the rules of the paper's section 5.2, for comparison and for learning. No leases.
@@ -104,7 +108,7 @@ pub struct Config {
     pub(crate) turn: Turn,
     pub(crate) window: u32,
     pub(crate) uncommitted: u32,
-    /// The number of heartbeat intervals in T. Rounds are the clock of replication.
+    /// The number of heartbeat intervals in T. Replication measures its timeouts in rounds of heartbeats.
     pub(crate) rounds_in_timeout: u32,
 }
 
@@ -177,7 +181,7 @@ impl Config {
         })
     }
 
-    /// This node.
+    /// The id of this node.
     pub fn id(&self) -> NodeId {
         self.id
     }
@@ -187,23 +191,23 @@ impl Config {
         self.heartbeat_interval
     }
 
-    /// T, the election timeout.
+    /// The minimum election timeout, T.
     pub fn election_timeout(&self) -> Duration {
         self.election_timeout
     }
 
-    /// The time after which a leader steps down that no majority has answered (check-quorum, thesis section 6.2). It is
-    /// 2T, and half a heartbeat interval for the answers to the last round. Plain Raft does not use it.
+    /// How long a leader stays in office without responses from a majority (check-quorum, thesis section 6.2). This is 2T, plus half a
+    /// heartbeat interval for the responses to the last round to arrive. Plain Raft does not use it.
     pub fn quorum_window(&self) -> Duration {
         self.election_timeout * 2 + self.heartbeat_interval / 2
     }
 
-    /// L, the length of a lease, counted from the start of a confirmed round. `None` in plain Raft.
+    /// The lease length L, measured from the start of a confirmed round. `None` in plain Raft.
     pub fn lease(&self) -> Option<Duration> {
         (self.protocol == Protocol::Standard).then_some(self.lease)
     }
 
-    /// The rules of elections.
+    /// The election rules.
     pub fn protocol(&self) -> Protocol {
         self.protocol
     }
@@ -213,12 +217,13 @@ impl Config {
         self.witness
     }
 
-    /// The order of this voter among others that campaign.
+    /// The election priority of this voter.
     pub fn turn(&self) -> Turn {
         self.turn
     }
 
-    /// Whether this node may answer a leader with leases of this length. Its promise must last longer than the lease.
+    /// Whether this node may acknowledge a leader whose leases have this length. An acknowledgement is a promise not to vote for T, and
+    /// that promise must outlast the lease.
     #[inline]
     pub(crate) fn honours(&self, lease: Duration) -> bool {
         lease == self.lease
@@ -231,8 +236,8 @@ fn rounds_in(election_timeout: Duration, heartbeat_interval: Duration) -> u32 {
     u32::try_from(rounds).unwrap_or(u32::MAX)
 }
 
-/// Whether a lease ends before the election timeout of a follower that answered, for clocks that drift by up to d = 1 %:
-/// L is at most T (1 - d) / (1 + d).
+/// Whether a lease expires before the election timeout of a follower that acknowledged it, even if both clocks drift by d = 1 %. This
+/// requires L <= T (1 - d) / (1 + d).
 #[cold]
 #[inline(never)]
 fn lease_fits(lease: Duration, election_timeout: Duration) -> bool {
@@ -248,7 +253,7 @@ pub enum ConfigError {
         /// The number of voters.
         count: usize,
     },
-    /// A voter is named twice.
+    /// A voter is listed twice.
     RepeatedVoter {
         /// The voter.
         id: NodeId,
@@ -272,14 +277,14 @@ pub enum ConfigError {
         /// The election timeout.
         election_timeout: Duration,
     },
-    /// The index of the turn is not below the number of ranges, or there are more than [`MAX_MEMBERS`](crate::Membership::MAX_MEMBERS).
+    /// The election priority is invalid: `index` is not below `of`, or `of` exceeds [`MAX_MEMBERS`](crate::Membership::MAX_MEMBERS).
     Turn {
-        /// The turn.
+        /// The election priority.
         value: Turn,
     },
-    /// The window or the number of uncommitted entries is zero.
+    /// [`Options::window`] or [`Options::uncommitted`] is zero.
     NoEntries,
-    /// Plain Raft takes no lease.
+    /// A lease length is set, but plain Raft does not support leases.
     LeaseInPlainRaft {
         /// The lease.
         value: Duration,

@@ -1,4 +1,7 @@
-//! The candidate's part of elections: section 5.2, and pre-vote (thesis section 9.6).
+//! The candidate's side of elections: section 5.2, and pre-vote (thesis section 9.6).
+//!
+//! With pre-vote, a node increments its term only after a majority has indicated that it would win, or when the leader transfers leadership
+//! to it. So a node that cannot win does not depose a healthy leader.
 
 use rand_core::Rng;
 
@@ -15,17 +18,18 @@ use crate::role::{Candidate, Cause, Leader, Part, PreCandidate, Role};
 use crate::types::{NodeId, Round, Term};
 use crate::{replication, rounds};
 
-/// Figure 2, followers: "If election timeout elapses without receiving AppendEntries RPC from
-/// current leader or granting vote to candidate: convert to candidate." With pre-vote, it asks first.
+/// Figure 2, followers: "If election timeout elapses without receiving AppendEntries RPC from current leader or granting vote to candidate:
+/// convert to candidate." With pre-vote, the node first becomes a pre-candidate.
 ///
-/// After a campaign without a majority the node starts again with pre-vote, so that its term does not grow.
+/// After a failed election the node returns to pre-vote, so that its term does not keep growing while it is partitioned.
 pub(crate) fn campaign(raft: &mut Raft<impl Rng>, reason: TransitionReason, actions: &mut Actions) {
     if let Some(reason) = no_campaign(raft, raft.state.hard.current_term) {
         actions.report(Report::NoCampaign { reason });
         if let Some(log) = &mut raft.state.log {
-            // The others have had time to campaign after 2T. If they cannot, this node must.
+            // The other voters get 2T to elect a leader. If they have not succeeded by the next timeout, a witness or paused node must
+            // campaign itself.
             log.stands_in = raft.config.witness | raft.state.paused;
-            // A learner may be a voter by then.
+            // Check again after T. A learner may also have been promoted by then.
             let after = raft.config.election_timeout;
             raft.timers.set(Timer::Election, after, actions);
         }
@@ -101,15 +105,15 @@ fn become_candidate(
     }
 }
 
-/// A candidacy and a pre-candidacy each last for a new draw from [T, 2T).
+/// Starts a candidacy or pre-candidacy, each with a new random timeout in [T, 2T).
 fn begin_candidacy(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     let after = raft.config.election_timeout + raft.draw();
     raft.timers.set(Timer::Election, after, actions);
     request_votes(raft, actions);
 }
 
-/// Asks all voters that have not granted their vote yet. A lost datagram, or a voter that still waits a few
-/// milliseconds for its leader, must not cost an election.
+/// Sends the request to all voters that have not granted it yet, and schedules a retry. Without retries, one lost datagram, or a voter
+/// whose timeout expires a few milliseconds later, could make the election fail.
 pub(crate) fn request_votes(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     let (term, last_log) = (raft.state.hard.current_term, raft.state.last_log());
     let (granted, message) = match &raft.state.role {
@@ -194,7 +198,8 @@ pub(crate) fn on_request_vote_response(
         return Err(DropReason::Stale);
     }
     let Role::Candidate(candidate) = &mut raft.state.role else {
-        // A late refusal may have a term without a request of this node, a granted vote may not.
+        // A late rejection carries the voter's term, in which this node need not have campaigned. A granted vote always belongs to a term
+        // in which it did.
         let asked = hard.voted_for == Some(raft.config.id);
         return Err(if asked || !response.vote_granted {
             DropReason::Stale
@@ -265,14 +270,14 @@ pub(crate) fn resume(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     if let (Role::Leader(leader), false) = (&mut raft.state.role, raft.config.witness) {
         let took_lease = core::mem::replace(&mut leader.takes_lease, true);
         if !took_lease && raft.config.protocol == Protocol::Standard {
-            // Only rounds that announce the lease count for it.
+            // Earlier rounds announced no lease, so their acknowledgements must not establish one.
             leader.confirmed = raft.state.round;
         }
     }
     let Role::Follower(follower) = &raft.state.role else {
         return;
     };
-    // Part two may have ended during the pause.
+    // The election timer may have expired during the pause. Restart it, or the node would never campaign.
     if was_paused && follower.part == Part::LeaderLost {
         raft.become_follower(Part::LeaderLost, actions);
     }

@@ -1,4 +1,4 @@
-//! The events of a node.
+//! The input of the state machine: messages, expired timers and requests from the driver.
 
 use alloc::boxed::Box;
 
@@ -6,41 +6,40 @@ use crate::membership::{Change, Membership};
 use crate::message::Message;
 use crate::types::{LogIndex, LogPosition, NodeId};
 
-/// An event. [`Raft::step`](crate::Raft::step) takes events in any order, from any sender and with any numbers.
+/// An input for [`Raft::step`](crate::Raft::step), which accepts events in any order, from any sender and with any field values.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Event {
-    /// A message arrived. The driver has authenticated `from`. With a log, use [`Node::receive`](crate::Node::receive),
-    /// which takes the entries, too.
+    /// A message arrived. The driver must have authenticated `from`. With a log, use [`Node::receive`](crate::Node::receive) instead, which
+    /// also accepts the content of the entries.
     Receive {
         /// The node that sent the message.
         from: NodeId,
         /// The message.
         message: Message,
     },
-    /// A timer that was set ([`TimerAction::Set`](crate::TimerAction::Set)) ended. A late or
-    /// repeated event is safe, an early one breaks a lease. Only the number of the latest deadline has an effect.
+    /// A timer set by [`TimerAction::Set`](crate::TimerAction::Set) expired. A late or duplicated event is safe, but an early one can break
+    /// a lease. The event is ignored unless its number is that of the timer's latest deadline.
     TimerFired {
         /// The timer.
         timer: Timer,
         /// The number that the timer was set with.
         number: u64,
     },
-    /// Transfer the leadership to another voter (thesis section 3.10). A node that does not lead, or that has no
-    /// target, reports a refusal and changes nothing. [`Raft::transfer_target`](crate::Raft::transfer_target)
-    /// tells this in advance.
+    /// Transfer leadership to another voter (thesis section 3.10). A node that is not the leader, or has no suitable target, reports a
+    /// refusal and changes nothing. Call [`Raft::transfer_target`](crate::Raft::transfer_target) to check in advance.
     ///
-    /// The first action of the step ends the lease. The leader asks its successor in a later step. A process that
-    /// wants to exit therefore continues its loop until no action is pending and the node no longer leads.
+    /// The first action of the step gives up the lease, and `TimeoutNow` may be sent only in a later step. So a process that wants to exit
+    /// must keep running its loop until no action is pending and the node has stepped down.
     ///
-    /// With a log, the leader first sends its successor the missing entries, for T at the most. Meanwhile it keeps its lease
-    /// and refuses new entries. If time runs out, it reports a refusal and leads on. A host that has stopped its work does
-    /// not begin again before that.
+    /// With a log, the leader first brings the target up to date, for at most one election timeout. Meanwhile it keeps its lease and
+    /// rejects proposals. If the target does not catch up in time, the leader reports a refusal and stays in office. An application that
+    /// has stopped its work for the transfer must not resume it before that report.
     TransferLeadership {
-        /// The successor. `None` takes the voter that answered last.
+        /// The successor. `None` selects the voter that responded last or, with a log, the most up-to-date one.
         to: Option<NodeId>,
-        /// Whether all work of this leadership and of earlier ones has stopped. If not, the leader asks its
-        /// successor T - L later.
+        /// Whether all work that this node or an earlier leader started as leader has stopped. If not, the leader waits for T - L (the
+        /// election timeout minus the lease length) before it sends `TimeoutNow`, to give the work time to stop.
         stopped: bool,
     },
     /// Append new entries to the log and replicate them. Section 5.3: "The leader appends the command to its log as a new
@@ -49,42 +48,42 @@ pub enum Event {
         /// The number of entries.
         count: u32,
     },
-    /// Change the members (thesis chapter 4). A refusal is reported and changes nothing.
-    /// [`Raft::check_change`](crate::Raft::check_change) tells this in advance.
+    /// Change the membership (thesis chapter 4). A refusal is reported and changes nothing. Call
+    /// [`Raft::check_change`](crate::Raft::check_change) to check in advance.
     ChangeMembers {
         /// The change.
         change: Change,
-        /// Refuse the change unless the members are still those of this entry ([`Membership::entry`]). So the changes of
-        /// two operators cannot get mixed up.
+        /// If set, the change is refused unless this is still the position of the latest membership change ([`Membership::entry`]). This
+        /// keeps two operators from interleaving their changes by accident.
         since: Option<LogPosition>,
     },
-    /// The driver is about to delete the entries up to this committed one, because a snapshot holds their effect.
+    /// The driver is about to delete the entries up to and including a committed one, because a snapshot covers them.
     Compacted {
         /// The last entry to delete.
         through: LogIndex,
     },
-    /// The driver has a whole snapshot on stable storage that it fetched
-    /// ([`LogAction::FetchSnapshot`](crate::LogAction::FetchSnapshot)).
+    /// The driver has received a complete snapshot, as requested by [`LogAction::FetchSnapshot`](crate::LogAction::FetchSnapshot), and has
+    /// made it durable.
     SnapshotReceived {
         /// The last entry in the snapshot.
         position: LogPosition,
         /// The members as of this entry ([`State::members_at`](crate::State::members_at)).
         members: Box<Membership>,
     },
-    /// The last entry of the node's log changed. An embedder with a replication of its own reports this, so that
-    /// the voter with the most up-to-date log wins elections (section 5.4.1). The entry must be durable. A node that
-    /// replicates a [`Log`](crate::Log) ignores it.
+    /// The last entry of an external log changed. An application that does its own replication reports this, so that only a voter with an
+    /// up-to-date log can win an election (section 5.4.1). The entry must be durable. A node that replicates a [`Log`](crate::Log) ignores
+    /// this event.
     LogTailMoved(LogPosition),
-    /// Vote, but do not campaign, until [`Event::Resume`]. Use it for maintenance. A leader continues to lead, so
-    /// transfer its leadership first. A restart ends the pause. With a log, a paused node may still have to
-    /// [stand in](crate::State::stands_in).
+    /// Keep voting, but do not campaign until [`Event::Resume`] or a restart. Use it for maintenance. A leader stays in office, so transfer
+    /// its leadership first. With a log, a paused node may still have to [stand in](crate::State::stands_in) when no other voter can be
+    /// elected.
     Pause,
-    /// Campaign again.
+    /// Undo [`Event::Pause`].
     Resume,
 }
 
 impl Event {
-    /// Whether entries come with the event.
+    /// Whether the event needs the content of entries to accompany it.
     #[inline]
     pub(crate) fn has_entries(&self) -> bool {
         if let Event::Receive { message, .. } = self {
@@ -98,12 +97,12 @@ impl Event {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Timer {
-    /// Follower: the two parts of the election timeout. Candidate and pre-candidate: the end of the campaign. Leader:
-    /// check-quorum, or the end of a leadership transfer.
+    /// For a follower, the current [part](crate::Part) of its election timeout. For a candidate or pre-candidate, the election timeout. For
+    /// a leader, check-quorum or the deadline of a leadership transfer.
     Election,
-    /// Leader: the next round of heartbeats.
+    /// The leader's next round of heartbeats.
     Heartbeat,
-    /// The next repetition of requests without an answer: RequestVote, RequestPreVote, TimeoutNow.
+    /// The next retry of `RequestVote`, `RequestPreVote` or `TimeoutNow`.
     Repeat,
 }
 
@@ -111,7 +110,7 @@ impl Timer {
     /// All timers, in the order of [`Timer::index`].
     pub const ALL: [Timer; 3] = [Timer::Election, Timer::Heartbeat, Timer::Repeat];
 
-    /// The index of the timer in a table, below 3.
+    /// The position of this timer in [`Timer::ALL`], for use as an array index.
     pub const fn index(self) -> usize {
         self as usize
     }

@@ -1,4 +1,4 @@
-//! Former names, so that older programs still build. `docs/compatibility.md` lists those that could not stay.
+//! Deprecated aliases that keep older code compiling. `docs/compatibility.md` lists the changes that have no alias.
 
 use crate::{Actions, Config, MemberSet, Membership};
 

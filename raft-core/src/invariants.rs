@@ -9,29 +9,30 @@ use crate::role::{Leader, Progress, Role};
 use crate::state::State;
 use crate::types::Term;
 
-/// A broken invariant. It is always a bug of this crate, not of an embedder or a peer.
+/// A violated invariant. It always indicates a bug in this crate, not in the application or in a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Violation {
     /// A candidate or leader has not voted for itself.
     NoVoteForItself,
-    /// A vote, a leader or a candidacy in term 0.
+    /// The node has a vote, a leader or a candidacy in term 0.
     ActiveInTermZero,
-    /// The votes of a candidate or pre-candidate lack its own vote, include an unknown voter, or are a majority already.
+    /// The votes of a candidate or pre-candidate omit its own vote, include an unknown voter, or already form a majority.
     Votes,
-    /// A node knows a round without a leader, or a leader without a round.
+    /// The node has seen a round of heartbeats but knows no leader, or the reverse.
     RoundWithoutLeader,
-    /// A leader does not know itself as the leader of its term, or a node that does not lead knows itself as the leader.
+    /// The recorded leader of the term contradicts the node's role or vote.
     Leader,
-    /// The rounds of a leader contradict each other.
+    /// A leader's started, acknowledged and confirmed rounds are inconsistent.
     Rounds,
-    /// A node with plain Raft has made a promise, is in part one, or has confirmed a round.
+    /// A node that runs plain Raft has lease state: it has promised not to vote, is in [`Part::LeaderAlive`](crate::Part::LeaderAlive), or
+    /// has confirmed a round.
     PromiseInPlainRaft,
-    /// A stored promise is shorter than the election timeout.
+    /// The stored [`HardState::election_timeout`](crate::HardState::election_timeout) is shorter than the configured one.
     PromiseTooShort,
-    /// The positions of the log contradict each other, its members or the term.
+    /// The log's indexes and terms are inconsistent with each other, with the membership or with the current term.
     Log,
-    /// A leader's knowledge of its followers contradicts its log.
+    /// A leader's replication progress is inconsistent with its log.
     Replication,
     /// A witness or a paused node campaigns.
     CampaignsPaused,
@@ -46,8 +47,8 @@ impl fmt::Display for Violation {
 impl core::error::Error for Violation {}
 
 impl State {
-    /// Checks the invariants of a node with this configuration. A debug build checks them after every step, the simulator
-    /// always.
+    /// Checks the invariants of a node with this configuration. Debug builds do so after every step, and the simulator does so in every
+    /// build.
     ///
     /// # Errors
     ///
@@ -85,7 +86,7 @@ impl State {
                 }
             }
         }
-        // A leader that stepped down without a new term still knows itself as the leader of its term.
+        // A leader that stepped down without a new term is still recorded as the leader of that term.
         let led = self.leader != me || self.hard.voted_for == me;
         ensure(leads || led, Violation::Leader)
     }
@@ -144,7 +145,7 @@ impl State {
         let own = members
             .slot_of(config.id)
             .filter(|slot| members.is_voter(*slot));
-        // At the end of all indexes a leader cannot append its first entry.
+        // A leader that has run out of log indexes could not append its no-op entry.
         let own = own.and_then(|slot| progress.get(slot));
         let counts_itself = own.is_some_and(|it| it.matched == last || replication.first > last);
         let in_log = |it: &Progress| {

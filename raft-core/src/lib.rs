@@ -1,47 +1,19 @@
-//! The Raft consensus algorithm as a pure state machine: `step(event) -> actions`.
+//! The Raft consensus algorithm as a pure `no_std` state machine: `step(event) -> actions`.
 //!
-//! A [`Raft`] takes [`Event`]s and returns [`Action`]s. It has no clock, socket, disk, thread or global randomness, so
-//! it runs in any runtime, on a microcontroller and in a browser. The tests simulate, fuzz and explore the same code
-//! that ships. It elects leaders, replicates a log with snapshots, and changes the members. It knows the positions of
-//! entries; their content stays with the driver.
+//! Use this crate to run Raft on your own clock, storage and network. It implements leader election, log replication, snapshots,
+//! membership changes and leader leases. It performs no I/O, so it runs in any runtime, on a microcontroller and in a browser, and the
+//! tests simulate, fuzz and model-check the same code that ships. If you want storage and networking included, use `raft-driver-mio`.
 //!
-//! # The contract: one rule
+//! Your code, called the *driver*, passes messages and proposals to a [`Node`], and executes what [`Node::next`] returns. The core tracks
+//! only the index and term of each entry. The driver stores their content, for example in a [`MemoryLog`].
 //!
-//! **Carry out the actions in order, step after step. A [`Persist`](Action::Persist), an [`Append`](LogAction::Append)
-//! or an [`InstallSnapshot`](LogAction::InstallSnapshot) is on stable storage before any later action is carried out.**
+//! # Example
 //!
-//! So a vote is durable before it is sent, an entry before it counts, and a crash between any two actions is safe. A
-//! leader with a stalled disk falls silent, and another is elected. [`Node`] relaxes the rule where this is safe: many
-//! appends share one sync, and neither heartbeats nor the commits of earlier entries wait for it. It also merges
-//! proposals in a row, and the messages that wait for one follower.
-//!
-//! - If a write fails, drop the node and restore it from the disk. Sync the files that you read before you use them,
-//!   because a crash may have left them in a cache.
-//! - The network may lose, repeat, reorder, delay and replay messages. The driver authenticates the sender of each
-//!   message ([`Event::Receive`]).
-//! - A timer may fire late or twice, but never early. Drop the [`Deadlines`] together with the node.
-//! - All founding members start with the same list ([`Membership::new`]). The core cannot check this.
-//! - A node that lost its state or its log comes back with a new [`NodeId`], because it may have forgotten a vote. Only
-//!   a first start that an operator asked for begins with [`HardState::first_boot`].
-//! - Seed the random generator anew at every restore and differently on each node. `make_rng` of crate `rand` does
-//!   this.
-//!
-//! For the log:
-//!
-//! - Store the term and the change of members with each entry ([`Entry`]). A crash may tear an append at any entry.
-//! - Read the entries of a message when you send it. If they are gone or have another term by then, the message counts
-//!   as lost.
-//! - Entries up to a [`Commit`](LogAction::Commit) are applied in order. After a restart, everything behind the
-//!   snapshot is committed again.
-//! - Before you delete entries, have a snapshot on stable storage and step [`Event::Compacted`].
-//!
-//! # The loop
-//!
-//! This is a whole driver, except for the functions that write files, send and receive.
+//! This is a complete driver, except for the functions that write files, send and receive. [`Node::restore_with_log`] creates the node.
 //!
 //! ```
 //! use std::{io, time::Duration};
-//! use boot_time::Instant; // std's Instant stops while a Linux machine sleeps
+//! use boot_time::Instant; // unlike std's Instant, it keeps counting while Linux is suspended
 //! use raft_core::{Action, LogAction, LogIndex, MemoryLog, Next, Node};
 //! # use raft_core::{Append, HardState, Message, NodeId};
 //! # type Commands = Vec<Option<String>>;
@@ -57,39 +29,89 @@
 //!     loop {
 //!         match node.next(Instant::now) {
 //!             Next::CarryOut(Action::Persist(state)) => save(&state)?,
-//!             Next::Write(append, commands) => { write(&append, &commands)?; log.write(&append, commands) }
-//!             Next::Sync => { sync()?; node.synced() }
+//!             Next::Write(append, commands) => {
+//!                 write(&append, &commands)?;
+//!                 log.write(&append, commands);
+//!             }
+//!             Next::Sync => {
+//!                 sync()?;
+//!                 node.synced();
+//!             }
 //!             Next::CarryOut(Action::Send { to, message }) => {
-//!                 if let Some(commands) = log.read(&message) { send(to, &message, commands) }
+//!                 if let Some(commands) = log.read(&message) {
+//!                     send(to, &message, commands);
+//!                 }
 //!             }
 //!             Next::CarryOut(Action::Log(LogAction::Commit { through })) => {
-//!                 for command in log.commands(applied, through.index) { println!("apply {command}") }
+//!                 for command in log.commands(applied, through.index) {
+//!                     println!("apply {command}");
+//!                 }
 //!                 applied = through.index;
 //!             }
 //!             Next::CarryOut(_) => {} // leadership, timers, reports, snapshots
 //!             Next::Wait(timeout) => match receive(timeout) {
-//!                 Some(Input::Message(from, message, commands)) => { node.receive(from, message, commands); }
-//!                 Some(Input::Propose(command)) => { let _ = node.propose(vec![Some(command)]); }
+//!                 Some(Input::Message(from, message, commands)) => {
+//!                     node.receive(from, message, commands);
+//!                 }
+//!                 Some(Input::Propose(command)) => {
+//!                     // Only the leader accepts proposals.
+//!                     let _ = node.propose(vec![Some(command)]);
+//!                 }
 //!                 None => {}
-//!             }
+//!             },
 //!         }
 //!     }
 //! }
 //! ```
 //!
-//! [`Node`] keeps the actions in order, sets the timers and computes the lease. It serves due timers before messages,
-//! so a flood of messages cannot stop heartbeats. `docs/embedding.md` has whole programs, and the loop of a node that
-//! only elects.
+//! [`Node`] orders the actions, sets the timers and computes the lease. It handles expired timers before messages, so a flood of messages
+//! cannot stop heartbeats. `examples/threads.rs` runs a three-node cluster with this loop, and `docs/embedding.md` also shows a node that
+//! only elects leaders.
 //!
-//! # Time without a clock
+//! # The driver's contract
 //!
-//! The core never reads the time. It asks for a timer and gets an event when the timer fires. So a test of years takes
-//! only as long as its events.
+//! [`Node`] wraps [`Raft`], the bare state machine, which accepts [`Event`]s and returns [`Action`]s. Its contract is one rule:
 //!
-//! The election timeout of a follower is uniform in [T, 2T) and has two parts. In part one, which lasts T, the leader
-//! may be alive, and the node refuses votes and pre-votes ([`Part::LeaderAlive`]). In part two the leader is presumed
-//! lost, and the node grants votes; at its end the node campaigns ([`Part::LeaderLost`]). A restarted node starts with
-//! part one, so that it keeps the promises of its previous run.
+//! **Execute the actions in order, one step after another. Make each [`Persist`](Action::Persist), [`Append`](LogAction::Append) and
+//! [`InstallSnapshot`](LogAction::InstallSnapshot) durable before you execute any later action.**
+//!
+//! This makes a vote durable before it is sent and an entry durable before it is acknowledged, so a crash between any two actions is safe.
+//! A leader whose disk hangs stops sending heartbeats, and another one is elected. [`Node`] relaxes the rule where that is safe: many
+//! appends share one [`Next::Sync`], and neither heartbeats nor the commits of earlier entries wait for it. It also batches consecutive
+//! proposals, and merges pending messages to the same follower.
+//!
+//! - If a write fails, drop the node and restore it from disk. Sync the files that you read before you use them, because after a process
+//!   crash their content may exist only in the page cache.
+//! - The network may lose, duplicate, reorder, delay and replay messages, but the driver must authenticate the sender of each one
+//!   ([`Event::Receive`]).
+//! - A timer may fire late or twice, but never early. Drop the [`Deadlines`] together with the node.
+//! - All initial members must start with the same member list ([`Membership::new`]). The core cannot verify this.
+//! - A node that has lost its state or its log must rejoin with a new [`NodeId`], because it may have forgotten a vote. Use
+//!   [`HardState::first_boot`] only for a first start that an operator has requested.
+//! - Give the random generator a fresh seed on every node and at every restart. `make_rng` in the `rand` crate does this.
+//!
+//! For the log:
+//!
+//! - Store each entry with its term and its membership change, if it has one ([`Entry`]). It is safe for a crash to leave only the first
+//!   entries of an append.
+//! - Read the entries of a message from the log when you send it. If they have been deleted or have another term by then, drop the message.
+//! - Apply the entries up to each [`Commit`](LogAction::Commit) in order. After a restart, all entries after the snapshot are committed
+//!   again.
+//! - Before you delete entries, make a snapshot durable and step [`Event::Compacted`].
+//!
+//! # Timers
+//!
+//! The core never reads a clock. It asks the driver to set a timer, and receives an event when the timer fires. So a test can simulate
+//! years without waiting.
+//!
+//! Throughout this documentation, T is the minimum election timeout ([`Options::election_timeout`]). A follower's actual timeout is
+//! uniformly random in [T, 2T), and has two parts:
+//!
+//! 1. For the first T, the leader may still be alive, so the node refuses votes and pre-votes ([`Part::LeaderAlive`]).
+//! 2. After that, the node presumes the leader lost and grants votes. It campaigns when the timeout expires ([`Part::LeaderLost`]).
+//!
+//! Acknowledging a heartbeat is therefore a *promise* not to vote for T, and leases depend on it. A restarted node begins in part one, so
+//! that it keeps any promise that it made before the restart.
 //!
 //! ```
 //! use core::time::Duration;
@@ -119,58 +141,64 @@
 //! // Part one lasts T.
 //! let (number, after) = election_timer(&actions).expect("a follower waits for its leader");
 //! assert_eq!(after, Duration::from_millis(500));
-//! // Part two is a draw from [0, T).
+//! // Part two lasts for a random time in [0, T).
 //! let (number, after) = election_timer(&node.step(fired(number))).expect("part two");
 //! assert!(after < Duration::from_millis(500));
-//! // The node asks the others whether they would elect it.
+//! // The timeout expires, and the node requests pre-votes.
 //! let requests = node.step(fired(number));
 //! assert!(requests.iter().any(|action| matches!(action, Action::Send { .. })));
 //! assert_eq!(node.state().role().kind(), RoleKind::PreCandidate);
-//! // A repeated event has an old number and does nothing.
+//! // A duplicated timer event has a stale number and is ignored.
 //! assert!(node.step(fired(number)).is_empty());
 //! # Ok::<(), Box<dyn core::error::Error>>(())
 //! ```
 //!
 //! # Leadership and leases
 //!
-//! A partitioned leader is replaced without being told. So [`Leadership::Gained`] alone does not allow a node to act as
-//! the leader: it needs a [`Lease`]. A leader numbers its rounds of heartbeats. When a majority has answered a round,
-//! the lease lasts for L = 0.8 T from the start of that round, while the majority refuses other votes for T. The
-//! difference covers clocks that drift by up to 1 % and gives work the time to stop.
+//! A partitioned leader can be replaced without noticing. So [`Leadership::Gained`] alone does not entitle a node to act as the leader: it
+//! also needs a valid [`Lease`]. The leader numbers each broadcast of heartbeats, called a *round*. Once a majority has acknowledged a
+//! round, the lease lasts for L ([`Options::lease`], 0.8 T by default) from the start of that round, while that majority refuses to vote
+//! for T. The difference allows for clock drift of up to 1 %, and gives the leader's work time to stop.
 //!
-//! Ask [`Lease::valid_at`] with a fresh clock reading at the moment of acting. The clock must count the time in which
-//! the machine is suspended. A pause between this question and the action is beyond any lease. Against it, pass the
-//! term as a fencing token to the service that you write to, and let the service refuse lower terms. `docs/lease.md`
-//! has the proof.
+//! Call [`Lease::valid_at`] with a fresh clock reading immediately before you act. The clock must keep counting while the machine is
+//! suspended. No lease can protect against a pause between that check and the action. To be safe against such pauses, send the term as a
+//! fencing token to the service that you write to, and have it reject lower terms. `docs/lease.md` has the proof.
 //!
-//! # Bad networks
+//! # Unreliable networks
 //!
-//! Pre-vote (thesis section 9.6), leader stickiness (4.2.3) and check-quorum (6.2) are on by default and belong
-//! together ([`Protocol::Standard`]). `docs/bad-networks.md` goes through the known bad networks: what happens, and by
-//! which rule.
+//! Pre-vote (thesis section 9.6), leader stickiness (4.2.3) and check-quorum (6.2) are enabled by default, and only work as a set
+//! ([`Protocol::Standard`]). `docs/bad-networks.md` explains how they handle partial and one-way partitions.
 //!
 //! # Limits
 //!
-//! - Members change one at a time, and there are at most 64.
-//! - An embedder with a replication of its own keeps it: [`Raft::restore`] makes a node that only elects. Report the
-//!   end of the log with [`Event::LogTailMoved`], and the most up-to-date voter is elected.
-//! - Byzantine faults are not covered: whoever has the identity of a voter can vote twice.
+//! - A cluster has at most 64 members, which are added and removed one at a time.
+//! - Byzantine faults are not tolerated: anyone who can impersonate a voter can vote twice.
+//!
+//! # Leader election only
+//!
+//! If your application already replicates its data, [`Node::restore`] and [`Raft::restore`] create a node that only elects leaders. Report
+//! the end of your own log with [`Event::LogTailMoved`], so that only a voter with an up-to-date log can win.
 //!
 //! # Features
 //!
 //! - `serde`: `Serialize` and `Deserialize` for events, actions, messages, options and states.
-//! - `wire`: the codec of messages, in the module `wire`.
+//! - `wire`: the message codec, in the module `wire`.
 //!
-//! # Reading order
+//! # Reading the source
 //!
-//! `types`, `message`, `event`, `action`, `report`, `config`; `membership`, `log`, `state`, `role`; `raft`, `step`, then
-//! the handlers `election`, `votes`, `rounds`; `replication`, `append_entries`, `commit`; `snapshots`, `changes`, `transfer`;
-//! `invariants`; `driver/` for drivers.
-//! `docs/figure2.md` leads from each rule of the paper to its function and its tests. `docs/architecture.md` explains
-//! the whole project.
+//! | topic | modules, in reading order |
+//! |---|---|
+//! | interface | `types`, `message`, `event`, `action`, `report`, `config` |
+//! | state | `membership`, `log`, `state`, `role`, `invariants` |
+//! | dispatch and shared rules | `raft`, `step` |
+//! | elections and heartbeats | `election`, `votes`, `rounds`, `transfer` |
+//! | replication | `replication`, `append_entries`, `commit`, `snapshots`, `changes` |
+//! | building blocks for drivers | `driver/` |
 //!
-//! "The paper" is Ongaro and Ousterhout, *In Search of an Understandable Consensus Algorithm* (extended version). "The
-//! thesis" is Ongaro, *Consensus: Bridging Theory and Practice*.
+//! `docs/figure2.md` maps each rule of the paper to its function and its tests. `docs/architecture.md` explains the whole project.
+//!
+//! "The paper" is Ongaro and Ousterhout, *In Search of an Understandable Consensus Algorithm* (extended version). Figures and section
+//! numbers refer to it unless they name "the thesis", which is Ongaro, *Consensus: Bridging Theory and Practice*.
 #![no_std]
 #![cfg_attr(
     not(test),
@@ -248,7 +276,7 @@ pub use state::State;
 pub use stored_log::{RestoreError, StoredLog};
 pub use types::{HardState, LogIndex, LogPosition, NodeId, Round, Term};
 
-/// The guide's code compiles. It uses Linux's clock.
+/// Compiles the code in the embedding guide, which uses a Linux clock.
 #[cfg(all(doctest, feature = "serde", target_os = "linux"))]
 #[doc = include_str!("../docs/embedding.md")]
 struct Embedding;

@@ -1,4 +1,7 @@
-//! The log as the core knows it: positions and terms. The driver stores the entries themselves.
+//! The core's view of the log: indexes, terms and membership changes. The driver stores the content of the entries.
+//!
+//! Terms are run-length encoded, so memory use grows with the number of terms and membership changes, not with the number of entries. The
+//! indexes always satisfy base <= commit <= verified <= last.
 
 use alloc::vec::Vec;
 
@@ -8,7 +11,7 @@ use crate::log_error::LogError;
 use crate::membership::{Change, Membership};
 use crate::types::{LogIndex, LogPosition, Term};
 
-/// Consecutive entries of one term. Their bytes travel beside the message.
+/// A range of consecutive entries of one term. The driver transports their content alongside the message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Entries {
@@ -26,33 +29,33 @@ struct Run {
     term: Term,
 }
 
-/// The positions of a node's log: where it begins and ends, and the term of each entry.
+/// The metadata of a node's log: where it begins and ends, and the term of each entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Log {
     /// The last compacted entry.
     base: LogPosition,
-    /// Ascending. Without entries there are none.
+    /// In ascending order. Empty if the log has no entries.
     runs: SmallVec<[Run; 2]>,
     last: LogPosition,
-    /// The members before each change behind the base, the oldest first. [`State`](crate::State) has the members in force.
+    /// The membership before each change that is still in the log, oldest first. [`State`](crate::State) holds the current one.
     earlier: Vec<Membership>,
-    /// Figure 2's commitIndex. It never falls.
+    /// Figure 2's commitIndex. It never decreases.
     pub(crate) commit: LogIndex,
-    /// The last entry that is known to equal the log of this term's leader.
+    /// The index up to which this log is known to match that of the current term's leader.
     pub(crate) verified: LogIndex,
-    /// The largest commit index that this term's leader has told.
+    /// The highest commit index received from the current term's leader.
     pub(crate) leader_commit: LogIndex,
     /// False for a node that joins a cluster and has no snapshot yet.
     pub(crate) has_base: bool,
     /// Whether this node campaigns although it is a witness or paused, because no other voter seems able to.
     pub(crate) stands_in: bool,
-    /// The number of leaderships of this node that ended because no majority took new entries, since the last commit.
+    /// How often this node has stepped down because replication stalled, since the last commit.
     pub(crate) stalls: u8,
 }
 
 impl Log {
-    /// The log behind a snapshot.
+    /// An empty log that starts after `base`.
     pub(crate) fn behind(base: LogPosition, has_base: bool) -> Self {
         Log {
             base,
@@ -68,7 +71,7 @@ impl Log {
         }
     }
 
-    /// The last entry, or the base if there are no entries behind it.
+    /// The last entry, or the base if the log is empty.
     #[inline]
     pub fn last(&self) -> LogPosition {
         self.last
@@ -79,28 +82,28 @@ impl Log {
         self.base
     }
 
-    /// Whether the log has a base. A node that joins a cluster gets it with its first snapshot.
+    /// Whether the log has a base. A node that joins a cluster has none until it installs its first snapshot.
     pub fn has_base(&self) -> bool {
         self.has_base
     }
 
-    /// Figure 2's commitIndex, "index of highest log entry known to be committed". After a restart it is the base, until
-    /// a leader tells more.
+    /// Figure 2's commitIndex, "index of highest log entry known to be committed". After a restart it starts at the base, unless the driver
+    /// restores it with [`StoredLog::with_commit`](crate::StoredLog::with_commit).
     pub fn commit(&self) -> LogIndex {
         self.commit
     }
 
-    /// The last entry that is known to equal the log of this term's leader.
+    /// The index up to which this log is known to match that of the current term's leader.
     pub fn verified(&self) -> LogIndex {
         self.verified
     }
 
-    /// The largest commit index that this term's leader has told. The log may end before it.
+    /// The highest commit index received from the current term's leader. It may be beyond the end of this log.
     pub fn leader_commit(&self) -> LogIndex {
         self.leader_commit
     }
 
-    /// The term of an entry, if the log holds it. The log knows the term of its base, too.
+    /// The term of an entry, if it is in the log or is the base.
     #[inline]
     pub fn term_at(&self, index: LogIndex) -> Option<Term> {
         if index == self.last.index {
@@ -126,7 +129,8 @@ impl Log {
         self.term_at(position.index) == Some(position.term)
     }
 
-    /// The last entry at or before `position.index` whose term is at most `position.term`. It is never before the base.
+    /// The last entry that could match a log that contains `position`: neither its index nor its term is greater than that of `position`.
+    /// Returns the base if there is no such entry.
     pub(crate) fn last_possible_match(&self, position: LogPosition) -> LogPosition {
         let mut index = position.index.min(self.last.index);
         for run in self.runs.iter().rev() {
@@ -143,8 +147,8 @@ impl Log {
         self.base
     }
 
-    /// The entries from `first` on that fit into one message: of one term, and a change of members alone. `members` are the
-    /// members in force.
+    /// The entries from `first` onwards that fit into one message: at most `most`, all of one term. A membership change is always sent
+    /// alone. `members` is the current membership.
     #[inline]
     pub(crate) fn entries_from(
         &self,
@@ -180,7 +184,7 @@ impl Log {
         (Entries { term, count }, change)
     }
 
-    /// The first change of members at or behind an entry.
+    /// The first membership change at or after the index `first`.
     pub(crate) fn change_from(
         &self,
         first: LogIndex,
@@ -192,7 +196,7 @@ impl Log {
         Some((after.since(), before.change_to(after)?))
     }
 
-    /// Adds entries, and puts a change of members into force.
+    /// Appends entries. A membership change takes effect in `members` immediately.
     #[inline(always)]
     pub(crate) fn append(
         &mut self,
@@ -238,13 +242,13 @@ impl Log {
         Ok(())
     }
 
-    /// Adds entries of the term of the last entry, which is behind the base.
+    /// Extends the log with entries of the same term as its last entry. The log must not be empty.
     #[inline]
     pub(crate) fn extend_to(&mut self, last: LogIndex) {
         self.last.index = last;
     }
 
-    /// Removes all entries behind `after`, and takes back their changes of members.
+    /// Removes all entries after `after`, and reverts the membership changes among them.
     pub(crate) fn truncate(&mut self, after: LogPosition, members: &mut Membership) {
         while self.runs.last().is_some_and(|run| run.first > after.index) {
             self.runs.pop();
@@ -258,7 +262,7 @@ impl Log {
         self.last = after;
     }
 
-    /// Moves the base to a committed entry. `members` are the members in force.
+    /// Moves the base forward to a committed entry. `members` is the current membership.
     pub(crate) fn compact(&mut self, through: LogPosition, members: &Membership) {
         let first = through.index.next();
         while self.runs.get(1).is_some_and(|next| next.first <= first) {
@@ -278,7 +282,7 @@ impl Log {
         self.base = through;
     }
 
-    /// The members as of an entry, if the log holds it. `members` are the members in force.
+    /// The membership as of an entry, if the log holds it. `members` is the current membership.
     pub(crate) fn members_at<'a>(
         &'a self,
         index: LogIndex,
@@ -291,7 +295,7 @@ impl Log {
         from_latest.find(|members| members.since() <= index)
     }
 
-    /// Whether the positions fit together. `members` are the members in force.
+    /// Whether the indexes, terms and membership changes are consistent. `members` is the current membership.
     pub(crate) fn is_sound(&self, members: &Membership) -> bool {
         let (base, last) = (self.base, self.last);
         let indexes = [base.index, self.commit, self.verified, last.index];
@@ -321,13 +325,13 @@ impl Log {
             && (self.has_base || last == LogPosition::default())
     }
 
-    /// Forgets what the leader of the previous term told.
+    /// Discards what was verified against the previous leader's log. A new leader may have different entries after the commit index.
     pub(crate) fn enter_term(&mut self) {
         self.verified = self.commit;
         self.leader_commit = self.commit;
     }
 
-    /// Raises the commit index. Returns its position if it rose.
+    /// Advances the commit index. Returns the newly committed position, or `None` if nothing changed.
     #[inline]
     pub(crate) fn commit_to(&mut self, index: LogIndex) -> Option<LogPosition> {
         if index <= self.commit {

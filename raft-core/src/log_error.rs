@@ -1,4 +1,4 @@
-//! Why entries do not fit a log.
+//! Errors for entries that cannot be part of a valid log.
 
 use core::fmt;
 
@@ -9,23 +9,23 @@ use crate::types::{LogIndex, LogPosition, Term};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LogError {
-    /// The log of a node that has not joined yet holds no entries.
+    /// The log has entries, but the node has not yet received the snapshot with which it joins its cluster.
     NoBase,
-    /// Terms never fall in a log, and no entry has term 0.
+    /// An entry has term 0, or a lower term than the entry before it.
     Term {
         /// The term of the entries.
         term: Term,
         /// The entry before them.
         after: LogPosition,
     },
-    /// A change of members is one entry, and is possible among the members before it.
+    /// A membership change spans several entries, or is invalid for the membership before it.
     Change {
         /// The change.
         change: Change,
         /// Its index.
         index: LogIndex,
     },
-    /// No index follows the last one.
+    /// The log has run out of indexes.
     TooLong,
     /// The entries between the snapshot and the log are missing.
     Gap {

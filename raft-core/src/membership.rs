@@ -1,4 +1,4 @@
-//! The members of a cluster, their majorities, and the changes of members.
+//! Cluster membership: voters and learners, majority calculations, and single-server changes.
 
 use smallvec::SmallVec;
 
@@ -6,8 +6,10 @@ use crate::config::ConfigError;
 use crate::types::{LogIndex, LogPosition, MAX_MEMBERS, NodeId};
 use crate::words::in_words;
 
-/// The members of a cluster: voters, and learners that receive the log but do not count. Each member has a slot, a small
-/// number that it keeps as long as it is a member. Sets of members and arrays of answers use the slot as their index.
+/// The configuration of a cluster: its voters, and its learners, which receive the log but do not count towards a majority.
+///
+/// Each member has a slot: a small number that stays the same for as long as it is a member. Slots index a [`MemberSet`] and the leader's
+/// per-member arrays.
 ///
 /// ```
 /// use raft_core::{Membership, NodeId};
@@ -20,16 +22,17 @@ use crate::words::in_words;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(try_from = "stored::Membership"))]
+#[doc(alias("configuration", "ConfState"))]
 pub struct Membership {
-    /// By slot, free slots included. Three members need no allocation.
+    /// Indexed by slot, including free slots. Up to three members need no allocation.
     members: SmallVec<[NodeId; 3]>,
     voters: MemberSet,
     learners: MemberSet,
-    /// The entry that made these members.
+    /// The position of the latest membership change.
     entry: LogPosition,
 }
 
-/// Checks members that were stored or sent: a slot above 63 would be no member of any [`MemberSet`].
+/// Validates a deserialized membership. For example, a [`MemberSet`] could not represent a slot above 63.
 #[cfg(feature = "serde")]
 mod stored {
     use super::{LogPosition, MAX_MEMBERS, MemberSet, NodeId, SmallVec};
@@ -79,12 +82,12 @@ impl Membership {
     /// The largest number of members.
     pub const MAX_MEMBERS: usize = MAX_MEMBERS;
 
-    /// The founding members of a cluster, all of them voters, in any order. All must be given the same list: the core
-    /// cannot check it.
+    /// The initial members of a cluster, in any order. All of them are voters. Every initial member must be given the same list, which the
+    /// core cannot verify.
     ///
     /// # Errors
     ///
-    /// [`ConfigError`] if a voter is named twice, or if there are more than [`Membership::MAX_MEMBERS`].
+    /// [`ConfigError`] if a voter is listed twice, or if there are more than [`Membership::MAX_MEMBERS`].
     pub fn new(voters: &[NodeId]) -> Result<Self, ConfigError> {
         let count = voters.len();
         if count > MAX_MEMBERS {
@@ -104,7 +107,7 @@ impl Membership {
         }
     }
 
-    /// The members of a node that has not joined its cluster yet: it knows none.
+    /// The empty membership of a node that has not joined its cluster yet.
     pub(crate) fn unknown() -> Self {
         Membership {
             members: SmallVec::new(),
@@ -114,27 +117,27 @@ impl Membership {
         }
     }
 
-    /// The entry that made these members: the latest change. The founding members have none, and its index is zero.
+    /// The position of the latest membership change. Its index is zero for the initial members.
     pub fn entry(&self) -> LogPosition {
         self.entry
     }
 
-    /// The index of this [`entry`](Membership::entry).
+    /// The index of the latest membership change. See [`entry`](Membership::entry).
     pub fn since(&self) -> LogIndex {
         self.entry.index
     }
 
-    /// All voters, by slot. The founding members are in ascending order.
+    /// All voters, in slot order. The initial members get their slots in ascending order of id.
     pub fn voters(&self) -> impl Iterator<Item = NodeId> + Clone + '_ {
         self.of(self.voters)
     }
 
-    /// All learners, by slot.
+    /// All learners, in slot order.
     pub fn learners(&self) -> impl Iterator<Item = NodeId> + Clone + '_ {
         self.of(self.learners)
     }
 
-    /// All members, by slot.
+    /// All members, in slot order.
     pub fn iter(&self) -> impl Iterator<Item = NodeId> + Clone + '_ {
         self.of(self.all())
     }
@@ -157,7 +160,7 @@ impl Membership {
         self.members.len()
     }
 
-    /// All members except `id`, by slot.
+    /// All members except `id`, in slot order.
     #[inline]
     pub fn peers_of(&self, id: NodeId) -> impl Iterator<Item = NodeId> + '_ {
         self.iter().filter(move |peer| *peer != id)
@@ -193,7 +196,7 @@ impl Membership {
         self.voters.contains(slot)
     }
 
-    /// The set that holds only `id`, if it is a voter.
+    /// The set that contains only `id`, or the empty set if `id` is not a voter.
     pub(crate) fn only(&self, id: NodeId) -> MemberSet {
         let slot = self.slot_of(id).filter(|slot| self.is_voter(*slot));
         slot.map_or(MemberSet::default(), |slot| MemberSet::default().with(slot))
@@ -204,18 +207,18 @@ impl Membership {
         MemberSet(set.0 & self.voters.0).len() >= self.majority()
     }
 
-    /// The largest value that a majority of the voters has reached. `value` tells how far the member in a slot is.
+    /// The largest value that a majority of the voters has reached. `value` returns the progress of the member in a slot.
     pub(crate) fn reached<T: Copy + Ord + Default>(&self, value: impl Fn(usize) -> T) -> T {
         self.reached_above(T::default(), value)
     }
 
-    /// The same, if it is above `floor`, or else `floor`.
+    /// Like `reached`, but returns at least `floor`.
     #[inline]
     pub(crate) fn reached_above<T: Copy + Ord>(&self, floor: T, value: impl Fn(usize) -> T) -> T {
         let mut reached = floor;
         for slot in self.voters.slots() {
             let candidate = value(slot);
-            // To sort the values takes longer, because few of them are above the floor.
+            // Counting is faster than sorting, because few values are above the floor.
             if candidate > reached {
                 let vote = |slot| if value(slot) >= candidate { 1 } else { -1 };
                 if self.voters.slots().map(vote).sum::<i32>() > 0 {
@@ -226,11 +229,11 @@ impl Membership {
         reached
     }
 
-    /// Whether a change is possible among these members.
+    /// Checks whether a change is valid for this membership.
     ///
     /// # Errors
     ///
-    /// [`ChangeRefusal`] if the change has no effect, leaves no voter, or concerns an unknown member or one too many.
+    /// [`ChangeRefusal`] if the change has no effect, removes the last voter, refers to an unknown member, or exceeds the member limit.
     pub fn check(&self, change: Change) -> Result<(), ChangeRefusal> {
         let slot = self.slot_of(change.id());
         match (change, slot) {
@@ -250,7 +253,7 @@ impl Membership {
         }
     }
 
-    /// The change that leads from these members to the next ones.
+    /// The change that turns this membership into `next`.
     pub(crate) fn change_to(&self, next: &Membership) -> Option<Change> {
         let kind =
             |members: &Membership, id| members.slot_of(id).map(|slot| members.is_voter(slot));
@@ -263,7 +266,7 @@ impl Membership {
         })
     }
 
-    /// Carries out the change in this entry. An impossible change has no effect. Returns the slot of the member.
+    /// Applies the change that is stored at `entry`, and returns the slot of the affected member. An invalid change has no effect.
     pub(crate) fn apply(&mut self, change: Change, entry: LogPosition) -> Option<usize> {
         self.check(change).ok()?;
         self.entry = entry;
@@ -283,17 +286,18 @@ impl Membership {
         if let Change::Promote(_) = change {
             self.voters = self.voters.with(slot);
         } else if let Some(free) = self.members.get_mut(slot) {
-            // Equal members make equal states.
+            // Clear the free slot, so that equal memberships compare and hash equal.
             *free = NodeId(0);
         }
         Some(slot)
     }
 }
 
-/// A change of the members: one at a time (thesis section 4.1), so that any two successive majorities have a voter in
-/// common. It is in force as soon as it is in the log.
+/// A membership change. Changes affect one server at a time (thesis section 4.1), so that the majorities of two successive configurations
+/// always overlap. A change takes effect as soon as it is in the log, even before it is committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[doc(alias = "ConfChange")]
 pub enum Change {
     /// Add a node that receives the log and does not vote yet (thesis section 4.2.1).
     AddLearner(NodeId),
@@ -313,7 +317,7 @@ impl Change {
 }
 
 in_words! {
-    /// Why a change of members was refused.
+    /// Why a membership change was refused.
     #[non_exhaustive]
     ChangeRefusal {
         NotLeader => "this node does not lead: ask the leader",
@@ -334,7 +338,7 @@ in_words! {
 
 impl core::error::Error for ChangeRefusal {}
 
-/// A set of members, by slot. It counts a repeated answer once.
+/// A set of members, stored as one bit per slot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct MemberSet(u64);
@@ -346,7 +350,7 @@ impl MemberSet {
         MemberSet(self.0 | (1 << slot))
     }
 
-    /// The members of both sets.
+    /// The members that are in either set.
     #[must_use]
     pub(crate) const fn union(self, other: Self) -> Self {
         MemberSet(self.0 | other.0)

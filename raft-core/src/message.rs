@@ -1,9 +1,10 @@
 //! The messages between nodes: the RPCs of Figure 2 as one-way messages, and the pre-vote and TimeoutNow of the thesis.
 //!
-//! They differ from Figure 2 in three points. `candidateId` and `leaderId` are not fields, because the driver
-//! authenticates the sender. Each request carries a number that its response repeats (a round or a nonce), because
-//! datagrams may be lost, repeated, reordered and replayed. And a heartbeat is a message of its own, which says nothing
-//! about the log: a slow disk must not delay it.
+//! They differ from Figure 2 in three ways:
+//!
+//! - There are no `candidateId` and `leaderId` fields, because the driver authenticates the sender.
+//! - Responses echo a round or nonce from their request, because datagrams may be lost, duplicated, reordered and replayed.
+//! - A heartbeat is a separate message that does not depend on the log, so that a slow disk cannot delay it.
 
 use core::time::Duration;
 
@@ -18,21 +19,21 @@ use crate::words::in_words;
 pub enum Message {
     /// A candidate asks for a vote.
     RequestVote(RequestVote),
-    /// A voter answers [`RequestVote`].
+    /// A voter's response to [`RequestVote`].
     RequestVoteResponse(RequestVoteResponse),
     /// A leader's heartbeat.
     Heartbeat(Heartbeat),
-    /// A follower answers [`Heartbeat`].
+    /// A follower's response to [`Heartbeat`].
     HeartbeatResponse(HeartbeatResponse),
     /// A node asks whether it would win an election (thesis section 9.6).
     RequestPreVote(RequestPreVote),
-    /// A voter answers [`RequestPreVote`].
+    /// A voter's response to [`RequestPreVote`].
     RequestPreVoteResponse(RequestPreVoteResponse),
     /// A leader asks the receiver to campaign at once (thesis section 3.10).
     TimeoutNow(TimeoutNow),
-    /// A leader sends entries of its log, or asks how far the receiver's log equals its own.
+    /// A leader sends log entries, or probes how far the receiver's log matches its own.
     AppendEntries(AppendEntries),
-    /// A follower answers [`AppendEntries`].
+    /// A follower's response to [`AppendEntries`].
     AppendEntriesResponse(AppendEntriesResponse),
 }
 
@@ -123,7 +124,7 @@ pub struct RequestVoteResponse {
     pub vote_granted: bool,
 }
 
-/// Figure 2, AppendEntries RPC, as "heartbeat (section 5.2)". It says nothing about the log.
+/// Figure 2, AppendEntries RPC, as "heartbeat (section 5.2)". It carries no information about the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Heartbeat {
@@ -131,36 +132,36 @@ pub struct Heartbeat {
     pub term: Term,
     /// The number of this round of heartbeats in the leader's term, from 1.
     pub round: Round,
-    /// The length of the leader's lease, counted from the start of this round, if a majority answers it. A whole
-    /// number of microseconds. Zero if the leader takes no lease (plain Raft).
+    /// The length of the lease that the leader obtains if a majority acknowledges this round, measured from the start of the round. A whole
+    /// number of microseconds. Zero if the leader does not use a lease, as in plain Raft.
     #[cfg_attr(feature = "serde", serde(with = "microseconds"))]
     pub lease: Duration,
 }
 
-/// The answer to a [`Heartbeat`].
+/// The response to a [`Heartbeat`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct HeartbeatResponse {
     /// "CurrentTerm, for leader to update itself."
     pub term: Term,
-    /// Whether the sender of this response follows the leader in its term.
+    /// Whether the responder accepts the sender of the heartbeat as the leader of its term.
     pub success: bool,
-    /// The round that this response answers.
+    /// The round of the heartbeat.
     pub round: Round,
     /// Whether the voter may campaign. The leader uses it only to choose the default target of a transfer.
     pub can_campaign: bool,
-    /// The follower's commit index, so that the leader repeats a lost one. Zero without a log.
+    /// The follower's commit index, so that the leader can resend its own if the follower missed it. Zero without a log.
     pub commit: LogIndex,
 }
 
-/// Figure 2, AppendEntries RPC, arguments: "Invoked by leader to replicate log entries (section 5.3)." The entries travel
-/// beside the message. The message is a range: a driver may send it in pieces, or lose it.
+/// Figure 2, AppendEntries RPC, arguments: "Invoked by leader to replicate log entries (section 5.3)." The message only describes a range
+/// of entries, and the driver transports their content alongside it. A driver may split the range into several messages, or drop it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct AppendEntries {
     /// "Leader's term."
     pub term: Term,
-    /// The newest round of heartbeats. A round that the receiver has not seen yet postpones its election.
+    /// The leader's newest round of heartbeats. If the receiver has not seen this round yet, it restarts its election timeout.
     pub round: Round,
     /// The length of the leader's lease, as in a [`Heartbeat`].
     #[cfg_attr(feature = "serde", serde(with = "microseconds"))]
@@ -169,11 +170,11 @@ pub struct AppendEntries {
     pub prev_log: LogPosition,
     /// "Log entries to store (empty for heartbeat)." All are of one term.
     pub entries: Entries,
-    /// The change of members, if the only entry is one.
+    /// The membership change, if the message consists of one.
     pub change: Option<Change>,
     /// "Leader's commitIndex."
     pub leader_commit: LogIndex,
-    /// Whether the leader's log begins behind `prev_log`. A receiver that lacks this entry then needs a snapshot.
+    /// Whether the leader has compacted its log up to `prev_log`. A receiver that does not have this entry then needs a snapshot.
     pub compacted: bool,
 }
 
@@ -196,7 +197,7 @@ impl AppendEntries {
 pub struct AppendEntriesResponse {
     /// "CurrentTerm, for leader to update itself."
     pub term: Term,
-    /// The round in the request. Zero if the request was of an earlier term.
+    /// The round of the request, or zero if the request belonged to an earlier term.
     pub round: Round,
     /// Figure 2's "success", and how far the logs agree.
     pub result: AppendResult,
@@ -206,23 +207,24 @@ pub struct AppendEntriesResponse {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum AppendResult {
-    /// It did, and equals the leader's log.
+    /// The consistency check succeeded.
     Matched {
-        /// The last entry that is known to be equal. The follower may have more entries.
+        /// The index up to which the follower's log is known to match the leader's. The follower may have more entries.
         through: LogIndex,
     },
-    /// It did not: "false if log doesn't contain an entry at prevLogIndex whose term matches prevLogTerm."
+    /// The consistency check failed: "false if log doesn't contain an entry at prevLogIndex whose term matches prevLogTerm."
     Refused {
         /// The index of the entry that did not match.
         prev: LogIndex,
-        /// The follower's last entry at or before `prev` whose term is not above that entry's term.
+        /// The follower's last entry at or before `prev` whose term is not greater than the leader's term at `prev`. It lets the leader
+        /// skip whole terms in its search for the last common entry.
         hint: LogPosition,
     },
-    /// The follower joins the cluster and needs a snapshot first.
+    /// The follower is joining the cluster, and needs a snapshot before it can accept entries.
     NoBase,
 }
 
-/// A pre-vote request (thesis section 9.6): would the receiver vote for the sender in this term?
+/// A pre-vote request (thesis section 9.6), which asks whether the receiver would vote for the sender in the next term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct RequestPreVote {
@@ -230,36 +232,35 @@ pub struct RequestPreVote {
     pub prospective_term: Term,
     /// The sender's last log entry.
     pub last_log: LogPosition,
-    /// The number of the request. The response repeats it, so that answers to earlier requests do not count.
+    /// Identifies the request. The response echoes it, so that responses to earlier requests are not counted.
     pub nonce: u64,
 }
 
-/// The answer to a [`RequestPreVote`]. It is not a promise.
+/// The response to a [`RequestPreVote`]. It does not bind the voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct RequestPreVoteResponse {
     /// The voter's own term, so that a sender with an old term learns it.
     pub term: Term,
-    /// The number of the request.
+    /// The nonce of the request.
     pub nonce: u64,
     /// Whether the voter would have voted for the sender.
     pub vote_granted: bool,
-    /// Whether the voter leads its term. A sender that follows it in this term then waits for it again.
+    /// Whether the voter is the leader of its term. If the pre-candidate was following it in that term, it becomes its follower again.
     pub leading: bool,
 }
 
-/// Leadership transfer (thesis section 3.10): campaign now, in the next term.
+/// Leadership transfer (thesis section 3.10): asks the receiver to start an election for the next term immediately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct TimeoutNow {
     /// The leader's term. The receiver campaigns in exactly the next one.
     pub term: Term,
-    /// Whether all work of the leader has stopped. A receiver that wins this campaign then starts its work
-    /// without waiting.
+    /// Whether all of the leader's work has stopped. If so, a receiver that wins this election can start its own work without waiting.
     pub stopped: bool,
 }
 
-/// A duration as one number, which takes fewer bytes than seconds and nanoseconds.
+/// Serializes a duration as microseconds, which takes fewer bytes than seconds plus nanoseconds.
 #[cfg(feature = "serde")]
 mod microseconds {
     use core::time::Duration;

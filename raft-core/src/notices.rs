@@ -1,16 +1,17 @@
-//! Which followers get a commit notice: a message that tells the commit index and nothing else.
+//! Decides which followers get a commit notice: an empty `AppendEntries` that only carries the commit index. Omitting the notices that no
+//! follower is waiting for saves messages.
 
 use alloc::vec::Vec;
 
 use crate::types::LogIndex;
 
-/// The choices of a [`Node`](crate::Node). They are no part of the state: to the protocol, a notice that is left out is a lost
-/// message, and the next round repeats it.
+/// The commit notice policy of a [`Node`](crate::Node). It is not part of the Raft state: to the protocol, an omitted notice is just a lost
+/// message, which the next round repairs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Notices {
-    /// Whether a follower that waits for nothing gets no notice, even when the whole log is committed.
+    /// Whether notices go only to followers that are waiting for a commit, even when the whole log is committed.
     pub(crate) on_request: bool,
-    /// By slot.
+    /// Indexed by slot.
     followers: Vec<Follower>,
 }
 
@@ -23,7 +24,7 @@ struct Follower {
 }
 
 impl Notices {
-    /// The slot has a new follower, or the follower a new leader.
+    /// Resets a slot when it is assigned to a new member, or when this node becomes the leader.
     pub(crate) fn reset(&mut self, slot: usize) {
         match self.followers.get_mut(slot) {
             Some(follower) => *follower = Follower::default(),
@@ -44,7 +45,7 @@ impl Notices {
         }
     }
 
-    /// Whether the follower waits for news, and this commit index is news.
+    /// Whether the follower is still waiting for a commit, and `commit` is higher than the last index that was sent to it.
     #[inline]
     pub(crate) fn is_awaited(&self, slot: usize, commit: LogIndex) -> bool {
         let follower = self.followers.get(slot);

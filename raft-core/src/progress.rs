@@ -1,4 +1,6 @@
-//! How a leader's knowledge of a follower's log changes after a refusal.
+//! Updates a follower's replication progress after it rejects `AppendEntries`.
+//!
+//! Rejections may be late or duplicated, so they never lower `matched`, and never move `next` back to an acknowledged entry.
 
 use crate::action::Actions;
 use crate::log::Log;
@@ -7,11 +9,11 @@ use crate::role::{Progress, SendMode};
 use crate::types::{LogIndex, LogPosition, NodeId};
 
 impl Progress {
-    /// Moves `next` back to the last entry that both logs may have in common. Returns whether both surely have it, so that
-    /// entries may follow at once.
+    /// Moves `next` back to just after the last entry that both logs may have in common. Returns whether that entry is certain to match, in
+    /// which case the next probe can carry entries.
     ///
-    /// `went_back` tells whether `next` went back in this round already. After one loss every message in flight is refused,
-    /// and only the first refusal in a round counts.
+    /// `went_back` is true if `next` has already moved back in this round. After one lost message the follower rejects every later message
+    /// in flight, and acting on each rejection would resend the same entries many times.
     pub(crate) fn go_back(
         &mut self,
         log: &Log,
@@ -35,7 +37,7 @@ impl Progress {
             self.offer_snapshot(log);
             return Ok(false);
         }
-        // A late refusal may tell less than is known by now.
+        // The hint in a late rejection may be below what the follower has acknowledged since.
         let holds = hint.index <= self.matched || log.holds(hint);
         let last = if holds {
             hint
@@ -46,14 +48,15 @@ impl Progress {
         Ok(holds)
     }
 
-    /// The follower lacks entries that it had acknowledged. Each round shows it again, and is not reported again.
+    /// Reports that the follower has lost entries that it had acknowledged. Every round detects the loss again, but it is reported only
+    /// once.
     pub(crate) fn report_loss(&mut self, follower: NodeId, actions: &mut Actions) {
         if !core::mem::replace(&mut self.lost_entries, true) {
             actions.report(Report::EntriesLost { follower });
         }
     }
 
-    /// The follower needs entries that the log does not hold any more.
+    /// Switches to snapshot mode, because the follower needs entries that have been compacted.
     pub(crate) fn offer_snapshot(&mut self, log: &Log) {
         self.mode = SendMode::Snapshot;
         self.next = log.base().index.next();

@@ -1,4 +1,5 @@
-//! A node, and the rules that all handlers share: terms, the timeout of a follower, and the messages of a leader.
+//! The [`Raft`] type, and the rules that all handlers share: term changes, the follower's election timeout, and the common fields of a
+//! leader's messages.
 
 use core::time::Duration;
 
@@ -15,17 +16,17 @@ use crate::state::State;
 use crate::timers::Timers;
 use crate::types::{LogPosition, NodeId, Round, Term};
 
-/// A Raft node as a pure state machine, without a clock, a socket or a disk. [`step`](Raft::step) takes an event and returns
-/// the actions for the driver.
+/// A Raft node as a pure state machine, without a clock, a socket or a disk. [`step`](Raft::step) accepts an event and returns the actions
+/// for the driver to execute. Most drivers use [`Node`](crate::Node), which also manages the timers and the lease.
 ///
-/// Clone a node only to explore what it might do. Two running nodes with one id vote twice.
+/// Clone a node only for testing or model checking. Two running nodes with the same id could vote twice in a term.
 #[derive(Clone, Debug)]
 pub struct Raft<R> {
     pub(crate) config: Config,
     pub(crate) state: State,
-    /// Not in the state, because the numbers grow and a model checker would see ever new states.
+    /// Kept outside `state`: timer numbers only grow, so a model checker would never see the same state twice.
     pub(crate) timers: Timers,
-    /// The random part of this node's timeout as a follower in the current term, once it was drawn.
+    /// The random part of the follower's election timeout, once it has been drawn for the current term.
     pub(crate) random_part: Option<Duration>,
     pub(crate) rng: R,
 }
@@ -41,8 +42,8 @@ impl<R: Rng> Raft<R> {
         &self.config
     }
 
-    /// The current number of a timer, or `None` if the timer is not set. An explorer that fires timers at any time uses
-    /// it for [`Event::TimerFired`](crate::Event::TimerFired). A driver uses the number in the action instead.
+    /// The current number of a timer, or `None` if the timer is not set. A model checker uses it to build an
+    /// [`Event::TimerFired`](crate::Event::TimerFired) at any moment. A driver uses the number in the timer action instead.
     pub fn armed(&self, timer: Timer) -> Option<u64> {
         self.timers.armed(timer)
     }
@@ -51,8 +52,8 @@ impl<R: Rng> Raft<R> {
     /// term to the larger value. If a candidate or leader discovers that its term is out of date, it
     /// immediately reverts to follower state."
     ///
-    /// The timeout of a follower continues, because only a leader or a granted vote postpones an election. A former
-    /// leader starts with part one, a former candidate with part two.
+    /// A follower's timeout keeps running, because only a leader's message or a granted vote may postpone an election. A former leader
+    /// starts in `Part::LeaderAlive`, and a former candidate in `Part::LeaderLost`.
     pub(crate) fn learn_term(&mut self, term: Term, actions: &mut Actions) {
         self.enter_term(term, None, actions);
         match self.state.role {
@@ -60,15 +61,15 @@ impl<R: Rng> Raft<R> {
             Role::PreCandidate(_) | Role::Candidate(_) => {
                 self.become_follower(Part::LeaderLost, actions);
             }
-            // This node is part of the majority for its latest round and keeps the same promise. So no successor leads
-            // within T after that round started, and work of this node has as much time to stop as at the end of a lease.
+            // The leader counted itself in the majority for its latest round, so it must refuse votes for T like any follower. This keeps a
+            // successor from being elected within T of that round, and gives this node's work as much time to stop as when a lease expires.
             Role::Leader(_) => self.become_follower(Part::LeaderAlive, actions),
         }
         self.transition(TransitionReason::HigherTerm, actions);
     }
 
-    /// Moves to a higher term, with the vote that this step gives in it. This is the only place where the term grows. It
-    /// clears everything that belongs to the old term.
+    /// Moves to a higher term, together with the vote that this step casts in it, and clears all state of the old term. This is the only
+    /// place where the term changes.
     pub(crate) fn enter_term(
         &mut self,
         term: Term,
@@ -87,7 +88,8 @@ impl<R: Rng> Raft<R> {
         actions.persist(self.state.hard);
     }
 
-    /// Reports the end of the leadership as the first action of the step, unless a transfer has reported it before.
+    /// Emits `Leadership::Lost`, unless a leadership transfer has already done so. This must be the first action of the step, so that the
+    /// lease is given up before the driver waits for the disk.
     pub(crate) fn lose_leadership(&self, reason: LostReason, actions: &mut Actions) {
         let Role::Leader(leader) = &self.state.role else {
             return;
@@ -131,8 +133,8 @@ impl<R: Rng> Raft<R> {
         });
     }
 
-    /// The random part of a follower's timeout, drawn once a term. With a new draw after each lost heartbeat, the
-    /// shortest of many draws would end the leadership.
+    /// The random part of a follower's timeout, drawn once per term. If it were redrawn after each missed heartbeat, the shortest of many
+    /// draws would decide when the leader is challenged.
     fn random_part(&mut self) -> Duration {
         if let Some(drawn) = self.random_part {
             return drawn;
@@ -142,8 +144,8 @@ impl<R: Rng> Raft<R> {
         drawn
     }
 
-    /// A duration that is uniform in the node's range of [0, T). The random generator decides only these durations and the
-    /// number of the first pre-vote request.
+    /// Draws a uniformly random duration from the part of [0, T) that the node's election priority selects. The random generator affects
+    /// only these durations and the first pre-vote nonce.
     pub(crate) fn draw(&mut self) -> Duration {
         // T has fewer than 2^47 nanoseconds, and there are at most 64 ranges.
         let range = u64::try_from(self.config.election_timeout.as_nanos()).unwrap_or(u64::MAX);
@@ -154,14 +156,14 @@ impl<R: Rng> Raft<R> {
         Duration::from_nanos(nanos)
     }
 
-    /// Whether this node follows `leader` in `term` and is in part one. Then a heartbeat needs no further checks.
+    /// Whether this node follows `leader` in `term` and still presumes it alive. Its heartbeats then need no further checks.
     #[inline]
     pub(crate) fn follows(&self, leader: NodeId, term: Term) -> bool {
         let state = &self.state;
         term == state.hard.current_term && state.leader == Some(leader) && state.in_part_one()
     }
 
-    /// The round that began an election timeout ago. Who has answered it is probably alive.
+    /// The round that started one election timeout ago. A member that has acknowledged it is probably alive.
     pub(crate) fn recent_round(&self) -> Round {
         let timeout = u64::from(self.config.rounds_in_timeout);
         Round(self.state.round.0.saturating_sub(timeout).max(1))
@@ -177,7 +179,7 @@ impl<R: Rng> Raft<R> {
         }
     }
 
-    /// A message without entries, to be completed.
+    /// An empty `AppendEntries`, for the caller to fill in.
     #[inline]
     pub(crate) fn append_entries(&self) -> AppendEntries {
         AppendEntries {
@@ -195,7 +197,7 @@ impl<R: Rng> Raft<R> {
         }
     }
 
-    /// The lease that this leader takes, if it takes one.
+    /// The lease length that this leader announces, or zero if it does not use a lease.
     #[inline]
     pub(crate) fn announced_lease(&self) -> Duration {
         if matches!(&self.state.role, Role::Leader(leader) if !leader.takes_lease) {

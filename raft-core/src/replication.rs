@@ -1,5 +1,8 @@
-//! The leader's part of log replication: sections 5.3 and 5.4. The core decides about positions, and the driver moves the
-//! entries.
+//! The leader's side of log replication: sections 5.3 and 5.4. The core decides which ranges of the log to send, and the driver transports
+//! their content.
+//!
+//! Entries are pipelined, with at most `Options::window` of them unacknowledged per follower. There are no retransmission timers: each
+//! round of heartbeats probes the followers that lag.
 
 use alloc::boxed::Box;
 
@@ -15,14 +18,14 @@ use crate::role::{Progress, Replication, Role, SendMode};
 use crate::types::{LogIndex, NodeId, Round};
 use crate::{commit, transfer};
 
-/// The number of messages with entries that a step sends to a follower. A message holds entries of one term, so a log with
-/// many short terms takes several answers.
+/// A message holds entries of only one term, so catching up over many short terms takes many messages. This bounds the output of one step,
+/// and later responses trigger the rest.
 const MAX_MESSAGES_PER_STEP: usize = 8;
 
 /// A new leader appends an entry at once. Section 8: "Raft handles this by having each leader commit a blank no-op entry
 /// into the log at the start of its term."
 ///
-/// For each follower this entry is the first probe, too.
+/// This entry also serves as the first probe of each follower's log.
 pub(crate) fn begin_replication(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     let (Some(log), Role::Leader(leader)) = (&raft.state.log, &mut raft.state.role) else {
         return;
@@ -43,7 +46,7 @@ pub(crate) fn begin_replication(raft: &mut Raft<impl Rng>, actions: &mut Actions
         marked_at: raft.state.round,
         pending_transfer: None,
     }));
-    // Without a next index, this leadership can commit nothing.
+    // This fails only if the log has run out of indexes, in which case the leader can commit nothing anyway.
     let _ = lead_entries(raft, 1, None, actions);
 }
 
@@ -62,7 +65,7 @@ pub(crate) fn propose(
     result
 }
 
-/// The reason to refuse new entries now, if there is one.
+/// The reason why a proposal would be refused now, if there is one.
 pub(crate) fn proposal_refusal(raft: &Raft<impl Rng>) -> Option<ProposalRefusal> {
     let (Role::Leader(leader), Some(log)) = (&raft.state.role, &raft.state.log) else {
         return Some(ProposalRefusal::NotLeader);
@@ -77,7 +80,7 @@ pub(crate) fn proposal_refusal(raft: &Raft<impl Rng>) -> Option<ProposalRefusal>
     }
 }
 
-/// Appends entries to the leader's log and sends them. The followers write them while the leader writes them.
+/// Appends entries to the leader's log and sends them, so that the leader and its followers write in parallel.
 pub(crate) fn lead_entries(
     raft: &mut Raft<impl Rng>,
     count: u32,
@@ -135,15 +138,17 @@ pub(crate) fn lead_entries(
     if !actions.writes_first() {
         actions.log(append);
     }
-    // The leader has its own entries before everybody else. So they count only if no other copy is needed.
+    // No follower has the new entries yet. So the commit index can advance only if the leader alone is a majority, or if the membership has
+    // just changed.
     if change.is_some() || raft.state.membership.majority() == 1 {
         commit::advance_commit(raft, actions);
     }
     Ok(())
 }
 
-/// Adds entries to the proposal of the latest step, if its followers have room for them and `agrees` says so. The state is
-/// then that after a second proposal, and the caller adds the entries to the write and the messages of that step.
+/// Tries to add `count` entries to the proposal of the latest step, which succeeds if they fit into the followers' windows and `agrees`
+/// returns true. The resulting state is the same as after a second proposal. The caller must extend that step's write and messages to
+/// match.
 #[inline]
 pub(crate) fn extend_proposal(
     raft: &mut Raft<impl Rng>,
@@ -177,7 +182,7 @@ pub(crate) fn extend_proposal(
     true
 }
 
-/// Sends new entries to the followers that have been sent all others. Returns the others.
+/// Sends new entries to the followers that have been sent all earlier ones and whose window allows it. Returns the remaining followers.
 #[inline]
 fn send_new(
     raft: &mut Raft<impl Rng>,
@@ -209,8 +214,8 @@ fn send_new(
     others
 }
 
-/// Sends everything that the follower has not been sent. "If last log index >= nextIndex for a follower: send
-/// AppendEntries RPC with log entries starting at nextIndex."
+/// Sends the entries that the follower has not been sent yet, as far as its window allows. Figure 2: "If last log index >= nextIndex for a
+/// follower: send AppendEntries RPC with log entries starting at nextIndex."
 #[inline(never)]
 fn replicate(raft: &mut Raft<impl Rng>, slot: usize, actions: &mut Actions) {
     let message = raft.append_entries();
@@ -246,7 +251,7 @@ fn replicate(raft: &mut Raft<impl Rng>, slot: usize, actions: &mut Actions) {
     }
 }
 
-/// Asks a follower whether it has the entry before `next`. With entries, they are in the same message.
+/// Asks a follower whether it has the entry before `next`. If `with_entries` is set, the probe also carries the entries that follow.
 fn probe(raft: &mut Raft<impl Rng>, slot: usize, with_entries: bool, actions: &mut Actions) {
     let mut message = raft.append_entries();
     let (Some(to), Some(log)) = (raft.state.membership.in_slot(slot), &raft.state.log) else {
@@ -270,8 +275,8 @@ fn probe(raft: &mut Raft<impl Rng>, slot: usize, with_entries: bool, actions: &m
     actions.send_entries(slot, to, message);
 }
 
-/// Rounds are the clock of repair. With each round, a follower that has not acknowledged everything, or does not know the
-/// commit index, is asked again. So a lost message costs one heartbeat interval.
+/// Probes each follower that has not acknowledged the whole log or does not know the commit index. This runs in every round, so a lost
+/// message delays replication by one heartbeat interval.
 pub(crate) fn repair(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     let Some(log) = &raft.state.log else {
         return;
@@ -367,7 +372,7 @@ pub(crate) fn on_append_entries_response(
     Ok(())
 }
 
-/// Makes room for a new follower.
+/// Initializes the leader's state for a newly added learner.
 #[cold]
 fn change_followers(raft: &mut Raft<impl Rng>, change: Change, actions: &mut Actions) {
     let (members, log) = (&raft.state.membership, &raft.state.log);
@@ -378,7 +383,7 @@ fn change_followers(raft: &mut Raft<impl Rng>, change: Change, actions: &mut Act
         return;
     };
     debug_assert_eq!(change.id(), id);
-    // The slot may have belonged to another member.
+    // The slot may have belonged to a removed member, whose acknowledgements must not count for the new one.
     if let Some(notices) = &mut actions.notices {
         notices.reset(slot);
     }

@@ -1,4 +1,4 @@
-//! Reports: every transition, refusal and dropped message with its reason, as data.
+//! Structured reports for logs and metrics: every role change, refusal and dropped message, with its reason.
 
 use crate::membership::ChangeRefusal;
 use crate::message::MessageKind;
@@ -8,7 +8,7 @@ use crate::words::in_words;
 
 /// An event that a driver may count or log. A driver may ignore all reports.
 ///
-/// A refused [`Event::TransferLeadership`](crate::Event::TransferLeadership) is visible only here. To know before, ask
+/// A report is the only sign that an [`Event::TransferLeadership`](crate::Event::TransferLeadership) was refused. To check in advance, call
 /// [`Raft::transfer_target`](crate::Raft::transfer_target).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -42,7 +42,7 @@ pub enum Report {
         /// The reason.
         reason: RefusalReason,
     },
-    /// This pre-candidate granted the pre-vote of a rival and starts its own again a little later.
+    /// This pre-candidate granted a rival's pre-vote, and backs off for a random time to avoid a split vote.
     StoodBack {
         /// The rival.
         rival: NodeId,
@@ -54,7 +54,7 @@ pub enum Report {
         /// The reason.
         reason: NoCampaignReason,
     },
-    /// The election timeout ended, but the node may not campaign.
+    /// The election timeout expired, but the node may not campaign.
     NoCampaign {
         /// The reason.
         reason: NoCampaignReason,
@@ -69,18 +69,18 @@ pub enum Report {
         /// The reason.
         reason: TransferRefusal,
     },
-    /// The leader's lease is too long for this node's election timeout. The node follows the leader but does not
-    /// answer its heartbeats. Give both nodes the same configuration.
+    /// The leader's lease is too long for this node's election timeout. The node follows the leader but does not respond to its heartbeats.
+    /// Give both nodes the same configuration.
     LeaseTooLong {
         /// The leader.
         leader: NodeId,
     },
-    /// New entries were refused. Nothing changed.
+    /// A proposal was refused. Nothing changed.
     ProposalRefused {
         /// The reason.
         reason: ProposalRefusal,
     },
-    /// A change of members was refused. Nothing changed.
+    /// A membership change was refused. Nothing changed.
     ChangeRefused {
         /// The reason.
         reason: ChangeRefusal,
@@ -91,7 +91,7 @@ pub enum Report {
         /// The follower.
         follower: NodeId,
     },
-    /// A message changed nothing and got no answer.
+    /// A message was ignored: it changed nothing and got no response.
     Dropped {
         /// The sender.
         from: NodeId,
@@ -149,7 +149,7 @@ in_words! {
         Paused => "it is paused",
         LastTerm => "no term follows its term",
     }
-    /// Why new entries were refused.
+    /// Why a proposal was refused.
     #[non_exhaustive]
     ProposalRefusal {
         NotLeader => "this node does not lead: ask the leader",

@@ -12,19 +12,19 @@ use crate::words::in_words;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Role {
-    /// The node answers requests and waits for its leader.
+    /// The node responds to requests from leaders and candidates.
     Follower(Follower),
     /// The node asks whether it would win an election.
     PreCandidate(PreCandidate),
     /// The node asks for votes.
     Candidate(Candidate),
-    /// The node sends heartbeats. Another node may lead a later term already: only a [`Lease`](crate::Lease)
-    /// excludes that.
+    /// The node won the election of its term. Another node may already be the leader of a later term: only a valid [`Lease`](crate::Lease)
+    /// rules that out.
     Leader(Leader),
 }
 
 impl Role {
-    /// A leader's knowledge of the logs of its followers.
+    /// The leader's replication state for all followers.
     #[inline]
     pub(crate) fn replication_mut(&mut self) -> Option<&mut Replication> {
         match self {
@@ -54,15 +54,17 @@ in_words! {
     }
 }
 
-/// A follower's election timeout, uniform in [T, 2T), is spent in two parts.
+/// The two consecutive parts of a follower's election timeout. Together they last for a uniformly random time in [T, 2T), where T is
+/// [`Options::election_timeout`](crate::Options::election_timeout).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[doc(alias = "stickiness")]
 pub enum Part {
-    /// Part one lasts T. The leader may be alive, and the node refuses votes and pre-votes. A leader's lease rests
-    /// on this promise.
+    /// Part one, which lasts T. The leader may be alive, so the node refuses votes and pre-votes (leader stickiness). By acknowledging a
+    /// heartbeat, a follower promises to do so, and the leader's lease depends on that promise.
     LeaderAlive,
-    /// Part two is uniform in [0, T). The leader is presumed lost, the node grants votes, and it campaigns at the
-    /// end. Plain Raft has only this part, uniform in [T, 2T).
+    /// Part two, which lasts for a random time in [0, T). The leader is presumed lost, so the node grants votes, and it campaigns when this
+    /// part expires. Plain Raft has only this part, with a random length in [T, 2T).
     LeaderLost,
 }
 
@@ -82,7 +84,7 @@ pub struct Follower {
 pub struct PreCandidate {
     /// The voters that would vote for this node, including itself.
     pub granted: MemberSet,
-    /// Whether the node has stood back for a rival. It does so at most once in a pre-candidacy.
+    /// Whether the node has backed off in favour of a rival pre-candidate. It does so at most once per pre-candidacy.
     pub stood_back: bool,
 }
 
@@ -93,15 +95,15 @@ pub struct PreCandidate {
 pub struct Candidate {
     /// The voters that voted for this node, including itself.
     pub granted: MemberSet,
-    /// The reason of the campaign.
+    /// Why the election was started.
     pub cause: Cause,
 }
 
-/// The reason of a campaign.
+/// Why a candidate started its election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Cause {
-    /// The election timeout ended.
+    /// The election timeout expired.
     Timeout,
     /// The previous leader asked for it ([`TimeoutNow`](crate::TimeoutNow)).
     Transfer {
@@ -115,47 +117,51 @@ pub enum Cause {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Leader {
-    /// The newest round that each voter has answered, by slot of the
-    /// [`Membership`](crate::Membership). The leader's own is the newest round that it started.
+    /// The newest round that each member has acknowledged, indexed by its slot in the [`Membership`](crate::Membership). The leader's own
+    /// element is the newest round that it has started.
     pub answered: Box<[Round]>,
-    /// The newest round that a majority has answered.
+    /// The newest round that a majority has acknowledged.
     pub confirmed: Round,
-    /// The newest round at the time when check-quorum was last armed. Only a later round may arm it again, because
-    /// only a later round is surely recent.
+    /// The newest round when the check-quorum timer was last restarted. Only the confirmation of a later round restarts the timer again,
+    /// because responses to earlier rounds may have been delayed for any length of time.
     pub armed_at: Round,
-    /// The slot of the last voter that answered and may campaign. None with a log, which tells more.
+    /// The slot of the voter that responded last and may campaign: the default target of a leadership transfer. Always `None` with a log,
+    /// where the replication progress selects the target.
     pub last_to_answer: Option<u8>,
-    /// The leader's own slot. A member keeps its slot, and a leader does not remove itself.
+    /// The leader's own slot. It cannot change, because members keep their slots and a leader does not remove itself.
     pub(crate) own: u8,
-    /// Whether the leader takes a lease. A witness or a paused node that [stands in](crate::State::stands_in) does not, so that
-    /// nobody begins to work on it.
+    /// Whether the leader uses a lease. A witness or paused node that [stands in](crate::State::stands_in) does not, so that the
+    /// application starts no leader work on it.
     pub takes_lease: bool,
-    /// The transfer that this leader started. It ends the leadership, whether a successor is elected or not.
+    /// The leadership transfer in progress. Once it has started, the leader steps down even if no successor is elected.
     pub transfer: Option<Transfer>,
-    /// How far the log of each member is. None without a log.
+    /// The replication state of all members. `None` without a log.
     pub replication: Option<Box<Replication>>,
 }
 
-/// A leader's knowledge of the logs of its followers.
+/// The leader's replication state for all followers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Replication {
-    /// By slot of the [`Membership`](crate::Membership). The leader's own `matched` is the end of its log.
+    /// Indexed by slot in the [`Membership`](crate::Membership). The leader's own `matched` is the end of its log.
     pub progress: SmallVec<[Progress; 3]>,
-    /// The leader's first entry of its term. Before this is committed, it serves no read and changes no members.
+    /// The index of the no-op entry that starts the leader's term. Until it is committed, the leader serves no reads and accepts no
+    /// membership changes.
     pub first: LogIndex,
-    /// The round since which entries wait, and no majority has said anything about its log.
+    /// The round since which uncommitted entries have waited without `AppendEntries` responses from a majority. If this lasts too long, the
+    /// leader steps down.
     pub silent_since: Round,
-    /// The members that have said something about their logs since then.
+    /// The members that have responded to `AppendEntries` since `silent_since`.
     pub heard: MemberSet,
-    /// The followers whose `next` went back in this round.
+    /// The followers whose `next` has moved back in the current round.
     pub went_back: MemberSet,
-    /// The end of the log between T and 2 T ago, and at most T ago. A learner that has reached the first has caught up.
+    /// Two samples of the leader's last index: the first is between T and 2T old, and the second at most T. A learner that has reached the
+    /// first sample has caught up.
     pub marks: [LogIndex; 2],
-    /// The round of the second mark.
+    /// The round in which the second sample in `marks` was taken.
     pub marked_at: Round,
-    /// A transfer whose target does not have the whole log yet, and the round in which the leader gives up.
+    /// A leadership transfer that is waiting for its target to catch up, and the round in which it times out.
     pub pending_transfer: Option<(Transfer, Round)>,
 }
 
@@ -166,14 +172,15 @@ impl Leader {
         members.all().without(self.own.into())
     }
 
-    /// Whether a transfer is under way, or waits until its target has the whole log.
+    /// Whether a leadership transfer is in progress, or is waiting for its target to catch up.
     pub(crate) fn is_transferring(&self) -> bool {
         let pending = self.replication.as_ref().and_then(|it| it.pending_transfer);
         self.transfer.is_some() || pending.is_some()
     }
 
-    /// Whether the member in this slot has what the leader had an election timeout ago (thesis section 4.2.1), and has
-    /// answered the round `since` or a later one. In an idle cluster a dead member has the whole log, too.
+    /// Whether the member in this slot has the entries that the leader had an election timeout ago (thesis section 4.2.1), and has
+    /// acknowledged the round `since` or a later one. The second condition is needed because, in an idle cluster, a dead member also has
+    /// the whole log.
     pub(crate) fn has_caught_up(&self, slot: Option<usize>, since: Round) -> bool {
         let (Some(slot), Some(replication)) = (slot, &self.replication) else {
             return false;
@@ -186,13 +193,13 @@ impl Leader {
 }
 
 impl Replication {
-    /// A majority has said something about its log, or nothing waits for it.
+    /// Restarts stall detection, because a majority has responded or no entries were waiting.
     pub(crate) fn reset_stall_timeout(&mut self, round: Round) {
         self.silent_since = round;
         self.heard = MemberSet::default();
     }
 
-    /// Begins with a new member. Its first probe comes with the entry `index`, which adds it.
+    /// Starts tracking a new member. Its first probe carries the entry at `index`, which is the change that adds it.
     pub(crate) fn add_follower(&mut self, slot: usize, index: LogIndex) {
         let progress = Progress::new(index);
         match self.progress.get_mut(slot) {
@@ -202,7 +209,7 @@ impl Replication {
     }
 }
 
-/// How far a follower's log is.
+/// The leader's replication state for one follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
@@ -212,7 +219,7 @@ pub struct Progress {
     pub matched: LogIndex,
     /// Figure 2's nextIndex: "index of the next log entry to send to that server".
     pub next: LogIndex,
-    /// The round in which `matched` last rose.
+    /// The round in which `matched` last advanced.
     pub matched_at: Round,
     /// How entries are sent.
     pub mode: SendMode,
@@ -220,23 +227,24 @@ pub struct Progress {
     pub knows_commit: bool,
     /// Whether the follower may campaign.
     pub can_campaign: bool,
-    /// Whether the follower lost entries that it had acknowledged. It gets them from the next leader.
+    /// Whether the follower has lost entries that it had acknowledged. This leader does not resend them, but the next one will.
     pub lost_entries: bool,
 }
 
 impl Progress {
-    /// Whether the follower has what it acknowledged, and needs no snapshot.
+    /// Whether the follower still has all entries that it acknowledged, and needs no snapshot.
     pub(crate) fn has_intact_log(&self) -> bool {
         !self.lost_entries && self.mode != SendMode::Snapshot
     }
 
-    /// Whether the entries up to `last` are on their way or have arrived. If not, later entries bring the commit index.
+    /// Whether the entries up to `last` are in flight or acknowledged. If not, the follower needs no commit notice, because the remaining
+    /// entries will carry the commit index.
     #[inline]
     pub(crate) fn was_sent(&self, last: LogIndex) -> bool {
         self.mode == SendMode::Stream && self.next > last
     }
 
-    /// Nothing is known yet, and `next` is the first entry to send.
+    /// The state of a follower whose log is still unknown. `next` is the first entry to send.
     pub(crate) const fn new(next: LogIndex) -> Self {
         Progress {
             matched: LogIndex(0),
@@ -254,15 +262,15 @@ impl Progress {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum SendMode {
-    /// The leader looks for the last entry that both logs have. It sends nothing else.
+    /// The leader is searching for the last entry that both logs have in common, and sends only probes.
     Probe,
-    /// The leader sends new entries at once.
+    /// The logs match, so the leader sends new entries without waiting for acknowledgements.
     Stream,
-    /// The follower needs entries that the leader has deleted. It is offered a snapshot in each round.
+    /// The follower needs entries that the leader has compacted. The leader offers it a snapshot in each round.
     Snapshot,
 }
 
-/// A leadership transfer under way.
+/// A leadership transfer in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]

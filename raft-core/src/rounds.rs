@@ -1,4 +1,8 @@
-//! Rounds of heartbeats, and their confirmation by a majority.
+//! Heartbeats, check-quorum and lease renewal.
+//!
+//! The leader numbers each broadcast of heartbeats (a round), and responses echo the number. A response therefore proves that the follower
+//! recognized the leader at some time after that round started, however long the network delayed it. Leases, check-quorum and linearizable
+//! reads all depend on this.
 
 use rand_core::Rng;
 
@@ -41,10 +45,10 @@ pub(crate) fn begin_round(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     }
 }
 
-/// Takes a heartbeat of the leader that this node already follows.
+/// Handles a heartbeat from the leader that this node already follows.
 ///
-/// Only a new round counts. A repeated or replayed heartbeat must not keep the followers of a dead leader from
-/// campaigning.
+/// Only a new round restarts the election timeout. Otherwise duplicated or replayed heartbeats could keep the followers of a dead leader
+/// from campaigning.
 #[inline(always)]
 pub(crate) fn on_heartbeat(
     raft: &mut Raft<impl Rng>,
@@ -64,8 +68,8 @@ pub(crate) fn on_heartbeat(
     follow(raft, from, request, actions);
 }
 
-/// A message with entries may have shown this round or a later one before. The heartbeat is answered all the same, because
-/// the answer about the log may wait for a slow disk.
+/// Handles a heartbeat whose round is not new. With a log, an `AppendEntries` of this round or a later one may have overtaken it. The
+/// heartbeat still gets a response, because the response to the entries may be waiting for a slow disk.
 #[cold]
 fn on_old_heartbeat(
     raft: &mut Raft<impl Rng>,
@@ -88,7 +92,7 @@ pub(crate) fn on_first_heartbeat(
     actions: &mut Actions,
 ) -> Result<(), DropReason> {
     if request.term < raft.state.hard.current_term {
-        // The sender learns the current term from this answer and steps down.
+        // The sender learns the current term from this response and steps down.
         respond_to_heartbeat(raft, from, request.round, false, actions);
     } else if accept_leader(raft, from, request.term, request.round, actions)? {
         follow(raft, from, request, actions);
@@ -118,14 +122,14 @@ pub(crate) fn accept_leader(
         if second || current_term == Term(0) {
             return Err(DropReason::Impossible);
         }
-        // The newest round belongs to the term, not to the role.
+        // The newest round is tracked per term, so a change of role does not make an old heartbeat valid again.
         if round <= raft.state.round {
             return Ok(false);
         }
     } else {
         raft.enter_term(term, None, actions);
     }
-    // Plain Raft has no part one.
+    // A follower in plain Raft is never in `Part::LeaderAlive`.
     let follows_already = raft.state.leader == Some(from)
         && raft.state.role.kind() == RoleKind::Follower
         && (raft.config.protocol == Protocol::Plain || raft.state.in_part_one());
@@ -138,7 +142,7 @@ pub(crate) fn accept_leader(
     Ok(true)
 }
 
-/// Answers a leader. An answer is a promise, so there is none if the lease would outlast it.
+/// Acknowledges a heartbeat. This is a promise not to vote for T, so the node stays silent if the leader's lease would outlast that.
 #[inline(always)]
 fn follow(raft: &Raft<impl Rng>, leader: NodeId, request: &Heartbeat, actions: &mut Actions) {
     if raft.config.honours(request.lease) {
@@ -160,15 +164,15 @@ fn respond_to_heartbeat(
         term: raft.state.hard.current_term,
         success,
         round,
-        // `|` instead of `||` saves a jump, which is three instructions in each heartbeat.
+        // `|` instead of `||` avoids a branch, which saves three instructions per heartbeat.
         can_campaign: !(raft.config.witness | raft.state.paused),
         commit: raft.state.commit(),
     };
     actions.send(leader, Message::HeartbeatResponse(response));
 }
 
-/// A response tells the leader that this voter followed it at one round, and no more. So an old response cannot
-/// pretend a quorum.
+/// A response counts only for the round that it echoes, so delayed responses cannot make an isolated leader believe that it still has a
+/// quorum.
 #[inline]
 pub(crate) fn on_heartbeat_response(
     raft: &mut Raft<impl Rng>,
@@ -202,11 +206,11 @@ pub(crate) fn on_heartbeat_response(
         let Some(progress) = replication.progress.get_mut(voter) else {
             return Err(DropReason::Stale);
         };
-        // A restarted follower must hear of the commit index again.
+        // Recomputed on every response, because a follower may forget its commit index when it restarts.
         progress.knows_commit = response.commit >= log.commit;
         progress.can_campaign = response.can_campaign;
         if progress.mode == SendMode::Snapshot {
-            // It has nothing to say about its log while it loads a snapshot.
+            // A follower acknowledges no entries while it receives a snapshot, so its heartbeat responses count for stall detection.
             replication.heard = replication.heard.with(voter);
         }
     } else if response.can_campaign {
@@ -218,8 +222,8 @@ pub(crate) fn on_heartbeat_response(
     Ok(())
 }
 
-/// Reports the newest round that a majority has answered. Plain Raft confirms no round, because its voters make no
-/// promise. A leader that gave up its lease for a transfer confirms none either.
+/// Reports the newest round that a majority has acknowledged, which renews the lease. Plain Raft confirms no rounds, because its followers
+/// do not promise to withhold their votes. Nor does a leader that has given up its lease for a transfer.
 fn confirm_rounds(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     let config = &raft.config;
     let Role::Leader(leader) = &mut raft.state.role else {
@@ -239,7 +243,8 @@ fn confirm_rounds(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     if leader.takes_lease {
         actions.push(Action::Leadership(Leadership::Confirmed { term, round }));
     }
-    // A round that started after check-quorum was last armed is recent. An older round must not keep this leader.
+    // Only a round that started after the check-quorum timer was last restarted proves recent contact. Late responses to older rounds must
+    // not keep this leader in office.
     if round > leader.armed_at {
         leader.armed_at = raft.state.round;
         let window = config.quorum_window();
@@ -247,7 +252,7 @@ fn confirm_rounds(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     }
 }
 
-/// What a leader does for its log with each round, beside the repair.
+/// Samples the end of the log for the catch-up check, and advances leadership transfers that are waiting for their target.
 fn round_begun(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     let round = raft.state.round;
     let Config {

@@ -1,4 +1,7 @@
-//! Snapshots (section 7).
+//! Log compaction and snapshot installation (section 7).
+//!
+//! The driver creates and transfers snapshots. The core only tracks their positions, and ensures that installing one never discards a
+//! committed entry that it does not cover.
 
 use rand_core::Rng;
 
@@ -10,7 +13,7 @@ use crate::report::TransitionReason;
 use crate::role::{Part, Role};
 use crate::types::{LogIndex, LogPosition};
 
-/// Forgets entries that the driver is about to delete.
+/// Drops the metadata of entries that the driver is about to delete. Followers that still need them are offered a snapshot.
 pub(crate) fn compact(raft: &mut Raft<impl Rng>, through: LogIndex) {
     let Some(log) = &mut raft.state.log else {
         return;
@@ -28,7 +31,8 @@ pub(crate) fn compact(raft: &mut Raft<impl Rng>, through: LogIndex) {
     }
 }
 
-/// Uses a snapshot, unless the log has moved on meanwhile.
+/// Handles a received snapshot. It is ignored if its last entry is already committed here, only advances the commit index if the log
+/// contains that entry, and otherwise replaces the log.
 pub(crate) fn snapshot_received(
     raft: &mut Raft<impl Rng>,
     position: LogPosition,
@@ -43,14 +47,14 @@ pub(crate) fn snapshot_received(
     if old || impossible {
         return;
     }
-    // The log must not get ahead of the stored term.
+    // The log must not have a higher term than the hard state, or the node could not be restored.
     if position.term > raft.state.hard.current_term {
         raft.learn_term(position.term, actions);
     }
     match raft.state.role {
         // A leader has all committed entries.
         Role::Leader(_) => return,
-        // Its votes were counted among other members.
+        // The snapshot may change the membership, which would invalidate the votes counted so far.
         Role::PreCandidate(_) | Role::Candidate(_) => {
             raft.become_follower(Part::LeaderLost, actions);
             raft.transition(TransitionReason::SnapshotReceived, actions);

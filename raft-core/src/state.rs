@@ -1,4 +1,4 @@
-//! The "State" box of the paper's Figure 2. Of the log it knows the positions only.
+//! The "State" box of the paper's Figure 2, without the content of the log entries.
 
 use alloc::boxed::Box;
 
@@ -7,21 +7,21 @@ use crate::membership::Membership;
 use crate::role::{Part, Role};
 use crate::types::{HardState, LogIndex, LogPosition, NodeId, Round, Term};
 
-/// The state of a node: everything that decides its next actions, except for the random lengths of its timers. A model
-/// checker stores, compares and hashes it.
+/// The state of a node: everything that determines its next actions, except for the random lengths of its timers. A model checker can
+/// store, compare and hash it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct State {
     pub(crate) hard: HardState,
-    /// The members in force: those at the end of the log, committed or not.
+    /// The current membership: the latest one in the log, whether committed or not.
     pub(crate) membership: Membership,
     /// None if the node only elects leaders.
     pub(crate) log: Option<Box<Log>>,
-    /// The end of a log that the embedder replicates by other means.
+    /// The last entry of an external log, which the application replicates by other means.
     pub(crate) foreign_tail: LogPosition,
-    /// Belongs to the term, not to the role.
+    /// The leader of the current term. A change of role does not clear it.
     pub(crate) leader: Option<NodeId>,
-    /// The newest round of the term that the node started as the leader, or saw as another role.
+    /// The newest round of the current term that this node has started as the leader or has received.
     pub(crate) round: Round,
     pub(crate) pre_vote_nonce: u64,
     pub(crate) role: Role,
@@ -29,7 +29,7 @@ pub struct State {
 }
 
 impl State {
-    /// The state that is on the disk after all actions so far were carried out.
+    /// The state that is on disk once all actions returned so far have been executed.
     pub fn hard_state(&self) -> HardState {
         self.hard
     }
@@ -44,8 +44,8 @@ impl State {
         self.hard.voted_for
     }
 
-    /// The members of the cluster that are in force: a change holds as soon as it is in the log. A node that has not joined
-    /// yet knows none.
+    /// The current membership. A change takes effect as soon as it is in the log, even before it is committed. The membership is empty on a
+    /// node that has not joined its cluster yet.
     pub fn membership(&self) -> &Membership {
         &self.membership
     }
@@ -58,13 +58,13 @@ impl State {
             .map_or(self.foreign_tail, |log| log.last())
     }
 
-    /// The members as of an entry. A driver stores them with a snapshot that ends there, and with a log that begins behind it.
-    /// `None` if the log does not hold the entry.
+    /// The membership as of an entry, or `None` if the log does not hold the entry. A driver stores it with a snapshot that ends at this
+    /// entry, and with a log that starts after it.
     pub fn members_at(&self, index: LogIndex) -> Option<&Membership> {
         self.log.as_ref()?.members_at(index, &self.membership)
     }
 
-    /// The positions of the log, if the node replicates one.
+    /// The metadata of the log, if the node replicates one.
     pub fn log(&self) -> Option<&Log> {
         self.log.as_deref()
     }
@@ -85,7 +85,7 @@ impl State {
         self.round
     }
 
-    /// The number of this node's latest pre-vote request.
+    /// The nonce of this node's latest pre-vote request.
     pub fn pre_vote_nonce(&self) -> u64 {
         self.pre_vote_nonce
     }
@@ -102,12 +102,14 @@ impl State {
         self.paused
     }
 
-    /// Whether this node campaigns although it is a witness or paused, because no other voter seems able to.
+    /// Whether this node campaigns although it is a witness or paused, because no other voter seems able to win. For example, it may hold
+    /// the only surviving copy of a committed entry. As leader it uses no lease, and transfers leadership as soon as another voter has
+    /// caught up.
     pub fn stands_in(&self) -> bool {
         self.log.as_ref().is_some_and(|log| log.stands_in)
     }
 
-    /// Whether this node refuses votes because the leader may be alive.
+    /// Whether this node is in the first [`Part`] of its election timeout, in which it refuses votes because the leader may be alive.
     pub fn in_part_one(&self) -> bool {
         matches!(&self.role, Role::Follower(follower) if follower.part == Part::LeaderAlive)
     }

@@ -1,4 +1,4 @@
-//! The entrance of the state machine: a node is restored, and each event goes to its handler.
+//! The entry points of the state machine: restoring a node from disk, and dispatching each event to its handler.
 
 use alloc::boxed::Box;
 
@@ -24,25 +24,27 @@ use crate::{
     append_entries, changes, election, removed, replication, rounds, snapshots, transfer, votes,
 };
 
-/// The highest term that a driver can ask for. Elections must not run out of terms, and drivers take the upper half of all
-/// terms for damage.
+/// The highest term that `raise_term` can set. It leaves plenty of terms for elections below the upper half of the range, which drivers
+/// treat as corruption.
 const MAX_RAISED_TERM: Term = Term(u64::MAX / 4);
 
 impl<R: Rng> Raft<R> {
-    /// Makes a node from the content of its disk, after every crash and at its first start. Only a first start that
-    /// an operator asked for may use [`HardState::first_boot`].
+    /// Creates a node from its stored state, at its first start and after every restart. Use [`HardState::first_boot`] only for a first
+    /// start that an operator has requested.
     ///
-    /// This node only elects leaders; [`restore_with_log`](Raft::restore_with_log) makes a node that replicates a log.
-    /// `membership` must be the same on every node, and never changes. `last_log` is the last entry of a log that the
-    /// embedder replicates by other means, or [`LogPosition::default`] without one. Seed `rng` anew at every restore and differently on each node. Fixed
-    /// seeds are for simulation.
+    /// This node only elects leaders. Use [`restore_with_log`](Raft::restore_with_log) for a node that replicates a log.
     ///
-    /// The node starts as a follower in part one of its timeout, so that it keeps the promises of its previous run.
+    /// - `membership` must be the same on every node, and never changes.
+    /// - `last_log` is the last entry of a log that the application replicates by other means, or [`LogPosition::default`] if there is
+    ///   none.
+    /// - `rng` needs a fresh seed for every node and every restart. Use fixed seeds only in simulations.
+    ///
+    /// The node starts as a follower and refuses votes for one election timeout, because a leader's lease may depend on a heartbeat that it
+    /// acknowledged before the restart.
     ///
     /// # Errors
     ///
-    /// [`RestoreError`] if `membership` lacks this node, or if no node can have written `hard_state` under
-    /// this configuration.
+    /// [`RestoreError`] if this node is not in `membership`, or if `hard_state` is invalid for this configuration.
     pub fn restore(
         config: Config,
         membership: Membership,
@@ -56,12 +58,12 @@ impl<R: Rng> Raft<R> {
         Self::start(config, hard_state, membership, None, last_log, rng)
     }
 
-    /// Makes a node that replicates a log, from the content of its disk: the state, the positions of the log, and the newest
-    /// whole snapshot ([`StoredLog::with_snapshot`]). [`restore`](Raft::restore) tells the rest.
+    /// Creates a node that replicates a log, from its stored state, the metadata of its log, and its newest complete snapshot
+    /// ([`StoredLog::with_snapshot`]). See [`restore`](Raft::restore) for the other arguments.
     ///
     /// # Errors
     ///
-    /// [`RestoreError`] if no node can have written this under this configuration.
+    /// [`RestoreError`] if the stored state and log are inconsistent, or invalid for this configuration.
     pub fn restore_with_log(
         config: Config,
         hard_state: HardState,
@@ -106,7 +108,7 @@ impl<R: Rng> Raft<R> {
             foreign_tail,
             leader: None,
             round: Round(0),
-            // Few bits, which take few bytes in a message. A pre-vote promises nothing, so a repeated number is harmless.
+            // A 16-bit nonce keeps messages short. A pre-vote is not binding, so a collision is harmless.
             pre_vote_nonce: rng.next_u64() >> 48,
             role: Role::Follower(Follower {
                 part: Part::LeaderLost,
@@ -131,17 +133,16 @@ impl<R: Rng> Raft<R> {
         Ok((raft, actions))
     }
 
-    /// Takes an event and returns the actions to carry out, in order.
+    /// Handles an event, and returns the actions that the driver must execute, in order.
     ///
-    /// It accepts any event in any order, from any sender and with any numbers. It never panics, blocks or fails.
+    /// It accepts events in any order, from any sender and with any field values. It never panics, blocks or fails.
     pub fn step(&mut self, event: Event) -> Actions {
         let mut actions = Actions::default();
         self.step_into(event, &mut actions);
         actions
     }
 
-    /// Like [`step`](Raft::step), but replaces the content of a list that the caller keeps. Once the list has grown, most
-    /// steps allocate nothing.
+    /// Like [`step`](Raft::step), but clears and reuses the caller's list. Once the list has grown, most steps do not allocate.
     pub fn step_into(&mut self, event: Event, actions: &mut Actions) {
         actions.clear();
         self.handle(event, actions);
@@ -165,8 +166,8 @@ impl<R: Rng> Raft<R> {
         changes::check_change(self, change, since)
     }
 
-    /// The successor that [`Event::TransferLeadership`](crate::Event::TransferLeadership) with this `to` would choose
-    /// now. A host asks this before it stops its work. It changes nothing.
+    /// The successor that [`Event::TransferLeadership`](crate::Event::TransferLeadership) with this `to` would choose now. Call it before
+    /// you stop the leader's work, to check that a transfer is possible. It changes nothing.
     ///
     /// # Errors
     ///
@@ -175,12 +176,12 @@ impl<R: Rng> Raft<R> {
         transfer::transfer_target(self, to)
     }
 
-    /// Raises the term to `at_least`, unless it is that high already. Use it when a cluster continues the work of an earlier
-    /// cluster, whose terms were fencing tokens. A term above `u64::MAX / 4` counts as that term.
+    /// Raises the term to `at_least`, unless it is already that high. Use it when a cluster replaces an earlier one whose terms served as
+    /// fencing tokens. Values above `u64::MAX / 4` are clamped to that limit.
     ///
-    /// The node acts and reports as if a message had carried the term, so leases do not overlap: a leader steps down and
-    /// refuses votes for T, and a follower keeps its promise. Call it on every member, because a majority that has not heard
-    /// of the term can still elect a leader below it.
+    /// The node behaves as if a message had carried the term, so leases do not overlap: a leader steps down and refuses votes for one
+    /// election timeout, and a follower keeps refusing them for the rest of its own. Call this on every member, because a majority that has
+    /// not seen the term can still elect a leader in a lower one.
     pub fn raise_term(&mut self, at_least: Term) -> Actions {
         let mut actions = Actions::default();
         self.raise_term_onto(at_least, &mut actions);
@@ -195,7 +196,7 @@ impl<R: Rng> Raft<R> {
         debug_assert_eq!(self.state.check(&self.config), Ok(()));
     }
 
-    /// Adds the actions of a message to the list.
+    /// Handles a message, and appends the resulting actions to the list.
     pub(crate) fn receive_onto(&mut self, from: NodeId, message: &Message, actions: &mut Actions) {
         if let Some(request) = self.expected_heartbeat(from, message) {
             rounds::on_heartbeat(self, from, request, actions);
@@ -207,7 +208,7 @@ impl<R: Rng> Raft<R> {
         debug_assert_eq!(self.state.check(&self.config), Ok(()));
     }
 
-    /// Adds the actions of a step to the list. Only the handler of a heartbeat is inlined, so that it takes few instructions.
+    /// Handles an event, and appends the resulting actions to the list. Only the heartbeat handler is inlined, to keep that path short.
     #[inline(always)]
     pub(crate) fn handle(&mut self, event: Event, actions: &mut Actions) {
         if let Event::Receive { from, message } = &event {
@@ -221,7 +222,7 @@ impl<R: Rng> Raft<R> {
         debug_assert_eq!(self.state.check(&self.config), Ok(()));
     }
 
-    /// The heartbeat in a message of the leader that this node follows.
+    /// Returns the message if it is a heartbeat from the leader that this node follows.
     #[inline(always)]
     fn expected_heartbeat<'a>(&self, from: NodeId, message: &'a Message) -> Option<&'a Heartbeat> {
         let Message::Heartbeat(request) = message else {
@@ -262,7 +263,7 @@ impl<R: Rng> Raft<R> {
 
     #[inline(never)]
     fn receive_entries(&mut self, from: NodeId, request: &AppendEntries, actions: &mut Actions) {
-        // With a log, the sender may be a member that this node has not learnt of yet.
+        // With a log, the sender may have been added by an entry that this node has not received yet.
         let known = self.state.log.is_some() || self.state.membership.slot_of(from).is_some();
         let result = if known && from != self.config.id {
             append_entries::on_append_entries(self, from, request, actions)
@@ -276,7 +277,7 @@ impl<R: Rng> Raft<R> {
 
     #[inline(never)]
     fn receive(&mut self, from: NodeId, message: &Message, actions: &mut Actions) {
-        // With a log, the sender of a request may be a member that this node has not learnt of yet.
+        // With a log, a request may come from a member that was added by an entry that this node has not received yet.
         let open = self.state.log.is_some() && message.kind().is_request();
         let slot = if open {
             None
@@ -328,7 +329,7 @@ impl<R: Rng> Raft<R> {
         }
     }
 
-    /// Repeats requests without an answer every half heartbeat interval: to voters, or to the successor of a transfer.
+    /// Retries vote requests, or the `TimeoutNow` of a leadership transfer. Runs every half heartbeat interval.
     pub(crate) fn repeat(&mut self, actions: &mut Actions) {
         match &self.state.role {
             Role::PreCandidate(_) | Role::Candidate(_) => election::request_votes(self, actions),
@@ -356,14 +357,15 @@ impl<R: Rng> Raft<R> {
                     TransitionReason::QuorumLost
                 };
                 self.lose_leadership(LostReason::QuorumLost, actions);
-                // The term stays, and so does its vote: cleared, it could be given twice in a term.
+                // Keep the term and the vote. If the vote were cleared, this node could vote twice in one term.
                 self.become_follower(Part::LeaderLost, actions);
                 self.transition(reason, actions);
             }
         }
     }
 
-    /// Ends part one, and with it all promises so far. A shorter election timeout may now replace the stored one.
+    /// Moves to `Part::LeaderLost`. All promises not to vote have expired at this point, so a shorter configured election timeout can
+    /// safely replace the stored one.
     fn presume_leader_lost(&mut self, actions: &mut Actions) {
         let election_timeout = self.config.election_timeout;
         if self.state.hard.election_timeout > election_timeout {

@@ -1,4 +1,4 @@
-//! What a driver found on its disk, to restore a node from.
+//! The description of a stored log from which a node is restored, and the checks that reject inconsistent storage.
 
 use core::fmt;
 use core::time::Duration;
@@ -9,8 +9,8 @@ use crate::log_error::LogError;
 use crate::membership::{Change, Membership};
 use crate::types::{HardState, LogPosition, NodeId, Term};
 
-/// The log that a driver found on its disk, to restore a node from: a place behind the newest snapshot first, then each
-/// entry.
+/// The metadata of the log on a driver's disk, for restoring a node. Create it at the position where the log starts, then append each
+/// stored entry in order.
 ///
 /// ```
 /// use raft_core::{Entries, LogIndex, LogPosition, Membership, NodeId, StoredLog, Term};
@@ -30,7 +30,7 @@ pub struct StoredLog {
 }
 
 impl StoredLog {
-    /// The empty log of a founding member. All founding members are given the same list.
+    /// The empty log of an initial member. All initial members must be given the same list.
     pub fn new(members: Membership) -> Self {
         Self::behind(LogPosition::default(), members)
     }
@@ -45,7 +45,7 @@ impl StoredLog {
         }
     }
 
-    /// The log behind an entry that was deleted, with the members as of that entry
+    /// A log that starts after the compacted entry at `position`, with the membership as of that entry
     /// ([`State::members_at`](crate::State::members_at)).
     pub fn behind(position: LogPosition, members: Membership) -> Self {
         StoredLog {
@@ -56,21 +56,21 @@ impl StoredLog {
         }
     }
 
-    /// Adds entries that the disk holds. A change of members is an entry of its own.
+    /// Appends stored entries. A membership change must be appended as a single entry.
     ///
     /// # Errors
     ///
-    /// [`LogError`] if no node can have written these entries at this place.
+    /// [`LogError`] if these entries cannot follow the earlier ones in a valid log.
     pub fn append(&mut self, entries: Entries, change: Option<Change>) -> Result<(), LogError> {
         self.log.append(entries, change, &mut self.members)
     }
 
-    /// Adds the newest whole snapshot, which the driver has loaded into its state machine: its last entry, and the members as
-    /// of this entry. The log may end before it.
+    /// Adds the newest complete snapshot, which the driver has loaded into its state machine. `position` is its last entry, and `members`
+    /// is the membership as of that entry. The log may end before the snapshot does.
     ///
     /// # Errors
     ///
-    /// [`LogError::Gap`] if the log begins behind the snapshot.
+    /// [`LogError::Gap`] if entries are missing between the snapshot and the start of the log.
     pub fn with_snapshot(
         mut self,
         position: LogPosition,
@@ -85,22 +85,22 @@ impl StoredLog {
         Ok(self)
     }
 
-    /// Adds the position of a [`Commit`](crate::LogAction::Commit) that was carried out before the restart. The node repeats that
-    /// commit at once, if its log holds this entry. Without it, a new leader's followers can apply nothing until they have its
-    /// whole log.
+    /// Adds the position of a [`Commit`](crate::LogAction::Commit) that was executed before the restart. If the log holds this entry, the
+    /// node emits that commit again immediately. Without this hint, a restarted follower of a new leader can apply nothing until it has
+    /// that leader's whole log.
     #[must_use]
     pub fn with_commit(mut self, position: LogPosition) -> Self {
         self.commit = position;
         self
     }
 
-    /// The last entry, or the deleted one before the log.
+    /// The last entry, or the last compacted one if the log is empty.
     pub fn last(&self) -> LogPosition {
         self.log.last()
     }
 }
 
-/// Checks that a node with this configuration can have written this state.
+/// Checks that the stored state is valid for this configuration.
 pub(crate) fn check_hard_state(
     config: &Config,
     hard_state: &HardState,
@@ -127,24 +127,25 @@ pub enum RestoreError {
         /// The node.
         id: NodeId,
     },
-    /// A vote is recorded in term 0, in which there are none.
+    /// The state records a vote in term 0, which has no elections.
     VoteInTermZero {
         /// The recorded vote.
         voted_for: NodeId,
     },
-    /// The log ends in a later term than the state.
+    /// The log's last entry has a higher term than the hard state.
     LogAhead {
         /// The last entry.
         last: LogPosition,
     },
-    /// The log holds what no node can have written.
+    /// The log is invalid.
     Log(LogError),
     /// The recorded election timeout is longer than [`Config::MAX_ELECTION_TIMEOUT`].
     ElectionTimeout {
         /// The recorded election timeout.
         value: Duration,
     },
-    /// The state contains a promise to leaders, which plain Raft would break.
+    /// The state was written under [`Protocol::Standard`]. A leader's lease may depend on this node refusing votes after the restart, which
+    /// plain Raft would not do.
     PromiseInPlainRaft {
         /// The recorded election timeout.
         value: Duration,

@@ -1,4 +1,7 @@
 //! Leadership transfer (thesis section 3.10).
+//!
+//! The target's vote requests bypass leader stickiness, on which leases depend. So the leader gives up its lease for the rest of the term
+//! before it sends `TimeoutNow`.
 
 use rand_core::Rng;
 
@@ -10,15 +13,15 @@ use crate::report::{LostReason, Report, TransferRefusal};
 use crate::role::{Role, Transfer};
 use crate::types::{NodeId, Round};
 
-/// Gives up the lease, then asks the successor. This node does not act as the leader of this term again, even if
-/// the transfer fails. So a TimeoutNow that arrives late does no harm.
+/// Gives up the lease, then sends `TimeoutNow` to the target. This node never acts as the leader of this term again, even if the transfer
+/// fails, so a delayed `TimeoutNow` is harmless.
 ///
-/// If work of this leadership may still run, the leader waits for T - L before it asks. This is the time between the
-/// end of a lease and the end of a promise, so the work has as much time to stop as at the end of a lease.
+/// If the leader's work may still be running, it waits for T - L before it sends `TimeoutNow`. That is the usual gap between the expiry of
+/// a lease and the earliest next election, so the work has as much time to stop as it normally does.
 ///
-/// A leader with a log first brings its successor up to date, for T at the most, and leads on meanwhile.
+/// A leader with a log first brings the target up to date, for at most T, and remains the leader meanwhile.
 ///
-/// The leader stops its heartbeats. If the successor is dead, part one of the followers ends in the meantime.
+/// The leader stops sending heartbeats, so that the followers time out and elect another node if the target is dead.
 pub(crate) fn transfer_leadership(
     raft: &mut Raft<impl Rng>,
     to: Option<NodeId>,
@@ -43,7 +46,7 @@ pub(crate) fn transfer_leadership(
     begin_transfer(raft, transfer, actions);
 }
 
-/// Whether this voter lacks entries of the leader's log. It could not win an election.
+/// Whether this voter is missing entries of the leader's log, which could cost it the election.
 fn lags(raft: &mut Raft<impl Rng>, id: NodeId) -> bool {
     let slot = raft.state.membership.slot_of(id);
     let replication = raft.state.role.replication_mut();
@@ -54,7 +57,7 @@ fn lags(raft: &mut Raft<impl Rng>, id: NodeId) -> bool {
     progress.is_some_and(|it| !it.has_intact_log() || it.matched < log.last().index)
 }
 
-/// Hands over as soon as the successor has the whole log.
+/// Starts a pending transfer once its target has the whole log, or abandons it at its deadline.
 pub(crate) fn continue_transfer(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     let Some((transfer, until)) = pending_transfer(raft) else {
         return;
@@ -82,7 +85,7 @@ fn begin_transfer(raft: &mut Raft<impl Rng>, transfer: Transfer, actions: &mut A
     let mut may_work = !stopped;
     if let Role::Leader(leader) = &mut raft.state.role {
         leader.transfer = Some(transfer);
-        // No work runs without a lease.
+        // A leader that never had a lease has no work to stop.
         may_work &= leader.takes_lease;
     }
     actions.report(Report::TransferStarted { to });
@@ -98,7 +101,7 @@ fn begin_transfer(raft: &mut Raft<impl Rng>, transfer: Transfer, actions: &mut A
     }
 }
 
-/// Checks the successor, or chooses one.
+/// Validates the requested target, or chooses one.
 pub(crate) fn transfer_target(
     raft: &Raft<impl Rng>,
     to: Option<NodeId>,
@@ -131,14 +134,14 @@ pub(crate) fn transfer_target(
             let able = voters.filter(|id| {
                 known(*id).is_some_and(|(it, _)| it.can_campaign && it.has_intact_log())
             });
-            // In an idle cluster a dead voter may have the whole log, too.
+            // Break ties by the latest acknowledged round, because in an idle cluster a dead voter may also have the whole log.
             let best = able.max_by_key(|id| known(*id).map(|(it, round)| (it.matched, round)));
             best.ok_or(TransferRefusal::NobodyAnswered)
         }
     }
 }
 
-/// Asks the successor of a transfer, and again every half heartbeat interval.
+/// Sends `TimeoutNow` to the target, and schedules a retry after half a heartbeat interval.
 pub(crate) fn ask_successor(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     let Role::Leader(leader) = &raft.state.role else {
         return;
@@ -153,8 +156,8 @@ pub(crate) fn ask_successor(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     raft.timers.set(Timer::Repeat, half, actions);
 }
 
-/// Hands over as soon as another voter can lead. Before it has caught up, a transfer would only keep this leader from
-/// taking entries.
+/// Makes a witness or paused leader transfer leadership once another voter has caught up. Starting earlier would only block proposals while
+/// the target catches up.
 pub(crate) fn end_stand_in(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     let Role::Leader(leader) = &raft.state.role else {
         return;
@@ -166,7 +169,7 @@ pub(crate) fn end_stand_in(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     let slot = |id| raft.state.membership.slot_of(id);
     let to = to.filter(|to| leader.has_caught_up(slot(*to), raft.recent_round()));
     if to.is_some() {
-        // Work of an earlier leader may still run.
+        // An earlier leader's work may still be running, so `stopped` is false.
         transfer_leadership(raft, to, false, actions);
     }
 }

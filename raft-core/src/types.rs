@@ -3,7 +3,7 @@
 use core::fmt;
 use core::time::Duration;
 
-/// The largest number of members. A set of them fits into 64 bits.
+/// The maximum number of members, chosen so that a set of them fits into 64 bits.
 pub(crate) const MAX_MEMBERS: usize = 64;
 
 macro_rules! number {
@@ -26,8 +26,8 @@ macro_rules! number {
 }
 
 number! {
-    /// The identity of a node: any number. A node that lost its durable state must come back with a new id (see
-    /// [`HardState`]). There is no default, because two nodes would share it.
+    /// The id of a node, which can be any number. A node that has lost its durable state must rejoin with a new id (see [`HardState`]).
+    /// There is no default value, because two nodes could end up sharing it.
     NodeId
 }
 
@@ -53,7 +53,7 @@ impl Term {
 }
 
 number! {
-    /// The index of a log entry. The first entry has index 1; 0 stands before it.
+    /// The index of a log entry. The first entry has index 1, and 0 denotes the position before it.
     #[derive(Default)]
     LogIndex
 }
@@ -73,8 +73,8 @@ impl LogIndex {
 }
 
 number! {
-    /// The number of a round of heartbeats within a leader's term. The first round is 1. A follower that has seen
-    /// none in its term is at 0.
+    /// The sequence number of a round, which is one broadcast of heartbeats. Each leader counts from 1 in its term. A follower that has
+    /// seen no round in its term is at 0.
     #[derive(Default)]
     Round
 }
@@ -93,8 +93,8 @@ pub struct LogPosition {
     pub index: LogIndex,
 }
 
-/// The state that a node must have on stable storage before it acts on it: Figure 2's "Persistent state on all
-/// servers" without the log, and the length of the promise that a restart must not break.
+/// The state that a node must make durable before it acts on it: Figure 2's "Persistent state on all servers" without the log, plus the
+/// time for which the node must refuse votes after a restart.
 ///
 /// There is no default. A node reads it from its disk, and only a first boot starts with
 /// [`HardState::first_boot`].
@@ -105,19 +105,17 @@ pub struct HardState {
     pub current_term: Term,
     /// "CandidateId that received vote in current term (or null if none)."
     pub voted_for: Option<NodeId>,
-    /// The longest election timeout for which this node may have promised a leader not to vote. After a restart the
-    /// node refuses votes for this time or for its configured election timeout, whichever is longer. Zero if the
-    /// node never made a promise: it never ran, or it runs plain Raft.
+    /// The longest election timeout that a leader's lease may currently depend on. By acknowledging a heartbeat, a node promises not to
+    /// vote for this long. After a restart it refuses votes for this time or for its configured election timeout, whichever is longer. Zero
+    /// if the node has never run, or runs plain Raft.
     pub election_timeout: Duration,
 }
 
 impl HardState {
-    /// The state of a node that never ran: Figure 2's "initialized to 0 on first boot", no
-    /// vote, no promise.
+    /// The state of a node that has never run: term 0 (Figure 2's "initialized to 0 on first boot"), no vote and no stored timeout.
     ///
-    /// Use it only for a first boot that an operator asked for. A voter that starts again with this state has
-    /// forgotten its vote and could vote twice in a term. Two leaders could then share the term. A node that lost its
-    /// disk comes back with a new [`NodeId`].
+    /// Use it only for a first boot that an operator has requested. A voter that restarts with this state has forgotten its vote and could
+    /// vote twice in a term, which could elect two leaders. A node that has lost its disk must rejoin with a new [`NodeId`].
     #[must_use]
     pub const fn first_boot() -> Self {
         HardState {

@@ -1,4 +1,4 @@
-//! The voter's part of elections: section 5.2, the restriction of section 5.4.1, and pre-vote (thesis section 9.6).
+//! The voter's side of elections: section 5.2, the restriction of section 5.4.1, and pre-vote (thesis section 9.6).
 
 use rand_core::Rng;
 
@@ -109,7 +109,7 @@ fn log_refusal(raft: &Raft<impl Rng>, last_log: LogPosition) -> Option<RefusalRe
     (last_log < raft.state.last_log()).then_some(RefusalReason::LogBehind)
 }
 
-/// Grants the vote of a term for the first time, which starts part one again. A repeated grant does not.
+/// Grants this term's vote for the first time, which restarts the election timeout. Granting it again to the same candidate does not.
 fn vote_for(raft: &mut Raft<impl Rng>, candidate: NodeId, term: Term, actions: &mut Actions) {
     if term > raft.state.hard.current_term {
         raft.enter_term(term, Some(candidate), actions);
@@ -122,8 +122,8 @@ fn vote_for(raft: &mut Raft<impl Rng>, candidate: NodeId, term: Term, actions: &
     raft.transition(TransitionReason::VoteGranted, actions);
 }
 
-/// Thesis section 9.6. A pre-vote is no promise and changes nothing, not even the term. Only a pre-candidate that
-/// grants one stands back for its rival.
+/// Thesis section 9.6. A pre-vote is not binding and changes nothing, not even the term. The only exception is that a pre-candidate that
+/// grants one backs off in favour of its rival.
 pub(crate) fn on_request_pre_vote(
     raft: &mut Raft<impl Rng>,
     from: NodeId,
@@ -157,16 +157,15 @@ pub(crate) fn on_request_pre_vote(
     actions.send(from, Message::RequestPreVoteResponse(response));
     let leads = refusal == Some(RefusalReason::Leading) && raft.state.log.is_some();
     if leads && raft.state.membership.slot_of(from).is_none() {
-        // It does not know that it was removed. Its answer tells how much of the log it needs.
+        // The sender does not know that it was removed. Its response to this heartbeat shows how much of the log it needs.
         actions.send(from, Message::Heartbeat(raft.heartbeat()));
     }
     Ok(())
 }
 
-/// Two pre-candidates would grant each other's pre-votes, campaign in the same term and split its votes, which costs
-/// a whole candidacy. So a pre-candidate that grants a rival drops its own grants and asks again after a draw from
-/// [0, T). By then the rival has usually won. A node stands back at most once in a pre-candidacy, because the rival
-/// may be unable to win.
+/// Two pre-candidates would grant each other's pre-votes, campaign in the same term and split the vote, which costs a whole election
+/// timeout. So a pre-candidate that grants a rival's request discards its own pre-votes, and retries after a random time in [0, T). By then
+/// the rival has usually won. A node backs off at most once per pre-candidacy, because the rival may be unable to win.
 fn stand_back(raft: &mut Raft<impl Rng>, rival: NodeId, actions: &mut Actions) {
     let Role::PreCandidate(pre_candidate) = &mut raft.state.role else {
         return;
@@ -191,7 +190,8 @@ fn refuse(
 ) {
     let log = raft.state.log.as_mut();
     if let Some(log) = log.filter(|_| reason == RefusalReason::LogBehind) {
-        // Without this node's vote the candidate may have no majority, and only this node can bring it the entries.
+        // The candidate may have no majority without this node's vote, and only this node can supply the missing entries. So even a witness
+        // or paused node must campaign.
         log.stands_in = raft.config.witness | raft.state.paused;
     }
     actions.report(Report::VoteRefused {

@@ -1,4 +1,4 @@
-//! Names and reasons: enums whose variants are described by one text, in the documentation and in log lines.
+//! A macro for enums whose variants have one description for both the documentation and log output, so that the two cannot diverge.
 
 /// Declares an enum without data. The text of a variant is its documentation and its `Display`.
 macro_rules! in_words {

@@ -1,4 +1,4 @@
-//! The deadlines of a node's three timers. Pure data: the caller passes the time in.
+//! Tracks the deadlines of a node's three timers. It never reads a clock: the caller passes in the time.
 
 use core::ops::Add;
 use core::time::Duration;
@@ -6,8 +6,7 @@ use core::time::Duration;
 use crate::action::TimerAction;
 use crate::event::{Event, Timer};
 
-/// The deadline of each timer of a node. `I` is the driver's instant, for example a [`Duration`] since the
-/// machine started.
+/// The deadline of each of a node's timers. `I` is the driver's type for a point in time, for example a [`Duration`] since boot.
 ///
 /// ```
 /// use core::time::Duration;
@@ -40,8 +39,8 @@ impl<I: Copy + Ord + Add<Duration, Output = I>> Deadlines<I> {
         Self::default()
     }
 
-    /// Sets or clears a timer. `now` is a clock reading made after the event that led to the action was
-    /// received.
+    /// Sets or clears a timer. `now` must have been read after the event that caused the action was received, so that the timer cannot fire
+    /// early.
     #[inline]
     pub fn carry_out(&mut self, action: &TimerAction, now: I) {
         let (timer, slot) = match *action {
@@ -63,8 +62,8 @@ impl<I: Copy + Ord + Add<Duration, Output = I>> Deadlines<I> {
         Some(due)
     }
 
-    /// Moves the deadline of a timer that is set. A simulation uses this to try other timings. A later
-    /// deadline is always safe, an earlier one breaks leases.
+    /// Moves the deadline of a timer that is set. Simulations use this to try other timings. A later deadline is always safe, but an
+    /// earlier one can break leases.
     pub fn reschedule(&mut self, timer: Timer, due: I) {
         if let Some(Some(entry)) = self.slots.get_mut(timer.index()) {
             entry.0 = due;

@@ -1,4 +1,4 @@
-//! The requests of a leader's driver: new entries, and commit notices.
+//! The methods that a driver calls on the leader: proposing entries, and controlling when followers are notified of commits.
 
 use core::ops::Add;
 use core::time::Duration;
@@ -14,16 +14,18 @@ use crate::types::{LogIndex, LogPosition, NodeId};
 use crate::{commit, replication};
 
 impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E> {
-    /// Appends new entries to the log of a leader, and returns the position of the last one. They are committed when a
-    /// [`Commit`](crate::LogAction::Commit) reaches this position. If the log has another term at this index by then, the entries are lost.
-    /// If a snapshot has replaced the log up to this index, only the state machine can tell.
+    /// Appends new entries to the leader's log, and returns the position of the last one.
     ///
-    /// Proposals in a row share one message for each follower. If the payload can [`absorb`](Payload::absorb), they also share
-    /// one write and count as one [step](Node::latest_step), up to [`Options::window`](crate::Options::window) entries.
+    /// The entries are committed when a [`Commit`](crate::LogAction::Commit) reaches this index and the entry there still has the returned
+    /// term. If it has another term, the proposal was overwritten. If a snapshot has replaced the log up to this index, only the state
+    /// machine can show whether the proposal was applied.
+    ///
+    /// Consecutive proposals are batched into one message per follower. If the payload implements [`absorb`](Payload::absorb), they also
+    /// share one write and one [step](Node::latest_step), up to [`Options::window`](crate::Options::window) entries.
     ///
     /// # Errors
     ///
-    /// The reason for a refusal, and the entries.
+    /// Returns the reason for the refusal, together with the entries.
     pub fn propose(&mut self, mut entries: E) -> Result<LogPosition, (ProposalRefusal, E)> {
         if self.extends_proposal(&mut entries) {
             return Ok(self.raft.state().last_log());
@@ -39,7 +41,8 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         Ok(self.raft.state().last_log())
     }
 
-    /// Adds the entries to the latest step, if that is a proposal and none of its actions was taken. Returns whether it did.
+    /// Adds the entries to the latest step, if that was a proposal and the driver has not taken any of its actions yet. Returns whether it
+    /// did.
     #[inline]
     fn extends_proposal(&mut self, entries: &mut E) -> bool {
         let step = self.actions.before_step();
@@ -73,19 +76,19 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         extends
     }
 
-    /// Saves the message that tells each follower when the whole log is committed. A follower then learns of a commit with
-    /// the next entries or the next round of heartbeats, unless [`tell_commit`](Node::tell_commit) names it. The first commit
-    /// of a term and that of a change of members are still told at once.
+    /// Omits the message that notifies each follower when the whole log is committed. A follower then learns of a commit with the next
+    /// entries or the next round of heartbeats, unless you call [`tell_commit`](Node::tell_commit) for it. The first commit of a term and
+    /// the commit of a membership change are still announced immediately.
     pub fn tell_commits_on_request(&mut self) {
         if let Some(notices) = &mut self.actions.notices {
             notices.on_request = true;
         }
     }
 
-    /// A follower waits for the commit of the entry `through`, for example to answer a client. This leader tells it each new
-    /// commit index at once, until it has told one that reaches the entry. On a node that does not lead, this has no effect.
+    /// Records that a follower is waiting for the commit of the entry `through`, for example to respond to a client. The leader sends it
+    /// each new commit index immediately, until one of them covers that entry. This has no effect on a node that is not the leader.
     ///
-    /// This is a step: take the next actions after it.
+    /// This call is a step, so execute the resulting actions afterwards.
     pub fn tell_commit(&mut self, follower: NodeId, through: LogIndex) {
         self.begin_step();
         commit::tell_commit(&mut self.raft, follower, through, &mut self.actions);

@@ -1,4 +1,7 @@
-//! A leader's lease, computed from the start times of its rounds. Pure data: the caller passes the time in.
+//! Computes a leader's lease from the start times of its rounds. It never reads a clock: the caller passes in the time.
+//!
+//! A follower can only have acknowledged a round after that round started. So a lease that is measured from the start of the round expires
+//! before any of those followers votes again, however long their responses took.
 
 use alloc::collections::VecDeque;
 use core::ops::Add;
@@ -7,14 +10,13 @@ use core::time::Duration;
 use crate::action::Leadership;
 use crate::types::{Round, Term};
 
-/// The largest number of unconfirmed rounds to remember. A further round replaces the newest one, because
-/// followers answer older rounds first.
+/// When this many rounds are unconfirmed, a new round replaces the newest one, because followers acknowledge older rounds first.
 const MAX_UNCONFIRMED_ROUNDS: usize = 256;
 
-/// Whether this node leads, and until when no other node can lead. `I` is the driver's instant.
+/// A leader lease: the period during which no other node can become the leader. `I` is the driver's type for a point in time.
 ///
-/// Pass it every [`Leadership`] action as you carry the action out. At the moment of acting, ask it with a
-/// fresh reading of your clock. The clock must be monotonic and must count the time in which the machine is
+/// Pass it every [`Leadership`] action as you execute that action. Immediately before you act as the leader, call
+/// [`valid_at`](Lease::valid_at) with a fresh clock reading. The clock must be monotonic, and must keep counting while the machine is
 /// suspended.
 ///
 /// ```
@@ -26,9 +28,9 @@ const MAX_UNCONFIRMED_ROUNDS: usize = 256;
 /// let mut lease = Lease::new(Some(ms(400)));
 /// lease.carry_out(&Leadership::Gained { term, predecessor_stopped: false }, || ms(10));
 /// lease.carry_out(&Leadership::RoundStarted { term, round }, || ms(20));
-/// assert_eq!(lease.valid_at(ms(30)), None); // elected, but no majority has answered yet
+/// assert_eq!(lease.valid_at(ms(30)), None); // elected, but no majority has responded yet
 ///
-/// // A majority has answered. The lease counts from the start of the round, not from the answers.
+/// // A majority has responded. The lease is measured from the start of the round, not from the responses.
 /// lease.carry_out(&Leadership::Confirmed { term, round }, || ms(35));
 /// assert_eq!(lease.valid_at(ms(419)), Some(term));
 /// assert_eq!(lease.valid_at(ms(420)), None);
@@ -42,7 +44,7 @@ pub struct Lease<I> {
 }
 
 impl<I: Copy + Ord + Add<Duration, Output = I>> Lease<I> {
-    /// A lease of this length ([`Config::lease`](crate::Config::lease)); with `None` it is never valid.
+    /// Creates a tracker for leases of this length ([`Config::lease`](crate::Config::lease)). With `None`, the lease is never valid.
     pub fn new(length: Option<Duration>) -> Self {
         Lease {
             length,
@@ -72,20 +74,20 @@ impl<I: Copy + Ord + Add<Duration, Output = I>> Lease<I> {
         }
     }
 
-    /// The term of a lease that is valid at `now`. The term is the fencing token. `None` without a valid lease.
+    /// Returns the leader's term if the lease is valid at `now`. Use the term as a fencing token.
     #[must_use]
     pub fn valid_at(&self, now: I) -> Option<Term> {
         self.term
             .filter(|_| self.ends.is_some_and(|ends| now < ends))
     }
 
-    /// The end of the latest lease, which may have passed. Later rounds extend it.
+    /// When the latest lease expires, which may be in the past. Later rounds extend it.
     pub fn ends(&self) -> Option<I> {
         self.ends
     }
 
-    /// The term and the end of the latest lease, for a reader that has the same clock. The end may have passed.
-    /// Only [`Leadership`] actions change it.
+    /// The term and expiry of the latest lease, for publishing to code that uses the same clock. The expiry may be in the past. Only
+    /// [`Leadership`] actions change the result.
     pub fn term_and_end(&self) -> Option<(Term, I)> {
         self.term.zip(self.ends)
     }

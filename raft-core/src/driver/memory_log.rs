@@ -1,4 +1,4 @@
-//! The entries of a log in memory. Most drivers keep them beside the file, to read what a message takes along.
+//! An in-memory log. Most drivers keep one in addition to their log file, so that they can send and apply entries without reading the disk.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -11,7 +11,7 @@ use crate::message::Message;
 use crate::stored_log::StoredLog;
 use crate::types::{LogIndex, LogPosition, Term};
 
-/// After a deletion, a log keeps room for up to so many entries. It will grow to its former length again.
+/// After compaction, the log keeps capacity for up to this many entries, because it is likely to grow to its former length again.
 const MAX_RETAINED_CAPACITY: usize = 4_096;
 
 /// An entry of a log, as a driver stores it.
@@ -20,13 +20,13 @@ const MAX_RETAINED_CAPACITY: usize = 4_096;
 pub struct Entry<T> {
     /// The term in which a leader received the entry.
     pub term: Term,
-    /// The change of members, if the entry is one.
+    /// The membership change, if the entry is one.
     pub change: Option<Change>,
-    /// The command for the state machine. A change of members and a leader's first entry have none.
+    /// The command for the state machine. Membership changes and a leader's no-op entry have none.
     pub command: Option<T>,
 }
 
-/// The entries of a log behind the last deleted one. `T` is a command for the state machine.
+/// The log entries that have not been compacted, held in memory. `T` is a command for the state machine.
 ///
 /// ```
 /// use raft_core::{Append, Entries, LogIndex, Membership, MemoryLog, NodeId, Term};
@@ -39,24 +39,24 @@ pub struct Entry<T> {
 /// # Ok::<(), Box<dyn core::error::Error>>(())
 /// ```
 ///
-/// With the feature `serde`, a driver can store the whole log after it has deleted entries, and single writes after that.
+/// With the `serde` feature, a driver can persist the log by storing all of it after each compaction, and each individual write in between.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct MemoryLog<T> {
     base: LogPosition,
-    /// The members as of the base. None if the node has not joined its cluster yet.
+    /// The membership as of the base. `None` if the node has not joined its cluster yet.
     members: Option<Membership>,
     entries: Vec<Entry<T>>,
 }
 
 impl<T> MemoryLog<T> {
-    /// The empty log of a founding member. All founding members are given the same list.
+    /// The empty log of an initial member. All initial members must be given the same list.
     pub fn new(members: Membership) -> Self {
         Self::behind(LogPosition::default(), members)
     }
 
-    /// The empty log of a node that joins a cluster. It learns the members from its first snapshot, which it
-    /// [fetches](crate::LogAction::FetchSnapshot) even if the leader has deleted no entries.
+    /// The empty log of a node that joins a cluster. It learns the membership from its first snapshot, so it [requests
+    /// one](crate::LogAction::FetchSnapshot) even if the leader has not compacted its log.
     pub fn joining() -> Self {
         MemoryLog {
             base: LogPosition::default(),
@@ -65,7 +65,7 @@ impl<T> MemoryLog<T> {
         }
     }
 
-    /// The empty log behind a snapshot, with the members as of its last entry.
+    /// An empty log that starts after a snapshot, with the membership as of the snapshot's last entry.
     pub fn behind(position: LogPosition, members: Membership) -> Self {
         MemoryLog {
             base: position,
@@ -74,7 +74,7 @@ impl<T> MemoryLog<T> {
         }
     }
 
-    /// Carries out a [`Next::Write`](crate::Next::Write). After a restart, repeat the stored writes in order.
+    /// Executes a [`Next::Write`](crate::Next::Write). After a restart, replay the stored writes in order.
     pub fn write(&mut self, append: &Append, commands: Vec<Option<T>>) {
         let Append {
             after,
@@ -90,9 +90,10 @@ impl<T> MemoryLog<T> {
             }));
     }
 
-    /// The commands that travel beside a message. Most messages take none along.
+    /// The commands to send alongside a message. The list is empty unless the message is an `AppendEntries` with entries.
     ///
-    /// `None` if the log has lost or replaced these entries since the core asked for the message. Do not send it then.
+    /// Returns `None` if these entries have been compacted or overwritten since the core created the message. Drop the message in that
+    /// case.
     #[inline]
     pub fn read(&self, message: &Message) -> Option<Vec<Option<T>>>
     where
@@ -105,7 +106,7 @@ impl<T> MemoryLog<T> {
         if count == 0 {
             return Some(Vec::new());
         }
-        // Terms never fall within a log, so the first and the last entry tell for all.
+        // Terms never decrease within a log, so it is enough to check the first and the last entry.
         let (after, through) = (request.prev_log.index, request.end());
         for index in [after.next(), through] {
             self.entry(index).filter(|entry| entry.term == term)?;
@@ -113,7 +114,7 @@ impl<T> MemoryLog<T> {
         Some(clone_commands(self.between(after, through)))
     }
 
-    /// The commands behind the entry `after`, up to and including `through`. Those of deleted entries are missing.
+    /// The commands after the index `after`, up to and including `through`. Compacted entries are skipped.
     pub fn commands(&self, after: LogIndex, through: LogIndex) -> impl Iterator<Item = &T> {
         self.between(after, through)
             .iter()
@@ -138,7 +139,7 @@ impl<T> MemoryLog<T> {
         self.entries.get(usize::try_from(offset).ok()?)
     }
 
-    /// The position of an entry, if the log holds it or begins behind it.
+    /// The position of an entry, if it is in the log or is the base.
     pub fn position(&self, index: LogIndex) -> Option<LogPosition> {
         if index == self.base.index {
             return Some(self.base);
@@ -147,22 +148,23 @@ impl<T> MemoryLog<T> {
         Some(LogPosition { term, index })
     }
 
-    /// The position of the last entry, or of the last deleted one.
+    /// The position of the last entry, or the base if the log is empty.
     pub fn last(&self) -> LogPosition {
         let index = LogIndex(self.base.index.0 + self.entries.len() as u64);
         let term = self.entries.last().map_or(self.base.term, |last| last.term);
         LogPosition { term, index }
     }
 
-    /// The last deleted entry.
+    /// The last compacted entry.
     pub fn base(&self) -> LogPosition {
         self.base
     }
 
-    /// Deletes the entries up to `through`, because a snapshot holds their effect. `members` are those as of this entry
-    /// ([`State::members_at`](crate::State::members_at)). Step [`Event::Compacted`](crate::Event::Compacted) first.
+    /// Compacts the log: deletes the entries up to and including `through`, which a snapshot covers. `members` is the membership as of that
+    /// entry ([`State::members_at`](crate::State::members_at)). Step [`Event::Compacted`](crate::Event::Compacted) first.
     ///
-    /// Returns the deleted entries. Freeing millions takes longer than a heartbeat may: drop them on another thread.
+    /// Returns the deleted entries. Freeing millions of them can delay heartbeats, so drop a large result on another thread.
+    #[doc(alias = "compact")]
     pub fn delete(&mut self, through: LogPosition, members: Membership) -> VecDeque<Entry<T>> {
         let count = self.count_through(through.index);
         self.base = through;
@@ -172,11 +174,11 @@ impl<T> MemoryLog<T> {
         core::mem::replace(&mut self.entries, kept).into()
     }
 
-    /// The positions of the log, to restore a node from.
+    /// The metadata of the log, for restoring a node.
     ///
     /// # Errors
     ///
-    /// [`LogError`] if no node can have written these entries.
+    /// [`LogError`] if the entries do not form a valid log.
     pub fn stored(&self) -> Result<StoredLog, LogError> {
         let Some(members) = self.members.clone() else {
             return Ok(StoredLog::joining());
@@ -199,7 +201,8 @@ impl<T> MemoryLog<T> {
     }
 }
 
-/// A processor stalls if it moves a value that it has only just written. So each clone is moved after the next one was made.
+/// Clones the commands of the entries. A CPU stalls when it moves a value that it has only just written, so the loop is unrolled to move
+/// each clone only after it has made the next one.
 #[inline]
 fn clone_commands<T: Clone>(mut entries: &[Entry<T>]) -> Vec<Option<T>> {
     let mut commands = Vec::with_capacity(entries.len());

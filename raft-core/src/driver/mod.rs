@@ -1,4 +1,5 @@
-//! Parts for drivers: the loop, the deadlines of timers, the lease, the codec of messages, and traces.
+//! Building blocks for drivers: the event loop, timer deadlines, the lease, an in-memory log, the message codec and traces. None of them
+//! performs I/O.
 
 mod deadlines;
 mod lead;

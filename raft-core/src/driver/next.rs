@@ -1,26 +1,27 @@
-//! The duties of a driver.
+//! The instructions that a [`Node`](crate::Node) gives its driver.
 
 use core::time::Duration;
 
 use crate::action::{Action, Append};
 
-/// What a driver does next. `E` holds the bytes of entries.
+/// What a driver must do next. `E` holds the content of entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[must_use = "carry out every action, in order"]
 pub enum Next<E = ()> {
-    /// Carry this action out completely before the next call. A [`Persist`](Action::Persist) is complete when the
-    /// state is on stable storage. If it fails, drop the node. Do not cancel an action half-way: the node takes it as done.
-    /// The node itself has already updated the timers and the lease.
+    /// Execute this action completely before you call [`next`](crate::Node::next) again. A [`Persist`](Action::Persist) is complete when
+    /// the state is durable; if it fails, drop the node. Do not cancel an action halfway, because the node assumes that it was completed.
+    /// The node has already applied timer and leadership actions to its own deadlines and lease.
     CarryOut(Action),
-    /// Delete all entries of the log behind [`Append::after`], then add these. They need not be on stable storage yet, but
-    /// must be readable: the next actions may send them. [`MemoryLog::write`](crate::MemoryLog::write) does it in memory.
+    /// Delete all log entries after [`Append::after`], then append these. They need not be durable yet, but they must be readable, because
+    /// the next actions may send them. [`MemoryLog::write`](crate::MemoryLog::write) does this in memory.
     Write(Append, E),
-    /// Bring everything written so far to stable storage, then call [`synced`](crate::Node::synced). If that fails, drop the node. A
-    /// driver that syncs on another thread continues its loop meanwhile.
+    /// Make everything written so far durable, then call [`synced`](crate::Node::synced). If the sync fails, drop the node. A driver that
+    /// syncs on another thread can continue its loop meanwhile.
     Sync,
-    /// Wait for a message, but no longer than this. Then [`step`](crate::Node::step) the message, if one came, and call
-    /// [`next`](crate::Node::next) again. The time is a millisecond longer than necessary, so a runtime may round it down to
-    /// milliseconds. It never becomes zero, which some runtimes take for "no timeout".
-    /// So use an election timeout of at least 10 ms with this loop.
+    /// Wait for a message for at most this long. If one arrives, pass it to [`step`](crate::Node::step) or
+    /// [`receive`](crate::Node::receive). Then call [`next`](crate::Node::next) again.
+    ///
+    /// The duration includes one extra millisecond, so a runtime can round it down to milliseconds without waking early or reaching zero,
+    /// which some runtimes treat as "no timeout". Because of this margin, use an election timeout of at least 10 ms with this loop.
     Wait(Duration),
 }

@@ -1,4 +1,4 @@
-//! The loop of a driver: a node with its timers, its lease and its pending actions.
+//! [`Node`] implements the parts of a driver loop that are easy to get wrong: the order of actions, the timers and the lease.
 
 use alloc::boxed::Box;
 use core::ops::{Add, Sub};
@@ -17,7 +17,7 @@ use crate::raft::Raft;
 use crate::stored_log::{RestoreError, StoredLog};
 use crate::types::{HardState, LogPosition, NodeId, Term};
 
-/// Where to drop the actions that were carried out while others still wait.
+/// While some actions are still pending, the executed ones are removed from the list only once there are this many.
 const DRAIN_THRESHOLD: usize = 64;
 
 /// How long a node without timers waits.
@@ -26,18 +26,19 @@ const LONGEST_WAIT: Duration = Duration::from_secs(3_600);
 /// Added to each wait, because many runtimes round timeouts down to milliseconds.
 const ROUNDING_MARGIN: Duration = Duration::from_millis(1);
 
-/// A [`Raft`] with its [`Deadlines`], its [`Lease`] and its pending actions. `I` is the driver's instant.
+/// A [`Raft`] state machine together with its [`Deadlines`], its [`Lease`] and its pending actions. `R` is the random generator, `I` is the
+/// driver's type for a point in time, and `E` holds the content of entries ([`Payload`]).
 ///
-/// A simple driver calls [`next`](Node::next) in a loop. The node then keeps the actions in order, sets the timers, reads the
-/// clock for the lease, and serves due timers before messages.
+/// A simple driver calls [`next`](Node::next) in a loop. The node then orders the actions, sets the timers and reads the clock for the
+/// lease. It handles expired timers before it asks for more messages.
 ///
-/// A driver that wants to see each step calls [`next_action`](Node::next_action), [`expire`](Node::expire) and
-/// [`step`](Node::step) itself. `next` is made of these three.
+/// A driver that needs to observe each step can instead call [`next_action`](Node::next_action), [`expire`](Node::expire) and
+/// [`step`](Node::step), on which `next` is built.
 ///
-/// With a log, the messages that wait for one follower leave as one, and a commit index rides on the next entries. So step all
-/// that has arrived before you take the actions.
+/// With a log, pending messages to the same follower are merged, and the commit index is piggybacked on the next entries. To benefit from
+/// this batching, pass in all input that has arrived before you execute the actions.
 ///
-/// Clone a node only to explore what it might do. Two running nodes with one id vote twice.
+/// Clone a node only for testing or model checking. Two running nodes with the same id could vote twice in a term.
 ///
 /// ```
 /// use core::time::Duration;
@@ -71,16 +72,16 @@ pub struct Node<R, I, E = ()> {
     deadlines: Deadlines<I>,
     lease: Lease<I>,
     pub(super) actions: Actions,
-    /// How many of `actions` were returned to be carried out.
+    /// How many of `actions` have been returned to the driver or moved to the queue in `writes`.
     pub(super) carried_out: usize,
-    /// Whether a write is not on stable storage yet, or actions wait for one.
+    /// Whether a log write is not yet durable, or actions are still queued for one.
     writing: bool,
     /// None without a log.
     pub(super) writes: Option<Box<Writes<I, E>>>,
 }
 
 impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>> Node<R, I> {
-    /// Makes a node that only elects leaders from the content of its disk. [`Raft::restore`] describes the arguments.
+    /// Creates a node that only elects leaders, from its stored state. [`Raft::restore`] describes the arguments.
     ///
     /// # Errors
     ///
@@ -98,7 +99,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>> Node<R, I> {
 }
 
 impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E> {
-    /// Makes a node that replicates a log from the content of its disk. [`Raft::restore_with_log`] describes the arguments.
+    /// Creates a node that replicates a log, from its stored state. [`Raft::restore_with_log`] describes the arguments.
     ///
     /// # Errors
     ///
@@ -114,7 +115,8 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         Ok(Self::start(restored, writes))
     }
 
-    /// The same node for a driver whose other nodes replicate a log. This node has none.
+    /// Converts an election-only node to the type of a node with a log, so that one driver can handle both kinds. The node still has no
+    /// log.
     pub fn without_log(node: Node<R, I>) -> Self {
         let Node {
             raft,
@@ -148,10 +150,10 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         }
     }
 
-    /// Returns the next action, or how long to wait. It steps due timers.
+    /// Returns the next thing to do, or how long to wait. Handles any timers that have expired.
     ///
-    /// `now` reads the clock. The clock must be monotonic and count the time in which the machine is suspended, and
-    /// `now` must not return a cached time.
+    /// `now` must read the clock, not return a cached time. The clock must be monotonic, and must keep counting while the machine is
+    /// suspended.
     #[inline]
     pub fn next(&mut self, now: impl Fn() -> I) -> Next<E>
     where
@@ -177,11 +179,11 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         }
     }
 
-    /// Takes an event and returns the new actions, to look at. The driver gets them from [`next`](Node::next) or
-    /// [`next_action`](Node::next_action), after all earlier ones. It may step several events in a row.
+    /// Handles an event. The returned actions are for inspection only: the driver executes them when [`next`](Node::next) or
+    /// [`next_action`](Node::next_action) returns them, after all earlier ones. You may step several events in a row.
     ///
-    /// With a log, use [`receive`](Node::receive) for messages and [`propose`](Node::propose) for new entries: an event whose
-    /// entries are missing has no effect here.
+    /// With a log, use [`receive`](Node::receive) for messages and [`propose`](Node::propose) for new entries. This method ignores an event
+    /// that refers to entries, because their content is missing.
     #[inline]
     pub fn step(&mut self, event: Event) -> &[Action] {
         if self.writes.is_some() {
@@ -204,10 +206,10 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         }
     }
 
-    /// Takes a message and the entries that came with it. A message whose entries are not complete counts as lost.
+    /// Handles a message and the entries that arrived with it. If the number of entries does not match the message, it is treated as lost.
     pub fn receive(&mut self, from: NodeId, message: Message, mut entries: E) -> &[Action] {
         self.begin_step();
-        // Without `prev`, the message may be a vote. It may make a leader, which appends an entry of its own.
+        // `prev` stays `None` for other messages. A vote can still cause a write, because a new leader appends a no-op entry.
         let mut prev = None;
         if let Message::AppendEntries(request) = &message {
             if request.entries.count != entries.len() {
@@ -233,8 +235,8 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         self.actions.latest_step()
     }
 
-    /// Tells a leader that an entry of an earlier term is committed, for example because another member has a snapshot of it. The
-    /// leader can then write such a snapshot before it has a majority for an entry of its own. Other roles ignore this.
+    /// Informs a leader that an entry of an earlier term is committed, for example because another member has a snapshot that includes it.
+    /// The leader can then take such a snapshot itself, before it has committed an entry of its own term. Other roles ignore this call.
     pub fn learn_commit(&mut self, position: crate::LogPosition) -> &[Action] {
         self.begin_step();
         crate::commit::learn(&mut self.raft, position, &mut self.actions);
@@ -267,15 +269,15 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         self.actions.begin_step();
     }
 
-    /// Keeps the entries of the latest step until its write is handed out.
+    /// Keeps the entries of the latest step until its write is returned to the driver.
     pub(super) fn queue_entries(&mut self, entries: E) {
         if let Some(writes) = &mut self.writes {
             writes.entries.push_back(entries);
         }
     }
 
-    /// Returns the next action to carry out, and updates the timers and the lease with it. `now` reads the clock, as in
-    /// [`next`](Node::next). The result is never [`Next::Wait`].
+    /// Returns the next action to execute, and applies it to the timers and the lease. `now` reads the clock, as in [`next`](Node::next).
+    /// The result is never [`Next::Wait`].
     #[inline]
     pub fn next_action(&mut self, now: impl Fn() -> I) -> Option<Next<E>> {
         // A single step has nothing to merge.
@@ -310,7 +312,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         Some(Next::CarryOut(*action))
     }
 
-    /// Skips the next actions as long as they become parts of later ones.
+    /// Merges the next pending messages into later ones to the same follower, for as long as that is possible.
     #[inline(never)]
     fn merge_next(&mut self) {
         while !self.writing || self.may_pass_write() {
@@ -326,7 +328,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         }
     }
 
-    /// Whether the next action may pass an unfinished write. Those before it that may not pass wait from now on.
+    /// Whether some pending action may overtake the writes that are not yet durable. Any actions before it that may not are queued.
     #[inline(always)]
     fn may_pass_write(&mut self) -> bool {
         let (Some(writes), [action, later @ ..]) = (&self.writes, self.pending()) else {
@@ -335,7 +337,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         if !writes.holds_back(action) {
             return true;
         }
-        // A lone action stays where it is: nothing can pass it, or merge with it.
+        // A single action need not be queued, because nothing can overtake it or merge with it.
         if later.is_empty() && !writes.has_queue() {
             return false;
         }
@@ -343,7 +345,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         self.carried_out < self.actions.len()
     }
 
-    /// Lets the next actions wait, up to the first that may pass an unfinished write.
+    /// Queues pending actions, up to the first one that may overtake the writes that are not yet durable.
     #[inline(never)]
     fn hold_back(&mut self) {
         let Some(writes) = self.writes.as_mut().filter(|_| self.writing) else {
@@ -358,7 +360,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         }
     }
 
-    /// The next action that has waited for a write, or the next sync.
+    /// The next queued action that is ready, or else a request to sync.
     #[inline]
     fn next_waiting(&mut self, now: impl Fn() -> I) -> Option<Next<E>> {
         let writes = self.writes.as_deref_mut()?;
@@ -376,7 +378,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         Some(next)
     }
 
-    /// Everything that was written before the latest [`Next::Sync`] is on stable storage.
+    /// Reports that everything written before the latest [`Next::Sync`] is durable.
     pub fn synced(&mut self) {
         if let Some(writes) = &mut self.writes {
             writes.synced();
@@ -384,13 +386,13 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         }
     }
 
-    /// Whether entries have waited for a sync for longer than two election timeouts. The node does nothing meanwhile, so that
-    /// another node is elected. Do not step messages then.
+    /// Whether entries have been waiting for a sync for more than two election timeouts. A stalled node returns no actions, so its
+    /// heartbeats stop and another node is elected. Do not pass it messages while it is stalled.
     pub fn is_stalled(&self, now: I) -> bool {
         self.stalls(|| now)
     }
 
-    /// The same. It reads the clock only during a sync.
+    /// Like `is_stalled`, but reads the clock only while a sync is in progress.
     #[inline]
     fn stalls(&self, now: impl Fn() -> I) -> bool {
         let since = self.writes.as_ref().and_then(|writes| writes.sync_since);
@@ -411,7 +413,8 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         }
     }
 
-    /// The next actions, in order. With a log, some of them may wait for a write, and others may wait elsewhere.
+    /// The pending actions, in order. With a log, some of them may have to wait for a write, and actions that are already queued for a
+    /// write are not included.
     pub fn pending(&self) -> &[Action] {
         self.actions.get(self.carried_out..).unwrap_or_default()
     }
@@ -433,12 +436,12 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         &mut self.deadlines
     }
 
-    /// The lease of this node. Ask it with a fresh reading of your clock at the moment of acting.
+    /// The lease of this node. Check it with a fresh clock reading immediately before you act as the leader.
     pub fn lease(&self) -> &Lease<I> {
         &self.lease
     }
 
-    /// The state machine, to look at. Its state is ahead of the actions that were carried out.
+    /// The underlying state machine. Its state already reflects actions that the driver has not executed yet.
     pub fn raft(&self) -> &Raft<R> {
         &self.raft
     }

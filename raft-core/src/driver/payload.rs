@@ -1,14 +1,14 @@
-//! The content of entries, which only the driver understands.
+//! The content of log entries, which is opaque to the core.
 
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// The content of entries: a driver's own type, for example a `Vec` with an `Option<Command>` for each entry
-/// ([`MemoryLog`](crate::MemoryLog) stores them).
+/// The content of a batch of entries. The driver chooses the type, for example a `Vec` with one `Option<Command>` per entry, which is what
+/// [`MemoryLog`](crate::MemoryLog) stores.
 ///
 /// A node without a log uses `()`. A simulation that replicates positions only uses `u32`, the number of entries.
 pub trait Payload {
-    /// One entry without a command: a change of members, or a leader's first entry.
+    /// A single entry without a command: a membership change, or a leader's no-op entry.
     fn blank() -> Self;
 
     /// The number of entries.
@@ -22,8 +22,8 @@ pub trait Payload {
     /// Drops the first `count` entries, because the log holds them already.
     fn skip(&mut self, count: u32);
 
-    /// Moves the entries of `later` to the end of these, so that proposals in a row become one write. Returns whether it did.
-    /// By default it changes nothing.
+    /// Moves the entries of `later` to the end of this batch, so that consecutive proposals become one write. Returns whether it did. The
+    /// default implementation does nothing and returns `false`.
     fn absorb(&mut self, later: &mut Self) -> bool {
         let _ = later;
         false

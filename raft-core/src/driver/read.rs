@@ -1,4 +1,7 @@
-//! Linearizable reads (section 8 of the paper, thesis section 6.4), without an entry in the log.
+//! Linearizable reads that need no log entry: ReadIndex and lease reads (section 8 of the paper, thesis section 6.4).
+//!
+//! A read must observe every write that was committed before it arrived. So the leader confirms that it had not been replaced at that time,
+//! and the read waits until the state machine has applied the commit index of that time.
 
 use core::ops::Add;
 use core::time::Duration;
@@ -9,25 +12,27 @@ use crate::driver::{Node, Payload};
 use crate::role::{Leader, Role};
 use crate::types::{LogIndex, Round, Term};
 
-/// A read that has arrived at a leader. It may be answered from the state machine as soon as
-/// [`Node::read_index`] tells an index and the state machine has applied this entry.
+/// A read request that a leader has accepted. Serve it from the state machine once [`Node::read_index`] returns an index and the state
+/// machine has applied the entry at that index.
 ///
-/// Keep the reads in a queue: they become ready in the order of their arrival. Look at the first one before each wait.
+/// Reads become ready in the order of their arrival, so keep them in a queue and check the oldest one before each wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[doc(alias = "ReadIndex")]
 pub struct Read {
     term: Term,
-    /// A round that began after the read arrived. Zero if the leader had a lease.
+    /// The first round that starts after the read arrived. Zero if the leader had a valid lease.
     round: Round,
     index: LogIndex,
 }
 
 impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E> {
-    /// Begins a read. `None` if this node does not lead, or hands over: ask the leader. With a valid lease the read need not
-    /// wait for a round of heartbeats. Read the clock for `now` after the read has arrived.
+    /// Starts a read. Returns `None` if this node is not the leader or is transferring leadership; retry on the leader in that case. With a
+    /// valid lease, the read does not have to wait for a round of heartbeats. `now` must be a clock reading taken after the request
+    /// arrived.
     ///
-    /// A follower may serve reads, too: it asks the leader for the index, and waits until its own state machine has applied
-    /// this entry. Number the questions, so that a late answer is not taken for the answer to another.
+    /// A follower can also serve reads: it requests the read index from the leader, and waits until its own state machine has applied that
+    /// entry. Number these requests, so that a late response is not mistaken for the response to a newer one.
     pub fn read(&self, now: I) -> Option<Read> {
         let state = self.raft().state();
         let leader = self.undisputed_leader()?;
@@ -43,12 +48,12 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         })
     }
 
-    /// The entry that the state machine must have applied before the read is answered. `None` while no majority has answered
-    /// a round that began after the read.
+    /// The index that the state machine must have applied before the read is served. Without a lease, this is `None` until a majority has
+    /// acknowledged a round that started after the read.
     ///
     /// # Errors
     ///
-    /// [`LeadershipLost`] if the read must begin again, at the new leader.
+    /// [`LeadershipLost`] if the read must be retried on the new leader.
     pub fn read_index(&self, read: &Read) -> Result<Option<LogIndex>, LeadershipLost> {
         let leader = self.undisputed_leader().ok_or(LeadershipLost)?;
         if self.raft().state().current_term() != read.term {
@@ -68,7 +73,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
     }
 }
 
-/// The node that took a read does not lead any more.
+/// The node that accepted a read has lost its leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeadershipLost;
 

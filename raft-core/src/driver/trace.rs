@@ -1,5 +1,5 @@
-//! The lines of a trace: a header, then a record for each event, as JSON. The drivers write it, and the simulator draws it.
-//! `raft-driver-sim/docs/timelines.md` describes the format.
+//! The trace format: one JSON header line, followed by one JSON record per event. Drivers write traces, and the simulator renders them as
+//! timelines. `raft-driver-sim/docs/timelines.md` describes the format.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -24,16 +24,16 @@ pub struct Header {
     pub raft_trace: u32,
     /// The voters.
     pub voters: Vec<NodeId>,
-    /// The node that wrote the trace. None for a simulated world.
+    /// The node that wrote the trace. `None` for a simulation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
-    /// The title of the pictures.
+    /// The title of the rendered timeline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub title: Option<String>,
     /// The seed of the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seed: Option<u64>,
-    /// The command that repeats the run.
+    /// The command that reproduces the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
     /// The election timeout T.
@@ -45,7 +45,7 @@ pub struct Header {
     pub lease: Option<u64>,
     /// The protocol.
     pub protocol: Protocol,
-    /// Whether heartbeats and votes postpone elections, as they should.
+    /// Whether heartbeats and granted votes restart the election timeout. A correct driver has `true`.
     #[serde(default = "yes", skip_serializing_if = "is_true")]
     pub postponing: bool,
     /// The factor by which the driver lengthens the heartbeat interval. A correct driver has 1.
@@ -85,7 +85,7 @@ const fn is_one(value: &u32) -> bool {
 }
 
 impl Header {
-    /// The header of a recording of these voters, which share the configuration.
+    /// The header for a trace of these voters, which all use `config`.
     pub fn of_config(config: &Config, voters: impl IntoIterator<Item = NodeId>) -> Self {
         Header {
             raft_trace: TRACE_VERSION,
@@ -131,11 +131,11 @@ pub enum What<F = ()> {
     Started {},
     /// The core handled an event.
     Event(Event),
-    /// The driver carried out an action. For a `Persist`, this is the start of the write.
+    /// The driver executed an action. For a `Persist`, this is the start of the write.
     Action(Action),
     /// A write is durable. Without this record, the write took no time.
     Synced {},
-    /// A message left this node and will arrive. A real node cannot know this.
+    /// A message was sent and will arrive. Only simulations record this.
     InFlight {
         /// The receiver.
         to: NodeId,
@@ -144,7 +144,7 @@ pub enum What<F = ()> {
         /// The time of arrival.
         arrives: u64,
     },
-    /// A message of this node was lost. A real node cannot know this.
+    /// A message from this node was lost. Only simulations record this.
     Lost {
         /// The receiver.
         to: NodeId,
@@ -153,12 +153,12 @@ pub enum What<F = ()> {
     },
     /// The node had a fault. Only simulated nodes record this.
     Fault(F),
-    /// The trace lacks records, because its disk was too slow.
+    /// Records were dropped, because the trace could not be written fast enough.
     Dropped {
         /// The number of missing records.
         count: u64,
     },
-    /// The node stopped, because it was asked to.
+    /// The node was shut down on request.
     Stopped {},
 }
 

@@ -1,4 +1,4 @@
-//! The codec of messages (feature `wire`), in postcard format. All drivers use it, so they understand each other.
+//! The message codec (feature `wire`), in postcard format. All drivers use it, so they can interoperate.
 
 use core::fmt;
 
@@ -7,7 +7,7 @@ use crate::message::Message;
 /// The largest size of a message in bytes.
 pub const MAX_LEN: usize = 96;
 
-/// Writes a message to the start of `buffer` and returns its bytes. Make the buffer with `[0; wire::MAX_LEN]`.
+/// Encodes a message at the start of `buffer` and returns its bytes. Create the buffer with `[0; wire::MAX_LEN]`.
 pub fn encode<'a>(message: &Message, buffer: &'a mut [u8; MAX_LEN]) -> &'a [u8] {
     match postcard::to_slice(message, buffer) {
         Ok(bytes) => bytes,
@@ -16,7 +16,7 @@ pub fn encode<'a>(message: &Message, buffer: &'a mut [u8; MAX_LEN]) -> &'a [u8] 
     }
 }
 
-/// Reads a message that takes up all of `bytes`.
+/// Decodes a message that occupies all of `bytes`.
 ///
 /// # Errors
 ///

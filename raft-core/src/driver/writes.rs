@@ -1,4 +1,8 @@
-//! The order of actions while the log is being written. Many steps share one sync, and no heartbeat waits for it.
+//! Orders actions while log writes are not yet durable.
+//!
+//! Syncing each write before the next action would cost one sync per proposal, and would let a slow disk delay heartbeats. Instead, many
+//! steps share one sync, and actions that do not depend on a write may overtake it. An entry is still never acknowledged or reported as
+//! committed before it is durable.
 
 use alloc::collections::VecDeque;
 use core::ops::Add;
@@ -8,40 +12,41 @@ use crate::action::{Action, Append, LogAction};
 use crate::driver::{Next, Payload, merge};
 use crate::types::LogIndex;
 
-/// Stands for a log that no unfinished write changes.
+/// The value of `stable` when all writes are durable.
 const WHOLE_LOG: LogIndex = LogIndex(u64::MAX);
 
 /// The writes of a node's log, and the actions that wait for them.
 ///
-/// Control actions (state, timers, leadership, heartbeats, votes) never wait here. Of the others, in their order:
-/// - a write may pass actions that wait, but not a snapshot to install;
-/// - a leader's entries may pass an unfinished write, if the commit index that they carry was carried out already;
-/// - a commit may pass the unfinished writes of later entries, if these change no members;
-/// - all else waits until the writes before it are on stable storage.
+/// Control actions (hard state, timers, leadership, heartbeats and votes) never wait here. The others keep their order, except that:
+/// - a write may overtake queued actions, but not the installation of a snapshot;
+/// - a leader's `AppendEntries` may overtake an unsynced write, if the commit index that it carries has already been executed;
+/// - a commit may overtake unsynced writes of later entries, unless they change the membership;
+/// - everything else waits until the writes before it are durable.
 #[derive(Clone, Debug)]
 pub(super) struct Writes<I, E> {
-    /// The content of each `Append` that was not handed out yet.
+    /// The content of each `Append` that has not been returned to the driver yet.
     pub(super) entries: VecDeque<E>,
-    /// Actions that wait, each with the number of writes before it.
+    /// Queued actions, each with the number of writes that precede it.
     waiting: VecDeque<(u64, Action)>,
-    /// How many of `waiting` send entries. Later entries must not pass them.
+    /// How many of `waiting` send entries. Later entries must not overtake them.
     waiting_sends: usize,
-    /// How many of `waiting` install a snapshot, or write behind it. Nothing may pass them.
+    /// How many of `waiting` install a snapshot or write entries after one. No log action may overtake them.
     waiting_writes: usize,
-    /// The numbers of writes that were asked for, handed out, in the current sync, and synced.
+    /// Running counts of the writes that the core has requested, that the driver has received, that the current sync covers, and that are
+    /// durable.
     requested: u64,
     written: u64,
     syncing: u64,
     synced: u64,
-    /// The time since which the oldest entries of the current sync wait.
+    /// When the oldest entries in the current sync started to wait. `None` if no sync is in progress.
     pub(super) sync_since: Option<I>,
-    /// The same for the next sync, if something was handed out during this one.
+    /// The value of `sync_since` for the next sync, if the driver has received a write during the current one.
     next_since: Option<I>,
-    /// The commit index of the latest `Commit` that was carried out.
+    /// The commit index of the latest `Commit` that was executed.
     committed: LogIndex,
-    /// The last entry before all writes that were handed out and are not synced.
+    /// The index up to which no unsynced write has changed the log.
     stable: LogIndex,
-    /// The same once the current sync has ended.
+    /// The value of `stable` after the current sync completes.
     next_stable: LogIndex,
 }
 
@@ -64,13 +69,13 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
         }
     }
 
-    /// Whether everything that was asked for is on stable storage, and nothing waits.
+    /// Whether all requested writes are durable, and no action is queued.
     #[inline]
     pub(super) fn is_complete(&self) -> bool {
         self.requested == self.synced && self.waiting.is_empty()
     }
 
-    /// Whether an action must wait for a write before it, if there is an unfinished one.
+    /// Whether an action must be queued while an earlier write is not yet durable.
     #[inline]
     pub(super) fn holds_back(&self, action: &Action) -> bool {
         if appends(action) {
@@ -84,8 +89,8 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
         }
     }
 
-    /// Whether the action commits entries that are on stable storage. A commit index rides on later entries, and must not
-    /// wait for their sync.
+    /// Whether the action commits only durable entries. The commit index is piggybacked on later entries, and must not have to wait for
+    /// their sync.
     #[inline]
     fn commits_stable(&self, action: &Action) -> bool {
         matches!(action, Action::Log(LogAction::Commit { through }) if through.index <= self.stable)
@@ -97,7 +102,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
         !self.waiting.is_empty()
     }
 
-    /// Merges the first of the actions that were not looked at into a later one, if it can.
+    /// Merges the first pending action into a later one, if possible. Returns whether it did.
     pub(super) fn merge_first(&self, pending: &mut [Action]) -> bool {
         let Some((first, later)) = pending.split_first_mut() else {
             return false;
@@ -110,7 +115,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
         merge::into_later(first, later, self.committed)
     }
 
-    /// Lets an action wait, so that later ones may pass it.
+    /// Queues an action, so that later ones can overtake it.
     pub(super) fn wait(&mut self, action: Action) {
         self.waiting.push_back((self.requested, action));
         self.requested += u64::from(appends(&action));
@@ -118,7 +123,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
         self.waiting_sends += usize::from(commit_sent_with(&action).is_some());
     }
 
-    /// The first waiting action, if nothing before it holds it back any more.
+    /// Dequeues the first action, if it is ready.
     #[inline(never)]
     pub(super) fn next_waiting(&mut self) -> Option<Action> {
         while self.has_waiting() {
@@ -144,7 +149,8 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
         })
     }
 
-    /// Whether there is nothing to do before an event or the end of a sync. `pending` are the actions that were not looked at.
+    /// Whether there is nothing to do until the next event arrives or the current sync completes. `pending` holds the actions that have
+    /// been neither queued nor returned yet.
     pub(super) fn is_idle(&self, pending: &[Action]) -> bool {
         let begins = self.sync_since.is_none() && self.written > self.synced;
         let (mut after_snapshot, complete) = (false, self.is_complete());
@@ -158,13 +164,13 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
         !begins && !self.has_waiting() && !passes
     }
 
-    /// Hands out a write, with its entries.
+    /// Returns a write and its entries for the driver to execute.
     #[inline]
     pub(super) fn write(&mut self, append: &Append, now: impl Fn() -> I) -> Next<E> {
         if self.sync_since.is_some() {
             self.next_since.get_or_insert_with(now);
         }
-        // A commit may have counted the majority of the new members.
+        // A commit may depend on the majority of the new membership, so it must wait until the change is durable.
         let stable = append.change.map_or(append.after, |_| LogIndex(0));
         self.stable = self.stable.min(stable);
         self.next_stable = self.next_stable.min(stable);
@@ -174,7 +180,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
         Next::Write(*append, entries.unwrap_or_else(E::blank))
     }
 
-    /// Notes that another action is carried out.
+    /// Tracks the commit index as the driver receives an action other than a write.
     #[inline]
     pub(super) fn carry_out(&mut self, action: &Action) {
         if let Action::Log(
@@ -185,7 +191,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
         }
     }
 
-    /// Begins a sync if something was written, and none is under way.
+    /// Starts a sync if there are unsynced writes and no sync is in progress. Returns whether it did.
     pub(super) fn begin_sync(&mut self, now: impl Fn() -> I) -> bool {
         let begins = self.sync_since.is_none() && self.written > self.synced;
         if begins {
