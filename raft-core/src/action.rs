@@ -163,7 +163,7 @@ pub enum Leadership {
 
 /// The actions of a step, in the order in which the driver must execute them. The list dereferences to a slice and iterates by value.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
-#[must_use = "carry out every action, in order"]
+#[must_use = "execute every action, in order"]
 pub struct Actions {
     list: Vec<Action>,
     /// Where the actions of the current step begin.

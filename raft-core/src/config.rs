@@ -296,7 +296,7 @@ impl fmt::Display for ConfigError {
         match *self {
             ConfigError::TooManyVoters { count } => {
                 let most = MAX_MEMBERS;
-                write!(f, "voters: {count} are named, at most {most} are possible")
+                write!(f, "voters: {count} exceeds the maximum of {most}")
             }
             ConfigError::RepeatedVoter { id } => write!(f, "voters: node {id} is named twice"),
             ConfigError::ElectionTimeout { value } => {
@@ -321,7 +321,7 @@ impl fmt::Display for ConfigError {
                 let most = election_timeout * 99 / 101;
                 write!(
                     f,
-                    "lease: {value:?} is not above zero and at most {most:?}, \
+                    "lease: {value:?} must be above zero and at most {most:?}, \
                      99/101 of the election_timeout of {election_timeout:?}"
                 )
             }
@@ -329,14 +329,15 @@ impl fmt::Display for ConfigError {
                 let (Turn { index, of }, most) = (value, MAX_MEMBERS);
                 write!(
                     f,
-                    "turn: {index} of {of} is not below the number of ranges, which is at most {most}"
+                    "turn: index {index} must be below the number of ranges ({of}), which must be at most {most}"
                 )
             }
-            ConfigError::NoEntries => {
-                f.write_str("window, uncommitted: at least one entry must be allowed")
-            }
+            ConfigError::NoEntries => f.write_str("window, uncommitted: both must be at least 1"),
             ConfigError::LeaseInPlainRaft { value } => {
-                write!(f, "lease: {value:?} is set, but plain Raft takes no lease")
+                write!(
+                    f,
+                    "lease: {value:?} is set, but plain Raft does not support leases"
+                )
             }
         }
     }

@@ -40,7 +40,7 @@ impl fmt::Display for LogError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             LogError::NoBase => {
-                f.write_str("log: it has entries, but no snapshot that they follow")
+                f.write_str("log: it has entries, but the snapshot that precedes them is missing")
             }
             LogError::Term { term, after } => write!(
                 f,
@@ -50,13 +50,13 @@ impl fmt::Display for LogError {
             LogError::Change { change, index } => {
                 write!(
                     f,
-                    "log: entry {index} cannot change the members like this: {change:?}"
+                    "log: entry {index} is an invalid membership change: {change:?}"
                 )
             }
-            LogError::TooLong => f.write_str("log: no index follows the last one"),
+            LogError::TooLong => f.write_str("log: it has run out of indexes"),
             LogError::Gap { snapshot, base } => write!(
                 f,
-                "log: it begins behind entry {}, but the snapshot ends at entry {}: restore the \
+                "log: it begins after entry {}, but the snapshot ends at entry {}: restore the \
                  snapshot that belongs to this log",
                 base.index, snapshot.index
             ),

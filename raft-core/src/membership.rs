@@ -321,18 +321,18 @@ in_words! {
     #[non_exhaustive]
     ChangeRefusal {
         NotLeader => "this node does not lead: ask the leader",
-        Transferring => "the leader hands over: ask its successor",
+        Transferring => "the leader is transferring leadership: ask its successor",
         TooEarly => "the leader has not committed an entry of its term yet: try again",
         Pending => "the previous change is not committed yet: try again",
-        Outdated => "the members have changed since: look at them again",
-        KnownMember => "the node is such a member already",
+        Outdated => "the membership has changed in the meantime: check the current members",
+        KnownMember => "the node is already a member, or already a voter",
         UnknownMember => "the node is not a member",
         TooManyMembers => "a cluster has at most 64 members",
         LastVoter => "the last voter cannot be removed",
-        Leader => "a leader does not remove itself: transfer its leadership first",
-        NoMajority => "too few of the voters that would remain have answered recently and have the latest entries",
+        Leader => "a leader cannot remove itself: transfer its leadership first",
+        NoMajority => "too few of the voters that would remain have responded recently and are up to date",
         Behind => "the learner has not caught up with the log yet: try again",
-        LogFull => "no index follows the end of the log",
+        LogFull => "the log has run out of indexes",
     }
 }
 

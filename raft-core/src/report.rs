@@ -109,17 +109,17 @@ in_words! {
     TransitionReason {
         HigherTerm => "a message carried a higher term",
         Heartbeat => "a heartbeat of the term's leader arrived",
-        LeaderAnswered => "the leader answered a pre-vote request",
+        LeaderAnswered => "the leader responded to a pre-vote request",
         LeaderSilent => "the leader was silent for an election timeout and is presumed lost",
         ElectionTimeout => "the election timeout ended",
-        NoMajority => "no majority answered in time, so it starts again",
+        NoMajority => "no majority voted for it in time",
         PreVoteWon => "a majority would vote for it",
         ElectionWon => "a majority voted for it",
         TimeoutNow => "the leader asked it to take over",
         VoteGranted => "it voted for another node",
-        QuorumLost => "no majority answered it for two election timeouts",
+        QuorumLost => "no majority responded to it for two election timeouts",
         TransferTimedOut => "the leadership transfer ended without a successor",
-        LogStalled => "no majority took its new entries",
+        LogStalled => "no majority acknowledged its new entries",
         SnapshotReceived => "it received a snapshot",
         Paused => "it was paused",
     }
@@ -127,15 +127,15 @@ in_words! {
     #[non_exhaustive]
     LostReason {
         HigherTerm => "a message carried a higher term",
-        QuorumLost => "no majority answered for two election timeouts",
-        LogStalled => "no majority took new entries",
+        QuorumLost => "no majority responded for two election timeouts",
+        LogStalled => "no majority acknowledged new entries",
         Transfer => "a leadership transfer started",
     }
     /// Why a node refused a vote or a pre-vote.
     #[non_exhaustive]
     RefusalReason {
         StaleTerm => "the term of the request is too low",
-        Leading => "it leads",
+        Leading => "it is the leader",
         LeaderAlive => "the leader may be alive",
         LeaderKnown => "another node leads that term",
         AlreadyVoted => "it voted for another node in that term",
@@ -147,15 +147,15 @@ in_words! {
         Witness => "it is a witness",
         NotAVoter => "it is not a voter",
         Paused => "it is paused",
-        LastTerm => "no term follows its term",
+        LastTerm => "its term is the highest possible",
     }
     /// Why a proposal was refused.
     #[non_exhaustive]
     ProposalRefusal {
         NotLeader => "this node does not lead: ask the leader",
-        Transferring => "the leader hands over: ask its successor",
-        TooManyUncommitted => "too many entries wait for a majority: try again later",
-        LogFull => "no index follows the end of the log",
+        Transferring => "the leader is transferring leadership: ask its successor",
+        TooManyUncommitted => "too many entries are uncommitted: try again later",
+        LogFull => "the log has run out of indexes",
     }
     /// Why a leadership transfer was refused.
     #[non_exhaustive]
@@ -163,8 +163,8 @@ in_words! {
         NotLeader => "this node does not lead",
         AlreadyStarted => "a transfer has already started in this term",
         UnknownTarget => "the target is not another voter of this cluster",
-        NobodyAnswered => "no voter that may campaign has answered yet: name one, or wait",
-        LastTerm => "no term follows this term",
+        NobodyAnswered => "no voter that may campaign has responded yet: specify a target, or wait",
+        LastTerm => "the term is the highest possible",
         Behind => "the target did not catch up with the log in time",
     }
     /// Why a message was dropped.

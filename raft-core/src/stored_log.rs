@@ -156,7 +156,7 @@ impl fmt::Display for RestoreError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             RestoreError::NotAVoter { id } => {
-                write!(f, "voters: this node, {id}, is not among them")
+                write!(f, "voters: the list does not include this node ({id})")
             }
             RestoreError::VoteInTermZero { voted_for } => write!(
                 f,

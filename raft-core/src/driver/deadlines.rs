@@ -77,7 +77,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I>> Deadlines<I> {
 
     /// Clears the earliest timer that is due and returns its event. Step the event, and call this again until it
     /// returns `None`.
-    #[must_use = "feed the event to the node: its timer is not set any more"]
+    #[must_use = "step this event: its timer has been cleared"]
     pub fn expire(&mut self, now: I) -> Option<Event> {
         let timer = Timer::ALL
             .into_iter()

@@ -6,7 +6,7 @@ use crate::action::{Action, Append};
 
 /// What a driver must do next. `E` holds the content of entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[must_use = "carry out every action, in order"]
+#[must_use = "execute every action, in order"]
 pub enum Next<E = ()> {
     /// Execute this action completely before you call [`next`](crate::Node::next) again. A [`Persist`](Action::Persist) is complete when
     /// the state is durable; if it fails, drop the node. Do not cancel an action halfway, because the node assumes that it was completed.

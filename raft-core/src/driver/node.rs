@@ -420,7 +420,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
     }
 
     /// Clears the earliest timer that is due and returns its event, for [`step`](Node::step).
-    #[must_use = "step this event: its timer is not set any more"]
+    #[must_use = "step this event: its timer has been cleared"]
     #[inline]
     pub fn expire(&mut self, now: I) -> Option<Event> {
         self.deadlines.expire(now)

@@ -79,7 +79,7 @@ pub struct LeadershipLost;
 
 impl core::fmt::Display for LeadershipLost {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.write_str("this node does not lead any more: ask the new leader")
+        f.write_str("this node has lost its leadership: ask the new leader")
     }
 }
 
