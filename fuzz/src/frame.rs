@@ -25,7 +25,7 @@ const MAX_OPERATIONS: usize = 300;
 /// A link with or without a key, and what happens on it.
 #[derive(Debug, Arbitrary)]
 pub struct Run<'a> {
-    sealed: bool,
+    has_key: bool,
     seed: u64,
     operations: Vec<Operation<'a>>,
 }
@@ -77,7 +77,7 @@ enum Content {
     Status(PeerReport),
     Call(PeerAddress),
     Datagram(Vec<u8>),
-    Hello(Piece),
+    Handshake(Piece),
     Probe(Probe),
 }
 
@@ -93,8 +93,8 @@ impl Content {
             }),
             4 => Content::Datagram(vec![fields.kind; fields.number as usize % 129]),
             5 => {
-                let hello = vec![fields.kind; fields.number as usize % 4097].into();
-                Content::Hello(Piece::split(&hello).last().expect("a piece"))
+                let handshake = vec![fields.kind; fields.number as usize % 4097].into();
+                Content::Handshake(Piece::split(&handshake).last().expect("a piece"))
             }
             6 => Content::Probe(Probe {
                 is_long: fields.kind & 1 != 0,
@@ -134,7 +134,7 @@ struct Frame {
 type Epoch = (u64, u64);
 
 struct Link {
-    sealed: bool,
+    has_key: bool,
     ends: [Transport; 2],
     epochs: [Epoch; 2],
     frames: Vec<Frame>,
@@ -148,7 +148,7 @@ impl Run<'_> {
     ///
     /// If a check fails.
     pub fn check(self) {
-        let mut link = Link::new(self.sealed, self.seed);
+        let mut link = Link::new(self.has_key, self.seed);
         for operation in self.operations.iter().take(MAX_OPERATIONS) {
             link.apply(operation);
         }
@@ -156,11 +156,11 @@ impl Run<'_> {
 }
 
 impl Link {
-    fn new(sealed: bool, seed: u64) -> Link {
+    fn new(has_key: bool, seed: u64) -> Link {
         let mut seeds = random(seed);
         Link {
-            sealed,
-            ends: [0, 1].map(|end| transport(end, sealed, seeds.next_u64())),
+            has_key,
+            ends: [0, 1].map(|end| transport(end, has_key, seeds.next_u64())),
             epochs: [(0, 0); 2],
             frames: Vec::new(),
             seeds,
@@ -191,7 +191,7 @@ impl Link {
             }
             Operation::Any { end, bytes } => self.open_anything(usize::from(end), bytes),
             Operation::Forged { end, inner } => {
-                if !self.sealed {
+                if !self.has_key {
                     let forged = forge(usize::from(end), inner);
                     self.open_anything(usize::from(end), &forged);
                     self.open_anything(usize::from(end), &[b"\xc0more", &forged[..]].concat());
@@ -205,7 +205,7 @@ impl Link {
             }
             Operation::Restart { end } => {
                 let seed = self.seeds.next_u64();
-                self.ends[usize::from(end)] = transport(usize::from(end), self.sealed, seed);
+                self.ends[usize::from(end)] = transport(usize::from(end), self.has_key, seed);
                 self.epochs[usize::from(end)] = (self.epochs[usize::from(end)].0 + 1, 0);
             }
         }
@@ -221,7 +221,7 @@ impl Link {
             Content::Status(status) => from.seal_report(NODES[to], status.clone()),
             Content::Call(address) => from.seal_call(NODES[to], address),
             Content::Datagram(bytes) => from.seal_datagram(NODES[to], bytes.clone().into()),
-            Content::Hello(piece) => from.seal_hello(NODES[to], piece.clone()),
+            Content::Handshake(piece) => from.seal_hello(NODES[to], piece.clone()),
             Content::Probe(probe) => from.seal_probe(NODES[to], *probe),
         }
         .to_vec();
@@ -277,14 +277,14 @@ impl Link {
         let (sender, opened) = match self.ends[to].open(bytes) {
             Opened::Message { from, message } => (from, Content::Message(message)),
             Opened::Datagram { from, bytes } => (from, Content::Datagram(bytes.into())),
-            Opened::Hello { from, piece } => (from, Content::Hello(piece)),
+            Opened::Hello { from, piece } => (from, Content::Handshake(piece)),
             Opened::Probe { from, probe } => (from, Content::Probe(probe)),
             Opened::Empty { from } => (from, Content::Empty),
             Opened::Question { from } => (from, Content::StatusRequest),
             Opened::Report { from, report } => (from, Content::Status(report)),
             Opened::Stale { from, answer } => {
                 assert_eq!(from, NODES[1 - to]);
-                check_answer(answer, bytes);
+                check_response(answer, bytes);
                 let answer = answer.to_vec();
                 return self.transmit(1 - to, answer, Content::Empty);
             }
@@ -319,31 +319,31 @@ impl Link {
 
     fn open_anything(&mut self, end: usize, bytes: &[u8]) {
         if let Some(Ok((from, address))) = self.ends[end].open_call(bytes) {
-            assert!(!self.sealed, "a forged call is opened");
+            assert!(!self.has_key, "a forged call is opened");
             assert_eq!(address.to_string().parse(), Ok(address));
-            return check_answer(self.ends[end].seal(from, None), bytes);
+            return check_response(self.ends[end].seal(from, None), bytes);
         }
         match self.ends[end].open(bytes) {
             Opened::Dropped(_) => return,
-            Opened::Stale { answer, .. } => return check_answer(answer, bytes),
+            Opened::Stale { answer, .. } => return check_response(answer, bytes),
             Opened::Message { message, .. } => assert!(message.term() < MAX_TERM),
             Opened::Question { from } => {
-                check_answer(
+                check_response(
                     self.ends[end].seal_report(from, status(u64::MAX, u8::MAX)),
                     bytes,
                 );
             }
             _ => {}
         }
-        assert!(!self.sealed, "a forged frame is opened");
+        assert!(!self.has_key, "a forged frame is opened");
     }
 }
 
 /// A short request must not cause a long answer: the sender's address may be forged.
-fn check_answer(answer: &[u8], request: &[u8]) {
+fn check_response(response: &[u8], request: &[u8]) {
     assert!(
-        answer.len() <= request.len(),
-        "an answer longer than its request"
+        response.len() <= request.len(),
+        "a response longer than its request"
     );
 }
 
@@ -384,13 +384,13 @@ fn forge(to: usize, inner: &[u8]) -> Vec<u8> {
     frame
 }
 
-fn transport(end: usize, sealed: bool, seed: u64) -> Transport {
+fn transport(end: usize, has_key: bool, seed: u64) -> Transport {
     let config = Config::new(NODES[end], Options::default()).expect("valid options");
     let members = Membership::new(&NODES).expect("two voters");
     let identity = Identity::new(CLUSTER, NODES[end], members);
     let timing = TimingDigest::new(&config, Duration::ZERO);
     let mut random = random(seed);
-    Transport::new(&identity, timing, sealed.then(keys), move |buffer| {
+    Transport::new(&identity, timing, has_key.then(keys), move |buffer| {
         random.fill_bytes(buffer);
     })
 }

@@ -16,7 +16,7 @@ fn allocations(mut step: impl FnMut(u64, &mut Actions)) -> u64 {
 }
 
 #[test]
-fn a_follower_answers_heartbeats_without_an_allocation() {
+fn a_follower_responds_to_heartbeats_without_an_allocation() {
     let mut follower = Node::new(2, 3).raft;
     let counted = allocations(|round, actions| {
         let (from, message) = (NodeId(1), heartbeat(1, round));

@@ -114,8 +114,8 @@ impl Pair {
                 "other messages than in Figure 2 after {event:?}"
             );
         }
-        let answers = |all: &[(Id, Rpc)]| -> Vec<(u64, bool, u64)> {
-            let answers = all.iter().filter_map(|(_, rpc)| match *rpc {
+        let responses = |all: &[(Id, Rpc)]| -> Vec<(u64, bool, u64)> {
+            let responses = all.iter().filter_map(|(_, rpc)| match *rpc {
                 Rpc::AppendEntriesResult {
                     term,
                     success,
@@ -123,14 +123,14 @@ impl Pair {
                 } => Some((term, success, match_index)),
                 _ => None,
             });
-            answers.collect()
+            responses.collect()
         };
-        let (sent, expected) = (answers(&sent), answers(expected));
+        let (sent, expected) = (responses(&sent), responses(expected));
         let commits = |action: &Action| matches!(action, Action::Log(LogAction::Commit { .. }));
         let only_commits = sent.is_empty() && actions.iter().any(commits);
         assert!(
             only_commits || sent.len() == expected.len(),
-            "answers after {event:?}"
+            "responses after {event:?}"
         );
         for (sent, expected) in sent.iter().zip(&expected) {
             assert_eq!((sent.0, sent.1), (expected.0, expected.1));

@@ -32,7 +32,7 @@ use crate::number::{Operations, Rare};
 use crate::picture::{self, Scene};
 
 /// The time between two events in a picture. Otherwise this target has no time.
-const PACE: Duration = Duration::from_millis(1);
+const EVENT_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The size of a cluster, and what happens to it.
 #[derive(Debug, Arbitrary)]
@@ -171,10 +171,10 @@ impl<O: Observer> Cluster<O> {
     }
 
     fn restart(&mut self, index: usize) {
-        self.now += PACE / 4;
+        self.now += EVENT_INTERVAL / 4;
         self.observe(index, Observation::Fault(ObservedFault::Crash));
         self.pairs[index].restart(self.options);
-        self.now += PACE / 4;
+        self.now += EVENT_INTERVAL / 4;
         self.observe(index, Observation::Fault(ObservedFault::Restart));
         self.observe_state(index);
         self.pairs[index].compare_states(&"a restart");
@@ -242,7 +242,7 @@ impl<O: Observer> Cluster<O> {
 
     /// Steps the node and its model with an event and compares them. Then the node may crash.
     fn step(&mut self, index: usize, event: Event, entries: &[Entry], crash: Rare<u8>) {
-        self.now += PACE;
+        self.now += EVENT_INTERVAL;
         self.observe(index, Observation::Event(&event));
         let actions = self.pairs[index].raft.step(event.clone());
         let crash = crash.0;
@@ -289,7 +289,7 @@ impl<O: Observer> Cluster<O> {
                 let log = pair.model.log.clone();
                 // "If a log entry is committed in a given term, then that entry will be present in the logs of the leaders
                 // for all higher-numbered terms."
-                assert!(log.starts_with(&self.committed), "{id} lacks an entry");
+                assert!(log.starts_with(&self.committed), "{id} is missing an entry");
                 let earlier = self.leaders.insert(term.0, (id, log));
                 assert_eq!(earlier, None, "two leaders in term {term}");
             }

@@ -4,7 +4,7 @@ use raft_replica::StateMachine;
 use raft_replica::kv::{Limits, Store};
 
 use super::member::{Keys, Member, connect};
-use super::wire::Answer;
+use super::wire::Response;
 
 /// Runs the lines under each version of the rules.
 pub fn check(bytes: &[u8]) {
@@ -38,20 +38,20 @@ fn run(bytes: &[u8], version: u32) {
         }
         let words: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
         let shown = line.escape_ascii();
-        let answers = member.send(&mut client, &words);
+        let responses = member.send(&mut client, &words);
         let twins = twin.send(&mut twins_client, &words);
-        if !answers.iter().any(has_counters) {
-            assert_eq!(twins, answers, "{shown}");
+        if !responses.iter().any(has_counters) {
+            assert_eq!(twins, responses, "{shown}");
         }
         let after = member.keys();
-        match &answers[..] {
+        match &responses[..] {
             // The client waits for a change, or was disconnected.
             [] => [client, twins_client] = [limits; 2].map(connect),
-            [Answer::Error(_)] => assert_eq!(after, before, "{shown} was refused"),
-            [Answer::Text(text)] if text == b"QUEUED" && after == before => {}
-            [answer] => {
+            [Response::Error(_)] => assert_eq!(after, before, "{shown} was refused"),
+            [Response::Text(text)] if text == b"QUEUED" && after == before => {}
+            [response] => {
                 if let Some(expected) = model(&mut before, &words) {
-                    assert_eq!((answer, &after), (&expected, &before), "{shown}");
+                    assert_eq!((response, &after), (&expected, &before), "{shown}");
                 }
             }
             _ => {}
@@ -70,29 +70,30 @@ fn run(bytes: &[u8], version: u32) {
 }
 
 /// The counters of `INFO` begin again when a member restarts.
-fn has_counters(answer: &Answer) -> bool {
-    match answer {
-        Answer::Text(text) => String::from_utf8_lossy(text).contains("expired_keys:"),
-        Answer::List(answers) => answers.iter().any(has_counters),
+fn has_counters(response: &Response) -> bool {
+    match response {
+        Response::Text(text) => String::from_utf8_lossy(text).contains("expired_keys:"),
+        Response::List(responses) => responses.iter().any(has_counters),
         _ => false,
     }
 }
 
 /// The effect and the answer of a simple command that was not refused. `None` for other commands.
-fn model(keys: &mut Keys, words: &[&[u8]]) -> Option<Answer> {
-    let value =
-        |entry: Option<(Vec<u8>, i64)>| entry.map_or(Answer::Nil, |(value, _)| Answer::Text(value));
+fn model(keys: &mut Keys, words: &[&[u8]]) -> Option<Response> {
+    let value = |entry: Option<(Vec<u8>, i64)>| {
+        entry.map_or(Response::Nil, |(value, _)| Response::Text(value))
+    };
     let number = |text: &[u8]| {
         String::from_utf8_lossy(text)
             .parse::<i64>()
             .expect("a number")
     };
-    let count = |count: usize| Answer::Number(count as i64);
+    let count = |count: usize| Response::Number(count as i64);
     Some(match (&words[0].to_ascii_uppercase()[..], &words[1..]) {
         (b"GET", [key]) => value(keys.get(*key).cloned()),
         (b"GETDEL", [key]) => value(keys.remove(*key)),
         (b"GETSET", [key, new]) => value(keys.insert(key.to_vec(), (new.to_vec(), -1))),
-        (b"MGET", names) => Answer::List(
+        (b"MGET", names) => Response::List(
             names
                 .iter()
                 .map(|key| value(keys.get(*key).cloned()))
@@ -106,7 +107,7 @@ fn model(keys: &mut Keys, words: &[&[u8]]) -> Option<Answer> {
                     .chunks(2)
                     .map(|pair| (pair[0].to_vec(), (pair[1].to_vec(), -1))),
             );
-            Answer::Text(b"OK".to_vec())
+            Response::Text(b"OK".to_vec())
         }
         (b"APPEND", [key, more]) => {
             let (value, _) = keys.entry(key.to_vec()).or_insert((Vec::new(), -1));
@@ -117,7 +118,7 @@ fn model(keys: &mut Keys, words: &[&[u8]]) -> Option<Answer> {
             let (value, _) = keys.entry(key.to_vec()).or_insert((b"0".to_vec(), -1));
             let sum = number(value).checked_add(number(by)).expect("no overflow");
             *value = sum.to_string().into_bytes();
-            Answer::Number(sum)
+            Response::Number(sum)
         }
         _ => return None,
     })

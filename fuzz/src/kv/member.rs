@@ -8,7 +8,7 @@ use raft_core::{LogIndex, LogPosition, Term};
 use raft_replica::kv::{Command, Connection, Limits, Next, Now, Reply, Settings, Shared, Store};
 use raft_replica::{Replica, Session, Stamp};
 
-use super::wire::{Answer, answers, request};
+use super::wire::{Response, request, responses};
 
 /// Each key with its value and its expiry in milliseconds since 1970, or -1.
 pub(super) type Keys = BTreeMap<Vec<u8>, (Vec<u8>, i64)>;
@@ -77,11 +77,11 @@ impl Member {
             );
             self.session.receive(&outcomes.unwrap());
         }
-        self.session.answer(ticket).expect("an answer").unwrap()
+        self.session.answer(ticket).expect("a response").unwrap()
     }
 
     /// Sends a command, and returns the answers that come without waiting.
-    pub(super) fn send(&mut self, client: &mut Connection, words: &[&[u8]]) -> Vec<Answer> {
+    pub(super) fn send(&mut self, client: &mut Connection, words: &[&[u8]]) -> Vec<Response> {
         client.receive(&request(words));
         let mut output = Vec::new();
         for _ in 0..10_000 {
@@ -89,7 +89,7 @@ impl Member {
                 Next::Read => client.read(self.replica.state(), &self.now),
                 Next::Peek => client.peek(self.replica.state(), &self.now),
                 Next::Propose(command) => client.answer(Ok(self.propose(command))),
-                _ if client.output().is_empty() => return answers(&output),
+                _ if client.output().is_empty() => return responses(&output),
                 _ => {
                     output.extend(client.output());
                     client.sent(client.output().len());
@@ -100,29 +100,29 @@ impl Member {
     }
 
     /// The one answer to a command of a new client.
-    pub(super) fn ask(&mut self, words: &[&[u8]]) -> Answer {
+    pub(super) fn ask(&mut self, words: &[&[u8]]) -> Response {
         let mut client = Connection::sharing(2, Arc::default(), self.shared.clone());
-        let [answer] = self
+        let [response] = self
             .send(&mut client, words)
             .try_into()
-            .expect("one answer");
-        answer
+            .expect("one response");
+        response
     }
 
     pub(super) fn keys(&mut self) -> Keys {
-        let Answer::List(names) = self.ask(&[b"KEYS", b"*"]) else {
+        let Response::List(names) = self.ask(&[b"KEYS", b"*"]) else {
             panic!("KEYS gives no list");
         };
-        assert_eq!(self.ask(&[b"DBSIZE"]), Answer::Number(names.len() as i64));
+        assert_eq!(self.ask(&[b"DBSIZE"]), Response::Number(names.len() as i64));
         let read = |name| {
-            let Answer::Text(name) = name else {
+            let Response::Text(name) = name else {
                 panic!("{name:?} is no key");
             };
             match (
                 self.ask(&[b"GET", &name]),
                 self.ask(&[b"PEXPIRETIME", &name]),
             ) {
-                (Answer::Text(value), Answer::Number(expiry)) => (name, (value, expiry)),
+                (Response::Text(value), Response::Number(expiry)) => (name, (value, expiry)),
                 found => panic!("KEYS lists {name:?}, which has {found:?}"),
             }
         };

@@ -4,7 +4,7 @@ use raft_replica::kv::{Limits, Next, Now};
 use raft_replica::{CommandError, Refusal};
 
 use super::member::connect;
-use super::wire::{Answer, answers, request};
+use super::wire::{Response, request, responses};
 
 /// Checks the bytes as a client's input, and as an argument.
 pub fn check(bytes: &[u8]) {
@@ -28,17 +28,17 @@ pub fn check(bytes: &[u8]) {
         let input = [request(&[b"ECHO", bytes]), request(&[b"PING"])].concat();
         let [echo, pong] = converse(limits, &input, 13)
             .try_into()
-            .expect("two answers");
-        assert_eq!(pong, Answer::Text(b"PONG".to_vec()));
+            .expect("two responses");
+        assert_eq!(pong, Response::Text(b"PONG".to_vec()));
         match bytes.len() <= limits.value {
-            true => assert_eq!(echo, Answer::Text(bytes.to_vec())),
-            false => assert!(matches!(echo, Answer::Error(_)), "{echo:?}"),
+            true => assert_eq!(echo, Response::Text(bytes.to_vec())),
+            false => assert!(matches!(echo, Response::Error(_)), "{echo:?}"),
         }
     }
 }
 
 /// The member refuses all reads and writes, so no answer depends on how commands share log entries.
-fn converse(limits: Limits, bytes: &[u8], packet: usize) -> Vec<Answer> {
+fn converse(limits: Limits, bytes: &[u8], packet: usize) -> Vec<Response> {
     let (mut client, mut output) = (connect(limits), Vec::new());
     let refusal = || CommandError::Refused(Refusal::Removed);
     for packet in bytes.chunks(packet) {
@@ -47,7 +47,7 @@ fn converse(limits: Limits, bytes: &[u8], packet: usize) -> Vec<Answer> {
             match client.next(&Now::default()) {
                 Next::Read => client.refuse(&refusal()),
                 Next::Propose(_) => client.answer(Err(refusal())),
-                Next::Close => return answers(&output),
+                Next::Close => return responses(&output),
                 _ if client.output().is_empty() => break,
                 _ => {
                     output.extend(client.output());
@@ -60,5 +60,5 @@ fn converse(limits: Limits, bytes: &[u8], packet: usize) -> Vec<Answer> {
             "an announced length takes memory"
         );
     }
-    answers(&output)
+    responses(&output)
 }

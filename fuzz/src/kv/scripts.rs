@@ -4,37 +4,42 @@ use raft_replica::StateMachine;
 use raft_replica::kv::Store;
 
 use super::member::{Keys, Member};
-use super::wire::Answer;
+use super::wire::Response;
 
 const RELEASE: &str = "if redis . call ( 'get' , KEYS [ 1 ] ) == ARGV [ 1 ] then \
                        return redis . call ( 'del' , KEYS [ 1 ] ) else return 0 end";
 
 /// Checks the bytes as a script, and as a choice of spellings for the usual script that releases a lock.
 pub fn check(script: &[u8]) {
-    let held = holder().keys();
-    let (_, keys) = run(holder(), b"EVAL", script, b"stranger");
-    assert_eq!(keys, held, "a stranger has changed the lock");
+    let held = member_with_lock().keys();
+    let (_, keys) = run(member_with_lock(), b"EVAL", script, b"intruder");
+    assert_eq!(
+        keys, held,
+        "a client without the token has changed the lock"
+    );
 
-    let (answer, keys) = run(holder(), b"EVAL", script, b"owner");
+    let (response, keys) = run(member_with_lock(), b"EVAL", script, b"owner");
     assert_eq!(keys.get(&b"other"[..]), held.get(&b"other"[..]));
-    let is_refused = matches!(answer, Answer::Error(_));
+    let is_refused = matches!(response, Response::Error(_));
     assert!(!is_refused || keys == held, "a refused script has run");
-    let mut member = holder();
+    let mut member = member_with_lock();
     match member.ask(&[b"SCRIPT", b"LOAD", script]) {
-        Answer::Text(hash) => assert_eq!(run(member, b"EVALSHA", &hash, b"owner"), (answer, keys)),
+        Response::Text(hash) => {
+            assert_eq!(run(member, b"EVALSHA", &hash, b"owner"), (response, keys))
+        }
         _ => assert!(is_refused, "EVAL runs a script that SCRIPT LOAD refuses"),
     }
 
     let release = spell(script);
-    let (answer, keys) = run(holder(), b"EVAL", release.as_bytes(), b"owner");
+    let (response, keys) = run(member_with_lock(), b"EVAL", release.as_bytes(), b"owner");
     assert_eq!(
-        (answer, keys.get(&b"lock"[..])),
-        (Answer::Number(1), None),
+        (response, keys.get(&b"lock"[..])),
+        (Response::Number(1), None),
         "{release}"
     );
 }
 
-fn holder() -> Member {
+fn member_with_lock() -> Member {
     let mut member = Member::new(Store::VERSION);
     for key in ["lock", "other"] {
         member.ask(&["SET", key, "owner", "PX", "1000"].map(str::as_bytes));
@@ -42,9 +47,9 @@ fn holder() -> Member {
     member
 }
 
-fn run(mut member: Member, command: &[u8], script: &[u8], token: &[u8]) -> (Answer, Keys) {
-    let answer = member.ask(&[command, script, b"1", b"lock", token, b"5000", b"0"]);
-    (answer, member.keys())
+fn run(mut member: Member, command: &[u8], script: &[u8], token: &[u8]) -> (Response, Keys) {
+    let response = member.ask(&[command, script, b"1", b"lock", token, b"5000", b"0"]);
+    (response, member.keys())
 }
 
 /// Each byte chooses the quotes and the case of a token, and the space after it.

@@ -2,12 +2,12 @@
 
 /// An answer, in either version of the protocol.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Answer {
+pub(super) enum Response {
     Nil,
     Number(i64),
     Text(Vec<u8>),
     Error(String),
-    List(Vec<Answer>),
+    List(Vec<Response>),
 }
 
 pub(super) fn request(words: &[&[u8]]) -> Vec<u8> {
@@ -19,11 +19,11 @@ pub(super) fn request(words: &[&[u8]]) -> Vec<u8> {
 }
 
 /// Panics unless the bytes are whole answers.
-pub(super) fn answers(mut bytes: &[u8]) -> Vec<Answer> {
-    std::iter::from_fn(|| (!bytes.is_empty()).then(|| answer(&mut bytes))).collect()
+pub(super) fn responses(mut bytes: &[u8]) -> Vec<Response> {
+    std::iter::from_fn(|| (!bytes.is_empty()).then(|| response(&mut bytes))).collect()
 }
 
-fn answer(bytes: &mut &[u8]) -> Answer {
+fn response(bytes: &mut &[u8]) -> Response {
     let end = bytes.iter().position(|byte| b"\r\n".contains(byte));
     let (kind, line) = take(bytes, end.expect("a whole line"))
         .split_first()
@@ -31,15 +31,15 @@ fn answer(bytes: &mut &[u8]) -> Answer {
     let text = String::from_utf8_lossy(line);
     let length = || text.parse::<usize>().expect("a length");
     match kind {
-        b'_' => Answer::Nil,
-        b'$' | b'*' if text == "-1" => Answer::Nil,
-        b':' => Answer::Number(text.parse().expect("a number")),
-        b'+' => Answer::Text(line.to_vec()),
-        b'-' => Answer::Error(text.into_owned()),
-        b'$' | b'=' => Answer::Text(take(bytes, length()).to_vec()),
-        b'*' | b'>' => Answer::List((0..length()).map(|_| answer(bytes)).collect()),
-        b'%' => Answer::List((0..2 * length()).map(|_| answer(bytes)).collect()),
-        _ => panic!("no answer begins with {kind}"),
+        b'_' => Response::Nil,
+        b'$' | b'*' if text == "-1" => Response::Nil,
+        b':' => Response::Number(text.parse().expect("a number")),
+        b'+' => Response::Text(line.to_vec()),
+        b'-' => Response::Error(text.into_owned()),
+        b'$' | b'=' => Response::Text(take(bytes, length()).to_vec()),
+        b'*' | b'>' => Response::List((0..length()).map(|_| response(bytes)).collect()),
+        b'%' => Response::List((0..2 * length()).map(|_| response(bytes)).collect()),
+        _ => panic!("no response begins with {kind}"),
     }
 }
 

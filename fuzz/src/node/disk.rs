@@ -129,10 +129,10 @@ impl Log {
 
     fn truncate(&mut self, after: LogIndex) {
         assert!(after >= self.base.index, "entries before the log are cut");
-        let mut room = after.0 - self.base.index.0;
+        let mut remaining = after.0 - self.base.index.0;
         self.runs.retain_mut(|(entries, _)| {
-            let kept = room.min(entries.count.into());
-            room -= kept;
+            let kept = remaining.min(entries.count.into());
+            remaining -= kept;
             entries.count = kept as u32;
             kept > 0
         });

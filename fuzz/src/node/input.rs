@@ -88,7 +88,7 @@ pub(super) struct Small {
 /// The fields of a message about the log.
 #[derive(Clone, Copy, Debug, Arbitrary)]
 pub(super) struct Log {
-    answer: bool,
+    is_response: bool,
     granted: bool,
     flag: bool,
     prev: Place,
@@ -173,7 +173,7 @@ impl Log {
             .0
             .map_or(own_term, |term| term.near(own_term));
         let fields = Fields {
-            kind: if self.answer { 8 } else { 7 },
+            kind: if self.is_response { 8 } else { 7 },
             term: term.near(state.current_term().0),
             number: round.near(state.round().0),
             last_log: (prev_term, prev.0),

@@ -124,26 +124,26 @@ pub(crate) fn started(actions: &[Action]) -> Option<u64> {
 }
 
 /// The answer to a vote request: the voter's term, and whether it grants the vote.
-pub(crate) fn vote_answer(actions: &[Action]) -> (u64, bool) {
+pub(crate) fn vote_response(actions: &[Action]) -> (u64, bool) {
     match only_send(actions).1 {
         Message::RequestVoteResponse(m) => (m.term.0, m.vote_granted),
-        other => panic!("not an answer to a vote request: {other:?}"),
+        other => panic!("not a response to a vote request: {other:?}"),
     }
 }
 
 /// The answer to a pre-vote request: the voter's term, and whether it grants the pre-vote.
-pub(crate) fn pre_vote_answer(actions: &[Action]) -> (u64, bool) {
+pub(crate) fn pre_vote_response(actions: &[Action]) -> (u64, bool) {
     match only_send(actions).1 {
         Message::RequestPreVoteResponse(m) => (m.term.0, m.vote_granted),
-        other => panic!("not an answer to a pre-vote request: {other:?}"),
+        other => panic!("not a response to a pre-vote request: {other:?}"),
     }
 }
 
 /// The answer to a heartbeat: the follower's term, and whether it follows.
-pub(crate) fn heartbeat_answer(actions: &[Action]) -> (u64, bool) {
+pub(crate) fn heartbeat_response(actions: &[Action]) -> (u64, bool) {
     match only_send(actions).1 {
         Message::HeartbeatResponse(m) => (m.term.0, m.success),
-        other => panic!("not an answer to a heartbeat: {other:?}"),
+        other => panic!("not a response to a heartbeat: {other:?}"),
     }
 }
 

@@ -102,7 +102,7 @@ pub(crate) fn heartbeat(term: u64, round: u64) -> Message {
     heartbeat_with_lease(term, round, T * 4 / 5)
 }
 
-fn heartbeat_response(term: u64, round: u64, success: bool, can_campaign: bool) -> Message {
+fn heartbeat_response_message(term: u64, round: u64, success: bool, can_campaign: bool) -> Message {
     Message::HeartbeatResponse(HeartbeatResponse {
         term: Term(term),
         success,
@@ -114,17 +114,17 @@ fn heartbeat_response(term: u64, round: u64, success: bool, can_campaign: bool) 
 
 /// The answer of a follower to a heartbeat.
 pub(crate) fn ack(term: u64, round: u64) -> Message {
-    heartbeat_response(term, round, true, true)
+    heartbeat_response_message(term, round, true, true)
 }
 
 /// The answer of a follower that never campaigns.
 pub(crate) fn ack_of_witness(term: u64, round: u64) -> Message {
-    heartbeat_response(term, round, true, false)
+    heartbeat_response_message(term, round, true, false)
 }
 
 /// The answer of a node that does not follow the sender of the heartbeat.
 pub(crate) fn nack(term: u64, round: u64) -> Message {
-    heartbeat_response(term, round, false, true)
+    heartbeat_response_message(term, round, false, true)
 }
 
 /// The request of a leader to take over. `stopped`: its work has ended.

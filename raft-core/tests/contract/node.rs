@@ -60,10 +60,10 @@ fn the_disk_supports_each_message_before_it_is_sent() {
             match action {
                 Action::Persist(state) => disk = *state,
                 Action::Send { to, message } => {
-                    let plain_answer =
+                    let plain_response =
                         is_plain(after) && matches!(message, Message::HeartbeatResponse(_));
                     let holds = supports(&disk, me, *to, message);
-                    assert!(holds || plain_answer, "{disk:?}: {action:?}");
+                    assert!(holds || plain_response, "{disk:?}: {action:?}");
                 }
                 Action::Leadership(Leadership::Gained { term, .. }) => {
                     assert_eq!((disk.current_term, disk.voted_for), (*term, Some(me)));

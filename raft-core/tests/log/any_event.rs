@@ -18,7 +18,7 @@ fn the_largest_numbers_are_harmless() {
     cluster.elect(1);
     let mut leader = cluster.raft(1).clone();
     let mut follower = cluster.raft(2).clone();
-    let answer = |result| {
+    let response = |result| {
         Message::AppendEntriesResponse(AppendEntriesResponse {
             term: Term(1),
             round: Round(1),
@@ -42,8 +42,8 @@ fn the_largest_numbers_are_harmless() {
     ];
     let through = LogIndex(u64::MAX);
     let messages = [
-        answer(AppendResult::Matched { through }),
-        answer(AppendResult::Refused {
+        response(AppendResult::Matched { through }),
+        response(AppendResult::Refused {
             prev: through,
             hint: largest,
         }),
@@ -76,9 +76,9 @@ fn a_log_does_not_begin_at_the_last_index() {
 }
 
 #[test]
-fn a_change_of_members_behind_the_last_index_is_refused() {
-    let founder = Membership::new(&[NodeId(1)]).unwrap();
-    let log = StoredLog::behind(at(0, u64::MAX - 3), founder);
+fn a_membership_change_after_the_last_index_is_refused() {
+    let initial_member = Membership::new(&[NodeId(1)]).unwrap();
+    let log = StoredLog::behind(at(0, u64::MAX - 3), initial_member);
     let (config, state) = (
         Config::new(NodeId(1), Options::default()).unwrap(),
         HardState::first_boot(),

@@ -56,7 +56,7 @@ fn an_acknowledged_entry_is_not_replaced_in_the_same_term() {
 
 // Without it: the leader commits entry 3, which only node 2 has.
 #[test]
-fn an_answer_tells_only_what_was_checked() {
+fn a_follower_acknowledges_only_verified_entries() {
     let mut replicas = Replicas::with_logs(&[&[], &[1, 1, 1], &[]], Options::default());
     let actions = replicas.follow(probe(2, at(1, 1)));
     assert_eq!(result(&actions), Some(matched(1)));
@@ -136,7 +136,7 @@ fn entries_of_a_new_round_postpone_the_election() {
 
 // Without it: a leader steps down whose entries are faster than its heartbeats by more than the time between two rounds.
 #[test]
-fn a_heartbeat_is_answered_after_entries_of_a_later_round() {
+fn a_heartbeat_is_acknowledged_after_entries_of_a_later_round() {
     let mut replicas = Replicas::new(3, Options::default());
     let mut later = entries(1, at(0, 0), 1, 1);
     later.round = Round(3);
@@ -148,12 +148,12 @@ fn a_heartbeat_is_answered_after_entries_of_a_later_round() {
     };
     let (from, message) = (NodeId(1), Message::Heartbeat(heartbeat));
     let actions = replicas.step(2, Event::Receive { from, message });
-    let answer = |action: &Action| match action {
+    let response = |action: &Action| match action {
         Action::Send {
-            message: Message::HeartbeatResponse(answer),
+            message: Message::HeartbeatResponse(response),
             ..
-        } => Some(answer.round),
+        } => Some(response.round),
         _ => None,
     };
-    assert_eq!(actions.iter().find_map(answer), Some(Round(2)));
+    assert_eq!(actions.iter().find_map(response), Some(Round(2)));
 }

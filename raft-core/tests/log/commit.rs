@@ -10,9 +10,9 @@ use super::steps::*;
 fn an_entry_of_an_earlier_term_is_not_committed_by_counting() {
     let mut replicas = Replicas::with_logs(&[&[1, 2], &[1], &[1]], Options::default());
     replicas.win(1);
-    replicas.answer(2, matched(2));
+    replicas.respond(2, matched(2));
     assert_eq!(replicas.commit_of(1), 0);
-    replicas.answer(2, matched(3));
+    replicas.respond(2, matched(3));
     assert_eq!(replicas.commit_of(1), 3);
 }
 
@@ -96,7 +96,7 @@ fn the_removal_of_a_voter_can_commit_entries() {
 }
 
 #[test]
-fn followers_hear_of_a_commit_at_once() {
+fn followers_are_notified_of_a_commit_immediately() {
     let mut replicas = Replicas::new(3, Options::default());
     replicas.elect(1);
     replicas.propose(1, 1);
@@ -106,11 +106,11 @@ fn followers_hear_of_a_commit_at_once() {
 
 // Without it: a follower shows an entry that the leader's own readers do not see yet.
 #[test]
-fn a_leader_commits_before_it_tells_its_followers() {
+fn a_leader_commits_before_it_notifies_its_followers() {
     let mut replicas = Replicas::new(3, Options::default());
     replicas.elect(1);
     replicas.propose(1, 1);
-    let actions = replicas.answer(2, matched(2));
+    let actions = replicas.respond(2, matched(2));
     let commit = place(&actions, |it| {
         matches!(it, Action::Log(LogAction::Commit { .. }))
     });
@@ -123,7 +123,7 @@ fn a_leader_commits_before_it_tells_its_followers() {
 
 // Without it: a follower that restarts in an idle cluster never applies the end of its log.
 #[test]
-fn a_restarted_follower_hears_of_the_commit_index_again() {
+fn a_restarted_follower_is_sent_the_commit_index_again() {
     let mut replicas = Replicas::new(3, Options::default());
     replicas.elect(1);
     replicas.propose(1, 3);

@@ -22,8 +22,8 @@ pub(super) struct Driver {
 
 impl Driver {
     pub(super) fn new(voters: u64) -> Driver {
-        let founders: Vec<NodeId> = (1..=voters).map(NodeId).collect();
-        let log = StoredLog::new(Membership::new(&founders).unwrap());
+        let initial_members: Vec<NodeId> = (1..=voters).map(NodeId).collect();
+        let log = StoredLog::new(Membership::new(&initial_members).unwrap());
         let config = Config::new(NodeId(1), Options::default()).unwrap();
         let disk = HardState::first_boot();
         Driver {
@@ -52,7 +52,7 @@ impl Driver {
 
     fn grant(&mut self, voter: NodeId, request: Message) {
         let (term, vote_granted) = (self.node.raft().state().current_term(), true);
-        let answer = match request {
+        let response = match request {
             Message::RequestPreVote(request) => {
                 Message::RequestPreVoteResponse(RequestPreVoteResponse {
                     term,
@@ -66,7 +66,7 @@ impl Driver {
             }
             _ => return,
         };
-        let _ = self.node.receive(voter, answer, 0);
+        let _ = self.node.receive(voter, response, 0);
     }
 
     /// Carries out what does not wait. A sync begins and does not end.
@@ -219,16 +219,16 @@ fn heartbeat(round: u64) -> Message {
 // Without it: each slow sync costs the leader its lease. But a node whose disk hangs must be replaced.
 #[test]
 fn heartbeats_pass_a_slow_disk_until_it_hangs() {
-    let answers = |actions: &[Action]| {
-        let is_answer = |action: &Action| matches!(action, Action::Send { .. });
-        actions.iter().filter(|action| is_answer(action)).count()
+    let responses = |actions: &[Action]| {
+        let is_response = |action: &Action| matches!(action, Action::Send { .. });
+        actions.iter().filter(|action| is_response(action)).count()
     };
     let mut follower = Driver::new(3);
     follower.receive(2, Message::AppendEntries(entries(1, at(0, 0), 1, 1)));
-    assert_eq!(answers(&follower.receive(2, heartbeat(2))), 1);
+    assert_eq!(responses(&follower.receive(2, heartbeat(2))), 1);
     follower.now += 3 * T;
-    assert_eq!(answers(&follower.receive(2, heartbeat(3))), 0);
-    assert!(answers(&follower.synced()) > 0);
+    assert_eq!(responses(&follower.receive(2, heartbeat(3))), 0);
+    assert!(responses(&follower.synced()) > 0);
 }
 
 // Without it: each slow sync costs the cluster its leader, or one whose disk hangs leads for ever.

@@ -51,8 +51,8 @@ fn ending(action: &Action) -> Option<impl PartialEq + use<>> {
 
 impl Tracked {
     fn new(id: u64, voters: u64) -> Self {
-        let founders: Vec<NodeId> = (1..=voters).map(NodeId).collect();
-        let log = StoredLog::new(Membership::new(&founders).unwrap());
+        let initial_members: Vec<NodeId> = (1..=voters).map(NodeId).collect();
+        let log = StoredLog::new(Membership::new(&initial_members).unwrap());
         let config = Config::new(NodeId(id), Options::default()).unwrap();
         let disk = HardState::first_boot();
         let node = Node::restore_with_log(config, disk, log, SplitMix64(id)).unwrap();
@@ -322,7 +322,7 @@ fn sent_entries(sent: &[(u64, Message)]) -> Vec<(u64, u64)> {
     sent.iter().filter_map(entries).collect()
 }
 
-fn answer(node: &mut Tracked, through: u64) {
+fn respond(node: &mut Tracked, through: u64) {
     let state = node.node.raft().state();
     let response = AppendEntriesResponse {
         term: state.current_term(),
@@ -351,12 +351,12 @@ fn many_steps_share_a_sync() {
 
 // Without it: a follower shows an entry that the leader's own readers do not see yet.
 #[test]
-fn entries_pass_a_write_unless_they_tell_a_commit_index_that_was_not_carried_out() {
+fn entries_overtake_a_write_unless_they_carry_a_pending_commit_index() {
     let mut leader = leader();
     leader.propose(1);
     assert_eq!(sent_entries(&leader.drain().0), [(2, 2), (3, 2)]);
     // Node 2 has the entry, and the leader's disk has not.
-    answer(&mut leader, 2);
+    respond(&mut leader, 2);
     leader.propose(1);
     assert_eq!(sent_entries(&leader.drain().0), []);
     leader.synced();
@@ -426,7 +426,7 @@ fn a_message_without_all_its_entries_counts_as_lost() {
 
 // A repeated message may overlap with the log.
 #[test]
-fn a_write_has_only_the_entries_that_the_log_lacks() {
+fn a_write_skips_entries_that_are_already_in_the_log() {
     let mut follower = Tracked::new(1, 3);
     for count in [2, 5] {
         follower.receive(2, Message::AppendEntries(entries(1, at(0, 0), 1, count)));

@@ -16,8 +16,8 @@ fn votes(replicas: &mut Replicas, voter: u64, candidate: u64, index: u64) -> boo
     let from = NodeId(candidate);
     let actions = replicas.step(voter, Event::Receive { from, message });
     actions.iter().any(|action| {
-        matches!(action, raft_core::Action::Send { message: Message::RequestVoteResponse(answer), .. }
-            if answer.vote_granted)
+        matches!(action, raft_core::Action::Send { message: Message::RequestVoteResponse(response), .. }
+            if response.vote_granted)
     })
 }
 

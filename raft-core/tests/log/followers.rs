@@ -27,7 +27,7 @@ fn replicated() -> Replicas {
 }
 
 #[test]
-fn late_and_repeated_answers_change_nothing() {
+fn late_and_duplicated_responses_change_nothing() {
     let mut replicas = replicated();
     let before = progress(&replicas, 2);
     for late in [
@@ -36,7 +36,7 @@ fn late_and_repeated_answers_change_nothing() {
         refused(3, at(1, 2)),
         refused(9, at(1, 4)),
     ] {
-        assert_eq!(sent_to(2, &replicas.answer(2, late)), []);
+        assert_eq!(sent_to(2, &replicas.respond(2, late)), []);
         assert_eq!(progress(&replicas, 2), before);
     }
 }
@@ -47,7 +47,7 @@ fn a_late_refusal_does_not_reach_behind_acknowledged_entries() {
     let mut replicas = replicated();
     replicas.compact(1, 0);
     replicas.propose(1, 3);
-    let again = sent_to(2, &replicas.answer(2, refused(6, at(1, 2))));
+    let again = sent_to(2, &replicas.respond(2, refused(6, at(1, 2))));
     assert_eq!(again.len(), 1);
     assert_eq!((again[0].prev_log, again[0].entries.count), (at(1, 4), 3));
     assert!(!again[0].compacted);
@@ -75,12 +75,12 @@ fn a_leader_goes_back_once_a_round() {
     let mut replicas = replicated();
     replicas.propose(1, 3);
     let back = |replicas: &mut Replicas, hint| {
-        let actions = replicas.answer(2, refused(6, at(1, hint)));
+        let actions = replicas.respond(2, refused(6, at(1, hint)));
         let entries = sent_to(2, &actions);
         entries.iter().map(|it| it.entries.count).sum::<u32>()
     };
     assert_eq!(back(&mut replicas, 4), 3);
-    replicas.answer(2, matched(5));
+    replicas.respond(2, matched(5));
     assert_eq!(back(&mut replicas, 5), 0);
     replicas.fire(1, Timer::Heartbeat);
     assert_eq!(back(&mut replicas, 5), 2);
@@ -127,13 +127,13 @@ fn a_slow_disk_does_not_look_like_loss() {
 }
 
 #[test]
-fn an_answer_to_an_old_round_counts_for_the_log() {
+fn a_response_to_an_old_round_counts_for_the_log() {
     let mut replicas = replicated();
     replicas.propose(1, 1);
     replicas.queue.clear();
     replicas.round(1);
     replicas.propose(1, 1);
-    replicas.answer_to(Round(1), 2, matched(6));
+    replicas.respond_to(Round(1), 2, matched(6));
     assert_eq!(replicas.commit_of(1), 6);
 }
 
@@ -144,11 +144,11 @@ fn a_follower_that_lost_entries_is_reported_once() {
     for lost in [refused(3, at(1, 2)), AppendResult::NoBase] {
         let mut replicas = replicated();
         replicas.round(1);
-        let actions = replicas.answer(2, lost);
+        let actions = replicas.respond(2, lost);
         assert_eq!(reports(&actions), [Report::EntriesLost { follower }]);
         assert_eq!(progress(&replicas, 2).matched, LogIndex(4));
         replicas.round(1);
-        assert_eq!(reports(&replicas.answer(2, lost)), []);
+        assert_eq!(reports(&replicas.respond(2, lost)), []);
     }
 }
 
@@ -176,7 +176,7 @@ fn a_new_member_in_an_old_slot_starts_from_zero() {
     for id in [4, 2] {
         let mut replicas = replicated();
         replicas.round(1);
-        replicas.answer(2, AppendResult::NoBase);
+        replicas.respond(2, AppendResult::NoBase);
         replicas.change(1, Change::Remove(NodeId(2)));
         replicas.deliver_all();
         replicas.start(id, None);
@@ -241,8 +241,8 @@ fn the_search_for_a_common_entry_takes_at_most_one_message_a_term() {
         replicas.cut.push(3);
         let refusals = core::cell::Cell::new(0);
         replicas.deliver_if(|parcel| {
-            if let Parcel::Message(Message::AppendEntriesResponse(answer), _) = parcel {
-                let refused = matches!(answer.result, AppendResult::Refused { .. });
+            if let Parcel::Message(Message::AppendEntriesResponse(response), _) = parcel {
+                let refused = matches!(response.result, AppendResult::Refused { .. });
                 refusals.set(refusals.get() + u32::from(refused));
             }
             true

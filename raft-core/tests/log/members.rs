@@ -232,7 +232,7 @@ fn a_learner_that_is_promoted_after_its_timeout_campaigns() {
 
 // Without it: node 4 learns from the log that it is a member, knows of no other, and leads alone.
 #[test]
-fn a_node_that_joins_takes_no_entries_before_a_snapshot() {
+fn a_joining_node_accepts_no_entries_before_a_snapshot() {
     let mut replicas = Replicas::new(3, Options::default());
     replicas.nodes.remove(&2);
     replicas.start(2, None);
@@ -257,23 +257,23 @@ fn a_node_joins_with_the_snapshot_of_an_empty_log() {
 
 // {1, 2, 3}: leader 2 removes 1 and tells only 1, then dies. Node 1 would need the vote of 2 and refuse its own to 3.
 #[test]
-fn a_removed_member_hears_of_it_when_it_is_committed() {
+fn a_removed_member_is_notified_when_its_removal_is_committed() {
     let mut replicas = led_by_1(3);
     replicas.propose(1, 1);
     replicas.queue.clear();
     let mut actions = replicas.change(1, Change::Remove(NodeId(3)));
     // Entry 2 is committed, and the change in entry 3 is not.
-    actions.extend(replicas.answer(2, matched(2)));
+    actions.extend(replicas.respond(2, matched(2)));
     assert_eq!(replicas.commit_of(1), 2);
     assert_eq!(sent_to(3, &actions), []);
-    let told = sent_to(3, &replicas.answer(2, matched(3)));
+    let told = sent_to(3, &replicas.respond(2, matched(3)));
     assert_eq!(told.len(), 1);
     assert_eq!(told[0].leader_commit.0, 3);
 }
 
 // Without it: a removed member that missed the entry asks for votes for ever.
 #[test]
-fn a_removed_member_hears_of_it_again_when_it_asks_for_votes() {
+fn a_removed_member_is_notified_again_when_it_requests_votes() {
     for (missed, deleted) in [(0, false), (5, false), (5, true)] {
         let mut replicas = led_by_1(3);
         replicas.cut.push(3);

@@ -9,7 +9,7 @@ use super::driver::{Driver, commits};
 use super::steps::*;
 
 /// Steps an answer, and takes no action.
-fn answer(leader: &mut Driver, from: u64, through: u64) {
+fn respond(leader: &mut Driver, from: u64, through: u64) {
     let response = AppendEntriesResponse {
         term: Term(1),
         round: Round(1),
@@ -29,8 +29,8 @@ fn settle(leader: &mut Driver) -> Vec<Action> {
 fn leader() -> Driver {
     let mut leader = Driver::leader(3);
     leader.confirm();
-    answer(&mut leader, 2, 1);
-    answer(&mut leader, 3, 1);
+    respond(&mut leader, 2, 1);
+    respond(&mut leader, 3, 1);
     settle(&mut leader);
     leader
 }
@@ -48,7 +48,7 @@ fn propose(leader: &mut Driver, count: u32) -> Vec<Action> {
 }
 
 fn commit(leader: &mut Driver, through: u64) -> Vec<Action> {
-    answer(leader, 2, through);
+    respond(leader, 2, through);
     settle(leader)
 }
 
@@ -85,10 +85,10 @@ fn proposals_in_a_row_keep_the_limits_and_the_state_of_single_proposals() {
 }
 
 #[test]
-fn a_commit_index_rides_on_the_next_entries() {
+fn a_commit_index_is_piggybacked_on_the_next_entries() {
     let mut leader = leader();
     propose(&mut leader, 1);
-    answer(&mut leader, 2, 2);
+    respond(&mut leader, 2, 2);
     assert_eq!(told(3, &propose(&mut leader, 1)), [(2, 1, 2)]);
 }
 
@@ -97,7 +97,7 @@ fn messages_that_have_waited_for_a_sync_leave_as_one() {
     let mut leader = leader();
     leader.node.propose(1).unwrap();
     leader.carry_out();
-    answer(&mut leader, 2, 2);
+    respond(&mut leader, 2, 2);
     for _ in 0..3 {
         leader.node.propose(1).unwrap();
         assert_eq!(told(2, &leader.carry_out()), []);
@@ -107,7 +107,7 @@ fn messages_that_have_waited_for_a_sync_leave_as_one() {
 }
 
 #[test]
-fn a_change_of_members_travels_alone() {
+fn a_membership_change_is_sent_alone() {
     let mut leader = leader();
     leader.node.propose(1).unwrap();
     change(&mut leader, Change::AddLearner(NodeId(4)));
@@ -145,7 +145,7 @@ fn on_request_only_a_follower_that_waits_gets_a_notice_before_the_next_round() {
 }
 
 #[test]
-fn the_first_commit_and_a_change_of_members_are_told_without_a_request() {
+fn the_first_commit_and_a_membership_change_are_announced_without_a_request() {
     let mut leader = Driver::leader(3);
     leader.node.tell_commits_on_request();
     leader.confirm();
@@ -167,7 +167,7 @@ fn a_member_that_returns_waits_for_nothing() {
         change(&mut leader, step);
         commit(&mut leader, index);
     }
-    answer(&mut leader, 3, 3);
+    respond(&mut leader, 3, 3);
     assert_eq!(told(3, &propose(&mut leader, 1)), [(3, 1, 3)]);
     assert_eq!(told(3, &commit(&mut leader, 4)), []);
 }

@@ -105,8 +105,8 @@ pub(crate) struct Replicas {
 
 impl Replicas {
     pub(crate) fn new(count: u64, options: Options) -> Self {
-        let founders: Vec<NodeId> = (1..=count).map(NodeId).collect();
-        let members = Membership::new(&founders).unwrap();
+        let initial_members: Vec<NodeId> = (1..=count).map(NodeId).collect();
+        let members = Membership::new(&initial_members).unwrap();
         let mut replicas = Replicas {
             nodes: BTreeMap::new(),
             queue: VecDeque::new(),
@@ -337,7 +337,7 @@ impl Replicas {
                 // Only a snapshot may hold it.
                 assert!(
                     index <= node.disk.snapshot.0.index.0,
-                    "{id} commits entry {index}, which it lacks"
+                    "{id} commits entry {index}, which is not in its log"
                 );
                 continue;
             };

@@ -9,7 +9,7 @@ use super::replicas::{Parcel, Replicas};
 use super::steps::*;
 use crate::common::split_mix::SplitMix64;
 
-fn founders() -> Membership {
+fn initial_members() -> Membership {
     Membership::new(&[1, 2, 3].map(NodeId)).unwrap()
 }
 
@@ -26,7 +26,7 @@ fn left_behind() -> Replicas {
 }
 
 #[test]
-fn a_snapshot_keeps_the_entries_behind_it() {
+fn a_snapshot_keeps_the_entries_after_it() {
     let mut replicas = Replicas::new(3, Options::default());
     replicas.follow(entries(1, at(0, 0), 1, 3));
     let actions = replicas.install(2, at(1, 2));
@@ -57,9 +57,9 @@ fn a_snapshot_brings_its_members() {
     let mut change = entries(1, at(0, 0), 1, 1);
     change.change = Some(Change::Remove(NodeId(3)));
     replicas.follow(change);
-    assert_ne!(*replicas.raft(2).state().membership(), founders());
+    assert_ne!(*replicas.raft(2).state().membership(), initial_members());
     replicas.install(2, at(2, 1));
-    assert_eq!(*replicas.raft(2).state().membership(), founders());
+    assert_eq!(*replicas.raft(2).state().membership(), initial_members());
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn a_snapshot_is_taken_with_the_members_as_of_its_end() {
     replicas.elect(1);
     replicas.change(1, Change::Remove(NodeId(3)));
     let state = replicas.raft(1).state();
-    assert_eq!(state.members_at(at(1, 1).index), Some(&founders()));
+    assert_eq!(state.members_at(at(1, 1).index), Some(&initial_members()));
     assert_eq!(state.members_at(at(1, 2).index), Some(state.membership()));
     assert_eq!(state.membership().voters().count(), 2);
     assert_eq!(state.members_at(at(1, 3).index), None);
@@ -133,7 +133,7 @@ fn a_follower_that_loads_a_snapshot_gets_no_entries() {
 
 // Without it: a follower with a newer snapshot than the one that it was offered waits for ever.
 #[test]
-fn any_snapshot_lets_a_follower_go_on() {
+fn any_snapshot_lets_a_follower_continue() {
     let mut replicas = left_behind();
     replicas.fire(1, Timer::Heartbeat);
     replicas.deliver_if(|parcel| !matches!(parcel, Parcel::Snapshot(..)));
@@ -198,24 +198,24 @@ fn a_restarted_node_commits_from_its_snapshot_on() {
 // Without it: entries 6 to 9 are in neither of them, and the state machine goes on without their effect.
 #[test]
 fn a_snapshot_that_ends_before_the_log_begins_is_refused() {
-    let log = || StoredLog::behind(at(1, 9), founders());
+    let log = || StoredLog::behind(at(1, 9), initial_members());
     let (snapshot, base) = (at(1, 5), at(1, 9));
-    let refused = log().with_snapshot(snapshot, founders());
+    let refused = log().with_snapshot(snapshot, initial_members());
     assert_eq!(refused.err(), Some(LogError::Gap { snapshot, base }));
-    assert!(log().with_snapshot(base, founders()).is_ok());
+    assert!(log().with_snapshot(base, initial_members()).is_ok());
 }
 
 // Without it: the node waits for a leader to commit what its state machine has.
 #[test]
 fn a_node_is_restored_from_its_snapshot_and_its_log() {
     let restore = |position| {
-        let mut log = StoredLog::new(founders());
+        let mut log = StoredLog::new(initial_members());
         let entries = Entries {
             term: at(1, 0).term,
             count: 5,
         };
         log.append(entries, None).unwrap();
-        let log = log.with_snapshot(position, founders()).unwrap();
+        let log = log.with_snapshot(position, initial_members()).unwrap();
         let config = Config::new(NodeId(1), Options::default()).unwrap();
         let state = HardState {
             current_term: at(1, 0).term,
@@ -238,7 +238,7 @@ fn a_node_is_restored_from_its_snapshot_and_its_log() {
 #[test]
 fn a_stored_commit_is_repeated_only_if_the_log_holds_its_entry() {
     for (through, is_held) in [(at(1, 3), true), (at(2, 3), false), (at(1, 6), false)] {
-        let (mut log, term) = (StoredLog::new(founders()), at(1, 0).term);
+        let (mut log, term) = (StoredLog::new(initial_members()), at(1, 0).term);
         log.append(Entries { term, count: 5 }, None).unwrap();
         let config = Config::new(NodeId(1), Options::default()).unwrap();
         let state = HardState {

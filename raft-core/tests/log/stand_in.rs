@@ -30,7 +30,7 @@ fn a_paused_node_with_the_only_copy_leads_until_another_has_it() {
     cluster.deliver_all();
     cluster.fire(2, Timer::Election);
     cluster.deliver_all();
-    assert_eq!(cluster.leaders(), [1], "node 3 lacks the entry");
+    assert_eq!(cluster.leaders(), [1], "node 3 is missing the entry");
     cluster.fire(3, Timer::Election);
     cluster.deliver_all();
     cluster.fire(2, Timer::Election);
@@ -80,7 +80,7 @@ fn paused_nodes_elect_one_of_them_after_a_while_which_takes_no_lease() {
 
 // Without it: the leader refuses new entries for as long as the snapshot takes.
 #[test]
-fn a_stand_in_takes_entries_while_its_successor_loads_a_snapshot() {
+fn a_stand_in_accepts_proposals_while_its_successor_loads_a_snapshot() {
     let mut cluster = Replicas::new(3, Options::default());
     cluster.elect(1);
     paused(&mut cluster, &[2]);

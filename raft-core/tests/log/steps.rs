@@ -77,15 +77,15 @@ impl Replicas {
     }
 
     /// The leader, node 1, receives this answer to its newest round.
-    pub(crate) fn answer(&mut self, from: u64, result: AppendResult) -> Vec<Action> {
+    pub(crate) fn respond(&mut self, from: u64, result: AppendResult) -> Vec<Action> {
         let round = self.raft(1).state().round();
-        self.answer_to(round, from, result)
+        self.respond_to(round, from, result)
     }
 
     /// A snapshot of the founding members is on the disk of a node.
     pub(crate) fn install(&mut self, id: u64, position: LogPosition) -> Vec<Action> {
-        let founders: Vec<NodeId> = (1..=3).map(NodeId).collect();
-        let members = Membership::new(&founders).unwrap();
+        let initial_members: Vec<NodeId> = (1..=3).map(NodeId).collect();
+        let members = Membership::new(&initial_members).unwrap();
         let disk = &mut self.nodes.get_mut(&id).unwrap().disk;
         disk.snapshot = (position, Some(members.clone()));
         let members = Box::new(members);
@@ -101,7 +101,7 @@ impl Replicas {
         }
     }
 
-    pub(crate) fn answer_to(
+    pub(crate) fn respond_to(
         &mut self,
         round: Round,
         from: u64,

@@ -37,7 +37,7 @@ fn a_transfer_first_brings_its_target_up_to_date() {
 }
 
 #[test]
-fn a_leader_whose_successor_does_not_catch_up_leads_on() {
+fn a_leader_whose_successor_does_not_catch_up_stays_in_office() {
     let mut replicas = transferring();
     let mut seen = Vec::new();
     for _ in 0..12 {
@@ -71,7 +71,7 @@ fn a_follower_that_lost_entries_is_no_successor() {
     replicas.round(1);
     replicas.round(1);
     assert_eq!(replicas.raft(1).transfer_target(None), Ok(NodeId(2)));
-    replicas.answer(2, AppendResult::NoBase);
+    replicas.respond(2, AppendResult::NoBase);
     let refusal = Err(TransferRefusal::NobodyAnswered);
     assert_eq!(replicas.raft(1).transfer_target(None), refusal);
     // Whoever names it waits for it.
@@ -114,7 +114,7 @@ fn rounds_without_log(replicas: &mut Replicas) -> u32 {
 
 // Without it: heartbeats keep a leader that can commit nothing. A large entry on a slow line needs more time each time.
 #[test]
-fn a_leader_whose_entries_nobody_takes_steps_down() {
+fn a_leader_whose_entries_nobody_acknowledges_steps_down() {
     let mut replicas = Replicas::new(3, Options::default());
     replicas.elect(1);
     replicas.propose(1, 1);

@@ -10,7 +10,7 @@ use crate::common::split_mix::SplitMix64;
 include!("driver.rs");
 
 #[test]
-fn the_page_prints_the_tested_loop() {
+fn the_readme_shows_the_tested_loop() {
     let block = concat!("```rust\n", include_str!("driver.rs"), "```");
     assert!(include_str!("../../README.md").contains(block));
 }

@@ -90,7 +90,7 @@ fn the_report_of_a_transition_by_a_message_names_the_reason() {
     let [_, part_two, asking, candidate, leader] = in_each_role(3, 4);
     let follower = Node::at_term(1, 3, 4).following(2);
     let asking_again = follower.clone().pre_candidate();
-    let (granted, answered) = (pre_grant(&asking), pre_deny_of_leader(&asking_again, 4));
+    let (granted, from_leader) = (pre_grant(&asking), pre_deny_of_leader(&asking_again, 4));
     let mut transferring = leader.clone();
     let _ = transferring.transfer(3, false);
     let by_target = request_vote_of_target(5);
@@ -107,7 +107,7 @@ fn the_report_of_a_transition_by_a_message_names_the_reason() {
             Reason::TimeoutNow,
         ),
         (&asking, granted, Candidate, Reason::PreVoteWon),
-        (&asking_again, answered, Follower, Reason::LeaderAnswered),
+        (&asking_again, from_leader, Follower, Reason::LeaderAnswered),
         (&candidate, grant(4), Leader, Reason::ElectionWon),
     ] {
         let from = NodeId(2);

@@ -110,26 +110,26 @@ fn a_vote_counts_once_and_only_in_its_term() {
 }
 
 #[test]
-fn every_answer_sent_so_far_may_arrive_again_without_electing_a_leader() {
+fn replaying_all_earlier_responses_elects_no_leader() {
     let mut node = Node::new(1, 5);
-    let mut answers: Vec<(u64, Message)> = Vec::new();
-    let replay = |node: &mut Node, answers: &[(u64, Message)], role| {
+    let mut responses: Vec<(u64, Message)> = Vec::new();
+    let replay = |node: &mut Node, responses: &[(u64, Message)], role| {
         let term = node.term();
-        for (from, message) in answers.iter().rev() {
+        for (from, message) in responses.iter().rev() {
             let _ = node.receive(*from, *message);
         }
         assert_eq!(node.role_and_term(), (role, term));
     };
     for term in 1..=5 {
         node = node.pre_candidate();
-        replay(&mut node, &answers, PreCandidate);
+        replay(&mut node, &responses, PreCandidate);
         let granted = pre_grant(&node);
-        answers.extend([2, 3, 4, 5].map(|id| (id, granted)));
+        responses.extend([2, 3, 4, 5].map(|id| (id, granted)));
         for voter in [2, 3] {
             let _ = node.receive(voter, granted);
         }
-        replay(&mut node, &answers, Candidate);
-        answers.extend([(2, grant(term)), (3, grant(term)), (4, deny(term))]);
+        replay(&mut node, &responses, Candidate);
+        responses.extend([(2, grant(term)), (3, grant(term)), (4, deny(term))]);
     }
 }
 

@@ -35,7 +35,7 @@ fn a_heartbeat_makes_any_node_a_follower_in_part_one() {
             let mut node = node.clone();
             let were_set = [Heartbeat, Repeat].map(|timer| node.raft.armed(timer).is_some());
             let actions = node.receive(2, heartbeat(term, 3));
-            assert_eq!(heartbeat_answer(&actions), (term, true));
+            assert_eq!(heartbeat_response(&actions), (term, true));
             assert_eq!(node.role_and_term(), (Follower, term));
             assert_eq!(node.known_leader(), Some(2));
             assert!(node.in_part_one());
@@ -51,16 +51,16 @@ fn a_heartbeat_makes_any_node_a_follower_in_part_one() {
 }
 
 #[test]
-fn an_answer_names_the_round() {
+fn a_response_echoes_the_round() {
     let mut follower = Node::at_term(1, 3, 4);
     for (term, round) in [(4, 7), (4, 9), (3, 50)] {
         let actions = follower.receive(2, heartbeat(term, round));
-        let answer = if term == 4 {
+        let response = if term == 4 {
             ack(4, round)
         } else {
             nack(4, round)
         };
-        assert_eq!(only_send(&actions), (2, answer));
+        assert_eq!(only_send(&actions), (2, response));
     }
 }
 
@@ -101,25 +101,25 @@ fn replayed_heartbeats_of_a_dead_leader_do_not_prevent_an_election() {
 
 // Without it: the first heartbeats of a new leader, whose rounds begin at 1, count as old.
 #[test]
-fn rounds_begin_anew_in_each_term() {
+fn rounds_restart_in_each_term() {
     let mut node = Node::new(1, 3).following(2);
     let _ = node.receive(2, heartbeat(1, 900));
     assert_eq!(
-        heartbeat_answer(&node.receive(3, heartbeat(2, 1))),
+        heartbeat_response(&node.receive(3, heartbeat(2, 1))),
         (2, true)
     );
     let _ = node.receive(3, heartbeat(2, 900));
     let mut node = node.part_two();
     let _ = node.receive(2, request_vote(3));
     assert_eq!(
-        heartbeat_answer(&node.receive(2, heartbeat(3, 1))),
+        heartbeat_response(&node.receive(2, heartbeat(3, 1))),
         (3, true)
     );
 }
 
 // Without it: a late answer confirms the newest round, and the leader takes a lease without the promises behind it.
 #[test]
-fn an_answer_counts_only_for_its_own_round() {
+fn a_response_counts_only_for_its_own_round() {
     let mut leader = Node::new(1, 3).leader();
     let _ = leader.fire(Heartbeat);
     let _ = leader.fire(Heartbeat);
@@ -133,7 +133,7 @@ fn an_answer_counts_only_for_its_own_round() {
 
 // A refusal in the leader's own term answers a heartbeat of an earlier term. Its sender had moved to this term already.
 #[test]
-fn a_refusal_or_an_answer_to_a_future_round_confirms_nothing() {
+fn a_refusal_or_a_response_to_a_future_round_confirms_nothing() {
     let mut leader = Node::new(1, 3).leader();
     leader.assert_drops(2, nack(1, 1), DropReason::Stale);
     leader.assert_drops(2, ack(1, 2), DropReason::Impossible);

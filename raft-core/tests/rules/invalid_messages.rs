@@ -63,11 +63,11 @@ fn a_heartbeat_without_a_round_is_dropped() {
 }
 
 #[test]
-fn an_answer_without_a_request_is_dropped() {
+fn a_response_without_a_request_is_dropped() {
     let mut node = Node::at_term(1, 3, 4).part_two();
     node.assert_drops(2, grant(4), DropReason::Impossible);
-    for answer in [deny(4), ack(4, 1), nack(4, 1), pre_vote(4, 0, true)] {
-        node.assert_drops(2, answer, DropReason::Stale);
+    for response in [deny(4), ack(4, 1), nack(4, 1), pre_vote(4, 0, true)] {
+        node.assert_drops(2, response, DropReason::Stale);
     }
 }
 

@@ -132,7 +132,7 @@ fn a_voter_whose_part_one_ends_a_little_later_is_asked_again() {
 }
 
 #[test]
-fn a_candidate_without_answers_asks_until_its_timeout_ends() {
+fn a_candidate_without_responses_retries_until_its_timeout_expires() {
     let mut cluster = Cluster::new(3);
     cluster.part_two();
     cluster.lose(|_, _, message| matches!(message, Message::RequestVoteResponse(_)));

@@ -27,10 +27,10 @@ fn a_witness_or_paused_node_votes_and_follows_but_does_not_campaign() {
         assert_eq!(reports(&actions), [Report::NoCampaign { reason }]);
         assert_eq!(node.role_and_term(), (Follower, 0));
         assert_eq!(
-            pre_vote_answer(&node.receive(2, request_pre_vote(1))),
+            pre_vote_response(&node.receive(2, request_pre_vote(1))),
             (0, true)
         );
-        assert_eq!(vote_answer(&node.receive(2, request_vote(1))), (1, true));
+        assert_eq!(vote_response(&node.receive(2, request_vote(1))), (1, true));
         assert!(!can_campaign(&mut node));
         assert_eq!((node.known_leader(), node.in_part_one()), (Some(2), true));
         let _ = node.step(Event::Pause);

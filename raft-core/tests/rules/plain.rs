@@ -8,17 +8,20 @@ use crate::common::*;
 #[test]
 fn plain_raft_has_no_stickiness() {
     let mut leader = Node::with(1, 3, plain()).leader();
-    assert_eq!(vote_answer(&leader.receive(2, request_vote(2))), (2, true));
+    assert_eq!(
+        vote_response(&leader.receive(2, request_vote(2))),
+        (2, true)
+    );
     assert_eq!(leader.role(), Follower);
     let mut follower = Node::with(1, 3, plain());
     let _ = follower.receive(2, heartbeat_with_lease(1, 1, Duration::ZERO));
     assert!(!follower.in_part_one());
     assert_eq!(
-        pre_vote_answer(&follower.receive(3, request_pre_vote(2))),
+        pre_vote_response(&follower.receive(3, request_pre_vote(2))),
         (1, true)
     );
     assert_eq!(
-        vote_answer(&follower.receive(3, request_vote(2))),
+        vote_response(&follower.receive(3, request_vote(2))),
         (2, true)
     );
 }
@@ -64,12 +67,12 @@ fn plain_raft_stores_no_election_timeout() {
 }
 
 #[test]
-fn a_plain_follower_does_not_answer_a_leader_with_leases() {
+fn a_plain_follower_does_not_acknowledge_a_leader_with_leases() {
     let mut follower = Node::with(1, 3, plain());
     assert_eq!(sends(&follower.receive(2, heartbeat(1, 1))), []);
     let without_lease = heartbeat_with_lease(1, 2, Duration::ZERO);
     assert_eq!(
-        heartbeat_answer(&follower.receive(2, without_lease)),
+        heartbeat_response(&follower.receive(2, without_lease)),
         (1, true)
     );
 }

@@ -44,7 +44,11 @@ fn a_pre_vote_request_changes_neither_term_nor_vote_nor_timeout() {
                 _ => (term <= 4).then_some(RefusalReason::StaleTerm),
             };
             let actions = node.receive(2, request_pre_vote(term));
-            assert_eq!(pre_vote_answer(&actions), (4, refusal.is_none()), "{term}");
+            assert_eq!(
+                pre_vote_response(&actions),
+                (4, refusal.is_none()),
+                "{term}"
+            );
             assert_eq!(refused(&actions), refusal, "{term}");
             assert_eq!(set_for(&actions, Election), None);
             // A pre-candidate that grants a pre-vote stands back, see below.
@@ -64,12 +68,12 @@ fn a_pre_vote_request_changes_neither_term_nor_vote_nor_timeout() {
 
 // Without it: a node that fell behind asks for a term that all others have passed, and repeats that forever.
 #[test]
-fn a_refused_pre_vote_tells_the_voters_term() {
+fn a_refused_pre_vote_carries_the_voters_term() {
     let mut behind = Node::at_term(1, 3, 2).pre_candidate();
     let mut voter = Node::at_term(2, 3, 8).part_two();
     let request = sends(&behind.fire(Repeat))[0].1;
-    let (_, answer) = only_send(&voter.receive(1, request));
-    let _ = behind.receive(2, answer);
+    let (_, response) = only_send(&voter.receive(1, request));
+    let _ = behind.receive(2, response);
     assert_eq!(behind.role_and_term(), (Follower, 8));
     let request = sends(&behind.pre_candidate().fire(Repeat))[0].1;
     assert_eq!(request.term(), Term(9));
@@ -77,7 +81,7 @@ fn a_refused_pre_vote_tells_the_voters_term() {
 
 // Without it: a grant that was on its way for a minute counts now, although its voter hears a leader again.
 #[test]
-fn a_pre_vote_counts_only_for_the_request_that_it_answers() {
+fn a_pre_vote_counts_only_for_its_own_request() {
     let mut node = Node::new(1, 3).part_two();
     let asked = sends(&node.fire(Election));
     assert_eq!(
@@ -171,7 +175,7 @@ fn a_pre_candidate_stands_back_only_once() {
     let mut node = Node::new(1, 3).pre_candidate();
     let early = pre_grant(&node);
     let actions = node.receive(2, request_pre_vote(1));
-    assert_eq!(pre_vote_answer(&actions), (0, true));
+    assert_eq!(pre_vote_response(&actions), (0, true));
     let stood_back = Report::StoodBack { rival: NodeId(2) };
     assert_eq!(reports(&actions), [stood_back]);
     let delay = set_for(&actions, Repeat);
@@ -181,7 +185,7 @@ fn a_pre_candidate_stands_back_only_once() {
     let _ = node.fire(Repeat);
     for rival in [2, 3, 2] {
         let actions = node.receive(rival, request_pre_vote(1));
-        assert_eq!(pre_vote_answer(&actions), (0, true));
+        assert_eq!(pre_vote_response(&actions), (0, true));
         assert_eq!(actions.len(), 1, "{actions:?}");
     }
     let _ = node.receive(3, pre_grant(&node));
@@ -206,31 +210,31 @@ fn a_node_that_stood_back_asks_all_voters_again() {
 // Without it: a follower that missed some heartbeats asks for votes until it wins, although its leader has just
 // answered.
 #[test]
-fn a_pre_candidate_follows_its_leader_again_when_the_leader_answers() {
+fn a_pre_candidate_follows_its_leader_again_when_the_leader_responds() {
     let asking = Node::at_term(1, 3, 4).following(2).pre_candidate();
-    let answer = pre_deny_of_leader(&asking, 4);
+    let response = pre_deny_of_leader(&asking, 4);
     let mut node = asking.clone();
-    let actions = node.receive(2, answer);
+    let actions = node.receive(2, response);
     assert!(node.in_part_one());
     assert_eq!(set_for(&actions, Election), Some(T));
     assert_eq!(node.raft.armed(Repeat), None);
 
     // The answer of another node, or to an earlier request, proves nothing about the leader.
     let mut node = asking;
-    let _ = node.receive(3, answer);
+    let _ = node.receive(3, response);
     assert_eq!(node.role(), PreCandidate);
     let _ = node.fire(Election);
-    node.assert_drops(2, answer, DropReason::Stale);
+    node.assert_drops(2, response, DropReason::Stale);
 }
 
 // Without it: the followers of a leader that hands over wait for T before they can elect another node.
 #[test]
-fn a_leader_that_hands_over_does_not_answer_as_leader() {
+fn a_transferring_leader_does_not_respond_as_leader() {
     let mut leader = Node::new(1, 3).leader();
     for leading in [true, false] {
-        let (_, answer) = only_send(&leader.receive(3, request_pre_vote(2)));
-        let Message::RequestPreVoteResponse(response) = answer else {
-            panic!("{answer:?}");
+        let (_, response) = only_send(&leader.receive(3, request_pre_vote(2)));
+        let Message::RequestPreVoteResponse(response) = response else {
+            panic!("{response:?}");
         };
         assert_eq!(response.leading, leading);
         let _ = leader.transfer(2, true);

@@ -26,7 +26,7 @@ fn long_promise(voted_for: Option<u64>) -> HardState {
 // Without it: a follower with T = 300 ms answers a leader with leases of 400 ms, and votes for another node 100 ms
 // before the lease ends.
 #[test]
-fn a_follower_whose_timeout_does_not_exceed_the_lease_does_not_answer() {
+fn a_follower_whose_timeout_does_not_exceed_the_lease_does_not_respond() {
     // 99/101 of 500 ms is 490.099 ms: the margin for clocks that drift by 1 % each.
     let (fits, too_long) = (
         Duration::from_micros(490_099),
@@ -34,7 +34,7 @@ fn a_follower_whose_timeout_does_not_exceed_the_lease_does_not_answer() {
     );
     let mut follower = Node::new(1, 3);
     let actions = follower.receive(2, heartbeat_with_lease(1, 1, fits));
-    assert_eq!(heartbeat_answer(&actions), (1, true));
+    assert_eq!(heartbeat_response(&actions), (1, true));
 
     let leader = NodeId(2);
     for (round, lease) in [(2, too_long), (3, T), (4, Duration::MAX)] {

@@ -8,11 +8,11 @@ use crate::common::*;
 // The model sorts what each voter has answered, with the newest round for the leader itself, and takes the round that a
 // majority has reached. Without it: a round that half of the voters never saw gives a lease.
 #[test]
-fn the_confirmed_round_is_the_newest_that_a_majority_has_answered() {
+fn the_confirmed_round_is_the_newest_that_a_majority_has_acknowledged() {
     for n in (1..=12u64).chain([63, 64]) {
         let mut rng = SplitMix64(n);
         let mut leader = Node::new(1, n).leader();
-        let mut answered = vec![0u64; n as usize];
+        let mut acknowledged = vec![0u64; n as usize];
         for _ in 0..500 {
             let draw = rand_core::Rng::next_u64(&mut rng);
             let begun = leader.raft.state().round().0;
@@ -21,14 +21,18 @@ fn the_confirmed_round_is_the_newest_that_a_majority_has_answered() {
                 leader.fire(Heartbeat)
             } else {
                 let round = 1 + (draw >> 8) % begun;
-                answered[voter as usize] = answered[voter as usize].max(round);
+                acknowledged[voter as usize] = acknowledged[voter as usize].max(round);
                 leader.receive(voter + 1, ack(1, round))
             };
-            answered[0] = leader.raft.state().round().0;
-            let mut sorted = answered.clone();
+            acknowledged[0] = leader.raft.state().round().0;
+            let mut sorted = acknowledged.clone();
             sorted.sort_unstable();
             let newest = sorted[(n as usize - 1) / 2];
-            assert_eq!(leader.confirmed(), Some(newest), "{n} voters: {answered:?}");
+            assert_eq!(
+                leader.confirmed(),
+                Some(newest),
+                "{n} voters: {acknowledged:?}"
+            );
             assert!(confirmed(&actions).is_none_or(|round| round == newest));
         }
     }
@@ -73,7 +77,7 @@ fn a_leader_announces_and_takes_the_configured_lease() {
 
 // Without it: an isolated leader never steps down, and misleads the clients that reach it.
 #[test]
-fn a_leader_that_a_majority_does_not_answer_for_2t_steps_down() {
+fn a_leader_without_responses_from_a_majority_for_2t_steps_down() {
     let mut leader = Node::new(1, 3).candidate();
     let actions = leader.receive(2, grant(1));
     assert_eq!(set_for(&actions, Election), Some(QUORUM_WINDOW));
@@ -94,7 +98,7 @@ fn a_leader_that_a_majority_does_not_answer_for_2t_steps_down() {
 }
 
 #[test]
-fn a_leader_that_a_bare_majority_answers_stays() {
+fn a_leader_with_responses_from_a_bare_majority_stays() {
     let mut cluster = Cluster::new(5);
     cluster.campaign(1);
     cluster.cut(1, 2);

@@ -31,10 +31,16 @@ fn term_and_vote_survive_a_restart() {
     let _ = voter.receive(2, request_vote(7));
     let mut voter = voter.restarted();
     assert_eq!((voter.term(), voter.vote()), (7, Some(2)));
-    assert_eq!(vote_answer(&voter.receive(2, request_vote(7))), (7, true));
-    assert_eq!(vote_answer(&voter.receive(3, request_vote(7))), (7, false));
+    assert_eq!(vote_response(&voter.receive(2, request_vote(7))), (7, true));
+    assert_eq!(
+        vote_response(&voter.receive(3, request_vote(7))),
+        (7, false)
+    );
     let mut voter = voter.part_two();
-    assert_eq!(vote_answer(&voter.receive(3, request_vote(7))), (7, false));
+    assert_eq!(
+        vote_response(&voter.receive(3, request_vote(7))),
+        (7, false)
+    );
 }
 
 // Section 5.1: "Current terms are exchanged whenever servers communicate".
@@ -50,10 +56,10 @@ fn a_message_of_an_older_term_changes_nothing() {
     for mut node in in_each_role(3, 7) {
         let before = node.raft.state().clone();
         let actions = node.receive(2, heartbeat(6, 9));
-        assert_eq!(heartbeat_answer(&actions), (7, false));
+        assert_eq!(heartbeat_response(&actions), (7, false));
         assert_eq!(actions.len(), 1, "{actions:?}");
         let actions = node.receive(2, request_vote_with_log(6, log(9, 9)));
-        assert_eq!(vote_answer(&actions), (7, false));
+        assert_eq!(vote_response(&actions), (7, false));
         assert_eq!(refused(&actions), Some(RefusalReason::StaleTerm));
         assert_eq!(node.raft.state(), &before);
         for message in [

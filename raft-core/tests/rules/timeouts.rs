@@ -88,9 +88,15 @@ fn a_leader_that_learns_a_higher_term_refuses_votes_for_t() {
         assert!(leader.in_part_one());
         assert_eq!(set_for(&actions, Election), Some(T));
         assert_eq!(leader.raft.armed(Heartbeat), None);
-        assert_eq!(vote_answer(&leader.receive(3, request_vote(9))), (9, false));
+        assert_eq!(
+            vote_response(&leader.receive(3, request_vote(9))),
+            (9, false)
+        );
         let _ = leader.fire(Election);
-        assert_eq!(vote_answer(&leader.receive(3, request_vote(9))), (9, true));
+        assert_eq!(
+            vote_response(&leader.receive(3, request_vote(9))),
+            (9, true)
+        );
     }
 }
 

@@ -127,7 +127,7 @@ fn an_impossible_transfer_is_refused_and_changes_nothing() {
 
 // The voter that answered last is most likely alive.
 #[test]
-fn the_default_target_is_the_voter_that_answered_last() {
+fn the_default_target_is_the_voter_that_responded_last() {
     let mut leader = Node::new(1, 4).leader();
     for voter in [2, 3, 4, 3] {
         let _ = leader.fire(Heartbeat);
@@ -167,10 +167,10 @@ fn the_target_campaigns_without_pre_vote_and_wins_votes_in_part_one() {
     }
     let mut voter = Node::new(3, 3).following(1);
     assert!(voter.in_part_one());
-    assert_eq!(vote_answer(&voter.receive(2, request)), (2, true));
+    assert_eq!(vote_response(&voter.receive(2, request)), (2, true));
     // A voter still votes once a term.
     let second = voter.part_two().receive(1, request_vote_of_target(2));
-    assert_eq!(vote_answer(&second), (2, false));
+    assert_eq!(vote_response(&second), (2, false));
 }
 
 // Without it: a later candidacy of the target deposes a leader that has a valid lease.
@@ -260,11 +260,14 @@ fn a_target_deposes_only_a_leader_that_transfers_and_only_in_the_next_term() {
     for term in [5, 7] {
         leader.assert_drops(2, request_vote_of_target(term), DropReason::Impossible);
     }
-    assert_eq!(vote_answer(&leader.receive(3, request_vote(6))), (5, false));
+    assert_eq!(
+        vote_response(&leader.receive(3, request_vote(6))),
+        (5, false)
+    );
     assert_eq!(leader.role(), Leader);
 
     let actions = leader.receive(2, request_vote_of_target(6));
-    assert_eq!(vote_answer(&actions), (6, true));
+    assert_eq!(vote_response(&actions), (6, true));
     assert_eq!(leader.role_and_term(), (Follower, 6));
     assert_eq!(leader.vote(), Some(2));
     assert_eq!(lost(&actions), None, "the transfer ended the leadership");

@@ -28,7 +28,7 @@ fn a_vote_depends_on_the_term_the_earlier_vote_and_the_log() {
         let actions = voter.receive(2, request_vote_with_log(term, last_log));
         let case = format!("{voted_for:?} {term} {last_log:?}");
         assert_eq!(
-            vote_answer(&actions),
+            vote_response(&actions),
             (term.max(3), refusal.is_none()),
             "{case}"
         );
@@ -63,10 +63,10 @@ fn a_node_grants_neither_vote_nor_pre_vote_to_a_log_that_is_behind() {
         let case = format!("voter {own:?}, candidate {candidates:?}");
         let refusal = (!granted).then_some(LogBehind);
         let actions = voter.receive(2, request_pre_vote_with_log(3, candidates));
-        assert_eq!(pre_vote_answer(&actions), (0, granted), "{case}");
+        assert_eq!(pre_vote_response(&actions), (0, granted), "{case}");
         assert_eq!(refused(&actions), refusal, "{case}");
         let actions = voter.receive(2, request_vote_with_log(3, candidates));
-        assert_eq!(vote_answer(&actions), (3, granted), "{case}");
+        assert_eq!(vote_response(&actions), (3, granted), "{case}");
         assert_eq!(refused(&actions), refusal, "{case}");
     }
 }
@@ -80,7 +80,7 @@ fn a_node_with_a_live_leader_refuses_votes_and_keeps_its_term() {
     for (mut node, reason) in [(follower, LeaderAlive), (leader, Leading)] {
         let before = node.raft.state().clone();
         let actions = node.receive(3, request_vote_with_log(9, log(9, 9)));
-        assert_eq!(vote_answer(&actions), (4, false));
+        assert_eq!(vote_response(&actions), (4, false));
         assert_eq!(refused(&actions), Some(reason));
         assert_eq!(actions.len(), 2, "{actions:?}");
         assert_eq!(node.raft.state(), &before);
@@ -95,14 +95,14 @@ fn a_node_that_knew_a_leader_votes_for_another_node_only_in_a_later_term() {
     for mut node in [follower.clone().part_two(), follower.pre_candidate()] {
         assert_eq!((node.vote(), node.known_leader()), (None, Some(2)));
         let actions = node.receive(3, request_vote_with_log(1, log(9, 9)));
-        assert_eq!(vote_answer(&actions), (1, false));
+        assert_eq!(vote_response(&actions), (1, false));
         assert_eq!(refused(&actions), Some(LeaderKnown));
         assert_eq!(node.vote(), None);
         assert_eq!(
-            pre_vote_answer(&node.receive(3, request_pre_vote(2))),
+            pre_vote_response(&node.receive(3, request_pre_vote(2))),
             (1, true)
         );
-        assert_eq!(vote_answer(&node.receive(3, request_vote(2))), (2, true));
+        assert_eq!(vote_response(&node.receive(3, request_vote(2))), (2, true));
     }
 }
 
@@ -117,7 +117,7 @@ fn a_granted_vote_restarts_the_election_timeout_in_any_role() {
         .chain([part_two, pre_candidate, candidate])
     {
         let actions = voter.receive(2, request_vote(9));
-        assert_eq!(vote_answer(&actions), (9, true));
+        assert_eq!(vote_response(&actions), (9, true));
         let (candidate, term) = (NodeId(2), Term(9));
         assert!(reports(&actions).contains(&Report::VoteGranted { candidate, term }));
         assert_eq!(voter.role_and_term(), (Follower, 9));
@@ -142,7 +142,7 @@ fn a_repeated_request_gets_the_vote_again_and_changes_nothing() {
     for mut voter in [voter.clone(), voter.part_two()] {
         let before = voter.raft.state().clone();
         let actions = voter.receive(2, request_vote(1));
-        assert_eq!(vote_answer(&actions), (1, true));
+        assert_eq!(vote_response(&actions), (1, true));
         assert_eq!(actions.len(), 1, "{actions:?}");
         assert_eq!(voter.raft.state(), &before);
     }
@@ -155,7 +155,7 @@ fn a_refused_vote_does_not_restart_the_election_timeout() {
         let mut voter = Node::with(1, 3, options).with_log(log(2, 2)).part_two();
         for term in 1..10 {
             let actions = voter.receive(2, request_vote(term));
-            assert_eq!(vote_answer(&actions), (term, false));
+            assert_eq!(vote_response(&actions), (term, false));
             assert_eq!(set_for(&actions, Election), None);
             assert!(!voter.in_part_one());
         }
@@ -176,7 +176,7 @@ fn a_node_that_stops_leading_or_campaigning_keeps_its_vote() {
         assert_ne!(node.role(), Candidate);
         for mut node in [node.restarted().part_two(), node.part_two()] {
             assert_eq!((node.term(), node.vote()), (5, Some(1)));
-            assert_eq!(vote_answer(&node.receive(2, request_vote(5))), (5, false));
+            assert_eq!(vote_response(&node.receive(2, request_vote(5))), (5, false));
         }
     }
 }
@@ -188,7 +188,7 @@ fn the_winner_of_an_earlier_vote_is_refused_in_part_one() {
     let _ = voter.receive(2, request_vote(5));
     let _ = voter.receive(2, heartbeat(5, 1));
     let actions = voter.receive(2, request_vote(6));
-    assert_eq!(vote_answer(&actions), (5, false));
+    assert_eq!(vote_response(&actions), (5, false));
     assert_eq!(refused(&actions), Some(LeaderAlive));
 }
 
@@ -198,7 +198,7 @@ fn the_winner_of_an_earlier_vote_is_refused_in_part_one() {
 fn a_late_vote_request_of_the_leader_is_granted_and_keeps_its_rounds() {
     let mut follower = Node::new(1, 3).following(2).part_two();
     assert_eq!(
-        vote_answer(&follower.receive(2, request_vote(1))),
+        vote_response(&follower.receive(2, request_vote(1))),
         (1, true)
     );
     assert_eq!(follower.known_leader(), Some(2));
