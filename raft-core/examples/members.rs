@@ -1,5 +1,5 @@
-//! A cluster grows from one node to three, and the first node dies. The new nodes begin with a snapshot, because the log no
-//! longer has the first entries.
+//! Membership changes and snapshots: a cluster grows from one node to three, and then the first node is killed. The new nodes start from a
+//! snapshot, because the first log entries have been compacted.
 //!
 //! `cargo run -p raft-core --example members`
 #![allow(clippy::disallowed_methods, reason = "this is a driver")]
@@ -22,7 +22,7 @@ const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
 type Commands = Vec<Option<u32>>;
 
-/// The snapshots that the node was told of, and may still install.
+/// The snapshots that were passed to the node with `Event::SnapshotReceived`, and that it may still install.
 type Received = BTreeMap<LogPosition, (State, Membership)>;
 
 /// The state machine: a set of numbers. A command adds one.
@@ -42,12 +42,13 @@ enum Input {
     Kill,
 }
 
-/// A node with everything that it keeps in memory. `examples/tokio.rs` keeps its log in a file.
+/// A node's storage and network. This example keeps everything in memory, whereas a real driver must make its state, log and snapshots
+/// durable.
 struct Host {
     id: NodeId,
     log: MemoryLog<u32>,
     state: State,
-    /// The state as of an entry, and the members as of this entry. None until the node has joined.
+    /// The latest snapshot: the state and the membership as of its last entry. `None` until the node has joined.
     snapshot: Option<(State, Membership)>,
     outboxes: BTreeMap<NodeId, Sender<Input>>,
 }
@@ -70,7 +71,7 @@ impl Host {
                 self.state.numbers.extend(commands);
                 self.state.applied = through;
                 let members = node.raft().state().members_at(through.index).cloned();
-                // A larger state deserves a longer log.
+                // Take a snapshot and compact the log. With a larger state, do this less often.
                 if let Some(members) = members.filter(|_| self.log.entries().count() > 10) {
                     self.snapshot = Some((self.state.clone(), members.clone()));
                     let through = through.index;
@@ -82,25 +83,27 @@ impl Host {
                 self.send(from, Input::FetchSnapshot(self.id));
             }
             LogAction::InstallSnapshot { position } => {
-                // Not the latest to arrive: others, older or newer, may have come since the node chose this one.
-                let (state, members) = received.remove(&position).expect("it was received");
+                // Look the snapshot up by position. Older or newer ones may have arrived since the node chose this one.
+                let (state, members) = received
+                    .remove(&position)
+                    .expect("the snapshot was received");
                 self.snapshot = Some((state.clone(), members.clone()));
                 self.log = MemoryLog::behind(position, members);
                 self.state = state;
             }
-            // `Next::Write` has it, with the commands.
+            // `Node` returns appends as `Next::Write` instead, together with their commands.
             LogAction::Append(_) => {}
         }
         received.retain(|position, _| *position > self.state.applied);
     }
 
-    /// Runs the node until it is killed. A leader reports with each round of heartbeats.
+    /// Runs the node until it is killed. A leader reports its state whenever a majority acknowledges a round of heartbeats.
     fn run(mut self, inbox: &Receiver<Input>, reports: &Sender<(NodeId, State, Membership)>) {
         let config = Config::new(self.id, Options::default()).expect("the defaults are valid");
-        let log = self.log.stored().expect("it is empty");
+        let log = self.log.stored().expect("an empty log is valid");
         let state = HardState::first_boot();
         let mut node = Node::restore_with_log(config, state, log, UnwrapErr(SysRng))
-            .expect("nothing is stored");
+            .expect("the initial state is valid");
         let mut received = Received::new();
         loop {
             match node.next(Instant::now) {
@@ -148,14 +151,14 @@ impl Host {
 }
 
 pub(crate) fn main() -> Result<(), Box<dyn Error>> {
-    let (announce, reports) = mpsc::channel();
+    let (report_sender, reports) = mpsc::channel();
     let (outboxes, inboxes): (Vec<_>, Vec<_>) = NODES.iter().map(|_| mpsc::channel()).unzip();
     let outboxes: BTreeMap<_, _> = NODES.into_iter().zip(outboxes).collect();
     for (id, inbox) in NODES.into_iter().zip(inboxes) {
-        // The first node founds the cluster alone.
+        // The first node bootstraps the cluster alone, and the others join it.
         let members = Membership::new(&NODES[..1])?;
-        let founds = id == NODES[0];
-        let log = if founds {
+        let bootstraps = id == NODES[0];
+        let log = if bootstraps {
             MemoryLog::new(members.clone())
         } else {
             MemoryLog::joining()
@@ -164,15 +167,15 @@ pub(crate) fn main() -> Result<(), Box<dyn Error>> {
             id,
             log,
             state: State::default(),
-            snapshot: founds.then(|| (State::default(), members)),
+            snapshot: bootstraps.then(|| (State::default(), members)),
             outboxes: outboxes.clone(),
         };
-        let announce = announce.clone();
-        thread::spawn(move || host.run(&inbox, &announce));
+        let report_sender = report_sender.clone();
+        thread::spawn(move || host.run(&inbox, &report_sender));
     }
 
-    // Asks the leader until it has this many numbers, and this member or voter.
-    let ask = |input: Input, numbers: usize, done: &dyn Fn(&Membership) -> bool| loop {
+    // Sends `input` to the leader repeatedly, until it reports this many numbers and a membership that satisfies `done`.
+    let retry_until = |input: Input, numbers: usize, done: &dyn Fn(&Membership) -> bool| loop {
         let (leader, state, members) = reports.recv_timeout(Duration::from_secs(60))?;
         if state.numbers.len() == numbers && done(&members) {
             let voters: Vec<u64> = members.voters().map(|id| id.0).collect();
@@ -181,22 +184,22 @@ pub(crate) fn main() -> Result<(), Box<dyn Error>> {
         }
         outboxes[&leader].send(input.clone())?;
     };
-    ask(Input::Propose((1..=100).map(Some).collect()), 100, &|_| {
+    retry_until(Input::Propose((1..=100).map(Some).collect()), 100, &|_| {
         true
     })?;
     for id in [NodeId(2), NodeId(3)] {
         let (join, promote) = (Change::AddLearner(id), Change::Promote(id));
-        ask(Input::Change(join), 100, &|members| {
+        retry_until(Input::Change(join), 100, &|members| {
             members.iter().any(|it| it == id)
         })?;
-        // Refused until the learner has caught up.
-        ask(Input::Change(promote), 100, &|members| {
+        // The leader refuses the promotion until the learner has caught up.
+        retry_until(Input::Change(promote), 100, &|members| {
             members.voters().any(|it| it == id)
         })?;
     }
     outboxes[&NodeId(1)].send(Input::Kill)?;
     println!("node 1 is killed");
-    ask(Input::Propose(vec![Some(101)]), 101, &|_| true)
+    retry_until(Input::Propose(vec![Some(101)]), 101, &|_| true)
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! Three nodes, each on its own thread, replicate a small map. The program kills the leader twice, and the next one has
-//! everything that was committed.
+//! Three nodes, each on its own thread, replicate a small map. The example kills the leader after each write, and shows that the next
+//! leader has everything that was committed.
 //!
 //! `cargo run -p raft-core --example threads`
 #![allow(
@@ -26,7 +26,7 @@ const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
 /// A key and its new value.
 type Command = (&'static str, u32);
-/// The content of entries. An entry without a command is a leader's first one or a change of members.
+/// The content of entries. A leader's no-op entry and membership changes have no command.
 type Commands = Vec<Option<Command>>;
 type Map = BTreeMap<&'static str, u32>;
 
@@ -36,7 +36,7 @@ enum Input {
     Kill,
 }
 
-/// The parts that survive when the node is killed. A real driver writes `state` and `log` to files.
+/// What survives when the node is killed. A real driver writes `state` and `log` to files and syncs them.
 struct Host {
     id: NodeId,
     state: HardState,
@@ -46,7 +46,7 @@ struct Host {
 
 type Outboxes = BTreeMap<NodeId, Sender<Input>>;
 
-/// Runs a node until it is killed. A leader reports its map with each round of heartbeats.
+/// Runs a node until it is killed. A leader reports its map whenever a majority acknowledges a round of heartbeats.
 fn run(mut host: Host, outboxes: &Outboxes, leaders: &Sender<(NodeId, Map)>) -> Host {
     let config = Config::new(host.id, Options::default()).expect("the defaults are valid");
     let log = host.log.stored().expect("a node wrote this log");
@@ -76,7 +76,7 @@ fn run(mut host: Host, outboxes: &Outboxes, leaders: &Sender<(NodeId, Map)>) -> 
                 Ok(Input::Message(from, message, commands)) => {
                     node.receive(from, message, commands);
                 }
-                // Only a leader accepts a proposal. The client repeats the others.
+                // Only the leader accepts proposals. The client in `main` retries until its write is applied.
                 Ok(Input::Propose(command)) => drop(node.propose(vec![Some(command)])),
                 Ok(Input::Kill) => return host,
                 Err(_) => {}
@@ -86,16 +86,16 @@ fn run(mut host: Host, outboxes: &Outboxes, leaders: &Sender<(NodeId, Map)>) -> 
 }
 
 pub(crate) fn main() -> Result<(), Box<dyn Error>> {
-    let (announce, leaders) = mpsc::channel();
+    let (report_sender, leaders) = mpsc::channel();
     let (outboxes, inboxes): (Vec<_>, Vec<_>) = NODES.iter().map(|_| mpsc::channel()).unzip();
     let outboxes: Outboxes = NODES.into_iter().zip(outboxes).collect();
     let start = |host| {
-        let (outboxes, announce) = (outboxes.clone(), announce.clone());
-        thread::spawn(move || run(host, &outboxes, &announce))
+        let (outboxes, report_sender) = (outboxes.clone(), report_sender.clone());
+        thread::spawn(move || run(host, &outboxes, &report_sender))
     };
     let mut running = BTreeMap::new();
     for (id, inbox) in NODES.into_iter().zip(inboxes) {
-        // Only for the first start of a node.
+        // Use `first_boot` only for a node's first start. A restart must use the stored state and log.
         let (state, log) = (
             HardState::first_boot(),
             MemoryLog::new(Membership::new(&NODES)?),
@@ -121,7 +121,7 @@ pub(crate) fn main() -> Result<(), Box<dyn Error>> {
             running.insert(host.id, start(host));
         }
         outboxes[&leader].send(Input::Kill)?;
-        let thread = running.remove(&leader).ok_or("it runs")?;
+        let thread = running.remove(&leader).ok_or("the leader is not running")?;
         killed = Some(thread.join().map_err(|_| "a node panicked")?);
         println!("node {leader} is killed");
     }

@@ -1,6 +1,6 @@
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::{error::Error, io};
-use boot_time::Instant; // std's Instant stops while a Linux machine sleeps
+use boot_time::Instant; // unlike std's, it keeps counting while Linux is suspended
 use raft_core::{Action, Append, Config, HardState, LogAction, LogIndex, Membership, MemoryLog, Message};
 use raft_core::{Next, Node, NodeId, Options};
 
@@ -8,14 +8,14 @@ type Commands = Vec<Option<String>>; // Raft's own entries have no command
 enum Input { Message(NodeId, Message, Commands), Propose(String) }
 
 fn save(_: &HardState) -> io::Result<()> { Ok(()) }             // write and sync a file
-fn write(_: &Append, _: &Commands) -> io::Result<()> { Ok(()) } // add to the log's file
-fn sync() -> io::Result<()> { Ok(()) }                          // sync the log's file
+fn write(_: &Append, _: &Commands) -> io::Result<()> { Ok(()) } // append to the log file
+fn sync() -> io::Result<()> { Ok(()) }                          // sync the log file
 
 fn run(
     id: NodeId, voters: &[NodeId], rng: impl rand_core::Rng,
     inbox: Receiver<Input>, send: impl Fn(NodeId, Input), mut apply: impl FnMut(&str),
 ) -> Result<(), Box<dyn Error>> {
-    // Only for the very first start. Later, load the state, and repeat each `log.write`.
+    // First start only. On a restart, load the state and replay each `log.write`.
     let (state, mut log) = (HardState::first_boot(), MemoryLog::new(Membership::new(voters)?));
     let mut node = Node::restore_with_log(Config::new(id, Options::default())?, state, log.stored()?, rng)?;
     let mut applied = LogIndex(0);

@@ -1,4 +1,4 @@
-//! The loop in this crate's README. `driver.rs` is the page's code, letter for letter.
+//! Tests the loop in this crate's README. `driver.rs` is an exact copy of it.
 
 use std::sync::Arc;
 use std::sync::mpsc::channel;
@@ -22,7 +22,7 @@ fn three_loops_apply_the_same_commands() {
     let (applied, reports) = channel();
     let mut logs = [const { Vec::new() }; 3];
     thread::scope(|scope| {
-        // The loops end when this is dropped.
+        // The loops exit when this is dropped.
         let network = Arc::new(senders);
         for (id, inbox) in voters.into_iter().zip(inboxes) {
             let (network, applied) = (Arc::downgrade(&network), &applied);
