@@ -1,8 +1,7 @@
 //! Datagrams between two nodes. The input loses, replays, changes, truncates and forges frames.
 //!
-//! A node must open only frames that the other one sealed, and none that is older than the receiver's previous
-//! challenge. Without a key the input also forges frames with a correct checksum, to reach the code behind the
-//! checksum.
+//! A node must accept only frames that the other one encrypted and authenticated, and none that is older than the receiver's previous
+//! challenge. Without a key, the input also forges frames with a correct checksum, to reach the code after the checksum test.
 
 use core::time::Duration;
 
@@ -339,7 +338,7 @@ impl Link {
     }
 }
 
-/// A short request must not cause a long answer: the sender's address may be forged.
+/// The sender's address may be forged, so a response that is longer than its request would allow amplification attacks.
 fn check_response(response: &[u8], request: &[u8]) {
     assert!(
         response.len() <= request.len(),

@@ -1,4 +1,5 @@
-//! The log on disk. Any files are read or refused. What was written is read again, and damage never changes it unnoticed.
+//! The on-disk log. Arbitrary files must be either read or rejected, whatever was written must be read back, and corruption must never
+//! change the log undetected.
 
 use arbitrary::Arbitrary;
 use raft_core::{
@@ -26,7 +27,7 @@ pub enum Run<'a> {
         steps: Vec<Step>,
         /// Bits to flip in one byte.
         bits: u8,
-        /// The place of the byte in all files.
+        /// The offset of the byte, counted across all files.
         place: u16,
     },
 }
@@ -45,13 +46,13 @@ pub enum Step {
     },
     /// Changes the members.
     Add(u64),
-    /// Deletes so many entries.
+    /// Compacts this many entries.
     Delete(u8),
-    /// Installs a snapshot that ends so far behind the log.
+    /// Installs a snapshot that ends this many entries after the end of the log.
     Install(u8),
     /// Marks the end.
     Mark,
-    /// The machine stops during the last write. So many bytes of it are left.
+    /// The machine crashes during the last write, of which this many bytes survive.
     Crash(u8),
 }
 
@@ -76,7 +77,7 @@ fn one_file(bytes: Vec<u8>) -> MemoryFiles {
     memory
 }
 
-/// A segment with these records behind its first one.
+/// A segment with these records after its first one.
 fn framed(records: &[&[u8]]) -> Vec<u8> {
     let mut first = vec![0];
     first.extend(1_u64.to_le_bytes());
@@ -101,7 +102,7 @@ fn open(files: MemoryFiles) -> Result<(DiskLog<MemoryFiles>, Log, Option<Cut>), 
     Ok((disk.with_segments_of(SEGMENT), log, cut))
 }
 
-/// Reads any files. If they hold a log, it goes on from there.
+/// Reads arbitrary files. If they contain a valid log, continues to use it.
 fn read(files: MemoryFiles) {
     match open(files) {
         Ok((disk, log, _)) => {

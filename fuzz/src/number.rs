@@ -1,4 +1,4 @@
-//! Values of an input that are mostly harmless, so that a random input gets far.
+//! Input values that are usually plausible, so that a random input gets past the first checks.
 
 use arbitrary::{Arbitrary, Result, Unstructured};
 

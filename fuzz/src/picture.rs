@@ -10,7 +10,7 @@ use raft_core::NodeId;
 use raft_driver_sim::timeline::{Header, Recorder, Recording};
 use raft_driver_sim::{Observation, Observer, Time};
 
-/// An input that runs nodes. An [`Observer`] may look on.
+/// An input that runs nodes, optionally recorded by an [`Observer`].
 pub trait Scene {
     /// The first line of the recording, or `None` if the input makes no node.
     fn header(&self) -> Option<Header>;

@@ -1,4 +1,4 @@
-//! The durable state file. Any bytes are read or refused, and never changed by reading.
+//! The state file. Arbitrary bytes must be either read or rejected, and reading must never change them.
 //!
 //! Few random bytes end with a correct checksum, so most inputs only choose the bytes before it.
 
@@ -36,7 +36,7 @@ pub enum Run<'a> {
         state: State,
         /// Bits to flip in one byte.
         bits: u8,
-        /// The place of the byte.
+        /// The offset of the byte.
         place: u16,
         /// The new length of the file.
         length: Option<u8>,

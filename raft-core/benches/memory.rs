@@ -1,6 +1,6 @@
 //! The size of a node, and the allocations of each unit of work.
 //!
-//! This is a program of its own, because counting allocations costs instructions.
+//! This is a separate binary, because counting allocations would distort the instruction counts of `cost`.
 
 mod units;
 

@@ -1,4 +1,4 @@
-//! Has the linker lay the program out for the board: `link.x` is cortex-m-rt's, and includes `memory.x`.
+//! Sets the board's memory layout. `link.x` comes from cortex-m-rt, and includes `memory.x`.
 
 fn main() {
     println!("cargo:rustc-link-search={}", env!("CARGO_MANIFEST_DIR"));

@@ -107,7 +107,7 @@ fn a_member_of_three_that_has_replicated_takes_at_most_700_bytes() {
 /// The same nodes with their drivers.
 type Drivers = [raft_core::Node<SplitMix64, Duration, u32>; 2];
 
-/// Carries out all actions of a node, and of those that it sends messages to.
+/// Executes all actions of a node, and of those that it sends messages to.
 fn carry_out(drivers: &mut Drivers, place: usize) {
     while let Some(next) = drivers[place].next_action(|| Duration::ZERO) {
         match next {

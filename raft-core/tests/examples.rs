@@ -1,4 +1,4 @@
-//! Runs the programs in `examples/`. Each replicates a map and kills nodes. Each fails after a minute without progress.
+//! Runs the examples. Each replicates some state and kills nodes, and fails after a minute without progress.
 
 #[path = "../examples/members.rs"]
 mod members;

@@ -1,16 +1,16 @@
-//! Nodes of plain Raft beside a model of the paper's Figure 2. Both take the same events. They must send the same messages
+//! Compares nodes that run plain Raft with a model of the paper's Figure 2. Both receive the same events. They must send the same messages
 //! and reach the same state: terms, votes, leaders, logs and committed entries.
 //!
 //! Each message may arrive at any time, repeatedly or never. Timers fire in any order. Nodes crash after any of their
 //! actions, and a write may tear.
 //!
 //! The code and the model differ on purpose in four points:
-//! - The code chooses other values of nextIndex, so it sends AppendEntries at other times. Each of these messages must be one
-//!   that the model could send, and the follower's answer must be the model's.
-//! - A follower of the code remembers all that it has compared with this leader's log. It may answer with a later entry than
-//!   the last one of the request, and may know of more committed entries. All of them must be the leader's.
-//! - A follower that learns of nothing but committed entries does not answer.
-//! - A leader whose entries no majority takes steps down.
+//! - The code chooses other values of nextIndex, so it sends AppendEntries at other times. Each of these messages must be one that the
+//!   model could send, and the follower's response must be the model's.
+//! - A follower in the code remembers how far it has verified its log against this leader's. It may acknowledge a later entry than the last
+//!   one in the request, and may know of more committed entries. All of them must be the leader's.
+//! - A follower does not respond to a message that only advances its commit index.
+//! - A leader steps down if no majority acknowledges its entries.
 
 mod compare;
 mod model;
@@ -38,7 +38,7 @@ const EVENT_INTERVAL: Duration = Duration::from_millis(1);
 #[derive(Debug, Arbitrary)]
 pub struct Run {
     nodes: u8,
-    /// How many entries a leader sends without an answer.
+    /// The maximum number of unacknowledged entries in flight to a follower.
     window: u8,
     operations: Operations<Operation>,
 }
@@ -74,7 +74,7 @@ struct Disk {
     log: Vec<Entry>,
 }
 
-/// A message and the entries beside it.
+/// A message and the entries that accompany it.
 struct Sent {
     from: Id,
     to: Id,

@@ -4,7 +4,7 @@
 //! Four rules are ours:
 //! - A server that knows the leader of its term votes for no other server in that term.
 //! - A heartbeat says nothing about the log.
-//! - A candidate or leader that hears of another leader only becomes a follower. The entries come again.
+//! - A candidate or leader that receives entries from another leader only becomes a follower. The leader resends the entries.
 //! - A new leader appends an entry at once (section 8).
 //!
 //! nextIndex is missing: any value above matchIndex is right, and a bad one only costs time.
@@ -127,7 +127,7 @@ impl Server {
         self.log.len() as u64
     }
 
-    /// Zero before the first entry, none behind the last.
+    /// Zero before the first entry, and `None` after the last.
     pub(super) fn term_at(&self, index: u64) -> Option<u64> {
         match index {
             0 => Some(0),

@@ -22,7 +22,7 @@ fn run(bytes: &[u8], version: u32) {
         memory: 2048,
         ..Limits::default()
     };
-    // The twin goes on from a snapshot each second.
+    // The twin is restored from a snapshot every second.
     let [(mut member, mut client), (mut twin, mut twins_client)] =
         [(); 2].map(|()| (Member::new(version), connect(limits)));
     let mut before = Keys::new();
@@ -69,7 +69,7 @@ fn run(bytes: &[u8], version: u32) {
     assert_eq!(twin.keys(), before);
 }
 
-/// The counters of `INFO` begin again when a member restarts.
+/// The counters of `INFO` are reset when a member restarts.
 fn has_counters(response: &Response) -> bool {
     match response {
         Response::Text(text) => String::from_utf8_lossy(text).contains("expired_keys:"),
@@ -78,7 +78,7 @@ fn has_counters(response: &Response) -> bool {
     }
 }
 
-/// The effect and the answer of a simple command that was not refused. `None` for other commands.
+/// The effect and the response of a simple command that was not refused. `None` for other commands.
 fn model(keys: &mut Keys, words: &[&[u8]]) -> Option<Response> {
     let value = |entry: Option<(Vec<u8>, i64)>| {
         entry.map_or(Response::Nil, |(value, _)| Response::Text(value))

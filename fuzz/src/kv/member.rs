@@ -51,7 +51,7 @@ impl Member {
         self.propose(Command::default());
     }
 
-    /// Goes on from a snapshot.
+    /// Restarts the member from a snapshot.
     pub(super) fn restart(&mut self) {
         let mut image = Vec::new();
         self.replica.image().unwrap()(&mut image).unwrap();
@@ -80,7 +80,7 @@ impl Member {
         self.session.answer(ticket).expect("a response").unwrap()
     }
 
-    /// Sends a command, and returns the answers that come without waiting.
+    /// Sends a command, and returns the responses that arrive without waiting.
     pub(super) fn send(&mut self, client: &mut Connection, words: &[&[u8]]) -> Vec<Response> {
         client.receive(&request(words));
         let mut output = Vec::new();
@@ -99,7 +99,7 @@ impl Member {
         panic!("the command never ends");
     }
 
-    /// The one answer to a command of a new client.
+    /// The one response to a command of a new client.
     pub(super) fn ask(&mut self, words: &[&[u8]]) -> Response {
         let mut client = Connection::sharing(2, Arc::default(), self.shared.clone());
         let [response] = self

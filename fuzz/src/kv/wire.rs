@@ -1,6 +1,6 @@
 //! A client's side of the Redis protocol. It shares no code with the store.
 
-/// An answer, in either version of the protocol.
+/// A response, in either version of the protocol.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Response {
     Nil,
@@ -18,7 +18,7 @@ pub(super) fn request(words: &[&[u8]]) -> Vec<u8> {
     bytes
 }
 
-/// Panics unless the bytes are whole answers.
+/// Panics unless the bytes are complete responses.
 pub(super) fn responses(mut bytes: &[u8]) -> Vec<Response> {
     std::iter::from_fn(|| (!bytes.is_empty()).then(|| response(&mut bytes))).collect()
 }

@@ -95,7 +95,7 @@ impl Cluster {
         }
     }
 
-    /// Ends the process at once. Its unfinished jobs never run.
+    /// Kills the process. Its unfinished jobs never run.
     pub(super) fn kill(&mut self, node: usize) {
         if self.nodes[node].process.take().is_some() {
             self.nodes[node].disk.end_faults();
@@ -151,7 +151,7 @@ impl Cluster {
         }
     }
 
-    /// Carries out the outputs of a member until it waits.
+    /// Executes the outputs of a member until it waits.
     pub(super) fn turn(&mut self, from: usize) {
         self.turns_left = self.turns_left.saturating_sub(1);
         let now = self.now;
@@ -211,7 +211,7 @@ impl Cluster {
         }
     }
 
-    /// Breaks the connection between two nodes, and tells both.
+    /// Breaks the connection between two nodes, and notifies both.
     pub(super) fn disconnect(&mut self, a: usize, b: usize) {
         self.network.disconnect(a, b);
         for (node, peer) in [(a, self.nodes[b].id), (b, self.nodes[a].id)] {

@@ -1,4 +1,4 @@
-//! The invariants, checked against everything that members have told their clients and peers.
+//! The invariants, checked against everything that members have sent to their clients and peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -84,7 +84,7 @@ impl LogFiles {
     }
 }
 
-/// A log as runs of entries, because messages may claim to bring four billion.
+/// A run-length encoded log, because a fuzzed message may describe four billion entries.
 #[derive(Clone, Debug)]
 pub(super) struct Log {
     base: LogPosition,

@@ -1,4 +1,4 @@
-//! The bare state machine beside the node, and its timers, its lease and the order of its actions in simple tables.
+//! A reference model for `Node`: a bare `Raft`, plus simple tables for its timers, its lease and the order of its actions.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -17,7 +17,7 @@ const MOST_ACTIONS: usize = 1_000;
 /// What the node should do next, and the timers and the lease that it should have.
 pub(super) struct Expected {
     pub(super) raft: Raft<Random>,
-    /// What the node has not carried out yet, with the number of writes before it.
+    /// What the node has not executed yet, with the number of writes before it.
     actions: VecDeque<(Action, u64)>,
     writes: Writes,
     pub(super) timers: BTreeMap<Timer, (Duration, u64)>,
@@ -26,7 +26,7 @@ pub(super) struct Expected {
     pub(super) lease_end: Option<Duration>,
 }
 
-/// The numbers of writes to the log, and the commit index that was carried out.
+/// The numbers of writes to the log, and the commit index that was executed.
 #[derive(Default)]
 struct Writes {
     asked: u64,
@@ -116,7 +116,7 @@ impl Expected {
         }
     }
 
-    /// The place of an action. A merged message has that of its last part, and the other parts are removed.
+    /// The position of an action. A merged message has the position of its last part, and the other parts are removed.
     fn place_of(&mut self, action: &Action) -> Option<usize> {
         let Some((to, mut rest)) = request_of(action) else {
             return self.actions.iter().position(|(next, _)| next == action);
@@ -149,7 +149,7 @@ impl Expected {
         }
     }
 
-    /// Checks that the node may carry out this action now, and removes it.
+    /// Checks that the node may execute this action now, and removes it.
     pub(super) fn take(&mut self, action: &Action) {
         let place = self.place_of(action);
         let place = place.unwrap_or_else(|| panic!("nobody asked for {action:?}"));
@@ -187,7 +187,7 @@ impl Expected {
         }
     }
 
-    /// The commit index that was carried out.
+    /// The commit index that was executed.
     pub(super) fn committed(&self) -> LogIndex {
         self.writes.committed
     }

@@ -1,4 +1,5 @@
-//! The operations of an input, and the events that they make of the numbers that the node knows.
+//! The operations of an input, and their translation into events. Terms and indexes are chosen relative to the node's own, so that most
+//! events pass its first checks.
 
 use arbitrary::Arbitrary;
 use raft_core::{
@@ -18,13 +19,13 @@ pub(super) struct Place {
 
 #[derive(Clone, Copy, Debug, Arbitrary)]
 pub(super) enum Operation {
-    /// The driver carries out up to this many actions.
+    /// The driver executes up to this many actions.
     CarryOut(u8),
     /// All voters grant what the node asks, until it leads.
     Lead,
-    /// The driver carries out all actions and waits for the next deadline.
+    /// The driver executes all actions and waits for the next deadline.
     Wait,
-    /// The driver carries out all actions and sleeps this many milliseconds, whatever is due.
+    /// The driver executes all actions and sleeps this many milliseconds, whatever is due.
     Oversleep(u16),
     Receive {
         from: u8,
@@ -112,7 +113,7 @@ impl Place {
     }
 }
 
-/// A member, or a stranger.
+/// A member, or an unknown node.
 pub(super) fn node(state: &State, id: u8) -> NodeId {
     let members = state.membership();
     let member = members.iter().nth(usize::from(id) % members.slots().max(1));
@@ -229,7 +230,7 @@ pub(super) fn change_members(state: &State, kind: u8, id: u8, since: Rare<Place>
     }
 }
 
-/// What brings the node nearer to leading: a timer, or the answers of all voters.
+/// The next events that bring the node closer to leadership: a timer, or the responses of all voters.
 pub(super) fn support(state: &State) -> Option<Message> {
     let term = state.current_term();
     match state.role() {

@@ -1,7 +1,7 @@
 //! One node: any configuration, any stored state and log, any events from any sender in any order, and crashes between any
 //! two actions.
 //!
-//! A bare state machine takes the same events as the [`Node`]. Both must agree after every action.
+//! A bare state machine receives the same events as the [`Node`]. Both must agree after every action.
 
 mod disk;
 mod expected;
@@ -257,7 +257,7 @@ impl<O: Observer> World<O> {
         }
     }
 
-    /// Asks for the members, tells the node, then deletes the entries.
+    /// Looks up the membership, notifies the node, then deletes the entries.
     fn compact(&mut self, through: LogIndex) {
         let state = self.node.raft().state();
         let members = state.members_at(through).cloned();
@@ -307,7 +307,7 @@ impl<O: Observer> World<O> {
         }
     }
 
-    /// Carries out all actions and returns how long to wait then.
+    /// Executes all actions and returns how long to wait then.
     fn carry_out_all(&mut self) -> Duration {
         loop {
             if let Some(wait) = self.next() {
@@ -316,7 +316,7 @@ impl<O: Observer> World<O> {
         }
     }
 
-    /// Carries out the next action, or returns how long to wait.
+    /// Executes the next action, or returns how long to wait.
     fn next(&mut self) -> Option<Duration> {
         let stalled = self.node.is_stalled(self.now);
         let action = self.node.next_action(|| self.now);

@@ -25,7 +25,7 @@ pub(crate) const UNITS: [(&str, &str); 19] = [
     ("heartbeat", "input, and step it into a follower of 3"),
     ("parts", "heartbeat, with the driver's timers and lease"),
     ("loop", "the same, with `Node` as the driver loop"),
-    ("round3", "start a round, answer it and confirm it"),
+    ("round3", "start a round, acknowledge it and confirm it"),
     ("round5", "the same, 5 nodes"),
     ("restore3", "restore and drop a group"),
     ("restore5", "the same, 5 nodes"),
@@ -100,7 +100,7 @@ pub(crate) struct Node {
     pub(crate) disk: HardState,
 }
 
-/// A message on its way.
+/// A message in flight.
 struct Envelope {
     from: NodeId,
     to: NodeId,
@@ -158,7 +158,7 @@ impl Group {
         group
     }
 
-    /// Nodes that follow node 1, and have answered its first round.
+    /// Nodes that follow node 1, and have acknowledged its first round.
     pub(crate) fn led(nodes: u64) -> Self {
         let mut group = Self::leaderless(nodes);
         group.fire(0, Timer::Election);
@@ -167,7 +167,7 @@ impl Group {
         group
     }
 
-    /// Lets a timer of a node run out.
+    /// Lets a timer of a node expire.
     pub(crate) fn fire(&mut self, index: usize, timer: Timer) {
         let number = self.nodes[index].raft.armed(timer).expect("a set timer");
         self.step(index, Event::TimerFired { timer, number });
@@ -194,7 +194,7 @@ impl Group {
         Event::Receive { from, message }
     }
 
-    /// Steps an event into node 2, and looks at its answer.
+    /// Steps node 2 with an event, and inspects the resulting actions.
     #[inline(never)]
     pub(crate) fn step_follower(&mut self, event: Event) {
         self.nodes[1].raft.step_into(event, &mut self.actions);

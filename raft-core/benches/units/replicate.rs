@@ -27,7 +27,7 @@ pub(crate) fn payload(number: u64) -> Bytes {
     vec![number as u8; ENTRY].into()
 }
 
-/// The work that no implementation can save: three logs share each entry until they are compacted.
+/// The baseline that no implementation can avoid: three logs share each entry until they are compacted.
 pub(crate) fn only_payload(count: u64) {
     let mut logs = Vec::new();
     for entry in (0..count).map(payload) {
@@ -67,7 +67,7 @@ struct Replica {
 
 struct Cluster {
     replicas: Vec<Replica>,
-    /// The messages on their way, in order: sender, receiver, message and entries.
+    /// The messages in flight, in order: sender, receiver, message and entries.
     queue: Vec<(usize, NodeId, Message, Entries)>,
 }
 
@@ -124,7 +124,7 @@ impl Cluster {
         cluster
     }
 
-    /// Carries out the actions of a node, then delivers messages until none is left.
+    /// Executes the actions of a node, then delivers messages until none is left.
     #[inline(never)]
     fn run(&mut self, mut index: usize) {
         let mut delivered = 0;

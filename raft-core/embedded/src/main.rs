@@ -1,6 +1,5 @@
-//! Three nodes on one microcontroller, without std: tasks of Embassy's executor, and a static arena as the heap. Two
-//! leaders in a row lose their power. The third election needs the first of them, which restarts from its flash memory.
-//! Heartbeats must not allocate.
+//! Runs three nodes on one microcontroller without std, as Embassy tasks with a static arena as the heap. Two successive leaders lose
+//! power. The third election needs the first of them, which restarts from its flash memory. Heartbeats must not allocate.
 //!
 //! `raft-core/embedded/run.sh` runs it in an emulator.
 
@@ -35,7 +34,7 @@ const ARENA: usize = 4 * 1024;
 /// The heap must not grow between these rounds of a leader.
 const STARTED: Round = Round(10);
 const ROUNDS: Round = Round(50);
-/// How long the program waits for a leader.
+/// How long to wait for a leader.
 const PATIENCE: Ticks = Ticks::from_secs(60);
 
 #[global_allocator]
@@ -141,7 +140,7 @@ async fn main(spawner: Spawner) {
         let used = HEAP.used();
         leader(before, ROUNDS).await;
         hprintln!(
-            "{:?}: a majority answered {} rounds; {} bytes of heap",
+            "{:?}: a majority acknowledged {} rounds; {} bytes of heap",
             timer::now(),
             ROUNDS,
             used

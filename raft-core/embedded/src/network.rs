@@ -5,13 +5,13 @@ use embassy_sync::channel::Channel;
 use heapless::Vec;
 use raft_core::{NodeId, wire};
 
-/// A datagram with room for any message.
+/// A datagram that is large enough for any message.
 pub(crate) type Datagram = Vec<u8, { wire::MAX_LEN }>;
 
-/// A network may lose, repeat, delay and reorder datagrams, but it must know the sender.
+/// A network may lose, duplicate, delay and reorder datagrams, but it must identify the sender.
 pub(crate) trait Network {
     fn send(&self, to: NodeId, datagram: &[u8]);
-    /// Waits for a datagram. To drop the future may lose one datagram.
+    /// Waits for a datagram. Dropping the future may lose one datagram.
     async fn receive(&self) -> (NodeId, Datagram);
 }
 

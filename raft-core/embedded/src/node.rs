@@ -18,7 +18,7 @@ use crate::timer;
 /// The state that survives a loss of power. A real board writes a page of flash memory and waits for it.
 pub(crate) type Flash = Mutex<CriticalSectionRawMutex, Cell<HardState>>;
 
-/// Runs a node. To drop the future is a loss of power. `confirmed` is called for each round that a majority answered.
+/// Runs a node. Dropping the future simulates a power failure. `confirmed` is called for each round that a majority has acknowledged.
 pub(crate) async fn run(
     (config, members): (Config, Membership),
     flash: &Flash,

@@ -123,7 +123,7 @@ pub(crate) fn started(actions: &[Action]) -> Option<u64> {
     })
 }
 
-/// The answer to a vote request: the voter's term, and whether it grants the vote.
+/// The response to a vote request: the voter's term, and whether it grants the vote.
 pub(crate) fn vote_response(actions: &[Action]) -> (u64, bool) {
     match only_send(actions).1 {
         Message::RequestVoteResponse(m) => (m.term.0, m.vote_granted),
@@ -131,7 +131,7 @@ pub(crate) fn vote_response(actions: &[Action]) -> (u64, bool) {
     }
 }
 
-/// The answer to a pre-vote request: the voter's term, and whether it grants the pre-vote.
+/// The response to a pre-vote request: the voter's term, and whether it grants the pre-vote.
 pub(crate) fn pre_vote_response(actions: &[Action]) -> (u64, bool) {
     match only_send(actions).1 {
         Message::RequestPreVoteResponse(m) => (m.term.0, m.vote_granted),
@@ -139,7 +139,7 @@ pub(crate) fn pre_vote_response(actions: &[Action]) -> (u64, bool) {
     }
 }
 
-/// The answer to a heartbeat: the follower's term, and whether it follows.
+/// The response to a heartbeat: the follower's term, and whether it follows.
 pub(crate) fn heartbeat_response(actions: &[Action]) -> (u64, bool) {
     match only_send(actions).1 {
         Message::HeartbeatResponse(m) => (m.term.0, m.success),

@@ -1,6 +1,5 @@
-//! A simulated cluster. Messages wait in one queue, and links can be cut. Timers run out on command or as time passes.
-//! The cluster asserts that no term has two leaders, that no node votes twice in a term, and that no two leases
-//! overlap.
+//! A simulated cluster. Messages wait in one queue, and links can be cut. Timers expire on command or as time passes. The cluster asserts
+//! that no term has two leaders, that no node votes twice in a term, and that no two leases overlap.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -16,7 +15,7 @@ pub(crate) struct Cluster {
     nodes: BTreeMap<u64, Node>,
     deadlines: BTreeMap<u64, Deadlines<Duration>>,
     leases: BTreeMap<u64, Lease<Duration>>,
-    /// Messages on their way: sender, receiver, message.
+    /// Messages in flight: sender, receiver, message.
     pub(crate) queue: VecDeque<(u64, u64, Message)>,
     /// Directed links that lose every message.
     cut: BTreeSet<(u64, u64)>,
@@ -100,7 +99,7 @@ impl Cluster {
         self.step_and_crash(id, event, usize::MAX)
     }
 
-    /// Steps a node and carries out the first actions. If some are left, the node crashes and restarts.
+    /// Steps a node and executes the first actions. If some are left, the node crashes and restarts.
     pub(crate) fn step_and_crash(&mut self, id: u64, event: Event, first: usize) -> Actions {
         let node = self.nodes.get_mut(&id).expect("a node of the cluster");
         let disk = node.disk;
@@ -205,12 +204,12 @@ impl Cluster {
         self.lost = None;
     }
 
-    /// Loses the messages on their way.
+    /// Loses the messages in flight.
     pub(crate) fn lose_all(&mut self) {
         self.queue.clear();
     }
 
-    /// Repeats the messages on their way, in reverse order.
+    /// Repeats the messages in flight, in reverse order.
     pub(crate) fn duplicate_reversed(&mut self) {
         let copies: Vec<_> = self.queue.iter().rev().copied().collect();
         self.queue.extend(copies);
@@ -245,7 +244,7 @@ impl Cluster {
         self.deliver();
     }
 
-    /// Lets time pass. Timers run out when they are due, and messages take no time.
+    /// Lets time pass. Timers expire when they are due, and messages take no time.
     pub(crate) fn run(&mut self, time: Duration) {
         let end = self.now + time;
         self.deliver();

@@ -79,7 +79,7 @@ pub(crate) fn pre_deny(node: &Node, term: u64) -> Message {
     pre_vote(term, node.nonce(), false)
 }
 
-/// The answer of the leader of `term` to the current pre-vote request of `node`.
+/// The response of the leader of `term` to the current pre-vote request of `node`.
 pub(crate) fn pre_deny_of_leader(node: &Node, term: u64) -> Message {
     Message::RequestPreVoteResponse(RequestPreVoteResponse {
         term: Term(term),
@@ -112,22 +112,22 @@ fn heartbeat_response_message(term: u64, round: u64, success: bool, can_campaign
     })
 }
 
-/// The answer of a follower to a heartbeat.
+/// A follower's response to a heartbeat.
 pub(crate) fn ack(term: u64, round: u64) -> Message {
     heartbeat_response_message(term, round, true, true)
 }
 
-/// The answer of a follower that never campaigns.
+/// The heartbeat response of a follower that never campaigns.
 pub(crate) fn ack_of_witness(term: u64, round: u64) -> Message {
     heartbeat_response_message(term, round, true, false)
 }
 
-/// The answer of a node that does not follow the sender of the heartbeat.
+/// The response of a node that rejects a heartbeat.
 pub(crate) fn nack(term: u64, round: u64) -> Message {
     heartbeat_response_message(term, round, false, true)
 }
 
-/// The request of a leader to take over. `stopped`: its work has ended.
+/// A leader's request to take over. `stopped` says whether its work has stopped.
 pub(crate) fn timeout_now(term: u64, stopped: bool) -> Message {
     Message::TimeoutNow(TimeoutNow {
         term: Term(term),

@@ -28,7 +28,7 @@ pub(crate) use split_mix::SplitMix64;
 pub(crate) const T: Duration = Duration::from_millis(500);
 /// The default heartbeat interval.
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(50);
-/// The default time in which a majority must answer a leader.
+/// The default check-quorum timeout.
 pub(crate) const QUORUM_WINDOW: Duration = Duration::from_millis(1_025);
 
 /// Voters 1 to `n`.
@@ -183,7 +183,7 @@ impl Node {
         assert_eq!(self.raft.state(), &before, "{message:?}");
     }
 
-    /// Lets a timer that is set run out.
+    /// Lets a timer that is set expire.
     pub(crate) fn fire(&mut self, timer: Timer) -> Actions {
         let number = self.raft.armed(timer).expect("the timer is set");
         self.step(Event::TimerFired { timer, number })
@@ -278,7 +278,7 @@ impl Node {
         self.raft.state().pre_vote_nonce()
     }
 
-    /// The newest round that a majority answered this leader.
+    /// The newest round of this leader that a majority has acknowledged.
     pub(crate) fn confirmed(&self) -> Option<u64> {
         match self.raft.state().role() {
             Role::Leader(leader) => Some(leader.confirmed.0),

@@ -3,7 +3,7 @@
 use super::arbitrary::{Choice, check, options};
 use crate::common::*;
 
-/// A cluster whose clock stands still. Its queue keeps all messages, and each may arrive at any time.
+/// A cluster whose clock does not advance. Its queue keeps all messages, and each may arrive at any time.
 fn cluster_without_time(setup: u8) -> Cluster {
     let n = u64::from(setup % 5) + 1;
     // All nodes must have the same protocol. Some clusters have a witness.

@@ -34,7 +34,7 @@ fn the_runs_reach_every_transition() {
     assert_eq!(reached.len(), 13, "{reached:?}");
 }
 
-/// Whether `disk` supports the claims of a message.
+/// Whether the state that a message depends on is in `disk`.
 fn supports(disk: &HardState, me: NodeId, to: NodeId, message: &Message) -> bool {
     let in_term = disk.current_term == message.term();
     let voted_for = |id| disk.voted_for == Some(id);
@@ -233,7 +233,7 @@ fn a_dropped_message_changes_nothing() {
     });
 }
 
-// This is the promise behind a lease.
+// Leases depend on this promise not to vote.
 #[test]
 fn a_node_in_part_one_votes_only_for_the_target_of_a_transfer() {
     check_steps!(|before: &Node, event, _: &[Action], after: &Node| {

@@ -189,7 +189,7 @@ fn a_new_leadership_starts_without_a_lease() {
     assert_eq!(lease.valid_at(ms(1)), None);
 }
 
-// Thousands of rounds without an answer must not fill the memory, and must not make a lease longer.
+// Thousands of unacknowledged rounds must neither exhaust memory nor extend a lease.
 #[test]
 fn a_lease_remembers_only_the_oldest_of_many_unconfirmed_rounds() {
     let term = Term(1);
@@ -214,7 +214,7 @@ fn a_lease_remembers_only_the_oldest_of_many_unconfirmed_rounds() {
     for (round, ends) in [
         (1, Some(ms(1) + L)),
         (255, Some(ms(255) + L)),
-        // Forgotten: the lease counts from an older round, so it is shorter.
+        // This round's start time was discarded, so the lease is measured from an older round and is shorter.
         (744, Some(ms(255) + L)),
         (1_000, Some(ms(1_000) + L)),
     ] {

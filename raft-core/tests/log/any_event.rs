@@ -1,4 +1,4 @@
-//! A step accepts any event with any numbers. The fuzz target `node` looks for more.
+//! A step accepts any event with any field values. The fuzz target `node` tests this more thoroughly.
 
 use raft_core::{
     AppendEntriesResponse, AppendResult, Change, Config, Event, HardState, LogError, LogIndex,

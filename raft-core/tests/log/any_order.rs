@@ -1,5 +1,5 @@
-//! Random runs: any event at any time, lost, repeated and reordered messages, crashes within writes, snapshots and changes of
-//! members. At the end the network works again, and the cluster commits.
+//! Random runs: any event at any time, lost, repeated and reordered messages, crashes within writes, snapshots and membership changes. At
+//! the end the network works again, and the cluster commits.
 
 use raft_core::{Action, Change, Event, NodeId, Options, Protocol, Role, Timer};
 use rand_core::Rng;
@@ -76,7 +76,7 @@ impl Run {
         }
     }
 
-    /// The members in force are those of the log, so a restart does not change them.
+    /// The current membership is derived from the log, so a restart does not change it.
     fn restart(&mut self, node: u64) {
         let members = self.replicas.raft(node).state().membership().clone();
         self.replicas.restart(node);

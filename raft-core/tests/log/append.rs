@@ -62,7 +62,7 @@ fn a_follower_acknowledges_only_verified_entries() {
     assert_eq!(result(&actions), Some(matched(1)));
 }
 
-// Without it: the answer shows no progress, and the leader sends the same entries for ever.
+// Without it: the response shows no progress, and the leader resends the same entries forever.
 #[test]
 fn entries_that_the_follower_has_are_acknowledged() {
     let mut replicas = Replicas::with_logs(&[&[], &[1, 1, 1, 2, 2], &[]], Options::default());
@@ -71,7 +71,7 @@ fn entries_that_the_follower_has_are_acknowledged() {
     assert_eq!(result(&actions), Some(matched(2)));
 }
 
-// Without it: the node takes the deleted entry for a conflict, and deletes its log.
+// Without it: the node mistakes the compacted entry for a conflict, and deletes its log.
 #[test]
 fn an_entry_that_was_compacted_is_no_conflict() {
     let mut replicas = Replicas::new(3, Options::default());
@@ -98,7 +98,7 @@ fn the_term_of_the_last_compacted_entry_is_known() {
     }
 }
 
-// Without it: the leader believes that node 2 has entries which it refuses for ever.
+// Without it: the leader believes that node 2 has entries which it refuses forever.
 #[test]
 fn a_candidate_keeps_its_log() {
     let mut replicas = Replicas::new(3, Options::default());
@@ -109,7 +109,8 @@ fn a_candidate_keeps_its_log() {
     assert_eq!(replicas.last(2), 4);
 }
 
-// The promise behind the lease. Without it, a voter that makes no promise helps to commit its own election.
+// The leader counts an acknowledgement towards its majority. Without it: that majority includes a voter that may vote for another node
+// before the lease expires.
 #[test]
 fn a_voter_that_does_not_honour_the_lease_acknowledges_nothing() {
     let mut replicas = Replicas::new(3, Options::default());
@@ -119,7 +120,7 @@ fn a_voter_that_does_not_honour_the_lease_acknowledges_nothing() {
     assert_eq!((log_actions(&actions), result(&actions)), (vec![], None));
 }
 
-// Without it: rounds that voters hear only from entries do not protect the lease, after two changes of members.
+// Without it: after two membership changes, voters that have seen a round only in `AppendEntries` do not protect the lease.
 #[test]
 fn entries_of_a_new_round_postpone_the_election() {
     let mut replicas = Replicas::new(3, Options::default());

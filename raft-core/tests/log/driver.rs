@@ -1,4 +1,4 @@
-//! The order in which a driver carries out actions while its disk is slow, and reads without an entry in the log.
+//! The order in which a driver executes actions while its disk is slow, and reads without an entry in the log.
 
 use core::time::Duration;
 
@@ -69,7 +69,7 @@ impl Driver {
         let _ = self.node.receive(voter, response, 0);
     }
 
-    /// Carries out what does not wait. A sync begins and does not end.
+    /// Executes the actions that need not wait. A sync is started but not completed.
     pub(super) fn carry_out(&mut self) -> Vec<Action> {
         let mut actions = Vec::new();
         loop {
@@ -106,7 +106,7 @@ impl Driver {
         self.receive(2, Message::AppendEntriesResponse(response))
     }
 
-    /// Node 2 answers the newest heartbeat.
+    /// Node 2 acknowledges the newest heartbeat.
     pub(super) fn confirm(&mut self) {
         let state = self.node.raft().state();
         let response = HeartbeatResponse {
@@ -125,8 +125,8 @@ pub(super) fn commits(actions: &[Action]) -> bool {
     log_actions(actions).iter().any(is_commit)
 }
 
-// Without it: leader 1 and node 2 have the entry, the client is told, and node 1 loses power and the entry. Then 1 and 3 elect
-// one of themselves.
+// Without it: node 2 has the entry, the client is acknowledged, and leader 1 loses its unsynced copy in a power failure. Nodes 1 and 3 then
+// elect a leader that does not have the entry.
 #[test]
 fn a_leader_commits_only_what_it_has_stored() {
     let mut leader = Driver::leader(3);
@@ -139,7 +139,7 @@ fn a_leader_commits_only_what_it_has_stored() {
     assert!(commits(&leader.synced()));
 }
 
-// Without it: a repeated message finds the entries in memory, is acknowledged, and a power failure takes them.
+// Without it: a duplicated message finds the entries in memory and is acknowledged, and then a power failure loses them.
 #[test]
 fn a_follower_acknowledges_only_what_it_has_stored() {
     let mut follower = Driver::new(3);
@@ -231,7 +231,7 @@ fn heartbeats_pass_a_slow_disk_until_it_hangs() {
     assert!(responses(&follower.synced()) > 0);
 }
 
-// Without it: each slow sync costs the cluster its leader, or one whose disk hangs leads for ever.
+// Without it: each slow sync costs the cluster its leader, or one whose disk hangs leads forever.
 #[test]
 fn a_leader_outlasts_a_slow_disk_but_not_one_that_hangs() {
     let mut leader = Driver::leader(3);
@@ -260,7 +260,7 @@ fn entries_that_wait_for_two_syncs_count_from_the_first() {
     assert!(!leader.node.is_stalled(leader.now));
 }
 
-// Without it: followers hear of a round for which no clock was read, and the lease outlasts their promise.
+// Without it: followers receive a round before the leader has read its clock for it, and the lease outlasts their promise not to vote.
 #[test]
 fn entries_leave_after_their_round_has_begun() {
     let mut leader = Driver::leader(3);
@@ -299,7 +299,7 @@ fn a_read_waits_for_an_entry_of_the_leaders_term() {
     }
 }
 
-// Without it: an answer that was under way before another leader was elected confirms the read.
+// Without it: a response that was already in flight before another leader was elected confirms the read.
 #[test]
 fn a_read_waits_for_a_round_that_began_after_it() {
     let mut leader = Driver::leader(3);
@@ -313,7 +313,7 @@ fn a_read_waits_for_a_round_that_began_after_it() {
     assert_eq!(leader.node.read_index(&read), Ok(Some(LogIndex(1))));
 }
 
-// Without it: the state machine, which may be slow, answers before it has applied entry 2.
+// Without it: a slow state machine serves the read before it has applied entry 2.
 #[test]
 fn a_read_waits_until_everything_committed_is_applied() {
     let mut leader = Driver::leader(3);
@@ -327,7 +327,7 @@ fn a_read_waits_until_everything_committed_is_applied() {
     assert_eq!(leader.node.read_index(&read), Ok(Some(LogIndex(2))));
 }
 
-// Node 1 hears of a later term, and then leads again. Without it: its read misses what another leader has committed in between.
+// Node 1 learns of a later term, and is then elected again. Without it: its read misses what another leader committed in between.
 #[test]
 fn a_read_ends_with_the_term_of_its_leader() {
     let mut leader = Driver::leader(3);
@@ -356,7 +356,7 @@ fn a_transfer_ends_all_reads() {
     assert_eq!(leader.node.read(leader.now), None);
 }
 
-// Without it: two leases overlap, or a restart takes the term back.
+// Without it: two leases overlap, or a restart reverts the term.
 #[test]
 fn a_leader_that_raises_its_term_ends_its_lease_and_keeps_its_promise() {
     let mut leader = Driver::leader(3);

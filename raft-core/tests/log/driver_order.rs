@@ -1,4 +1,4 @@
-//! `Node` hands out the actions of a node with a slow disk in an order that the contract allows.
+//! With a slow disk, `Node` reorders actions only as far as the driver's contract allows.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -93,7 +93,7 @@ impl Tracked {
         if matches!(step[0], Action::Log(LogAction::Append(it)) if it.entries.count == count) {
             return self.stepped();
         }
-        // The proposal before has grown.
+        // The entries were added to the previous proposal.
         for (action, _) in self.actions.iter_mut().rev().take(step.len()) {
             match action {
                 Action::Log(LogAction::Append(it)) => it.entries.count += count,
@@ -106,7 +106,7 @@ impl Tracked {
         }
     }
 
-    /// The place of an action. A merged message has that of its last part, and the other parts are done.
+    /// The position of an action. A merged message has the position of its last part, and the other parts are marked as done.
     fn place_of(&mut self, action: &Action) -> Option<usize> {
         let Some((to, merged)) = request_of(action) else {
             return self
@@ -175,7 +175,7 @@ impl Tracked {
         Some(next)
     }
 
-    /// The contract: which action may pass an earlier one that is not complete.
+    /// The contract: whether an action may overtake an earlier one that is not complete.
     fn may_pass(&self, action: &Action, earlier: &Action, fate: Fate) -> bool {
         use LogAction::{Append, Commit, InstallSnapshot};
         let entries = |action| request_of(action).map(|(_, it)| it.leader_commit);
@@ -184,7 +184,7 @@ impl Tracked {
             return true;
         }
         if !earlier.rests_on_log() || !action.rests_on_log() {
-            // Control actions pass the log, and nothing passes them.
+            // Control actions overtake log actions, and nothing overtakes them.
             return earlier.rests_on_log();
         }
         match (action, earlier) {
@@ -271,7 +271,7 @@ fn run(seed: u64) {
         }
     }
     for node in &mut nodes {
-        // Writes behind a snapshot take a sync of their own.
+        // Writes after a snapshot take a sync of their own.
         for _ in 0..100 {
             node.drain();
             node.synced();
@@ -361,7 +361,7 @@ fn entries_overtake_a_write_unless_they_carry_a_pending_commit_index() {
     assert_eq!(sent_entries(&leader.drain().0), []);
     leader.synced();
     assert_eq!(leader.committed, LogIndex(1));
-    // The commit index rides on the new entry.
+    // The commit index is piggybacked on the new entry.
     let sent = sent_entries(&leader.drain().0);
     assert_eq!(sent, [(2, 3), (3, 3)]);
     assert_eq!(leader.committed, LogIndex(2));
@@ -384,7 +384,7 @@ fn a_vote_does_not_wait_for_the_log() {
     assert!(matches!(sent[..], [(3, Message::RequestVoteResponse(it))] if it.vote_granted));
 }
 
-// Without it: the log is cut where the snapshot was, and the entries behind the snapshot go.
+// Without it: installing the snapshot deletes the entries that were written after it.
 #[test]
 fn nothing_about_the_log_passes_a_snapshot() {
     let mut follower = Tracked::new(1, 3);

@@ -46,7 +46,7 @@ fn a_node_that_has_not_joined_votes() {
     assert!(votes(&mut replicas, 4, 1, 5));
 }
 
-// Leader 1 adds voter 4, which node 3 does not hear, and dies. Without it: node 3 ignores the questions of node 4, and {2, 3, 4}
+// Leader 1 adds voter 4 and dies before node 3 receives the change. Without it: node 3 ignores the vote requests of node 4, and {2, 3, 4}
 // elect nobody.
 #[test]
 fn a_node_votes_for_a_candidate_that_it_does_not_know() {

@@ -1,4 +1,4 @@
-//! What a leader knows of its followers' logs, and how it repairs them: section 5.3.
+//! How a leader tracks and repairs its followers' logs: section 5.3.
 
 use raft_core::{
     AppendResult, Change, LogIndex, Message, NodeId, Options, Progress, Report, Role, Round, Timer,
@@ -53,7 +53,7 @@ fn a_late_refusal_does_not_reach_behind_acknowledged_entries() {
     assert!(!again[0].compacted);
 }
 
-// Without it: 99 refusals begin the same stream 99 times.
+// Without it: 99 rejections resend the same entries 99 times.
 #[test]
 fn after_one_loss_the_entries_are_sent_once_more() {
     let mut replicas = replicated();
@@ -86,7 +86,7 @@ fn a_leader_goes_back_once_a_round() {
     assert_eq!(back(&mut replicas, 5), 2);
 }
 
-// Without it: nothing is sent, because the window is full, and nothing is answered, because nothing is sent.
+// Without it: replication deadlocks. The leader sends nothing because the window is full, and the follower has nothing to acknowledge.
 #[test]
 fn a_full_window_that_was_lost_is_sent_again() {
     let options = Options {

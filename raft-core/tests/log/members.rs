@@ -1,4 +1,4 @@
-//! Changes of members: section 6, as chapter 4 of the thesis has it.
+//! Membership changes: section 6 of the paper, in the single-server form of chapter 4 of the thesis.
 
 use raft_core::{AppendResult, Change, ChangeRefusal, Event, NodeId, Options, Report, Timer};
 
@@ -15,8 +15,8 @@ fn led_by_1(count: u64) -> Replicas {
     replicas
 }
 
-// Of {1, 2, 3, 4}, leader 1 promotes 5, which only 5 hears. Leader 2 removes 1, which only 3 hears. Without it: {2, 3} commit the
-// removal, and {1, 4, 5} elect node 1, which lacks it.
+// In {1, 2, 3, 4}, leader 1 promotes node 5, and only node 5 receives that entry. Leader 2 removes node 1, and only node 3 receives that
+// one. Without it: {2, 3} commit the removal, and {1, 4, 5} elect node 1, which does not have it.
 #[test]
 fn no_change_before_an_entry_of_the_leaders_term_is_committed() {
     let mut replicas = led_by_1(4);
@@ -30,7 +30,7 @@ fn no_change_before_an_entry_of_the_leaders_term_is_committed() {
     replicas.deliver_all();
     let actions = replicas.change(2, Change::Remove(NodeId(1)));
     replicas.deliver_all();
-    // Node 4 tells node 1 the term of leader 2.
+    // Node 1 learns the term of leader 2 from node 4.
     replicas.cut = vec![2, 3];
     replicas.round(1);
     replicas.elect(1);
@@ -48,8 +48,8 @@ fn one_change_at_a_time() {
     assert_eq!(refusal(&replicas, next), None);
 }
 
-// Leader 1 has a lease from a round that only 2 has heard. Within it, 4 and 5 become voters. Without it: the timeouts of {3, 4, 5}
-// end, and they elect a second leader.
+// Leader 1 has a lease from a round that only node 2 has received. During the lease, 4 and 5 become voters. Without it: {3, 4, 5} time out
+// and elect a second leader.
 #[test]
 fn two_changes_do_not_break_a_lease() {
     let mut replicas = led_by_1(3);
@@ -159,7 +159,7 @@ fn a_change_leaves_a_majority_that_is_alive() {
     assert_eq!(refusal(&replicas, dead), None);
 }
 
-// Node 2 of {1, 2, 3} answers heartbeats and lacks the log. Without it: {1, 2} commits nothing until 2 has all, and the change
+// Node 2 of {1, 2, 3} acknowledges heartbeats but lags. Without it: {1, 2} commits nothing until node 2 has caught up, and the change
 // cannot be undone meanwhile.
 #[test]
 fn a_change_leaves_a_majority_that_has_the_log() {
@@ -202,7 +202,7 @@ fn a_learner_is_promoted_when_it_has_caught_up() {
     assert_eq!(refusal(&replicas, promote), Some(ChangeRefusal::Behind));
 }
 
-// A voter is dead, too. The operator must hear of the learner, which may not run yet.
+// A voter is dead, too. The refusal must name the learner, which may simply not have been started yet.
 #[test]
 fn a_learner_that_lags_behind_is_the_first_reason() {
     let mut replicas = led_by_1(3);
@@ -255,7 +255,8 @@ fn a_node_joins_with_the_snapshot_of_an_empty_log() {
     assert_eq!(joined.last_log(), leader.last_log());
 }
 
-// {1, 2, 3}: leader 2 removes 1 and tells only 1, then dies. Node 1 would need the vote of 2 and refuse its own to 3.
+// In {1, 2, 3}, leader 2 removes node 1, sends the entry only to node 1, and dies. Node 1 could not be elected, and would refuse its vote
+// to node 3.
 #[test]
 fn a_removed_member_is_notified_when_its_removal_is_committed() {
     let mut replicas = led_by_1(3);
@@ -271,7 +272,7 @@ fn a_removed_member_is_notified_when_its_removal_is_committed() {
     assert_eq!(told[0].leader_commit.0, 3);
 }
 
-// Without it: a removed member that missed the entry asks for votes for ever.
+// Without it: a removed member that missed the entry asks for votes forever.
 #[test]
 fn a_removed_member_is_notified_again_when_it_requests_votes() {
     for (missed, deleted) in [(0, false), (5, false), (5, true)] {

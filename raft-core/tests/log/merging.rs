@@ -1,4 +1,4 @@
-//! `Node` sends few messages: it merges those that wait, and a commit index rides on the next entries.
+//! `Node` minimizes messages: it merges pending ones, and piggybacks the commit index on the next entries.
 
 use raft_core::{
     Action, AppendEntriesResponse, Change, Event, LogAction, LogIndex, Message, NodeId, Options,
@@ -8,7 +8,7 @@ use raft_core::{
 use super::driver::{Driver, commits};
 use super::steps::*;
 
-/// Steps an answer, and takes no action.
+/// Delivers an acknowledgement to the leader, without executing the resulting actions.
 fn respond(leader: &mut Driver, from: u64, through: u64) {
     let response = AppendEntriesResponse {
         term: Term(1),
@@ -20,7 +20,7 @@ fn respond(leader: &mut Driver, from: u64, through: u64) {
         .receive(NodeId(from), Message::AppendEntriesResponse(response), 0);
 }
 
-/// Carries out all actions, with a quick disk.
+/// Executes all actions, with a quick disk.
 fn settle(leader: &mut Driver) -> Vec<Action> {
     [leader.carry_out(), leader.synced()].concat()
 }
@@ -35,7 +35,7 @@ fn leader() -> Driver {
     leader
 }
 
-/// Of each message for a follower: the entry before, the number of entries, and the commit index.
+/// For each message to a follower: the previous index, the number of entries, and the commit index.
 fn told(id: u64, actions: &[Action]) -> Vec<(u64, u32, u64)> {
     let sent = sent_to(id, actions).into_iter();
     sent.map(|it| (it.prev_log.index.0, it.entries.count, it.leader_commit.0))
@@ -80,8 +80,8 @@ fn proposals_in_a_row_keep_the_limits_and_the_state_of_single_proposals() {
         let _ = bare.step(Event::Propose { count: 1_000 });
         assert_eq!(leader.node.raft().state(), bare.state());
     }
-    let room = Options::default().window - 1_000;
-    assert_eq!(told(2, &settle(&mut leader)), [(1_001, room, 1)]);
+    let remaining = Options::default().window - 1_000;
+    assert_eq!(told(2, &settle(&mut leader)), [(1_001, remaining, 1)]);
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn a_member_that_returns_waits_for_nothing() {
     assert_eq!(told(3, &commit(&mut leader, 4)), []);
 }
 
-// Without it: a commit index that rides on entries takes a sync longer than a notice.
+// Without it: a piggybacked commit index takes effect one sync later than a separate commit notice would.
 #[test]
 fn a_commit_passes_the_write_of_later_entries_unless_they_change_the_members() {
     for change in [None, Some(Change::Remove(NodeId(3)))] {

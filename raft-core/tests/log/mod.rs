@@ -1,4 +1,5 @@
-//! The log: replication, snapshots and members, each rule with the run of events that breaks without it.
+//! Log replication, snapshots and membership changes. Each test runs the events that would cause a failure without one rule, and its
+//! "Without it" comment names that failure.
 
 mod any_event;
 mod any_order;

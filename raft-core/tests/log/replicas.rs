@@ -1,5 +1,5 @@
-//! A simulated cluster that replicates a log. It keeps the bytes that the core does not see, tears writes at a crash, and
-//! compares everything that is committed.
+//! A simulated cluster that replicates a log. It stores the content of entries, tears writes in crashes, and checks that all nodes commit
+//! the same entries.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -20,7 +20,7 @@ pub(crate) struct Entry {
     pub(crate) command: u64,
 }
 
-/// A place in the log, and the members as of this place.
+/// A position in the log, and the membership as of that position.
 pub(crate) type Place = (LogPosition, Option<Membership>);
 
 /// The disk of a node.
@@ -56,7 +56,7 @@ impl Disk {
         log
     }
 
-    /// Writes entries. `count` tells how many of them survive a crash.
+    /// Writes entries. `count` is how many of them survive a crash.
     fn append(&mut self, append: &Append, bytes: &[Entry], count: usize) {
         let keep = append.after.0 - self.base.0.index.0;
         self.log.truncate(keep as usize);
@@ -71,7 +71,7 @@ pub(crate) struct Replica {
     pub(crate) committed: LogIndex,
 }
 
-/// A message, the entries beside it, or a snapshot.
+/// A message, the entries that accompany it, or a snapshot.
 #[derive(Clone, Debug)]
 pub(crate) enum Parcel {
     Message(Message, Vec<Entry>),
@@ -92,7 +92,7 @@ pub(crate) struct Replicas {
     /// Every committed entry, from index 1.
     pub(crate) committed: Vec<Entry>,
     pub(crate) options: Options,
-    /// Nodes that no message reaches or leaves.
+    /// Nodes that are cut off from the network.
     pub(crate) cut: Vec<u64>,
     /// All changes of leadership.
     pub(crate) leadership: Vec<(u64, Leadership)>,
@@ -491,7 +491,7 @@ impl Replicas {
         }
     }
 
-    /// A round of heartbeats of the leader `id`, and all answers.
+    /// Runs a round of heartbeats of the leader `id`, and delivers all responses.
     pub(crate) fn round(&mut self, id: u64) {
         self.fire(id, Timer::Heartbeat);
         self.deliver_all();

@@ -13,7 +13,7 @@ fn initial_members() -> Membership {
     Membership::new(&[1, 2, 3].map(NodeId)).unwrap()
 }
 
-/// Node 3 lacks five entries, and the leader has deleted them.
+/// Node 3 lags by five entries, which the leader has compacted.
 fn left_behind() -> Replicas {
     let mut replicas = Replicas::new(3, Options::default());
     replicas.elect(1);
@@ -37,7 +37,7 @@ fn a_snapshot_keeps_the_entries_after_it() {
     assert_eq!(replicas.install(2, at(1, 1)), []);
 }
 
-// Without it: entries behind the snapshot that no leader has are refused and kept for ever.
+// Without it: stale entries after the snapshot, which no leader has, are kept forever.
 #[test]
 fn a_snapshot_replaces_a_log_that_differs() {
     let mut replicas = Replicas::with_logs(&[&[], &[1, 1, 1, 1], &[2]], Options::default());
@@ -131,7 +131,7 @@ fn a_follower_that_loads_a_snapshot_gets_no_entries() {
     assert_eq!(replicas.last(3), 11);
 }
 
-// Without it: a follower with a newer snapshot than the one that it was offered waits for ever.
+// Without it: a follower with a newer snapshot than the one that it was offered waits forever.
 #[test]
 fn any_snapshot_lets_a_follower_continue() {
     let mut replicas = left_behind();
@@ -170,7 +170,7 @@ fn a_node_learns_the_term_of_its_snapshot() {
     assert_eq!(replicas.raft(2).state().current_term(), at(4, 9).term);
 }
 
-// Its votes were counted among other members.
+// Its votes were counted for a different membership.
 #[test]
 fn a_candidate_that_receives_a_snapshot_becomes_a_follower() {
     let mut replicas = Replicas::new(3, Options::default());
@@ -195,7 +195,7 @@ fn a_restarted_node_commits_from_its_snapshot_on() {
     assert_eq!(replicas.raft(2).state().log().unwrap().base().index.0, 2);
 }
 
-// Without it: entries 6 to 9 are in neither of them, and the state machine goes on without their effect.
+// Without it: entries 6 to 9 are in neither of them, and the state machine continues without having applied them.
 #[test]
 fn a_snapshot_that_ends_before_the_log_begins_is_refused() {
     let log = || StoredLog::behind(at(1, 9), initial_members());

@@ -36,7 +36,7 @@ fn a_paused_node_with_the_only_copy_leads_until_another_has_it() {
     cluster.fire(2, Timer::Election);
     cluster.deliver_all();
     assert!(cluster.leaders().contains(&2));
-    // It hands over as soon as node 3 has the entry.
+    // It transfers leadership as soon as node 3 has the entry.
     for _ in 0..3 {
         cluster.round(2);
     }
@@ -66,7 +66,7 @@ fn paused_nodes_elect_one_of_them_after_a_while_which_takes_no_lease() {
     let confirmed = |leadership: &Leadership| matches!(leadership, Leadership::Confirmed { .. });
     cluster.round(2);
     assert!(!cluster.leadership.iter().any(|(_, it)| confirmed(it)));
-    // After the pause it takes a lease, from a round that announces it.
+    // After the pause it obtains a lease, from a round that announces one.
     let _ = cluster.step(2, Event::Resume);
     cluster.deliver_all();
     assert!(!cluster.leadership.iter().any(|(_, it)| confirmed(it)));

@@ -76,13 +76,13 @@ impl Replicas {
         self.step_with(2, Event::Receive { from, message }, &entries, usize::MAX)
     }
 
-    /// The leader, node 1, receives this answer to its newest round.
+    /// The leader, node 1, receives this response in its newest round.
     pub(crate) fn respond(&mut self, from: u64, result: AppendResult) -> Vec<Action> {
         let round = self.raft(1).state().round();
         self.respond_to(round, from, result)
     }
 
-    /// A snapshot of the founding members is on the disk of a node.
+    /// A node receives a snapshot with the initial members.
     pub(crate) fn install(&mut self, id: u64, position: LogPosition) -> Vec<Action> {
         let initial_members: Vec<NodeId> = (1..=3).map(NodeId).collect();
         let members = Membership::new(&initial_members).unwrap();
@@ -118,7 +118,7 @@ impl Replicas {
     }
 }
 
-/// The answer to a message with a part of the log.
+/// The result in the `AppendEntries` response.
 pub(crate) fn result(actions: &[Action]) -> Option<AppendResult> {
     actions.iter().find_map(|action| match action {
         Action::Send {
@@ -129,7 +129,7 @@ pub(crate) fn result(actions: &[Action]) -> Option<AppendResult> {
     })
 }
 
-/// The messages with a part of the log that go to this node.
+/// The `AppendEntries` messages to this node.
 pub(crate) fn sent_to(id: u64, actions: &[Action]) -> Vec<AppendEntries> {
     let sent = actions.iter().filter_map(|action| match action {
         Action::Send {
@@ -157,7 +157,7 @@ pub(crate) fn reports(actions: &[Action]) -> Vec<Report> {
     reports.collect()
 }
 
-/// The place of the first action of a kind.
+/// The position of the first action of a kind.
 #[track_caller]
 pub(crate) fn place(actions: &[Action], is: impl Fn(&Action) -> bool) -> usize {
     let place = actions.iter().position(is);

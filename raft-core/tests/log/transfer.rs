@@ -1,4 +1,4 @@
-//! Transfers of leadership with a log (thesis section 3.10), and the limits of a leader.
+//! Leadership transfer with a log (thesis section 3.10), and the limits on a leader's uncommitted entries and stalls.
 
 use raft_core::{
     AppendResult, Event, LostReason, NodeId, Options, ProposalRefusal, Report, Role, Timer,
@@ -12,7 +12,7 @@ fn refusal(replicas: &Replicas) -> Option<ProposalRefusal> {
     replicas.raft(1).proposal_refusal()
 }
 
-/// Node 1 leads, and begins a transfer to node 2, which lacks an entry.
+/// Node 1 is the leader, and starts a transfer to node 2, which lags by one entry.
 fn transferring() -> Replicas {
     let mut replicas = Replicas::new(3, Options::default());
     replicas.elect(1);
@@ -49,7 +49,7 @@ fn a_leader_whose_successor_does_not_catch_up_stays_in_office() {
     assert_eq!(refusal(&replicas), None);
 }
 
-// Without it: the leader of an idle cluster hands over to a dead voter that has the whole log, and nobody leads for T.
+// Without it: the leader of an idle cluster transfers leadership to a dead voter that has the whole log, and nobody leads for T.
 #[test]
 fn the_default_successor_is_alive() {
     let mut replicas = Replicas::new(3, Options::default());
@@ -74,7 +74,7 @@ fn a_follower_that_lost_entries_is_no_successor() {
     replicas.respond(2, AppendResult::NoBase);
     let refusal = Err(TransferRefusal::NobodyAnswered);
     assert_eq!(replicas.raft(1).transfer_target(None), refusal);
-    // Whoever names it waits for it.
+    // A transfer to this target must be requested explicitly, and then waits for it.
     let (to, stopped) = (Some(NodeId(2)), true);
     let event = Event::TransferLeadership { to, stopped };
     assert_eq!(replicas.step(1, event), []);

@@ -1,4 +1,4 @@
-//! Heartbeats and their rounds. Each broadcast of heartbeats is a numbered round, and each answer names its round.
+//! Heartbeats and their rounds. Each broadcast of heartbeats is a numbered round, and each response echoes its round.
 
 use crate::common::*;
 
@@ -22,9 +22,9 @@ fn a_leader_starts_a_round_at_once_and_in_every_heartbeat_interval() {
     }
 }
 
-// Section 5.2: "If the leader's term … is at least as large as the candidate's current term, then the candidate
-// recognizes the leader as legitimate and returns to follower state." Without part one: a voter answers a leader, and
-// votes for another node while the leader has a valid lease.
+// Section 5.2: "If the leader's term … is at least as large as the candidate's current term, then the candidate recognizes the leader as
+// legitimate and returns to follower state." Without part one: a voter acknowledges a leader, and votes for another node while the leader
+// has a valid lease.
 #[test]
 fn a_heartbeat_makes_any_node_a_follower_in_part_one() {
     for node in in_each_role(3, 4) {
@@ -117,7 +117,7 @@ fn rounds_restart_in_each_term() {
     );
 }
 
-// Without it: a late answer confirms the newest round, and the leader takes a lease without the promises behind it.
+// Without it: a late response confirms the newest round, and the leader takes a lease without the promises behind it.
 #[test]
 fn a_response_counts_only_for_its_own_round() {
     let mut leader = Node::new(1, 3).leader();
@@ -131,7 +131,7 @@ fn a_response_counts_only_for_its_own_round() {
     leader.assert_drops(3, ack(1, 2), DropReason::Stale);
 }
 
-// A refusal in the leader's own term answers a heartbeat of an earlier term. Its sender had moved to this term already.
+// A rejection that carries the leader's own term responds to a heartbeat of an earlier term. Its sender had already moved to this term.
 #[test]
 fn a_refusal_or_a_response_to_a_future_round_confirms_nothing() {
     let mut leader = Node::new(1, 3).leader();

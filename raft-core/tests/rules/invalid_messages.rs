@@ -101,7 +101,7 @@ fn a_timer_with_any_number_but_the_latest_has_no_effect() {
     }
 }
 
-// Without it: a replaced timer fires late, and the follower gives up a leader that it has just heard.
+// Without it: a replaced timer fires late, and the follower gives up on a leader whose heartbeat it has just received.
 #[test]
 fn each_timer_has_its_own_number_and_fires_once() {
     let mut follower = Node::new(1, 3).following(2);

@@ -14,8 +14,8 @@ fn followers_of(cluster: &Cluster, leader: u64, n: u64) -> usize {
     (1..=n).filter(follows).count()
 }
 
-// Without check-quorum: the leader reaches only node 3 and keeps its promise alive. Nodes 3, 4 and 5 are a connected
-// majority and never elect.
+// Without check-quorum: the leader reaches only node 3, which therefore keeps refusing votes. Nodes 3, 4 and 5 are a connected majority but
+// never elect a leader.
 #[test]
 fn a_leader_that_reaches_one_follower_of_a_majority_is_replaced() {
     for seed in SEEDS {
@@ -39,7 +39,7 @@ fn a_leader_that_reaches_one_follower_of_a_majority_is_replaced() {
     }
 }
 
-// Without check-quorum: the heartbeats of the leader keep all followers quiet, though it hears no answer.
+// Without check-quorum: the leader's heartbeats keep all followers from campaigning, although it receives no responses.
 #[test]
 fn a_leader_that_can_send_but_not_receive_is_replaced() {
     for seed in SEEDS {
@@ -58,7 +58,7 @@ fn a_leader_that_can_send_but_not_receive_is_replaced() {
     }
 }
 
-// Without stickiness and pre-vote: a node that does not hear the leader deposes it again and again.
+// Without stickiness and pre-vote: a node that receives nothing from the leader deposes it again and again.
 #[test]
 fn a_node_that_does_not_hear_the_leader_disturbs_nobody() {
     // Broken links, one way each.
@@ -212,8 +212,8 @@ fn a_bare_majority_elects_within_4t() {
     }
 }
 
-// Node 3 voted for itself in term 7, which the others have not reached. It refuses their heartbeats, and they refuse it
-// their votes. Its answer to a heartbeat makes the cluster move on.
+// Node 3 voted for itself in term 7, which the others have not reached. It refuses their heartbeats, and they refuse it their votes. Its
+// response to a heartbeat makes the cluster move on.
 #[test]
 fn a_node_with_a_higher_term_rejoins() {
     let ahead = Node::restored(3, 3, Options::default(), disk(7, Some(3)));

@@ -51,7 +51,7 @@ fn a_pre_vote_request_changes_neither_term_nor_vote_nor_timeout() {
             );
             assert_eq!(refused(&actions), refusal, "{term}");
             assert_eq!(set_for(&actions, Election), None);
-            // A pre-candidate that grants a pre-vote stands back, see below.
+            // A pre-candidate that grants a pre-vote backs off, see below.
             if node.role() == PreCandidate && refusal.is_none() {
                 assert_eq!(node.raft.state().hard_state(), before.hard_state());
                 assert_eq!(node.raft.state().leader(), before.leader());
@@ -79,7 +79,7 @@ fn a_refused_pre_vote_carries_the_voters_term() {
     assert_eq!(request.term(), Term(9));
 }
 
-// Without it: a grant that was on its way for a minute counts now, although its voter hears a leader again.
+// Without it: a grant that was delayed for a minute is counted, although its voter has a live leader again.
 #[test]
 fn a_pre_vote_counts_only_for_its_own_request() {
     let mut node = Node::new(1, 3).part_two();
@@ -101,7 +101,7 @@ fn a_pre_vote_counts_only_for_its_own_request() {
     assert_eq!(node.role(), Candidate);
 }
 
-// Without it: the numbers start again after a restart, and a replayed answer counts again.
+// Without it: the numbers start again after a restart, and a replayed response counts again.
 #[test]
 fn the_first_request_number_is_random() {
     let first =
@@ -155,7 +155,7 @@ fn a_split_vote_is_resolved_by_the_next_election() {
     let mut cluster = Cluster::new(3);
     cluster.isolate(1);
     cluster.part_two();
-    // Both stand back, then repeat their requests at the same time.
+    // Both back off, then repeat their requests at the same time.
     for timer in [Election, Repeat] {
         let _ = cluster.fire(2, timer);
         let _ = cluster.fire(3, timer);
@@ -169,7 +169,7 @@ fn a_split_vote_is_resolved_by_the_next_election() {
     cluster.assert_led_by(2, 2);
 }
 
-// Without the limit: a rival that hears no answers, and so never wins, keeps a healthy node from campaigning.
+// Without the limit: a rival that receives no responses, and so never wins, keeps a healthy node from campaigning.
 #[test]
 fn a_pre_candidate_stands_back_only_once() {
     let mut node = Node::new(1, 3).pre_candidate();
@@ -190,7 +190,7 @@ fn a_pre_candidate_stands_back_only_once() {
     }
     let _ = node.receive(3, pre_grant(&node));
     assert_eq!(node.role(), Candidate);
-    // The next pre-candidacy may stand back again.
+    // The next pre-candidacy may back off again.
     let _ = node.fire(Election);
     let actions = node.receive(2, request_pre_vote(2));
     assert_eq!(reports(&actions), [stood_back]);
@@ -207,8 +207,7 @@ fn a_node_that_stood_back_asks_all_voters_again() {
     assert_eq!(node.role(), PreCandidate);
 }
 
-// Without it: a follower that missed some heartbeats asks for votes until it wins, although its leader has just
-// answered.
+// Without it: a follower that missed some heartbeats requests votes until it wins, although its leader has just responded.
 #[test]
 fn a_pre_candidate_follows_its_leader_again_when_the_leader_responds() {
     let asking = Node::at_term(1, 3, 4).following(2).pre_candidate();
@@ -219,7 +218,7 @@ fn a_pre_candidate_follows_its_leader_again_when_the_leader_responds() {
     assert_eq!(set_for(&actions, Election), Some(T));
     assert_eq!(node.raft.armed(Repeat), None);
 
-    // The answer of another node, or to an earlier request, proves nothing about the leader.
+    // The response of another node, or to an earlier request, proves nothing about the leader.
     let mut node = asking;
     let _ = node.receive(3, response);
     assert_eq!(node.role(), PreCandidate);
@@ -227,7 +226,7 @@ fn a_pre_candidate_follows_its_leader_again_when_the_leader_responds() {
     node.assert_drops(2, response, DropReason::Stale);
 }
 
-// Without it: the followers of a leader that hands over wait for T before they can elect another node.
+// Without it: the followers of a leader that is transferring leadership wait for T before they can elect another node.
 #[test]
 fn a_transferring_leader_does_not_respond_as_leader() {
     let mut leader = Node::new(1, 3).leader();

@@ -1,5 +1,5 @@
-//! A voter that answers a leader promises not to vote for T. The promise must outlast the lease of the leader, also if
-//! the nodes have different election timeouts, or a node restarts with another one.
+//! A voter that acknowledges a leader promises not to vote for T. The promise must outlast the leader's lease, even if the nodes have
+//! different election timeouts, or a node restarts with a different one.
 
 use core::time::Duration;
 
@@ -23,8 +23,8 @@ fn long_promise(voted_for: Option<u64>) -> HardState {
     }
 }
 
-// Without it: a follower with T = 300 ms answers a leader with leases of 400 ms, and votes for another node 100 ms
-// before the lease ends.
+// Without it: a follower with T = 300 ms acknowledges a leader with leases of 400 ms, and votes for another node 100 ms before the lease
+// ends.
 #[test]
 fn a_follower_whose_timeout_does_not_exceed_the_lease_does_not_respond() {
     // 99/101 of 500 ms is 490.099 ms: the margin for clocks that drift by 1 % each.

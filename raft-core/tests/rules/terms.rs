@@ -93,7 +93,7 @@ fn a_higher_term_makes_any_node_a_follower_without_a_vote() {
             let actions = node.receive(2, message);
             assert_eq!(node.role_and_term(), (Follower, 9), "{message:?}");
             assert_eq!(persisted(&actions).unwrap().voted_for, None);
-            // Only a heartbeat tells who leads.
+            // Only a heartbeat identifies the leader.
             let leader = matches!(message, Message::Heartbeat(_)).then_some(2);
             assert_eq!(node.known_leader(), leader, "{message:?}");
         }

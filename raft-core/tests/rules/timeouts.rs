@@ -7,8 +7,8 @@ use raft_core::Turn;
 
 use crate::common::*;
 
-// Without it: a majority answers the leader, restarts, has forgotten its promise, and elects another node while the
-// lease is valid.
+// Without it: a majority acknowledges the leader, restarts, forgets its promise not to vote, and elects another node while the lease is
+// valid.
 #[test]
 fn a_restarted_node_begins_in_part_one() {
     let node = Node::at_term(1, 3, 4);
@@ -77,8 +77,8 @@ fn a_candidate_that_learns_a_higher_term_begins_in_part_two() {
     }
 }
 
-// Without it: node 2 has just answered the leader, node 1. Node 1 learns a higher term from node 3 and votes for it at
-// once. Node 3 leads within milliseconds, although the work of node 1 has T - L to stop.
+// Without it: node 2 has just acknowledged the leader, node 1. Node 1 learns a higher term from node 3 and votes for it at once. Node 3
+// leads within milliseconds, although the work of node 1 should have T - L to stop.
 #[test]
 fn a_leader_that_learns_a_higher_term_refuses_votes_for_t() {
     for message in [deny(9), nack(9, 1)] {

@@ -33,7 +33,7 @@ fn a_leader_waits_before_it_asks_the_target_unless_its_work_has_stopped() {
     assert_eq!(sends(&leader.fire(Repeat)), [(2, timeout_now(1, false))]);
 }
 
-// Without it: a late answer gives the lease back while the target takes over.
+// Without it: a late response renews the lease while the target takes over.
 #[test]
 fn a_transferring_leader_confirms_no_round() {
     let mut leader = Node::new(1, 3).leader();
@@ -69,7 +69,7 @@ fn timeout_now_is_repeated_every_half_heartbeat_interval() {
     }
 }
 
-// Without it: a leader whose target never answers refuses all votes forever.
+// Without it: a leader whose target never responds refuses all votes forever.
 #[test]
 fn a_leader_steps_down_t_after_the_transfer_began() {
     let mut leader = Node::new(1, 3).leader();
@@ -125,7 +125,7 @@ fn an_impossible_transfer_is_refused_and_changes_nothing() {
     }
 }
 
-// The voter that answered last is most likely alive.
+// The voter that responded last is most likely alive.
 #[test]
 fn the_default_target_is_the_voter_that_responded_last() {
     let mut leader = Node::new(1, 4).leader();

@@ -133,8 +133,8 @@ fn a_granted_vote_restarts_the_election_timeout_in_any_role() {
     }
 }
 
-// Without the second grant: a lost answer costs an election. Without the rest: a candidate that never wins keeps its
-// voters from campaigning by repeating its request, and each request costs a sync of the disk.
+// Without the second grant: a lost response can make an election fail. Without the rest: a candidate that never wins keeps its voters from
+// campaigning by repeating its request, and each request costs a disk sync.
 #[test]
 fn a_repeated_request_gets_the_vote_again_and_changes_nothing() {
     let mut voter = Node::new(1, 3).part_two();
