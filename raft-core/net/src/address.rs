@@ -8,9 +8,9 @@ use std::str::FromStr;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PeerAddress {
-    /// An address.
+    /// An IP address and port.
     Address(SocketAddr),
-    /// A host name. It is looked up when the node starts, and again while the peer is silent or when it seems to have moved.
+    /// A host name. It is resolved when the node starts, and again while the peer is silent or when it seems to have moved.
     Name {
         /// The name of the host.
         host: String,
@@ -20,7 +20,7 @@ pub enum PeerAddress {
 }
 
 impl PeerAddress {
-    /// Whether this can be the address of a single socket.
+    /// Whether this can be a unicast destination: it is not a wildcard or multicast address, and its port is not 0.
     pub(crate) fn is_one_host(&self) -> bool {
         let PeerAddress::Address(address) = self else {
             return true;
@@ -48,7 +48,7 @@ impl fmt::Display for PeerAddress {
 impl FromStr for PeerAddress {
     type Err = PeerAddressError;
 
-    /// Reads `ADDRESS:PORT` (an IPv6 address in brackets) or `HOST:PORT`.
+    /// Parses `ADDRESS:PORT` (with an IPv6 address in brackets) or `HOST:PORT`.
     fn from_str(text: &str) -> Result<PeerAddress, PeerAddressError> {
         if let Ok(address) = text.parse() {
             return Ok(PeerAddress::Address(address));
@@ -69,20 +69,21 @@ impl FromStr for PeerAddress {
     }
 }
 
-/// The text is not the address of a peer.
+/// The error from parsing an invalid [`PeerAddress`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "`{0}` is no address: write HOST:PORT, as in 10.0.0.2:7400, [fd00::2]:7400 or host2.example:7400"
 )]
 pub struct PeerAddressError(String);
 
-/// The form of `address` to which a socket bound to `listen` can send. `None` if it cannot reach the address.
+/// Converts `address` to the form that a socket bound to `listen` can send to. Returns `None` if the socket cannot reach that address
+/// family.
 pub fn reachable_as(address: SocketAddr, listen: SocketAddr) -> Option<SocketAddr> {
     match (address, listen) {
         (SocketAddr::V4(_), SocketAddr::V4(_)) | (SocketAddr::V6(_), SocketAddr::V6(_)) => {
             Some(address)
         }
-        // A socket bound to [::] reaches IPv4 too, by mapped addresses.
+        // A socket bound to [::] also reaches IPv4 hosts, through IPv4-mapped addresses.
         (SocketAddr::V4(v4), SocketAddr::V6(v6)) if v6.ip().is_unspecified() => {
             Some((v4.ip().to_ipv6_mapped(), v4.port()).into())
         }

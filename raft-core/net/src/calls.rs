@@ -1,4 +1,7 @@
-//! The recent calls of nodes that are no peers.
+//! Deduplicates and limits incoming calls.
+//!
+//! A *call* is a datagram in which a node announces its address to a node that may not know it yet. A call is authenticated but could be a
+//! replay, so this module bounds how many of them reach the member.
 
 use std::time::Duration;
 
@@ -6,16 +9,16 @@ use raft_core::NodeId;
 
 use crate::address::PeerAddress;
 
-/// How many calls are remembered. Further ones are ignored.
+/// The number of distinct calls that are remembered. Further calls are ignored until an entry expires.
 const MAX_CALLS: usize = 64;
-/// The member has this many election timeouts to name a caller as a peer.
+/// For how many election timeouts a call is remembered. The member must add the caller to its peers within this time.
 const KEPT_INTERVALS: u32 = 4;
 
 #[derive(Debug)]
 pub(crate) struct Calls {
     /// The election timeout.
     interval: Duration,
-    /// When each call was last passed on.
+    /// The sender and address of each call, and when it was last passed to the member.
     recent: Vec<(NodeId, PeerAddress, Duration)>,
 }
 
@@ -27,8 +30,8 @@ impl Calls {
         }
     }
 
-    /// Records a call, and returns whether to pass it on. Each address of a caller has its own limit, so that a recording
-    /// does not displace a living caller.
+    /// Records a call, and returns whether to pass it to the member. The same call is passed at most once per election timeout. The limit
+    /// applies to each announced address separately, so that replaying a node's old call cannot block its current one.
     pub(crate) fn admit(&mut self, now: Duration, from: NodeId, address: &PeerAddress) -> bool {
         self.recent.retain(|(id, name, at)| {
             let is_repeated = (*id, name) == (from, address);

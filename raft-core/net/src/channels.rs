@@ -1,4 +1,7 @@
-//! The ordered and bulk channels of a member, over streams. The sealed datagrams tell which peers may have connections.
+//! Implements the member's ordered and bulk channels on top of QUIC streams.
+//!
+//! The datagram layer decides who may have a connection: it supplies each peer's address, boot id and challenges. This module opens
+//! connections when the member asks for them, closes those of peers that have restarted or moved, and reports send credit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -18,15 +21,16 @@ use crate::settings::Settings;
 use crate::streams::{Arrived, Outcome, Pass, Remote, StreamKeys, Streams};
 use crate::watch::{ROUND, Round, Watch};
 
-/// How many bytes one flush sends. More would delay the timers of the host.
+/// The number of bytes after which a flush stops. Sending more at once would delay the driver's timers.
 const MAX_PER_FLUSH: usize = 256 << 10;
-/// How many datagrams leave with one call.
+/// The maximum number of datagrams in one call of the sink.
 const MAX_JOINED: usize = 16;
 /// The minimum interval between two attempts to connect to a peer.
 const CONNECT_INTERVAL: Duration = Duration::from_millis(50);
-/// How often in an election timeout the member hears of an unfinished frame.
+/// How often per election timeout the member is notified that a partly received frame is making progress.
 const PROGRESS_EVENTS: u32 = 4;
-/// How many first packets a second are checked against the passes of all peers. In a flood, only likely senders are checked.
+/// How many QUIC Initial packets per second are checked against the tokens of all peers. Above this rate, a packet is checked only against
+/// the peers associated with its source address, which bounds the cost of a flood.
 const MAX_KNOCKS: u32 = 100;
 
 #[derive(Debug)]
@@ -34,22 +38,22 @@ pub(crate) struct Channels {
     cluster: String,
     epoch: Instant,
     streams: Streams,
-    /// The channels in which the member waits for room.
+    /// The channels on which the member is waiting for send credit.
     wanted: BTreeSet<(NodeId, Channel)>,
     paces: BTreeMap<NodeId, Pace>,
     knocks: RateLimit,
     next_round: Duration,
-    /// The verdicts of the latest round that the member has not taken yet.
+    /// The results of the latest path check that have not been reported to the member yet.
     verdicts: BTreeMap<NodeId, Option<Cause>>,
     /// Datagrams to send.
     buffer: Vec<u8>,
-    /// The datagrams in `buffer`, if the sink did not take them.
+    /// Describes the datagrams in `buffer` if the sink was too full to accept them.
     unsent: Option<quinn_proto::Transmit>,
     /// When the next flush is due.
     deadline: Duration,
 }
 
-/// The rate limits of one peer, and the watch over its streams.
+/// The rate limits and the path monitor of one peer.
 #[derive(Debug, Default)]
 struct Pace {
     next_attempt: Duration,
@@ -76,7 +80,8 @@ impl Channels {
         }
     }
 
-    /// Hands a datagram of QUIC to its connection. Its source is only a hint, and gets no answer.
+    /// Passes a QUIC datagram to its connection. The source address can be forged, so it serves only as a hint, and responses go to the
+    /// peer's configured address.
     pub(crate) fn receive(
         &mut self,
         now: Duration,
@@ -133,7 +138,7 @@ impl Channels {
         self.streams.is_readable()
     }
 
-    /// Without a connection the packet is lost, as [`LinkEvent::Broken`] tells.
+    /// Queues a packet. Without a connection the packet is dropped; the member learns of the loss from [`LinkEvent::Broken`].
     pub(crate) fn send(&mut self, to: NodeId, packet: Packet) {
         let Some((outbox, connection)) = self.streams.outbox_mut(to) else {
             return;
@@ -142,7 +147,8 @@ impl Channels {
             Packet::Frame(parts) => outbox.write(&parts),
             Packet::BulkBegan(header) => outbox.begin_bulk(connection, header),
             Packet::Bulk(bytes) => outbox.write_bulk(bytes),
-            // Also an incomplete one: a reset could overtake the header, and the receiver would wait. It checks the bytes.
+            // An incomplete transfer also finishes its stream normally. A reset could overtake the header and leave the receiver waiting.
+            // The receiver verifies the bytes in any case.
             Packet::BulkEnded { .. } => outbox.end_bulk(),
             Packet::Message(_) | Packet::Datagram(_) | Packet::Hello(_) => {}
         }
@@ -152,13 +158,13 @@ impl Channels {
         self.wanted.insert((peer, channel));
     }
 
-    /// Ends the channels to a peer, with all that waits in them.
+    /// Closes the outgoing connection to a peer, and discards everything that is queued for it.
     pub(crate) fn reset(&mut self, now: Duration, peer: NodeId) {
         self.wanted.retain(|(id, _)| *id != peer);
         self.streams.reset(self.epoch + now, peer);
     }
 
-    /// All connections begin again, unless the keys are the same.
+    /// Switches to new keys, which closes all connections. Does nothing if the keys are unchanged.
     pub(crate) fn replace_keys(
         &mut self,
         now: Duration,
@@ -189,14 +195,14 @@ impl Channels {
         Some(Event::link(peer, LinkEvent::Room(channel, room)))
     }
 
-    /// Serves the timers, connects and sends. Sealed datagrams leave first. False if the sink is full.
+    /// Handles timers, opens connections and sends. Raft's datagrams go out before stream data. Returns false if the sink is full.
     pub(crate) fn flush(
         &mut self,
         now: Duration,
         datagrams: &mut Datagrams,
         sink: &mut dyn Sink,
     ) -> bool {
-        // Rounds follow the maintenance, so they wake no idle host.
+        // Path checks are aligned with the periodic maintenance, so that they cause no extra wakeups in an idle driver.
         if self.next_round <= datagrams.next_maintenance {
             self.next_round = datagrams.next_maintenance + ROUND;
             self.watch(now, datagrams);
@@ -220,6 +226,7 @@ impl Channels {
         self.deadline
     }
 
+    /// Checks the path to each peer, sends the probes that are due, and logs when streams become blocked or recover.
     fn watch(&mut self, now: Duration, datagrams: &mut Datagrams) {
         let (node, quiet) = (datagrams.id.0, datagrams.quiet());
         for (&id, Pace { watch, .. }) in &mut self.paces {
@@ -301,7 +308,7 @@ impl Channels {
     }
 }
 
-/// The other end of a connection to a peer, once the peer was heard.
+/// The remote end of a connection to a peer. `None` until the peer has an address and has sent a fresh frame.
 fn remote(datagrams: &Datagrams, id: NodeId) -> Option<Remote> {
     let peer = datagrams.peers.get(id)?;
     Some(Remote {
@@ -312,7 +319,7 @@ fn remote(datagrams: &Datagrams, id: NodeId) -> Option<Remote> {
     })
 }
 
-/// The passes that open a connection for some of the peers.
+/// The tokens with which the selected peers may currently open a connection.
 fn passes_of(datagrams: &Datagrams, which: impl Fn(&&Peer) -> bool) -> Vec<(Remote, Pass)> {
     let mut passes = Vec::new();
     for peer in datagrams.peers.iter().filter(which) {

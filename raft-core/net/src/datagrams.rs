@@ -1,4 +1,8 @@
-//! The sealed datagrams of a node, and the periodic work that keeps them flowing.
+//! Sends and receives Raft's datagrams, and runs the periodic maintenance that keeps peers in contact.
+//!
+//! [`Transport`] encrypts frames and checks their freshness. This module adds everything that depends on time or addresses: renewing
+//! challenges, responding to stale frames, calling silent peers and resolving names. It sends only to a peer's known address and never to
+//! the source of a datagram, because a source address can be forged.
 
 use std::collections::VecDeque;
 use std::io;
@@ -20,11 +24,11 @@ use crate::rate::RateLimit;
 use crate::settings::Settings;
 use crate::transport::{DropReason, Opened, PeerReport, Piece, Probe, Transport};
 
-/// An idle peer is heard every third interval of maintenance. After this many, the network was interrupted.
+/// A peer counts as silent after this many election timeouts without a fresh frame. Even an idle peer sends one within three.
 const QUIET_INTERVALS: u32 = 4;
-/// A node warns if it has heard no peer after this many intervals of maintenance.
+/// A node logs a warning if no peer has been heard within this many election timeouts after it starts.
 const SILENT_INTERVALS: u32 = 12;
-/// How many datagrams may wait. Streams can fill the socket's send buffer, and lost heartbeats would cause elections.
+/// The capacity of the send queue. Streams can fill the socket's send buffer, and dropping heartbeats then would cause elections.
 const MAX_UNSENT: usize = 256;
 
 #[derive(Debug)]
@@ -34,21 +38,22 @@ pub(crate) struct Datagrams {
     pub(crate) transport: Transport,
     pub(crate) peers: Peers,
     pub(crate) drops: Drops,
-    /// The address in this node's calls.
+    /// The address that this node announces in its calls.
     pub(crate) address: Option<PeerAddress>,
     calls: Calls,
+    /// Limits how often the member is notified of datagrams from unknown peers.
     strangers: RateLimit,
-    /// At most eight for each peer.
+    /// The lookups that the driver has yet to start, at most eight per peer.
     pub(crate) lookups: Vec<Lookup>,
     unsent: VecDeque<(SocketAddr, Vec<u8>)>,
-    /// The buffer of the latest sent datagram, for the next one.
+    /// The buffer of the most recently sent datagram, which is reused to avoid an allocation.
     spare: Vec<u8>,
     /// The election timeout.
     pub(crate) interval: Duration,
     pub(crate) next_maintenance: Duration,
     /// Whether the latest maintenance renewed the challenges.
     renewed: bool,
-    /// When the operator is told that no peer answers.
+    /// When to warn if no peer has been heard by then.
     warn_of_silence: Option<Duration>,
 }
 
@@ -79,12 +84,12 @@ impl Datagrams {
         }
     }
 
-    /// A reachable peer is heard within this time.
+    /// The time without a fresh frame after which a peer counts as silent.
     pub(crate) fn quiet(&self) -> Duration {
         self.interval * QUIET_INTERVALS
     }
 
-    /// Whether this node sends to a peer unasked.
+    /// Whether this node may send to the peer on its own initiative, rather than only in response.
     pub(crate) fn sends_to(&self, now: Duration, id: NodeId) -> bool {
         let peer = self.peers.get(id);
         peer.is_some_and(|peer| peer.is_there(self.listen, self.quiet(), now))
@@ -114,7 +119,7 @@ impl Datagrams {
         self.send_sealed(to);
     }
 
-    /// Sends an empty frame with our challenge.
+    /// Sends an empty frame, which tells the peer our current challenge.
     fn greet(&mut self, now: Duration, to: NodeId) {
         if self.sends_to(now, to) {
             _ = self.transport.seal(to, None);
@@ -122,7 +127,7 @@ impl Datagrams {
         }
     }
 
-    /// Queues the datagram that was sealed last. It never goes to the source of another one, which can be forged.
+    /// Queues the most recently encoded datagram for the peer's address.
     fn send_sealed(&mut self, to: NodeId) {
         let Some(peer) = self.peers.get_mut(to) else {
             return;
@@ -131,7 +136,7 @@ impl Datagrams {
             return self.drops.count("unresolved");
         };
         let datagram = self.transport.take_sealed(take(&mut self.spare));
-        // An earlier release learns no challenge from a disguised frame.
+        // Version 0.1.0 drops frames that are disguised as QUIC, so they do not count as having delivered our challenge.
         peer.was_contacted |= !Transport::is_disguised(&datagram);
         self.queue(address, datagram);
     }
@@ -143,7 +148,7 @@ impl Datagrams {
         }
     }
 
-    /// False if the sink is full.
+    /// Sends the queued datagrams. Returns false if the sink is full.
     pub(crate) fn flush(&mut self, sink: &mut dyn Sink) -> bool {
         while let Some((to, bytes)) = self.unsent.front_mut() {
             let (to, length) = (*to, None);
@@ -188,8 +193,9 @@ impl Datagrams {
                 (from, pieces.add(piece).map(Packet::Hello))
             }
             Opened::Empty { from } => {
-                // The first frame of a contact answers ours, and was sent before the peer knew our challenge. A second one
-                // tells it. Only once, so that answers end.
+                // The first fresh frame after a silence is a response to ours, so the peer has not yet received a frame that it considers
+                // fresh. Send one, so that it learns our challenge. Doing this only once keeps two nodes from responding to each other
+                // forever.
                 if self.heard(now, from, source)? {
                     self.greet(now, from);
                 }
@@ -222,10 +228,10 @@ impl Datagrams {
         Some(Event::packet(from, packet?))
     }
 
-    /// Records a fresh frame, and returns whether it begins a contact.
+    /// Records a fresh frame. Returns whether it is the peer's first or ends a silence, or `None` for an unknown peer.
     fn heard(&mut self, now: Duration, from: NodeId, source: SocketAddr) -> Option<bool> {
         let (quiet, peer) = (self.quiet(), self.peers.get_mut(from)?);
-        // Before the hint: a fresh frame shows that the present address works.
+        // Record the frame before using its source as a hint: a fresh frame proves that the current address works, so it should be kept.
         let is_new_contact = peer.heard(source, quiet, now);
         self.lookups.extend(peer.hint(source, quiet, now));
         Some(is_new_contact)
@@ -244,7 +250,8 @@ impl Datagrams {
         } else {
             self.drops.count("stale_elsewhere");
         }
-        // The answer replaces no greeting: if the frame came from a copy of the peer, the peer itself finds the answer stale.
+        // This response does not count as having delivered our challenge. If the stale frame came from a clone of the peer, the response
+        // echoes the clone's challenge, and the real peer rejects it.
         if let Some(address) = peer.address
             && peer.may_get_answer(now)
         {
@@ -270,7 +277,8 @@ impl Datagrams {
             .then(|| Event::link(self.id, LinkEvent::Called(None)))
     }
 
-    /// Takes an authentic call. It can correct the address of a silent caller, but never that of another peer.
+    /// Handles an authenticated call. It may introduce an unknown node or correct the address of a silent caller. It never changes the
+    /// address of any other peer, because it could be a replay.
     pub(crate) fn called(
         &mut self,
         now: Duration,
@@ -284,7 +292,7 @@ impl Datagrams {
             .then(|| Event::link(from, LinkEvent::Called(Some(address.to_string()))))
     }
 
-    /// Tells the peers that do not answer where this node is. They may never have heard of it.
+    /// Announces this node's address to silent peers, which may not know about this node at all.
     fn call_silent_peers(&mut self, now: Duration) {
         for id in self.peers.ids(|peer| peer.silence(now) >= self.quiet()) {
             if let Some(address) = &self.address
@@ -296,14 +304,15 @@ impl Datagrams {
         }
     }
 
-    /// The work of each election timeout T. Every second time it renews our challenges. In between it sends an empty
-    /// frame with the new challenge to each peer that got no datagram since then, so that an election need not begin
-    /// with an exchange of challenges. Thus a recorded datagram is fresh for at most 4 T.
+    /// Runs once per election timeout T, and alternates between two tasks. One run renews our challenges. The next sends an empty frame to
+    /// each peer that has not been sent the new challenge, so that an election never has to wait for an exchange of challenges.
+    ///
+    /// A challenge remains valid for one renewal after it is replaced, so a recorded datagram is fresh for at most 4T.
     pub(crate) fn maintain(&mut self, now: Duration) {
         let Some(delay) = now.checked_sub(self.next_maintenance) else {
             return;
         };
-        // After the machine slept, neither of our challenges may count.
+        // If the machine was suspended, both valid challenges are too old, so they are renewed twice.
         let late = delay >= self.interval;
         self.next_maintenance = now + self.interval;
         self.renewed = late || !self.renewed;
@@ -328,7 +337,8 @@ impl Datagrams {
         }
     }
 
-    /// Peers answer only their configured addresses. So a node that uses the id of another node hears nothing.
+    /// Peers respond only to configured addresses, so a node that was started with another node's id receives nothing at all. Without this
+    /// warning, its log would give no hint.
     fn warn_if_unheard(&self) {
         if self.peers.iter().all(|peer| peer.last_received.is_none()) {
             warn!(event = "no_peer_heard", node = self.id.0, listen = %self.listen,
@@ -337,7 +347,7 @@ impl Datagrams {
         }
     }
 
-    /// Looks up new names and those of silent peers, and greets these peers at their next addresses.
+    /// Resolves new names and those of silent peers, and tries the next address of each silent peer.
     fn search(&mut self, now: Duration) {
         let (quiet, mut moved) = (self.quiet(), Vec::new());
         for peer in self.peers.iter_mut() {
@@ -364,7 +374,8 @@ impl Datagrams {
     }
 
     fn greet_at_new_address(&mut self, now: Duration, id: NodeId) {
-        // A call gets this one answer, which is shorter.
+        // A caller gets this one frame even before it has been heard. The frame is shorter than the call, so a replayed call cannot amplify
+        // traffic.
         if self.peers.get(id).is_some_and(|peer| peer.is_caller) || self.sends_to(now, id) {
             _ = self.transport.seal(id, None);
             self.send_sealed(id);
@@ -382,7 +393,7 @@ impl Datagrams {
         self.transport.replace_keys(Some(keys));
     }
 
-    /// Replaces the peers. Those that stay keep their state.
+    /// Replaces the set of peers. Peers that remain keep their state.
     pub(crate) fn set_peers(
         &mut self,
         now: Duration,

@@ -11,8 +11,7 @@ use tracing::warn;
 /// The minimum interval between two warnings with the same reason.
 const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Dropped datagrams and messages, by reason. Warnings are rate-limited, so that a flood of datagrams is no flood of
-/// lines.
+/// Counts dropped datagrams and messages by reason. Warnings are rate-limited, so that a flood of datagrams cannot flood the log.
 #[derive(Debug)]
 pub struct Drops {
     node: NodeId,
@@ -22,13 +21,13 @@ pub struct Drops {
 #[derive(Clone, Copy, Debug, Default)]
 struct Dropped {
     count: u64,
-    /// How many were dropped since the latest warning.
+    /// The number of drops since the last warning.
     unreported: u64,
     warned: Option<Duration>,
 }
 
 impl Drops {
-    /// Counters whose warnings name this node.
+    /// Creates the counters. `node` is the id of this node, which appears in warnings.
     pub fn new(node: NodeId) -> Drops {
         Drops {
             node,
@@ -36,12 +35,13 @@ impl Drops {
         }
     }
 
-    /// Counts a drop that happens in healthy networks too.
+    /// Counts a drop without a warning. Use this for drops that also happen in healthy networks.
     pub fn count(&mut self, reason: &'static str) {
         self.by_reason.entry(reason).or_default().count += 1;
     }
 
-    /// Counts a drop and warns of it. A warning for several drops describes the last one.
+    /// Counts a drop, and logs a warning at most once per second for each reason. A warning that covers several drops has the details of
+    /// the last one.
     pub fn warn(
         &mut self,
         now: Duration,
@@ -78,7 +78,7 @@ impl Drops {
     }
 }
 
-/// The remedy for dropped datagrams.
+/// The advice to the operator that accompanies the warning.
 fn remedy(reason: &str) -> &'static str {
     match reason {
         "malformed" => "another program sends to this port: stop it, or choose another port",

@@ -8,14 +8,14 @@ use raft_replica::member::{Input, LinkEvent, Packet};
 
 use crate::drops::Drops;
 
-/// A duty of the host.
+/// Something that the driver must handle.
 #[derive(Debug)]
 pub enum Event {
-    /// Give this packet or link event to the member.
+    /// Pass this packet or link event to the member.
     Input(Input),
-    /// Look up a name, and give the result to [`resolved`](crate::Endpoint::resolved).
+    /// Resolve a host name, and pass the result to [`resolved`](crate::Endpoint::resolved).
     Resolve(Lookup),
-    /// This peer asks for a [report](crate::Endpoint::send_report). Only operators miss an answer.
+    /// This peer requests a [status report](crate::Endpoint::send_report). Ignoring the request affects only what operators see.
     ReportRequest(NodeId),
 }
 
@@ -29,41 +29,42 @@ impl Event {
     }
 }
 
-/// The name of a peer, to be looked up.
+/// A request to resolve the host name of a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lookup {
     pub(crate) id: NodeId,
     pub(crate) began: Duration,
-    /// The name of its host.
+    /// The host name.
     pub host: String,
-    /// Its UDP port.
+    /// The peer's UDP port.
     pub port: u16,
 }
 
-/// One datagram, or several in a row.
+/// One datagram, or several consecutive datagrams for the same destination, as used by segmentation offload (GSO).
 #[derive(Clone, Copy, Debug)]
 pub struct Transmit<'a> {
-    /// The receiver.
+    /// The destination.
     pub to: SocketAddr,
     /// The bytes of all datagrams.
     pub bytes: &'a [u8],
-    /// The length of each, if there are [several](Sink::max_joined). The last one may be shorter.
+    /// The length of each datagram, if there are [several](Sink::max_joined). The last one may be shorter.
     pub length: Option<usize>,
 }
 
 impl<'a> Transmit<'a> {
-    /// The single datagrams.
+    /// Iterates over the individual datagrams.
     pub fn datagrams(self) -> impl Iterator<Item = &'a [u8]> {
         self.bytes.chunks(self.length.unwrap_or(usize::MAX).max(1))
     }
 }
 
-/// Takes outgoing datagrams, straight from the buffers of the endpoint: a socket, or a list.
+/// The destination of outgoing datagrams, such as a socket or a `Vec`. It borrows them from the endpoint's buffers, which avoids a copy.
 pub trait Sink {
-    /// Takes the datagrams, or counts their loss. False if the sink is full: the next flush offers them again.
+    /// Sends the datagrams, or counts them in `drops` if they cannot be sent. Returns false if the sink is full, in which case the next
+    /// flush offers them again.
     fn send(&mut self, transmit: Transmit<'_>, drops: &mut Drops) -> bool;
 
-    /// How many datagrams one call may bring.
+    /// The maximum number of datagrams in one [`Transmit`].
     fn max_joined(&self) -> usize {
         1
     }

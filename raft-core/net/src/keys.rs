@@ -8,38 +8,38 @@ use zeroize::Zeroizing;
 /// The length of a key, in bytes.
 pub const KEY_LEN: usize = 32;
 
-/// The keys that the nodes of a cluster share. The first one seals, all open. They are wiped from memory when the
-/// keyring is dropped.
+/// The keys that the nodes of a cluster share. The first key encrypts outgoing datagrams, and all keys are accepted for incoming ones,
+/// which allows rotation without downtime. The keys are wiped from memory when the keyring is dropped.
 #[derive(Clone)]
 pub struct Keyring {
     first: SealingKey,
     others: Vec<SealingKey>,
 }
 
-/// A key. It is wiped when dropped.
+/// A cluster key. It is wiped from memory when dropped.
 #[derive(Clone)]
 pub(crate) struct SealingKey {
     pub(crate) id: u8,
     pub(crate) cipher: XChaCha20Poly1305,
-    /// The keys of streams are derived from these.
+    /// The raw key, from which the stream keys are derived.
     #[cfg(feature = "quic")]
     pub(crate) bytes: Zeroizing<[u8; KEY_LEN]>,
 }
 
 impl Keyring {
-    /// The largest number of keys.
+    /// The maximum number of keys.
     pub const MAX_KEYS: usize = 8;
 
-    /// Reads the text of a key file. A line is `ID:KEY`: a decimal id from 0 to 255, and 64 hexadecimal digits. Blank lines
-    /// and lines that begin with `#` are skipped.
+    /// Parses the text of a key file. Each line is `ID:KEY`, with a decimal id from 0 to 255 and a key of 64 hexadecimal digits. Blank
+    /// lines and lines that begin with `#` are skipped.
     ///
     /// # Errors
     ///
-    /// The line, its mistake and the remedy. The text never shows a key.
+    /// A message that names the line, the problem and the fix. It never contains a key.
     pub fn parse(text: &str) -> Result<Keyring, String> {
         let mut keys: Vec<SealingKey> = Vec::with_capacity(Self::MAX_KEYS);
         for (index, line) in text.lines().enumerate() {
-            // On any line, because a change of keys joins files with cat(1).
+            // A byte order mark can start any line, because key rotation concatenates files.
             let line = line.trim_start_matches('\u{feff}').trim();
             if line.is_empty() || line.starts_with('#') {
                 continue;
@@ -70,7 +70,7 @@ impl Keyring {
         })
     }
 
-    /// The key that seals.
+    /// The key for outgoing datagrams.
     pub(crate) fn first(&self) -> &SealingKey {
         &self.first
     }

@@ -1,15 +1,66 @@
-//! The transport of a [`Member`](raft_replica::member::Member), without socket, clock or thread: sealed datagrams and, with
-//! the feature `quic`, streams on the same UDP port. A member with a log needs that feature.
+//! Connects the [`Member`](raft_replica::member::Member)s of a Raft cluster over one UDP port each, with encryption, authentication and
+//! replay protection. Use it to run a member in your own event loop; `raft-driver-mio` already includes it.
 //!
-//! A host makes one [`Endpoint`] for each run of its member. In each turn of its loop:
+//! Votes and heartbeats travel as single datagrams. Entries and snapshots travel over QUIC streams, which need the `quic` feature. The
+//! crate performs no I/O: your code, the *driver*, supplies the socket, the time and random numbers.
 //!
-//! 1. Give each datagram of the socket to [`receive`](Endpoint::receive).
-//! 2. [`read`](Endpoint::read) the streams while the member [takes](raft_replica::member::Member::takes) their packets.
-//! 3. Give the member's outputs to [`send`](Endpoint::send) and [`obey`](Endpoint::obey).
-//! 4. [`flush`](Endpoint::flush) into the socket, and take each [`next_event`](Endpoint::next_event).
-//! 5. If step 4 brought no event, wait for a datagram until the [`deadline`](Endpoint::deadline).
+//! Create an [`Endpoint`] each time the member starts, and run this loop:
 //!
-//! Steps 1, 2 and 4 return [`Event`]s. All times count from any fixed moment, and never run backwards.
+//! ```
+//! use std::net::{SocketAddr, ToSocketAddrs};
+//! use std::time::Duration;
+//! use raft_net::{Endpoint, Event, Sink};
+//! use raft_replica::member::{Channel, Member, Output};
+//! # fn now() -> Duration { Duration::ZERO }
+//! # fn receive_until(_: Duration) -> Option<(Vec<u8>, SocketAddr)> { None }
+//! # fn carry_out(_: Output) {}
+//!
+//! fn run(member: &mut Member, endpoint: &mut Endpoint, socket: &mut dyn Sink) {
+//!     loop {
+//!         // Leaving the streams unread while the member is busy slows the senders down.
+//!         while member.takes(Channel::Ordered) && member.takes(Channel::Bulk) {
+//!             let Some(event) = endpoint.read(now()) else { break };
+//!             handle(member, endpoint, event);
+//!         }
+//!         let mut timeout = loop {
+//!             match member.next(now) {
+//!                 Output::Send { to, packet } => endpoint.send(now(), to, packet),
+//!                 Output::Link(order) => endpoint.obey(now(), order),
+//!                 Output::Wait(timeout) => break timeout,
+//!                 Output::Stop(_) => return,
+//!                 other => carry_out(other), // jobs, views and notices
+//!             }
+//!         };
+//!         endpoint.flush(now(), socket);
+//!         while let Some(event) = endpoint.next_event() {
+//!             handle(member, endpoint, event);
+//!             timeout = Duration::ZERO; // the member has new input, so do not wait
+//!         }
+//!         let deadline = endpoint.deadline().min(now() + timeout);
+//!         if let Some((datagram, source)) = receive_until(deadline) {
+//!             if let Some(event) = endpoint.receive(now(), &datagram, source) {
+//!                 handle(member, endpoint, event);
+//!             }
+//!         }
+//!     }
+//! }
+//!
+//! fn handle(member: &mut Member, endpoint: &mut Endpoint, event: Event) {
+//!     match event {
+//!         Event::Input(input) => member.handle(input),
+//!         Event::Resolve(lookup) => {
+//!             // This blocks, so a real driver does it on another thread.
+//!             let addresses = (lookup.host.as_str(), lookup.port).to_socket_addrs();
+//!             let addresses = addresses.map(|found| found.collect::<Vec<_>>());
+//!             endpoint.resolved(now(), lookup, addresses);
+//!         }
+//!         Event::ReportRequest(_) => {} // optional: see `Endpoint::send_report`
+//!     }
+//! }
+//! ```
+//!
+//! Times are durations since any fixed instant, and must never decrease. [`Settings::of`] derives the endpoint's settings from the
+//! member's. Set [`Settings::keys`] as well, because without a key anyone who can reach the socket can impersonate a member.
 
 mod address;
 mod calls;

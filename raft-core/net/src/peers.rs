@@ -1,4 +1,7 @@
-//! The peers of a node: their addresses, and their latest answers.
+//! Tracks each peer's address, liveness and rate limits.
+//!
+//! Peers are identified by the cluster key, not by their source address. A source address can be forged or translated, so it only ever
+//! selects among the addresses that the peer's name resolves to, or triggers a new lookup.
 
 use std::io;
 use std::mem::replace;
@@ -14,47 +17,47 @@ use crate::rate::RateLimit;
 use crate::search::{Search, is_same};
 use crate::transport::{PeerReport, Pieces};
 
-/// How many answers to stale frames a peer gets a second, so that replayed datagrams cost it next to nothing.
+/// Limits the responses to a peer's stale frames, so that replaying datagrams causes almost no traffic.
 const MAX_ANSWERS: u32 = 10;
-/// How many reports a peer gets a second, and how often this node asks for reports.
+/// Limits the reports and probe responses sent to each peer, and separately this node's own requests for reports.
 const MAX_REPORTS: u32 = 20;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A peer, as an endpoint sees it.
 #[derive(Debug)]
 pub struct Peer {
-    /// Its id.
+    /// The peer's node id.
     pub id: NodeId,
     /// Its configured address, or host name and port.
     pub name: PeerAddress,
-    /// The address to which our socket sends.
+    /// The address that this node currently sends to. `None` if the name is unresolved or the socket cannot reach the address.
     pub address: Option<SocketAddr>,
     /// When the last fresh datagram of this peer arrived.
     pub last_received: Option<Duration>,
-    /// How often it was heard again after a silence.
+    /// Incremented whenever the peer is heard after a silence.
     pub(crate) contact: u32,
-    /// Whether it was removed from the cluster.
+    /// Whether the peer has been removed from the cluster.
     pub(crate) is_former: bool,
-    /// Whether it got a datagram since our challenges were renewed.
+    /// Whether the peer has been sent our challenge since the last renewal.
     pub(crate) was_contacted: bool,
-    /// Whether its address comes from a call.
+    /// Whether the peer's address was learned from a call.
     pub(crate) is_caller: bool,
     /// When it became a peer.
     added: Duration,
-    /// Where its last fresh datagram came from.
+    /// The source address of its last fresh datagram.
     source: Option<SocketAddr>,
-    /// Its latest report, and when it came.
+    /// The peer's latest status report, and when it arrived.
     pub report: Option<(Duration, PeerReport)>,
-    /// `None` until it sends a hello.
+    /// Reassembles the peer's handshake. `None` until the first fragment arrives.
     pub(crate) hello: Option<Pieces>,
     answers: RateLimit,
     reports: RateLimit,
     search: Search,
-    /// Whether the operator was told that its name leads nowhere.
+    /// Whether the last lookup failed. The warning is logged only once per outage.
     is_unresolved: bool,
-    /// The first and the latest of a row of stale frames from another address.
+    /// The current series of stale frames from an unexpected address.
     strays: Option<(Duration, Duration)>,
-    /// Whether a short and a long probe were answered since the latest look.
+    /// The probes that the peer has responded to since the last path check.
     pub(crate) answered: [bool; 2],
 }
 
@@ -85,14 +88,14 @@ impl Peer {
         }
     }
 
-    /// Whether `source` is none of the configured addresses.
+    /// Whether `source` matches neither the current address nor any other address that the name resolves to.
     pub(crate) fn is_elsewhere(&self, source: SocketAddr) -> bool {
         self.address
             .is_some_and(|address| !is_same(address, source))
             && self.search.find(source).is_none()
     }
 
-    /// Whether datagrams from `source` are likely to be this peer's. That proves nothing.
+    /// Whether a datagram from `source` is likely to be from this peer. This is a heuristic, not authentication.
     #[cfg(feature = "quic")]
     pub(crate) fn is_likely_at(&self, source: SocketAddr) -> bool {
         [self.address, self.source]
@@ -101,8 +104,8 @@ impl Peer {
             .any(|it| is_same(it, source))
     }
 
-    /// Records a stale frame from elsewhere, and returns whether they keep coming. A few are usual after each start of a peer
-    /// that has moved, or whose address is translated.
+    /// Records a stale frame from an unexpected address, and returns whether such frames have kept arriving for the time `quiet`. A few are
+    /// normal after each start of a peer that has moved or is behind NAT, and do not deserve a warning.
     pub(crate) fn keeps_straying(&mut self, quiet: Duration, now: Duration) -> bool {
         let row = self.strays.filter(|(_, latest)| now < *latest + quiet);
         let first = row.map_or(now, |(first, _)| first);
@@ -110,9 +113,10 @@ impl Peer {
         now >= first + quiet
     }
 
-    /// Whether this node sends to it. The address of a former member may belong to another node by now, even to this one. So a
-    /// former member must call first. Then it hears that it was removed.
-    /// A call may be a recording, so a caller must be heard once, too.
+    /// Whether this node may send to the peer on its own initiative.
+    ///
+    /// The address of a removed member may have been reassigned, even to this node. So a removed member must make contact first, and only
+    /// then learns of its removal. A call may be a replay, so a caller must have sent at least one fresh frame.
     pub(crate) fn is_there(&self, listen: SocketAddr, silence: Duration, now: Duration) -> bool {
         self.address != Some(listen)
             && (!self.is_former || self.is_heard_within(silence, now))
@@ -125,7 +129,7 @@ impl Peer {
             .is_some_and(|at| now.saturating_sub(at) < time)
     }
 
-    /// Records a fresh datagram. True if it is the first one, or ends a silence.
+    /// Records a fresh datagram. Returns true if it is the first one, or ends a silence.
     pub(crate) fn heard(&mut self, source: SocketAddr, quiet: Duration, now: Duration) -> bool {
         let is_new_contact = !self.is_heard_within(quiet, now);
         self.contact = self.contact.wrapping_add(is_new_contact.into());
@@ -133,22 +137,22 @@ impl Peer {
         is_new_contact
     }
 
-    /// For how long it has not answered.
+    /// The time since the peer was last heard, or since it was added if it has never been heard.
     pub(crate) fn silence(&self, now: Duration) -> Duration {
         now.saturating_sub(self.last_received.unwrap_or(self.added))
     }
 
-    /// Whether this peer's stale frame may be answered, within its rate limit.
+    /// Counts a response to a stale frame, and returns whether it is within the rate limit.
     pub(crate) fn may_get_answer(&mut self, now: Duration) -> bool {
         self.answers.allows(MAX_ANSWERS, SECOND, now)
     }
 
-    /// Whether this peer's probe or request for a report is within its rate limit.
+    /// Counts a report or probe response, and returns whether it is within the rate limit.
     pub(crate) fn may_get_report(&mut self, now: Duration) -> bool {
         self.reports.allows(MAX_REPORTS, SECOND, now)
     }
 
-    /// Changes the configured address. True if the address to send to changed too; a name must be looked up first.
+    /// Changes the configured address. Returns true if that changes the destination immediately; a host name must be resolved first.
     pub(crate) fn move_to(&mut self, name: &PeerAddress, listen: SocketAddr) -> bool {
         if self.name == *name {
             return false;
@@ -163,8 +167,8 @@ impl Peer {
         self.address != before
     }
 
-    /// Takes the source of an authentic frame as a hint. It only chooses among the addresses of the name, or causes a lookup:
-    /// the frame may be a recording, or come from a copy of the peer.
+    /// Uses the source of an authenticated frame as a hint about the peer's address. The frame may be a replay or come from a clone, so the
+    /// hint can only select one of the addresses that the name resolves to, or trigger a lookup.
     pub(crate) fn hint(
         &mut self,
         source: SocketAddr,
@@ -179,8 +183,8 @@ impl Peer {
         None
     }
 
-    /// A peer that sends no hellos may run release c35adea, which takes streams only from the address to which it sends. So this
-    /// node sends to the source of its datagrams, if the name has that address.
+    /// A peer that has sent no handshake may run version 0.1.0, which accepts streams only from the address that it sends to. To match
+    /// that, send to the source of the peer's datagrams, provided that its name resolves to that address.
     pub(crate) fn follow_earlier_release(&mut self, quiet: Duration, now: Duration) {
         if self.hello.is_none() && self.is_heard_within(quiet, now) {
             let source = self.source.and_then(|it| self.search.find(it));
@@ -188,14 +192,14 @@ impl Peer {
         }
     }
 
-    /// Gives up the present address if it has had its `time`, and the name has others.
+    /// Switches to the name's next address if the current one has been tried for `time`. Returns whether it switched.
     pub(crate) fn tries_next_address(&mut self, time: Duration, now: Duration) -> bool {
         let next = self.search.next_address(now, time);
         self.address = next.or(self.address);
         next.is_some()
     }
 
-    /// The lookup that is due.
+    /// Starts a lookup of the peer's name, if one is due.
     pub(crate) fn lookup(&mut self, quiet: Duration, now: Duration) -> Option<Lookup> {
         let PeerAddress::Name { host, port } = &self.name else {
             return None;
@@ -209,7 +213,8 @@ impl Peer {
         })
     }
 
-    /// Takes the result of a lookup by `node`. True if the address changed. After a failure the old address stays.
+    /// Handles the result of a lookup, and returns whether the address changed. A failed lookup keeps the old address. `node` and `listen`
+    /// are this node's own id and address.
     pub(crate) fn resolved(
         &mut self,
         now: Duration,
@@ -260,7 +265,7 @@ impl Peer {
     }
 }
 
-/// The addresses of a lookup that can lead to a peer: at least one.
+/// Keeps the addresses that the socket can reach, except its own. Returns an error if none remains.
 fn usable(
     result: io::Result<Vec<SocketAddr>>,
     listen: SocketAddr,
@@ -283,7 +288,7 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    /// Replaces the peers. Returns those that are new or have a new address to send to; a name must be looked up first.
+    /// Replaces the set of peers. Returns those that are new or whose destination changed immediately, without a lookup.
     pub(crate) fn set(
         &mut self,
         peers: &[(NodeId, PeerAddress)],
@@ -329,13 +334,13 @@ impl Peers {
         self.list.iter_mut()
     }
 
-    /// The ids of some peers.
+    /// The ids of the peers that match the predicate.
     pub(crate) fn ids(&self, which: impl Fn(&Peer) -> bool) -> Vec<NodeId> {
         let peers = self.list.iter().filter(|peer| which(peer));
         peers.map(|peer| peer.id).collect()
     }
 
-    /// Whether the peers may be asked for reports, within the rate limit.
+    /// Counts a request for reports, and returns whether it is within the rate limit.
     pub(crate) fn may_request_reports(&mut self, now: Duration) -> bool {
         self.report_requests.allows(MAX_REPORTS, SECOND, now)
     }

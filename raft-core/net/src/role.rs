@@ -1,4 +1,4 @@
-//! A role for serde: its name in snake case in JSON, its number in datagrams.
+//! Serializes a role as its snake-case name in JSON, and as a number in datagrams.
 
 use raft_core::RoleKind;
 use raft_replica::member::snake_case;

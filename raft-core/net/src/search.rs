@@ -1,46 +1,49 @@
-//! The search for a peer that has a name: when to look the name up, and which of its addresses to try.
+//! Finds a working address for a peer that is configured by host name: when to resolve the name, and which of its addresses to try.
 
 use std::mem::take;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// The pause between two lookups doubles from the first value to the second.
+/// The delay between two lookups doubles from the minimum to the maximum.
 const MIN_PAUSE: Duration = Duration::from_millis(250);
 const MAX_PAUSE: Duration = Duration::from_secs(2);
-/// How many lookups of a name may run. The lookup of a container that is down can hang for longer than its restart takes.
+/// The limit on concurrent lookups of one name. One would not be enough: a lookup of a stopped container can hang for longer than the
+/// container takes to restart.
 const MAX_RUNNING: u32 = 8;
 /// Further addresses of a name are ignored.
 const MAX_ADDRESSES: usize = 16;
 
-/// Whether two addresses lead to one socket. The source of a datagram may also carry a flow label or a scope.
+/// Compares only the IP address and port, because the source of a datagram may also carry a flow label or a scope id.
 pub(crate) fn is_same(one: SocketAddr, other: SocketAddr) -> bool {
     (one.ip(), one.port()) == (other.ip(), other.port())
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Search {
-    /// In ascending order, because some resolvers shuffle their answers.
+    /// Sorted, because some resolvers shuffle their results.
     addresses: Vec<SocketAddr>,
     /// The address that was tried last, and when.
     tried: Option<(SocketAddr, Duration)>,
-    /// When the latest lookup began, and the latest one that found addresses.
+    /// When the latest lookup began.
     began: Option<Duration>,
+    /// When the lookup that produced `addresses` began.
     found: Duration,
     running: u32,
     pause: Duration,
-    /// The latest source that is none of the addresses, and whether it still waits for its lookup.
+    /// The latest source address of the peer that is not in `addresses`.
     stranger: Option<SocketAddr>,
+    /// Whether `stranger` has changed since the last lookup began.
     is_urgent: bool,
 }
 
 impl Search {
-    /// Whether a lookup begins now.
+    /// Returns whether a lookup is due. If so, it counts as started.
     pub(crate) fn begins_lookup(&mut self, now: Duration, is_silent: bool) -> bool {
         let is_missing = is_silent || self.addresses.is_empty();
         if self.is_urgent || !is_missing {
             self.pause = MIN_PAUSE;
         }
-        // The last place stays free for an urgent lookup.
+        // One slot is reserved for an urgent lookup, so that hanging lookups cannot block it.
         let is_due = (is_missing || self.is_urgent)
             && self.running + u32::from(!self.is_urgent) < MAX_RUNNING
             && self.began.is_none_or(|at| now >= at + self.pause);
@@ -53,7 +56,7 @@ impl Search {
         is_due
     }
 
-    /// The lookup that `began` has ended. False if a later one has overtaken it.
+    /// Records the end of the lookup that started at `began`. Returns false if a later lookup has already produced a result.
     pub(crate) fn ends_lookup(&mut self, began: Duration) -> bool {
         self.running = self.running.saturating_sub(1);
         began >= self.found
@@ -65,7 +68,7 @@ impl Search {
         (self.addresses, self.found) = (addresses, began);
     }
 
-    /// The address of the name that `source` stands for.
+    /// The resolved address that matches `source`.
     pub(crate) fn find(&self, source: SocketAddr) -> Option<SocketAddr> {
         self.addresses
             .iter()
@@ -73,7 +76,8 @@ impl Search {
             .find(|it| is_same(*it, source))
     }
 
-    /// A datagram of the peer comes from none of the addresses. Returns whether that is news: the peer may have moved.
+    /// Records that the peer sent from an address that its name does not resolve to, so it may have moved. Returns whether this source is
+    /// new, which makes the next lookup urgent.
     pub(crate) fn doubt(&mut self, source: SocketAddr) -> bool {
         let is_news = self.stranger.replace(source) != Some(source);
         self.is_urgent |= is_news;
@@ -84,8 +88,8 @@ impl Search {
         self.tried.insert((address, now)).0
     }
 
-    /// The next address for a silent peer, once the previous one has had its `time`. They are tried one at a time, because an
-    /// answer does not tell which address has worked.
+    /// The next address to try for a silent peer, once the previous one has been tried for `time`. Addresses are tried one at a time,
+    /// because a response does not reveal which of them worked.
     pub(crate) fn next_address(&mut self, now: Duration, time: Duration) -> Option<SocketAddr> {
         if self.addresses.len() < 2 || self.tried.is_some_and(|(_, at)| now < at + time) {
             return None;

@@ -15,26 +15,26 @@ use crate::transport::TimingDigest;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Settings {
-    /// The cluster, this node, and the founders if the node knows them.
+    /// The cluster name, this node's id, and the initial members if this node knows them.
     pub identity: Identity,
-    /// Nodes with another timing are not heard.
+    /// A digest of the timing settings. Datagrams from nodes with a different digest are dropped.
     pub timing: TimingDigest,
-    /// The interval of the periodic work.
+    /// The election timeout, which is also the interval of the endpoint's periodic maintenance.
     pub election_timeout: Duration,
-    /// The address of the socket.
+    /// The address that the socket is bound to.
     pub listen: SocketAddr,
-    /// The peers until the member names others.
+    /// The initial peers. The member replaces them with [`LinkOrder::Peers`](raft_replica::member::LinkOrder::Peers).
     pub peers: Vec<(NodeId, PeerAddress)>,
-    /// Without keys, anybody who reaches the socket can act as any member.
+    /// The cluster keys. Without them, anyone who can reach the socket can impersonate any member.
     pub keys: Option<Keyring>,
-    /// Any instant. It stands for the time zero, because QUIC counts in instants, which only a clock can make.
+    /// An arbitrary instant that stands for time zero. The QUIC library needs `Instant`s, and this crate reads no clock to create them.
     pub epoch: Instant,
-    /// Whether the network may split the socket's datagrams. If not, streams search for the longest datagram.
+    /// Whether the network may fragment the socket's datagrams. If false, streams use path MTU discovery.
     pub may_fragment: bool,
 }
 
 impl Settings {
-    /// Settings without peers and keys.
+    /// Creates settings without peers or keys.
     pub fn new(
         identity: Identity,
         config: &Config,
@@ -53,11 +53,11 @@ impl Settings {
         }
     }
 
-    /// The settings that fit a member, without keys.
+    /// Derives the settings from those of a member. The result has no keys.
     ///
     /// # Errors
     ///
-    /// The member's files name founders that cannot be a cluster.
+    /// The initial members recorded in the member's files are not a valid configuration.
     pub fn of(
         member: &Member,
         listen: SocketAddr,

@@ -1,4 +1,7 @@
-//! Notices that a peer's datagrams arrive while its streams do not, and finds out whether the MTU is the reason.
+//! Detects a path on which a peer's datagrams arrive but its streams do not, and probes whether a small MTU is the cause.
+//!
+//! Such a peer looks healthy, because heartbeats work, but it receives no entries. The monitor counts checks instead of elapsed time, so
+//! that a process that was suspended raises no false alarm.
 //!
 //! It counts rounds instead of time, so that a process that was suspended raises no alarm.
 
@@ -8,37 +11,38 @@ use raft_replica::member::Cause;
 
 use crate::streams::KEEP_ALIVE;
 
-/// A round is one election timeout, or as many as last this long.
+/// The minimum time between two checks. The actual interval is the smallest multiple of the election timeout that reaches it.
 pub(crate) const ROUND: Duration = Duration::from_millis(500);
-/// A suspicion must last for this many rounds. Without one, the path is probed as rarely.
+/// For how many checks a problem must persist before it is reported. A healthy path is also probed once in this many checks.
 const PATIENCE: u32 = 5;
-/// For how many rounds an idle connection may receive nothing.
+/// For how many checks an idle connection may receive nothing, given the keep-alive interval.
 const IDLE: u32 = (KEEP_ALIVE.as_millis() / ROUND.as_millis()) as u32;
-/// With this many datagrams in a round the streams work. Their load may well push long probes out of a router's queue.
+/// If this many stream datagrams arrive between two checks, the streams evidently work. A lost long probe then says nothing about the MTU,
+/// because the stream traffic may have pushed it out of a router's queue.
 const BUSY: u64 = 16;
 
-/// The facts of a round about a peer that is heard.
+/// What was observed since the previous check, for a peer whose datagrams are arriving.
 pub(crate) struct Round {
-    /// Whether the member waits for a connection.
+    /// Whether the member is waiting for a connection.
     pub(crate) is_wanted: bool,
-    /// The datagrams of the connection to the peer, and of the connection from it.
+    /// The total number of datagrams received on the outgoing and on the incoming connection. `None` if there is no such connection.
     pub(crate) received: [Option<u64>; 2],
-    /// Whether a short and a long probe were answered.
+    /// The probes that got a response.
     pub(crate) answered: [bool; 2],
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Watch {
     received: [Option<u64>; 2],
-    /// The rounds in which the connection received nothing. Without a connection they begin at `IDLE`.
+    /// Consecutive checks in which the outgoing connection received nothing. Without a connection, the count starts at `IDLE`.
     silent: u32,
-    /// The rounds in which only short probes were answered.
+    /// Checks in which only short probes got a response, since a long one last did.
     narrow: u32,
     since_probe: u32,
 }
 
 impl Watch {
-    /// Takes a round. Returns the probes to send: whether each is long.
+    /// Records a check. Returns the probes to send, with `true` for a long one.
     pub(crate) fn round(&mut self, round: &Round) -> &'static [bool] {
         let before = std::mem::replace(&mut self.received, round.received);
         let total = |counts: [Option<u64>; 2]| counts.into_iter().flatten().sum::<u64>();
@@ -56,7 +60,7 @@ impl Watch {
         }
         self.since_probe = (self.since_probe + 1) % PATIENCE;
         if self.narrow > 0 || self.silent > IDLE {
-            // Several, so that a lossy network does not pass for a narrow one.
+            // Send several long probes, so that packet loss is not mistaken for a small MTU.
             &[true, true, true, false]
         } else if self.since_probe == 0 {
             &[true]

@@ -1,4 +1,4 @@
-//! Sealed datagrams and streams on one socket.
+//! The public entry point, which multiplexes Raft's datagrams and QUIC streams on one socket.
 
 #[cfg(all(test, feature = "quic"))]
 mod tests;
@@ -22,7 +22,7 @@ use crate::transport::{PeerReport, Transport};
 #[cfg(feature = "quic")]
 use crate::{channels::Channels, streams::Streams};
 
-/// The transport of one run of a member. The [crate's documentation](crate) lists the duties of its host.
+/// The transport of one member. Create a new one each time the member starts. The [crate documentation](crate) shows the event loop.
 #[derive(Debug)]
 pub struct Endpoint {
     datagrams: Datagrams,
@@ -31,7 +31,7 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// An endpoint that has heard nobody. Outside of tests, `rng` must be unpredictable: it makes nonces and challenges.
+    /// Creates an endpoint. Outside of tests, `rng` must be cryptographically secure, because it generates nonces and challenges.
     pub fn new(now: Duration, settings: &Settings, mut rng: Box<dyn Rng + Send>) -> Endpoint {
         let mut seed = [0; 32];
         rng.fill_bytes(&mut seed);
@@ -45,11 +45,11 @@ impl Endpoint {
         }
     }
 
-    /// Takes a datagram. None causes a panic or an unbounded allocation.
-    #[must_use = "carry it out"]
+    /// Processes a datagram from the socket. No input can cause a panic or an unbounded allocation.
+    #[must_use = "the event must be handled"]
     pub fn receive(&mut self, now: Duration, datagram: &[u8], source: SocketAddr) -> Option<Event> {
         let datagrams = &mut self.datagrams;
-        // First, so that no recording is fresh after the machine has slept.
+        // Renew overdue challenges first. Otherwise an old, replayed datagram would still be fresh after the machine was suspended.
         datagrams.maintain(now);
         match datagrams.transport.open_call(datagram) {
             Some(Ok((from, address))) => datagrams.called(now, from, &address),
@@ -63,8 +63,8 @@ impl Endpoint {
         }
     }
 
-    /// Takes the next arrival from the streams. While the host does not read, the senders find their windows full.
-    #[must_use = "carry it out"]
+    /// Returns the next packet or progress event from the streams. While the driver does not call this, flow control blocks the senders.
+    #[must_use = "the event must be handled"]
     #[cfg_attr(not(feature = "quic"), allow(unused_variables))]
     pub fn read(&mut self, now: Duration) -> Option<Event> {
         #[cfg(feature = "quic")]
@@ -81,7 +81,8 @@ impl Endpoint {
         false
     }
 
-    /// Takes a packet of the member. It leaves with a flush. At most 256 sealed datagrams wait for one.
+    /// Queues a packet from the member for the next [`flush`](Endpoint::flush). At most 256 packets of [`Channel::Datagram`] are queued;
+    /// further ones are dropped.
     pub fn send(&mut self, now: Duration, to: NodeId, packet: Packet) {
         if packet.channel() == Channel::Datagram {
             self.datagrams.maintain(now);
@@ -92,7 +93,7 @@ impl Endpoint {
         }
     }
 
-    /// Takes an order of the member. A peer whose address is no [`PeerAddress`] is left out.
+    /// Executes a [`LinkOrder`] from the member. A peer whose address is not a valid [`PeerAddress`] is skipped.
     pub fn obey(&mut self, now: Duration, order: LinkOrder) {
         match order {
             LinkOrder::Peers(peers) => {
@@ -113,8 +114,8 @@ impl Endpoint {
         }
     }
 
-    /// Serves the timers, and sends the sealed datagrams and then up to 256 KiB of the streams. False if the sink is full:
-    /// flush again when it has room.
+    /// Handles timers, sends the queued datagrams, and then sends up to 256 KiB of stream data. Returns false if the sink is full; flush
+    /// again once it is writable.
     pub fn flush(&mut self, now: Duration, sink: &mut dyn Sink) -> bool {
         self.datagrams.maintain(now);
         #[cfg(feature = "quic")]
@@ -123,13 +124,13 @@ impl Endpoint {
         self.datagrams.flush(sink)
     }
 
-    /// Sends only the sealed datagrams, so that they need not wait for the end of a turn.
+    /// Sends only the packets of [`Channel::Datagram`], so that votes and heartbeats need not wait for the end of the loop iteration.
     pub fn flush_datagrams(&mut self, sink: &mut dyn Sink) {
         self.datagrams.flush(sink);
     }
 
-    /// Takes the next event after a flush.
-    #[must_use = "carry it out"]
+    /// Returns the next pending event. Call it after each flush until it returns `None`.
+    #[must_use = "the event must be handled"]
     pub fn next_event(&mut self) -> Option<Event> {
         #[cfg(feature = "quic")]
         if let Some(event) = self.channels.next_event() {
@@ -138,7 +139,7 @@ impl Endpoint {
         self.datagrams.lookups.pop().map(Event::Resolve)
     }
 
-    /// When the next flush is due, if nothing was passed in since the last one.
+    /// The time at which the next flush is due, provided that the endpoint has had no input since the last one.
     pub fn deadline(&self) -> Duration {
         let deadline = self.datagrams.next_maintenance;
         #[cfg(feature = "quic")]
@@ -146,19 +147,18 @@ impl Endpoint {
         deadline
     }
 
-    /// Takes the result of [`Event::Resolve`].
+    /// Delivers the result of an [`Event::Resolve`].
     pub fn resolved(&mut self, now: Duration, lookup: Lookup, result: io::Result<Vec<SocketAddr>>) {
         self.datagrams.resolved(now, lookup, result);
     }
 
-    /// Sets the address of a member with a log. The endpoint tells it to peers that do not answer, because they may never
-    /// have heard of this member.
+    /// Sets the address that this node announces to silent peers, which may not know about it yet. This applies to members with a log.
     pub fn set_address(&mut self, address: Option<&str>) {
         let address = address.and_then(|text| text.parse().ok());
         self.datagrams.address = address.filter(PeerAddress::is_one_host);
     }
 
-    /// Replaces the keys. If they differ, all connections begin again.
+    /// Replaces the cluster keys. If they differ from the current ones, all connections are closed and reopened.
     #[cfg_attr(not(feature = "quic"), allow(unused_variables))]
     pub fn replace_keys(&mut self, now: Duration, keys: Keyring) {
         #[cfg(feature = "quic")]
@@ -166,12 +166,12 @@ impl Endpoint {
         self.datagrams.replace_keys(keys);
     }
 
-    /// Asks all peers for their [reports](Peer::report), at most 20 times a second.
+    /// Requests a [status report](Peer::report) from every peer, at most 20 times per second.
     pub fn request_reports(&mut self, now: Duration) {
         self.datagrams.request_reports(now);
     }
 
-    /// Answers [`Event::ReportRequest`], at most 20 times a second for each peer.
+    /// Responds to an [`Event::ReportRequest`], at most 20 times per second for each peer.
     pub fn send_report(&mut self, now: Duration, to: NodeId, report: PeerReport) {
         self.datagrams.send_report(now, to, report);
     }
@@ -186,7 +186,7 @@ impl Endpoint {
         &self.datagrams.drops
     }
 
-    /// The counters, to add the drops of the socket and of the member.
+    /// The same counters, so that the driver can add datagrams that the socket or the member dropped.
     pub fn drops_mut(&mut self) -> &mut Drops {
         &mut self.datagrams.drops
     }

@@ -1,4 +1,4 @@
-//! The channels of an endpoint.
+//! Tests of two endpoints in simulated time. This file covers the ordered and bulk channels.
 
 mod addresses;
 mod blocked;
@@ -49,7 +49,7 @@ fn a_bulk_transfer_begins_and_ends_beside_frames() {
     assert_eq!(between.iter().map(Packet::size).sum::<usize>(), 3_000_005);
 }
 
-/// A follower whose disk is slow must not collect entries in memory, and must still answer heartbeats.
+/// A follower with a slow disk must not accumulate entries in memory, and must still respond to heartbeats.
 #[test]
 fn frames_wait_for_a_node_that_does_not_take_them_and_datagrams_do_not() {
     let mut pair = Pair::connected();
@@ -115,7 +115,7 @@ fn a_peer_that_restarts_is_written_to_again() {
     pair.assert_carries(b"after");
 }
 
-/// An old connection probes the network less and less often, so entries would wait as long again as the silence lasted.
+/// The old connection has backed off its retransmissions, so entries could be delayed by as long as the silence lasted.
 #[test]
 fn a_peer_that_was_silent_gets_a_new_connection() {
     let mut pair = Pair::connected();
@@ -131,10 +131,10 @@ fn a_peer_that_was_silent_gets_a_new_connection() {
 #[test]
 fn keys_change_while_frames_flow() {
     let mut pair = Pair::connected();
-    // Each node takes each step of a rotation at another time.
+    // The two nodes perform each step of the rotation at different times.
     let steps: [&[u8]; 6] = [&[1, 2], &[1, 2], &[2, 1], &[2, 1], &[2], &[2]];
     for (step, keys) in steps.into_iter().enumerate() {
-        // A removed key must not live on in a connection. The same file, read again, ends none.
+        // A removed key must not live on in a connection, but reloading an unchanged file must not close any.
         for reading in 0..2 {
             let node = if step % 2 == 0 {
                 &mut pair.a
@@ -159,7 +159,8 @@ fn a_peer_that_is_removed_loses_its_connection_and_can_come_back() {
     pair.assert_carries(b"back");
 }
 
-/// A new node may have the address of a dead one, and not know all that still send there. They run the same version.
+/// A new node may reuse the address of a dead one, and receive streams from nodes that it does not know. That must not be reported as a
+/// version mismatch.
 #[test]
 fn streams_of_a_stranger_are_counted_as_such() {
     let mut pair = Pair::connected();

@@ -1,4 +1,4 @@
-//! The limits of connections.
+//! The QUIC parameters: flow control windows, timeouts and acknowledgement frequency.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,27 +13,27 @@ use rustls::Error;
 
 use super::keys::StreamKeys;
 
-/// How much a peer may send before it is read: of one stream, and of all.
+/// The flow control windows of one stream and of the whole connection. They bound the unread data that a receiver buffers.
 const STREAM_WINDOW: u32 = 1 << 20;
 const WINDOW: u32 = 2 << 20;
 /// One for frames, one for a bulk transfer.
 const STREAMS: u32 = 2;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// A guess, for the first packet of a connection. If it is lost, it is repeated after three times as long.
+/// The assumed round-trip time of a new connection. A lost Initial packet is retransmitted after three times this value.
 const INITIAL_RTT: Duration = Duration::from_millis(100);
-/// Idle connections are kept, so that an entry after a pause waits for no handshake.
+/// Idle connections are kept alive, so that the first entry after a pause does not wait for a TLS handshake.
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(3);
-/// An acknowledgment waits for this many further packets, but no longer than the delay. Raft answers each entry itself, so no
-/// commit waits for it. With more packets, a new connection would fill its window before the first acknowledgment.
+/// An acknowledgement is delayed for this many further packets, but no longer than `ACK_DELAY`. Raft acknowledges entries itself, so this
+/// delays no commit. With a higher threshold, a new connection would fill its congestion window before the first acknowledgement.
 const UNACKNOWLEDGED: u32 = 7;
 const ACK_DELAY: Duration = Duration::from_millis(10);
-/// The longest datagram that a connection searches for: a jumbo frame of 9,000 bytes, less the headers of IPv6 and UDP.
+/// The upper bound for path MTU discovery: a jumbo frame of 9,000 bytes, less the IPv6 and UDP headers.
 const LONGEST: u16 = 8952;
 
-/// The limits of a connection that this node begins.
+/// The parameters of an outgoing connection.
 fn sender() -> TransportConfig {
     let (mut limits, mut acks) = (limits(), AckFrequencyConfig::default());
-    // A gap is still reported at once.
+    // A gap in the packet numbers is still acknowledged immediately.
     acks.ack_eliciting_threshold(VarInt::from_u32(UNACKNOWLEDGED))
         .max_ack_delay(Some(ACK_DELAY))
         .reordering_threshold(VarInt::from_u32(1));
@@ -46,14 +46,15 @@ fn sender() -> TransportConfig {
     limits
 }
 
-/// A receiver only answers. So its datagrams prove to the sender that both directions work.
+/// The parameters of an incoming connection. The receiver sends no keep-alives or MTU probes of its own, so each of its datagrams proves to
+/// the sender that both directions work.
 fn receiver() -> TransportConfig {
     let mut limits = limits();
     limits.mtu_discovery_config(None);
     limits
 }
 
-/// The limits of every connection.
+/// The parameters that all connections share.
 fn limits() -> TransportConfig {
     let mut limits = TransportConfig::default();
     limits
@@ -68,32 +69,32 @@ fn limits() -> TransportConfig {
     limits
 }
 
-/// `may_fragment`: whether the network may split datagrams, which spoils the search for the longest one.
+/// Creates the QUIC endpoint. `may_fragment` disables path MTU discovery, which fragmentation would mislead.
 pub(super) fn endpoint(keys: &StreamKeys, may_fragment: bool, seed: [u8; 32]) -> Endpoint {
     let (reset, ids) = keys.reset();
     let mut config = EndpointConfig::new(Arc::new(reset));
-    // The first byte tells our datagrams from those of QUIC only while this is off.
+    // Raft's datagrams are told apart from QUIC by the fixed bit in the first byte, so that bit must not be greased.
     config.grease_quic_bit(false).supported_versions(vec![1]);
-    // It refuses only a length that UDP cannot have.
+    // This fails only for a size that UDP does not allow.
     let _ = config.max_udp_payload_size(LONGEST);
     config.cid_generator(move || Box::new(HashedConnectionIdGenerator::from_key(ids)));
-    // Each connection that is accepted has a configuration of its own. This one only shows us first packets.
+    // Each accepted connection gets its own configuration. This default is needed only so that the endpoint reports Initial packets.
     let server = server(keys, keys.me).ok();
     Endpoint::new(Arc::new(config), server, !may_fragment, Some(seed))
 }
 
-/// For a connection that `peer` begins.
+/// The configuration for accepting a connection from `peer`.
 pub(super) fn server(keys: &StreamKeys, peer: NodeId) -> Result<Arc<ServerConfig>, Error> {
     let mut config = ServerConfig::with_crypto(Arc::new(keys.server(peer)?));
     config
         .transport_config(Arc::new(receiver()))
         .migration(false);
-    // A first packet is accepted or ignored at once, so none waits.
+    // An Initial packet is accepted or ignored immediately, so nothing needs to be buffered.
     config.max_incoming(1).incoming_buffer_size(0);
     Ok(Arc::new(config))
 }
 
-/// For a connection to `peer` whose first packet has this id.
+/// The configuration for connecting to `peer`, with `id` as the connection id of the Initial packet.
 pub(super) fn client(
     keys: &StreamKeys,
     peer: NodeId,

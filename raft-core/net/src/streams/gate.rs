@@ -1,8 +1,10 @@
-//! The gate: without the key, nobody reaches the handshake.
+//! Admission control: only a client that has the cluster key can start a TLS handshake.
 //!
-//! The client chooses the id of its first packet. Here it is a counter and a code, which authenticates the counter, both
-//! nodes, the run of the client and the latest challenge of the server. So the server decides by 20 bytes whether it
-//! looks at the rest, and a recorded packet opens the gate neither a second time nor later.
+//! A TLS handshake is expensive and its response is larger than the request, which would help a denial-of-service attack.
+//!
+//! In QUIC, the client chooses the connection id of its Initial packet. Here that id is a counter followed by an HMAC of the counter, both
+//! node ids, the client's boot id and the server's latest challenge. The server can therefore reject a packet by looking at 20 bytes. The
+//! counter prevents an immediate replay, and the challenge prevents a later one.
 
 use quinn_proto::ConnectionId;
 use raft_core::NodeId;
@@ -14,14 +16,14 @@ use crate::transport::{BootId, Challenge};
 const COUNTER: usize = 4;
 const CODE: usize = 16;
 
-/// What only a client with the key knows that hears the server.
+/// The inputs from which a connection id is computed. Only a client that has the key and receives the server's datagrams knows them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pass {
     pub(crate) client: NodeId,
     pub(crate) server: NodeId,
-    /// The run of the client.
+    /// The client's boot id.
     pub(crate) run: BootId,
-    /// A challenge of the server to the client.
+    /// A challenge that the server has sent to the client.
     pub(crate) challenge: Challenge,
 }
 
@@ -38,13 +40,13 @@ impl Pass {
         ConnectionId::new(&id)
     }
 
-    /// The counter of an id that this pass made.
+    /// Verifies that `id` was computed from this token with one of the keys, and returns its counter.
     pub(super) fn counter(&self, keys: &[hmac::Key], id: &[u8]) -> Option<u32> {
         let (counter, code) = id.split_first_chunk::<COUNTER>()?;
         let code: &[u8; CODE] = code.try_into().ok()?;
         let fits = |key| {
             let tag = self.tag(key, *counter);
-            // The time must not tell how much of a forged code is right.
+            // Compare in constant time, so that timing does not reveal how much of a forged HMAC is correct.
             let expected = tag.as_ref().get(..CODE);
             expected.is_some_and(|expected| expected.ct_eq(code).into())
         };

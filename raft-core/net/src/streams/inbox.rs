@@ -1,4 +1,4 @@
-//! What one node receives from another.
+//! Parses the streams of an incoming connection into frames and bulk transfers.
 
 use std::mem::{replace, take};
 
@@ -7,9 +7,9 @@ use quinn_proto::{Connection, ReadError, StreamId};
 
 use super::outbox::{BULK, FRAMES};
 
-/// The longest frame: 8 MiB of entries and what describes them.
+/// The maximum frame length: 8 MiB of entries plus their metadata.
 pub(crate) const MAX_FRAME: usize = (8 << 20) + (64 << 10);
-/// A bulk transfer arrives in pieces of at most this length.
+/// A bulk transfer is delivered in chunks of at most this length.
 const PIECE: usize = 64 << 10;
 
 /// What arrived from a peer.
@@ -27,7 +27,7 @@ pub(crate) enum Arrived {
     },
 }
 
-/// The peer does not keep to the format.
+/// The peer violated the stream format.
 #[derive(Debug)]
 pub(crate) struct Malformed;
 
@@ -47,7 +47,7 @@ impl Inbox {
         });
     }
 
-    /// The next thing that arrived as a whole.
+    /// Returns the next arrival on any of the streams.
     pub(super) fn next(
         &mut self,
         connection: &mut Connection,
@@ -71,7 +71,7 @@ impl Inbox {
         Ok(None)
     }
 
-    /// Whether a bulk transfer has not ended.
+    /// Whether a bulk transfer is in progress.
     pub(super) fn has_bulk(&self) -> bool {
         self.readers.iter().any(|reader| reader.part == Part::Bulk)
     }
@@ -81,11 +81,11 @@ impl Inbox {
 struct Reader {
     stream: StreamId,
     part: Part,
-    /// What has arrived of this part.
+    /// The bytes of the current part that have arrived so far.
     bytes: BytesMut,
-    /// The buffer for lengths, while a frame is read.
+    /// Holds the buffer for length prefixes while a frame is being read, so that it can be reused.
     spare: BytesMut,
-    /// Whether the peer sent the stream to its end, once there is nothing more to read.
+    /// Set once the stream has ended: true if the peer finished it, false if it was reset.
     end: Option<bool>,
 }
 
@@ -159,7 +159,8 @@ impl Reader {
                         header: bytes.freeze(),
                     }));
                 }
-                // The member limits the pieces that wait by their lengths, so a short one must not hold a whole buffer.
+                // The member bounds its backlog by the lengths of the chunks. Copy a short chunk, so that it does not keep a full-size
+                // buffer alive.
                 Part::Bulk if bytes.len() < PIECE / 2 => {
                     let piece = Bytes::copy_from_slice(&bytes);
                     bytes.clear();
@@ -171,17 +172,17 @@ impl Reader {
         }
     }
 
-    /// Reads until there are `wanted` bytes, or the end.
+    /// Reads until the buffer has `wanted` bytes or no more are available. Returns the new value of `end`.
     fn read(&mut self, connection: &mut Connection, wanted: usize) -> Option<bool> {
         let mut stream = connection.recv_stream(self.stream);
-        // A stream that has ended and was read is gone.
+        // The stream no longer exists once it has ended and has been read.
         let Ok(mut chunks) = stream.read(true) else {
             return Some(false);
         };
         self.bytes.reserve(wanted.saturating_sub(self.bytes.len()));
         while self.bytes.len() < wanted {
             match chunks.next(wanted - self.bytes.len()) {
-                // Copied: a chunk is a part of its packet, which would stay in memory.
+                // Copy the chunk, because a reference would keep its whole packet in memory.
                 Ok(Some(chunk)) => self.bytes.extend_from_slice(&chunk.bytes),
                 Ok(None) => return Some(true),
                 Err(ReadError::Blocked) => return None,

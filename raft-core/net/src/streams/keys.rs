@@ -1,4 +1,4 @@
-//! The keys of streams. All of them are derived from the keys that seal datagrams, so that a cluster has one key file.
+//! Derives the TLS identities and other stream keys from the cluster keys, so that a cluster needs one key file and no certificates.
 
 use std::fmt;
 use std::sync::Arc;
@@ -26,12 +26,12 @@ use zeroize::Zeroizing;
 use crate::keys::Keyring;
 
 const SECRET: usize = 32;
-/// An Ed25519 key in PKCS #8 is this and a seed.
+/// The PKCS #8 encoding of an Ed25519 key is this prefix followed by the seed.
 const PKCS8: [u8; 16] = [
     0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20,
 ];
 
-/// The secret from which the keys of streams are derived. The key of the datagrams cannot be computed from it.
+/// The secret from which the stream keys are derived. The cluster key cannot be recovered from it.
 #[derive(Clone)]
 pub(crate) struct StreamSecret(Zeroizing<[u8; SECRET]>);
 
@@ -39,12 +39,12 @@ impl StreamSecret {
     pub(crate) fn new(key: &[u8]) -> StreamSecret {
         let salt = hmac::Key::new(hmac::HMAC_SHA256, b"raft streams v1");
         let mut secret = Zeroizing::new([0; SECRET]);
-        // The first step of HKDF.
+        // HKDF-Extract.
         secret.copy_from_slice(hmac::sign(&salt, key).as_ref());
         StreamSecret(secret)
     }
 
-    /// The secret of nodes without a key. Everybody knows it.
+    /// The secret for nodes without a key file. It is publicly known, so it gives no protection.
     pub(crate) fn public() -> StreamSecret {
         StreamSecret::new(b"")
     }
@@ -54,7 +54,7 @@ impl StreamSecret {
         let mut derived = Zeroizing::new([0; SECRET]);
         let node = node.0.to_le_bytes();
         let info: [&[u8]; 3] = [purpose, &node, cluster];
-        // It only fails for longer keys.
+        // This fails only if the requested output is too long for HKDF.
         let _ = secret
             .expand(&info, hkdf::HKDF_SHA256)
             .and_then(|key| key.fill(&mut *derived));
@@ -66,10 +66,10 @@ impl StreamSecret {
 pub(crate) struct StreamKeys {
     pub(super) me: NodeId,
     cluster: Vec<u8>,
-    /// The first one is ours, peers may use any.
+    /// One secret per cluster key. This node uses the first, and accepts any of them from peers.
     secrets: Vec<StreamSecret>,
     provider: Arc<CryptoProvider>,
-    /// They authenticate the first packet of a connection.
+    /// The HMAC keys that authenticate the connection id of an Initial packet.
     pub(super) gate: Vec<hmac::Key>,
 }
 
@@ -108,8 +108,8 @@ impl StreamKeys {
             .eq(other.secrets.iter().map(bytes))
     }
 
-    /// The key of stateless resets. A later process of this node has the same one, so a peer learns at once that its
-    /// connection is gone.
+    /// The key for stateless resets, and the key for generating connection ids. Both survive a restart, so a restarted node can tell its
+    /// peers immediately that their connections are gone.
     pub(super) fn reset(&self) -> (hmac::Key, u64) {
         let derive = |purpose| {
             let secret = self.secrets.first();
@@ -122,7 +122,7 @@ impl StreamKeys {
         (hmac::Key::new(hmac::HMAC_SHA256, &*derive(b"reset")), ids)
     }
 
-    /// A TLS client that only talks to `peer`.
+    /// A TLS client that accepts only `peer` as the server.
     pub(super) fn client(&self, peer: NodeId) -> Result<QuicClientConfig, Error> {
         let mut config = ClientConfig::builder_with_provider(Arc::clone(&self.provider))
             .with_protocol_versions(&[&TLS13])?
@@ -136,7 +136,7 @@ impl StreamKeys {
         QuicClientConfig::try_from(config).map_err(|error| Error::General(error.to_string()))
     }
 
-    /// A TLS server that only talks to `peer`. It issues no tickets, so recorded packets cannot be replayed.
+    /// A TLS server that accepts only `peer` as the client. It issues no session tickets, so there is no early data that could be replayed.
     pub(super) fn server(&self, peer: NodeId) -> Result<QuicServerConfig, Error> {
         let mut config = ServerConfig::builder_with_provider(Arc::clone(&self.provider))
             .with_protocol_versions(&[&TLS13])?
@@ -184,7 +184,7 @@ impl fmt::Debug for StreamKeys {
     }
 }
 
-/// TLS has one curve here: others cost more time, and an attacker would choose them.
+/// Offers only X25519. Other key exchange groups are slower, and an attacker would choose them to waste CPU time.
 #[allow(
     deprecated,
     reason = "ring has no key exchange against quantum computers; another provider needs more than a C compiler"
@@ -196,14 +196,14 @@ fn provider() -> CryptoProvider {
     }
 }
 
-/// A raw public key (RFC 7250) stands where others have a certificate.
+/// The raw public key (RFC 7250), which takes the place of a certificate.
 fn public_key(key: &dyn SigningKey) -> Result<CertificateDer<'static>, Error> {
     let public = key.public_key();
     let public = public.ok_or_else(|| Error::General("no public key".to_owned()))?;
     Ok(CertificateDer::from(public.to_vec()))
 }
 
-/// Accepts one peer: it must own one of its derived keys.
+/// A verifier that accepts exactly one peer, which must prove that it owns one of the keys derived for its node id.
 #[derive(Debug)]
 struct Only {
     keys: Vec<CertificateDer<'static>>,
@@ -233,7 +233,7 @@ impl Only {
     }
 }
 
-/// Both verifiers are the same, except for the types of the first method.
+/// The methods that the client and server verifiers have in common.
 macro_rules! verifies_signatures {
     () => {
         fn verify_tls12_signature(

@@ -1,4 +1,4 @@
-//! One connection.
+//! One QUIC connection to or from a peer.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -10,33 +10,33 @@ use super::inbox::{Arrived, Inbox, Malformed};
 use super::outbox::Outbox;
 use crate::transport::{BootId, Challenge};
 
-/// A connection that takes longer to begin is given up. The next attempt shows a newer challenge.
+/// A connection attempt is abandoned after this time, so that the next attempt can present a newer challenge.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// One run of a peer at one address. The connections to it end when any of this changes.
+/// One process of a peer at one address. Its connections are closed when any of these fields changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Remote {
     pub(crate) id: NodeId,
     pub(crate) run: BootId,
     pub(crate) address: SocketAddr,
-    /// Counts how often the peer was heard again after a silence. The old connection would probe the network less and
-    /// less often, and so find out late that the peer is back.
+    /// Incremented whenever the peer is heard after a silence. The old connection has backed off its retransmissions by then, and would be
+    /// slow to notice that the peer is back.
     pub(crate) contact: u32,
 }
 
-/// A connection, and what it carries: it sends if this node began it, and receives otherwise.
+/// A connection and its buffers. Data flows in one direction, from the node that opened the connection.
 pub(super) struct Link {
     pub(super) remote: Remote,
     pub(super) handle: ConnectionHandle,
     pub(super) connection: Connection,
     pub(super) side: Side,
     pub(super) is_connected: bool,
-    /// Whether anything has happened since the connection had nothing to send. To ask it costs more.
+    /// Whether anything has happened since the connection last had nothing to send. This avoids polling idle connections, which is costly.
     pub(super) may_send: bool,
-    /// The connection's next timer at that moment.
+    /// The connection's next timeout, cached while `may_send` is false.
     timer: Option<Instant>,
     began: Instant,
-    /// The challenge that the first packet shows.
+    /// For an outgoing connection, the challenge that its Initial packet presents.
     shows: Option<Challenge>,
 }
 
@@ -45,12 +45,12 @@ pub(super) enum Side {
     Receives { inbox: Inbox, is_readable: bool },
 }
 
-/// What the events of a connection mean for the endpoint.
+/// How a connection's state changed while its events were processed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
     None,
     Connected,
-    /// `forgotten`: the endpoint knows it already.
+    /// `forgotten` is true if the QUIC endpoint has already dropped the connection.
     Lost {
         forgotten: bool,
     },
@@ -76,7 +76,7 @@ impl Link {
         }
     }
 
-    /// A connection that this node begins. Its first packet shows this challenge.
+    /// Records the challenge that the Initial packet of this outgoing connection presents.
     pub(super) fn showing(self, challenge: Challenge) -> Link {
         Link {
             shows: Some(challenge),
@@ -102,7 +102,7 @@ impl Link {
         )
     }
 
-    /// Takes the events of the connection.
+    /// Processes the connection's pending events.
     pub(super) fn settle(&mut self, endpoint: &mut Endpoint) -> Change {
         self.may_send = true;
         let (mut forgotten, mut lost, was_connected) = (false, false, self.is_connected);
@@ -130,7 +130,7 @@ impl Link {
         }
     }
 
-    /// The next thing that arrived as a whole.
+    /// Returns the next arrival on this connection.
     pub(super) fn next(&mut self) -> Result<Option<Arrived>, Malformed> {
         let Side::Receives { inbox, is_readable } = &mut self.side else {
             return Ok(None);
@@ -144,7 +144,7 @@ impl Link {
         Ok(next)
     }
 
-    /// The next datagrams to send.
+    /// Moves queued data into the connection, and returns the next datagrams to send.
     pub(super) fn transmit(
         &mut self,
         now: Instant,
@@ -162,14 +162,14 @@ impl Link {
         self.poll_transmit(now, max_datagrams, buffer)
     }
 
-    /// The same, but nothing more leaves the outbox.
+    /// Returns the next datagrams to send, without taking more data from the outbox.
     pub(super) fn poll_transmit(
         &mut self,
         now: Instant,
         max_datagrams: usize,
         buffer: &mut Vec<u8>,
     ) -> Option<Transmit> {
-        // Joined datagrams pass the kernel as one, which has at most 64 KiB with its headers.
+        // With segmentation offload, the kernel handles the batch as one datagram, which is limited to 64 KiB including headers.
         let fitting = usize::from(65_000 / self.connection.current_mtu());
         let transmit = self
             .connection
@@ -184,7 +184,7 @@ impl Link {
         })
     }
 
-    /// Whether the peer has not answered yet, and has another challenge by now. It ignores the old one, however often it comes.
+    /// Whether this connection attempt has had no response and presents an outdated challenge. The peer would ignore every retransmission.
     pub(super) fn is_outdated(&self, challenge: Challenge) -> bool {
         !self.is_connected
             && self.shows.is_some_and(|shown| shown != challenge)

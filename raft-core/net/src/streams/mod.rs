@@ -1,6 +1,7 @@
-//! Streams between nodes: QUIC, without sockets and clocks.
+//! Reliable streams between nodes, using QUIC without sockets or clocks.
 //!
-//! Each node sends over the connections that it begins, and receives over those of its peers.
+//! Each connection carries data in one direction: a node sends over the connections that it opens, and receives over those that its peers
+//! open. At most one established connection from each peer is kept, because two would reorder its frames.
 
 mod config;
 mod gate;
@@ -32,10 +33,10 @@ pub(crate) use inbox::{Arrived, Malformed};
 pub(crate) use keys::StreamKeys;
 pub(crate) use link::Remote;
 
-/// The only address that QUIC sees. It finds a connection by its id and trusts its keys, so a packet may come from anywhere. Each
-/// link puts the configured address of its peer in this place.
+/// The placeholder address that the QUIC library sees for every peer. QUIC finds a connection by its id and authenticates packets by their
+/// keys, so the real source does not matter. Each link substitutes its peer's configured address when it sends.
 const ANYWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
-/// How many last datagrams wait for a full socket. A peer that gets none is reset later.
+/// How many CONNECTION_CLOSE packets are queued while the socket is full. A peer that misses one gets a stateless reset later.
 const MAX_FAREWELLS: usize = 256;
 
 /// The connections of a node.
@@ -44,36 +45,36 @@ pub(crate) struct Streams {
     may_fragment: bool,
     endpoint: Endpoint,
     links: Vec<Link>,
-    /// Its memory serves the next datagram, once QUIC has let go of the previous one.
+    /// The receive buffer. Its memory is reused once QUIC has released the previous datagram.
     arrived: BytesMut,
-    /// Whose turn it is to send or to be read.
+    /// The round-robin position in `links`, for both sending and reading.
     turn: usize,
-    /// How many connections this node began.
+    /// The number of connections that this node has opened, which is the counter in its connection ids.
     begun: u32,
-    /// The last run of each peer that began a connection, and its last counter.
+    /// For each peer, the boot id and counter of its last accepted connection. Used to reject replayed Initial packets.
     passed: BTreeMap<NodeId, (BootId, u32)>,
-    /// The last datagrams of ended connections.
+    /// The CONNECTION_CLOSE packets that have yet to be sent.
     farewells: Vec<(Transmit, Vec<u8>)>,
-    /// Peers whose bulk transfer ended with their connection.
+    /// The peers whose incoming bulk transfer was cut off by a closed connection.
     broken: Vec<NodeId>,
-    /// The peers to which a connection has ended.
+    /// The peers whose outgoing connection has closed.
     lost: Vec<NodeId>,
 }
 
-/// What became of a datagram.
+/// The result of processing an incoming datagram.
 pub(crate) enum Outcome {
-    /// A connection took it.
+    /// It was passed to a connection.
     Taken,
     /// No connection has its id.
     Unknown,
-    /// It did not pass the gate.
+    /// It tried to open a connection, and was not admitted.
     Refused,
-    /// The answer of this length tells the peer that its connection is gone.
+    /// The response buffer holds a stateless reset of this length, which tells the peer that its connection is gone.
     Reset(usize),
 }
 
 impl Streams {
-    /// `may_fragment`: whether the network may split datagrams.
+    /// `may_fragment` says whether the network may fragment datagrams.
     pub(crate) fn new(keys: StreamKeys, may_fragment: bool, seed: [u8; 32]) -> Streams {
         Streams {
             endpoint: config::endpoint(&keys, may_fragment, seed),
@@ -90,12 +91,13 @@ impl Streams {
         }
     }
 
-    /// Whether a datagram belongs to QUIC. The first byte of a sealed frame is less than 0x40.
+    /// Whether a datagram has QUIC's fixed bit set. The first byte of our own frames is below 0x40.
     pub(crate) fn is_theirs(datagram: &[u8]) -> bool {
         datagram.first().is_some_and(|first| first & 0x40 != 0)
     }
 
-    /// Ends all connections, unless the keys stay. New ones have the new keys.
+    /// Switches to new keys and closes all connections, so that a removed key cannot live on in one. Does nothing if the keys are
+    /// unchanged.
     pub(crate) fn replace_keys(&mut self, now: Instant, keys: StreamKeys, seed: [u8; 32]) {
         if keys.are_like(&self.keys) {
             return;
@@ -111,7 +113,7 @@ impl Streams {
         };
     }
 
-    /// Takes a datagram. `passes` returns the peers that may open a connection, and their passes.
+    /// Processes a datagram. `passes` is called only for an Initial packet, and returns the peers that may connect, with their tokens.
     pub(crate) fn receive(
         &mut self,
         now: Instant,
@@ -145,7 +147,8 @@ impl Streams {
                     }
                 }
             }
-            // A long header answers a packet that begins a connection: nobody gets such an answer.
+            // Only a stateless reset, which has a short header, may be sent. A response with a long header would go to a client that has
+            // not been admitted.
             Some(DatagramEvent::Response(reset)) => match answer.first() {
                 Some(first) if first & 0x80 == 0 => Outcome::Reset(reset.size),
                 _ => Outcome::Refused,
@@ -153,7 +156,8 @@ impl Streams {
         }
     }
 
-    /// Whose pass made the id of this first packet, and its counter. Each id opens one connection.
+    /// Finds the peer whose token produced the connection id of this Initial packet, and returns it with the id's counter. The counter must
+    /// increase, so each id opens at most one connection.
     fn admit(&self, incoming: &Incoming, passes: &[(Remote, Pass)]) -> Option<(Remote, u32)> {
         let id = incoming.orig_dst_cid();
         let fits = |(remote, pass): &(_, Pass)| Some((*remote, pass.counter(&self.keys.gate, id)?));
@@ -174,7 +178,7 @@ impl Streams {
             self.endpoint.ignore(incoming);
             return Outcome::Refused;
         };
-        // The peer has given up its attempt before this one.
+        // A new attempt means that the peer has abandoned any earlier, unfinished one.
         self.end(now, |link| {
             link.receives_from(remote.id) && !link.is_connected
         });
@@ -182,7 +186,7 @@ impl Streams {
         let accepted = self
             .endpoint
             .accept(incoming, now, &mut answer, Some(config));
-        // Whoever copies the id of a packet, and not its content, must not use the id up.
+        // Record the counter only on success. Otherwise an attacker could use up an id by copying it into an invalid packet.
         let Ok(connection) = accepted else {
             return Outcome::Refused;
         };
@@ -196,7 +200,7 @@ impl Streams {
         Outcome::Taken
     }
 
-    /// Begins a connection to a peer.
+    /// Starts to open a connection to a peer.
     pub(crate) fn connect(&mut self, now: Instant, to: Remote, pass: &Pass) {
         let Some(key) = self.keys.gate.first() else {
             return;
@@ -206,7 +210,7 @@ impl Streams {
         let Ok(config) = config::client(&self.keys, to.id, id) else {
             return;
         };
-        // The name is not sent.
+        // The server name is not sent, because SNI is disabled.
         if let Ok(connection) = self.endpoint.connect(now, config, ANYWHERE, "raft") {
             let side = Side::Sends(Outbox::new());
             let link = Link::new(to, connection, side, now);
@@ -214,7 +218,7 @@ impl Streams {
         }
     }
 
-    /// Gives up an attempt to connect that shows an old challenge. Returns whether there was one.
+    /// Abandons a connection attempt that presents an outdated challenge. Returns whether there was one.
     pub(crate) fn give_up_outdated(&mut self, now: Instant, to: NodeId, pass: &Pass) -> bool {
         let before = self.links.len();
         self.end(now, |link| {
@@ -223,12 +227,12 @@ impl Streams {
         self.links.len() < before
     }
 
-    /// Whether there is a connection to send to a peer, or one begins.
+    /// Whether an outgoing connection to the peer is established or being opened.
     pub(crate) fn has_link_to(&self, peer: NodeId) -> bool {
         self.links.iter().any(|link| link.sends_to(peer))
     }
 
-    /// How many datagrams the connection to a peer has received, and the connection from it. `None` without one.
+    /// The number of datagrams received on the outgoing and on the incoming connection of a peer. `None` if it is not established.
     pub(crate) fn received(&self, peer: NodeId) -> [Option<u64>; 2] {
         [Link::sends_to, Link::receives_from].map(|is_it| {
             let link = self
@@ -257,17 +261,17 @@ impl Streams {
         })
     }
 
-    /// Ends the connection to send to a peer, with all that waits.
+    /// Closes the outgoing connection to a peer, and discards its queued data.
     pub(crate) fn reset(&mut self, now: Instant, to: NodeId) {
         self.end(now, |link| link.sends_to(to));
     }
 
-    /// Ends the connections with peers that have restarted or moved. `is_there` tells whether a peer has not.
+    /// Closes the connections of peers that have restarted or moved, which are those for which `is_there` returns false.
     pub(crate) fn end_former(&mut self, now: Instant, is_there: impl Fn(&Remote) -> bool) {
         self.end(now, |link| !is_there(&link.remote));
     }
 
-    /// Ends connections at once. Their peers are told.
+    /// Closes the matching connections immediately, and notifies their peers.
     fn end(&mut self, now: Instant, which: impl Fn(&Link) -> bool) {
         let mut index = 0;
         while let Some(link) = self.links.get(index) {
@@ -278,7 +282,7 @@ impl Streams {
         }
     }
 
-    /// `forgotten`: the endpoint does not know the connection any more.
+    /// Closes and removes a link. `forgotten` is true if the QUIC endpoint has already dropped the connection.
     fn remove(&mut self, now: Instant, index: usize, forgotten: bool) {
         let mut link = self.links.swap_remove(index);
         let mut bytes = Vec::new();
@@ -303,7 +307,7 @@ impl Streams {
         }
     }
 
-    /// Takes the events of a connection.
+    /// Processes the pending events of a connection.
     fn settle(&mut self, now: Instant, index: usize) {
         let Some(link) = self.links.get_mut(index) else {
             return;
@@ -314,7 +318,7 @@ impl Streams {
             Change::Connected => {
                 let (peer, handle) = (link.remote.id, link.handle);
                 let receives = link.receives_from(peer);
-                // The peer has proved who it is, so the connection before this one is of no use.
+                // The peer is authenticated at this point, so its new connection can safely replace the previous one.
                 self.end(now, |link| {
                     link.handle != handle && receives && link.receives_from(peer)
                 });
@@ -322,7 +326,7 @@ impl Streams {
         }
     }
 
-    /// The next thing that arrived as a whole, and its sender.
+    /// Returns the next arrival and its sender, serving the connections in turn.
     pub(crate) fn next(&mut self, now: Instant) -> Option<(NodeId, Result<Arrived, Malformed>)> {
         if let Some(peer) = self.broken.pop() {
             return Some((peer, Ok(Arrived::BulkEnded { complete: false })));
@@ -346,7 +350,7 @@ impl Streams {
         None
     }
 
-    /// Takes a peer to which a connection has ended.
+    /// Returns the next peer whose outgoing connection has closed.
     pub(crate) fn take_lost(&mut self) -> Option<NodeId> {
         self.lost.pop()
     }
@@ -356,7 +360,7 @@ impl Streams {
         !self.broken.is_empty() || self.links.iter().any(Link::is_readable)
     }
 
-    /// The next datagrams to send, all of one connection.
+    /// The next datagrams to send, which all belong to one connection.
     pub(crate) fn transmit(
         &mut self,
         now: Instant,
@@ -379,10 +383,10 @@ impl Streams {
         None
     }
 
-    /// Serves the timers of all connections.
+    /// Handles the expired timers of all connections.
     pub(crate) fn expire(&mut self, now: Instant) {
         self.end(now, |link| link.is_overdue(now));
-        // From the last one: a lost connection is replaced by the last one, which had its turn.
+        // Iterate backwards, because removing a link moves the last one into its slot.
         for index in (0..self.links.len()).rev() {
             if let Some(link) = self.links.get_mut(index)
                 && link.deadline().is_some_and(|at| at <= now)
@@ -393,7 +397,7 @@ impl Streams {
         }
     }
 
-    /// When a timer is due.
+    /// The earliest timeout of any connection.
     pub(crate) fn deadline(&mut self) -> Option<Instant> {
         self.links.iter_mut().filter_map(Link::deadline).min()
     }

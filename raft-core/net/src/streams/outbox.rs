@@ -1,18 +1,18 @@
-//! What one node sends to another: frames in order, and beside them at most one bulk transfer.
+//! Buffers the data for an outgoing connection: an ordered stream of frames, and at most one bulk transfer alongside it.
 
 use std::collections::VecDeque;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quinn_proto::{Connection, Dir, StreamId, VarInt};
 
-/// The first byte of a stream.
+/// The first byte of a stream, which identifies its kind.
 pub(super) const FRAMES: u8 = 1;
 pub(super) const BULK: u8 = 2;
 
-/// How many bytes wait outside of the connection, which holds a window of its own. With fewer, the connection would
-/// run dry between two turns of the loop.
+/// How many bytes are queued per stream, in addition to the connection's own send window. With less, the connection would run out of data
+/// between two iterations of the event loop.
 const QUEUE: usize = 1 << 20;
-/// Shorter parts of a frame are copied together: each part of its own costs more than a copy.
+/// Parts of a frame up to this length are copied into one buffer, because a separate chunk costs more than the copy.
 const SHORT: usize = 1 << 10;
 
 #[derive(Debug)]
@@ -37,12 +37,12 @@ impl Outbox {
         self.frames.write_frame(frame);
     }
 
-    /// An unfinished transfer ends here. The receiver learns that it is not complete.
+    /// Starts a bulk transfer. An unfinished one is aborted, and the receiver sees it as incomplete.
     pub(crate) fn begin_bulk(&mut self, connection: &mut Connection, header: Bytes) {
         if let Some(before) = self.bulk.take()
             && let Some(stream) = before.stream
         {
-            // It may have been sent to its end.
+            // This fails harmlessly if the stream is already closed.
             let _ = connection.send_stream(stream).reset(VarInt::from_u32(0));
         }
         let mut bulk = Pipe::new(BULK, 0);
@@ -50,7 +50,7 @@ impl Outbox {
         self.bulk = Some(bulk);
     }
 
-    /// The room of the current transfer, or else of a new one.
+    /// The send credit of the current transfer, or that of a new one if none is in progress.
     pub(crate) fn bulk_room(&self) -> usize {
         let bulk = self.bulk.as_ref().filter(|bulk| !bulk.has_ended);
         bulk.map_or(QUEUE, Pipe::room)
@@ -68,7 +68,7 @@ impl Outbox {
         }
     }
 
-    /// Hands the connection what it takes now.
+    /// Moves as much queued data into the connection as it accepts.
     pub(super) fn fill(&mut self, connection: &mut Connection) {
         self.frames.fill(connection);
         if let Some(bulk) = &mut self.bulk {
@@ -80,7 +80,7 @@ impl Outbox {
     }
 }
 
-/// A stream, and what waits for it.
+/// A stream and its send queue.
 #[derive(Debug)]
 struct Pipe {
     priority: i32,
@@ -114,7 +114,7 @@ impl Pipe {
         }
     }
 
-    /// A frame is its length (4 bytes) and its parts.
+    /// Queues a frame: its length in 4 bytes, followed by its parts.
     fn write_frame(&mut self, parts: &[Bytes]) {
         let length: usize = parts.iter().map(Bytes::len).sum();
         let mut short = BytesMut::with_capacity(4 + length.min(SHORT));
@@ -135,7 +135,7 @@ impl Pipe {
             return;
         }
         if self.stream.is_none() {
-            // The peer allows few streams. The one before may not have ended there.
+            // This fails while the previous stream is still open at the peer, which allows only two. The next call tries again.
             self.stream = connection.streams().open(Dir::Uni);
             let Some(stream) = self.stream else { return };
             let _ = connection.send_stream(stream).set_priority(self.priority);
@@ -148,7 +148,7 @@ impl Pipe {
                     self.queued -= written.bytes;
                     self.queue.drain(..written.chunks);
                 }
-                // The window is full, or the connection ends.
+                // The flow control window is full, or the connection is closing.
                 Err(_) => return,
             }
         }

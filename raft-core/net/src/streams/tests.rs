@@ -1,4 +1,4 @@
-//! Two nodes without sockets, at a time that the test sets.
+//! Tests of a QUIC client and server without sockets, in simulated time.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use super::{Arrived, Outcome, Pass, Remote, StreamKeys, Streams};
 
 const CLIENT: NodeId = NodeId(1);
 const SERVER: NodeId = NodeId(2);
-/// What the client shows now.
+/// The token that the client presents.
 const PASS: Pass = Pass {
     client: CLIENT,
     server: SERVER,
@@ -96,7 +96,7 @@ impl World {
         }
     }
 
-    /// Delivers a datagram to the server, and its answer to the client.
+    /// Delivers a datagram to the server, and any stateless reset back to the client.
     fn deliver(&mut self, datagram: &[u8]) -> Outcome {
         let (now, mut answer) = (self.now, Vec::new());
         let remote = |pass: &Pass| Remote {
@@ -153,8 +153,8 @@ fn datagrams(node: &mut Streams, now: Instant) -> Vec<Vec<u8>> {
     all
 }
 
-/// A node without the key must not reach the handshake, and must not be answered: a handshake costs the server a
-/// hundred times more than a refusal, and the answer could go to anybody.
+/// A node without the key must neither reach the TLS handshake nor get a response. A handshake costs the server a hundred times more than a
+/// rejection, and the response could be directed at a third party.
 #[test]
 fn a_stranger_opens_no_connection_and_gets_no_answer() {
     let mut world = World::new(node(CLIENT, &[2]), node(SERVER, &[1]));
@@ -166,7 +166,7 @@ fn a_stranger_opens_no_connection_and_gets_no_answer() {
     assert!(datagrams(&mut world.server, world.now).is_empty());
 }
 
-/// The client has the key, but has heard an earlier challenge only, or another run of it has.
+/// Having the key is not enough: every field of the token must match what the server expects.
 #[test]
 fn a_pass_is_for_one_client_server_run_and_challenge() {
     for other in [
@@ -194,12 +194,12 @@ fn a_pass_is_for_one_client_server_run_and_challenge() {
     }
 }
 
-/// Whoever records the first packet of a connection could make the server shake hands again and again.
+/// Otherwise, replaying an Initial packet would make the server perform one TLS handshake after another.
 #[test]
 fn a_first_packet_played_again_does_nothing() {
     let mut world = World::connected();
     let first = world.recording[0].clone();
-    // The connection knows it.
+    // The existing connection absorbs the duplicate.
     assert!(matches!(world.deliver(&first), Outcome::Taken));
     assert_eq!(world.server.links.len(), 1);
     world.client.reset(world.now, SERVER);
@@ -213,7 +213,7 @@ fn a_first_packet_played_again_does_nothing() {
     assert!(world.client.outbox(SERVER).is_some());
 }
 
-/// An attacker on the path can copy an id that opens the gate, and be faster than its owner. TLS refuses it.
+/// An on-path attacker can copy a valid connection id and outrun its owner. TLS must then reject the attacker.
 #[test]
 fn whoever_passes_the_gate_without_the_key_gets_no_connection() {
     let mut thief = node(CLIENT, &[2, 1]);
@@ -227,7 +227,7 @@ fn whoever_passes_the_gate_without_the_key_gets_no_connection() {
     assert!(world.server.links.is_empty());
 }
 
-/// Packets that look valid to whoever knows QUIC: other versions, unknown ids, retries, early data.
+/// Covers packets that are valid QUIC: other versions, unknown ids, retries and early data.
 #[test]
 fn no_packet_of_a_stranger_is_answered() {
     let mut world = World::connected();
@@ -257,7 +257,7 @@ fn no_packet_of_a_stranger_is_answered() {
     assert!(datagrams(&mut world.server, world.now).is_empty());
 }
 
-/// Each step of a rotation is finished on all nodes before the next begins, so two neighbouring steps must fit.
+/// Each step of a key rotation completes on all nodes before the next begins, so adjacent steps must be compatible.
 #[test]
 fn nodes_in_neighbouring_steps_of_a_rotation_connect() {
     let steps: [&[u8]; 4] = [&[1], &[1, 2], &[2, 1], &[2]];
@@ -272,8 +272,7 @@ fn nodes_in_neighbouring_steps_of_a_rotation_connect() {
     }
 }
 
-/// The new process does not know the connection. Without an answer the client would write into it until the idle
-/// timeout.
+/// The new process does not know the connection. Without a reset, the client would keep writing to it until the idle timeout.
 #[test]
 fn a_restarted_server_resets_the_connection_at_once() {
     let mut world = World::connected();
@@ -300,7 +299,7 @@ fn a_connection_outlasts_a_pause_but_not_a_silent_peer() {
     assert!(!world.client.has_link_to(SERVER));
 }
 
-/// The server may have renewed its challenge since the attempt began. Then only another attempt opens the gate.
+/// The server may have renewed its challenge since the attempt began, in which case only a new attempt is admitted.
 #[test]
 fn an_attempt_to_connect_to_a_silent_peer_ends_soon() {
     let mut world = World::new(node(CLIENT, &[1]), node(SERVER, &[1]));
@@ -312,7 +311,7 @@ fn an_attempt_to_connect_to_a_silent_peer_ends_soon() {
     assert!(!world.client.has_link_to(SERVER));
 }
 
-// Without it: a new leader that has not heard a follower for a while sends it no entries for two seconds.
+// Otherwise a new leader that has not heard from a follower for a while would send it no entries for two seconds.
 #[test]
 fn an_attempt_with_an_old_challenge_ends_when_a_new_one_is_known() {
     let mut world = World::new(node(CLIENT, &[1]), node(SERVER, &[1]));
@@ -326,7 +325,7 @@ fn an_attempt_with_an_old_challenge_ends_when_a_new_one_is_known() {
     assert!(world.client.give_up_outdated(world.now, SERVER, &newer));
     assert!(!world.client.has_link_to(SERVER));
 
-    // The challenges change all the time. Connections stay.
+    // Challenges change all the time, which must not affect established connections.
     let mut world = World::connected();
     assert!(!world.client.give_up_outdated(world.now, SERVER, &newer));
 }
@@ -336,7 +335,7 @@ fn an_attempt_with_an_old_challenge_ends_when_a_new_one_is_known() {
 fn a_new_connection_replaces_the_one_before() {
     let mut world = World::connected();
     let mut before = std::mem::replace(&mut world.client, node(CLIENT, &[1]));
-    // A process whose last datagram was lost.
+    // The client's CONNECTION_CLOSE packet was lost, so the server still has the old connection.
     world.client.begun = before.begun;
     world.connect();
     assert_eq!(world.server.links.len(), 1);
@@ -404,7 +403,7 @@ fn a_bulk_transfer_that_breaks_off_is_not_complete() {
     }
 }
 
-/// A length that no frame has would make the server wait, and keep what arrives, for ever.
+/// An impossible frame length would make the server wait and buffer forever.
 #[test]
 fn a_peer_that_breaks_the_format_loses_its_connection() {
     for bytes in [&b"\x07"[..], b"\x01\xff\xff\xff\xff"] {

@@ -1,4 +1,4 @@
-//! The kinds of frames, and their bytes.
+//! The payloads that a frame can carry, and their encoding.
 
 use bytes::Bytes;
 use raft_core::{Message, wire};
@@ -10,21 +10,21 @@ use super::peer_report::{self as report, Talk};
 use super::pieces::Piece;
 use crate::address::PeerAddress;
 
-/// The longest datagram, in bytes. Every IPv6 path carries it in one piece.
+/// The maximum length of a datagram, in bytes. Every IPv6 path carries it without fragmentation.
 pub const MAX_DATAGRAM: usize = 1200;
 
-/// These bytes precede the frame of a call. A node that knows no calls takes them for another version of QUIC, which it
-/// counts without a warning.
+/// Precedes the frame of a call. A release that does not support calls mistakes the datagram for an unknown QUIC version, and drops it
+/// without a warning.
 pub(super) const CALL_PREFIX: &[u8] = b"\xc0call";
-/// The content of a call begins with its kind and its version.
+/// The first two bytes of a call's payload: its kind and its version.
 const CALL: [u8; 2] = [0x82, 1];
-/// These bytes hide a fresh frame from an earlier release in the same way.
+/// Precedes handshakes and probes, and hides them from older releases in the same way.
 pub(super) const MORE_PREFIX: &[u8] = b"\xc0more";
 const DATAGRAM: u8 = 0x83;
 const HELLO: u8 = 0x84;
 const PROBE: u8 = 0x85;
 
-/// The end of a frame.
+/// The payload of a frame.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Content {
     Nothing,
@@ -37,12 +37,12 @@ pub(super) enum Content {
     Probe(Probe),
 }
 
-/// A test of the path to a peer, or its answer of the same length.
+/// An MTU probe, or the response to one, which has the same length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Probe {
-    /// Whether its datagram has [`MAX_DATAGRAM`] bytes, as streams need.
+    /// Whether the datagram is padded to [`MAX_DATAGRAM`] bytes, the size that streams need.
     pub is_long: bool,
-    /// Whether it answers a probe.
+    /// Whether this is a response.
     pub is_answer: bool,
 }
 
@@ -108,7 +108,7 @@ pub(super) fn read_content(bytes: &[u8]) -> Result<Content, DropReason> {
         return talk.map(Content::Talk);
     }
     let message = wire::decode(bytes).map_err(|_| DropReason::Malformed)?;
-    // The next campaign needs a higher term that other nodes and the disk still accept.
+    // Accepting this term would leave no valid higher term for the next election.
     if message.term() >= MAX_TERM {
         return Err(DropReason::ImplausibleTerm);
     }

@@ -5,10 +5,10 @@ use std::time::Duration;
 use raft_core::{Config, NodeId, Protocol};
 use serde::{Deserialize, Serialize};
 
-/// A digest of the timing on which leases rest: heartbeat interval, election timeout, lease, protocol, and how long a
-/// new leader waits for the work of an earlier one.
+/// A digest of the settings that leases depend on: the heartbeat interval, election timeout, lease duration, protocol, and how long a new
+/// leader waits for its predecessor's work to stop.
 ///
-/// It is a CRC-32. It finds mistakes; the key keeps enemies out.
+/// It is a CRC-32, because it only has to detect misconfiguration. The cluster key protects against attackers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct TimingDigest([u8; 4]);
@@ -20,7 +20,7 @@ impl TimingDigest {
         for value in [
             config.heartbeat_interval(),
             config.election_timeout(),
-            // Plain Raft has no lease, and no lease is zero long.
+            // Plain Raft has no lease. Zero is unambiguous, because a real lease is never zero.
             config.lease().unwrap_or_default(),
             takeover_wait,
         ] {
@@ -44,7 +44,7 @@ impl TimingDigest {
     #[deprecated(note = "use `new`")]
     #[must_use]
     pub fn and(self, takeover_wait: Duration) -> TimingDigest {
-        // A CRC is linear, so the wait can replace the zeros that `of` put before the last byte.
+        // A CRC is linear, so XOR can replace the zero wait that `of` hashed before the last byte.
         let end = |wait: Duration| {
             let (seconds, nanos) = (wait.as_secs(), wait.subsec_nanos());
             crc32fast::hash(&[&seconds.to_le_bytes()[..], &nanos.to_le_bytes(), &[0]].concat())
@@ -54,8 +54,7 @@ impl TimingDigest {
     }
 }
 
-/// A digest of a cluster's founding voters, in ascending order: a CRC-32. It is zero if there are none, because a node
-/// that joins does not know them yet.
+/// The CRC-32 of a cluster's initial voters, in ascending order. It is zero for an empty list, which is what a joining node has.
 pub(super) fn of_founders(voters: impl Iterator<Item = NodeId>) -> [u8; 4] {
     let mut digest = crc32fast::Hasher::new();
     for voter in voters {

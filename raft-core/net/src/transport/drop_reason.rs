@@ -4,36 +4,37 @@ use std::fmt;
 
 /// Why a datagram was dropped.
 ///
-/// Anybody can cause the reasons before [`Unauthentic`](DropReason::Unauthentic): they are found in bytes that are not
-/// authenticated yet.
+/// The reasons up to and including [`Unauthentic`](DropReason::Unauthentic) are detected before the datagram is authenticated, so anyone
+/// who can reach the socket can trigger them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum DropReason {
-    /// It is no frame, or has a wrong length.
+    /// The datagram is not a valid frame, or has the wrong length.
     Malformed,
-    /// This program does not speak this version of the frame.
+    /// This release does not support the frame's version.
     Version,
-    /// It is unsealed, and this node has a key.
+    /// The datagram is not encrypted, but this node has a key.
     Unsealed,
-    /// It is sealed, and this node has no key.
+    /// The datagram is encrypted, but this node has no key.
     Sealed,
     /// The sender belongs to another cluster.
     OtherCluster,
-    /// The receiver is another node: a wrong id here, or a wrong address at the sender.
+    /// The datagram is addressed to another node id. Either this node's id or its address at the sender is wrong.
     OtherNode,
-    /// The sender is no voter of this cluster.
+    /// The sender is not one of this node's peers.
     UnknownPeer,
-    /// This node does not have the key.
+    /// This node has no key with the id that the datagram names.
     UnknownKey,
-    /// It is forged or damaged, or sealed with another key of the same id.
+    /// The datagram is forged or corrupt, or was encrypted with a different key that has the same id.
     Unauthentic,
-    /// Other voters founded the sender's cluster: both clusters could have a leader.
+    /// The sender's cluster was bootstrapped with different initial voters, so each of the two could elect its own leader.
     OtherVoters,
-    /// The sender has another timing: leases would not hold.
+    /// The sender has different timing settings, which would make leases unsafe.
     OtherTiming,
     /// Two running nodes use the sender's id, for example a virtual machine and its copy.
     ClonedId,
-    /// No cluster can reach its term ([`MAX_TERM`](raft_replica::files::MAX_TERM)): the sender's state is damaged.
+    /// The message's term is at least [`MAX_TERM`](raft_replica::files::MAX_TERM), which no cluster can reach, so the sender's state is
+    /// corrupt.
     ImplausibleTerm,
 }
 
@@ -55,7 +56,7 @@ impl DropReason {
         DropReason::ImplausibleTerm,
     ];
 
-    /// The reason in counters and logs, in snake case.
+    /// The snake-case name that appears in counters and logs.
     pub const fn name(self) -> &'static str {
         match self {
             DropReason::Malformed => "malformed",

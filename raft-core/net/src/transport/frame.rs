@@ -1,4 +1,7 @@
-//! The bytes of a frame, and their authentication.
+//! Encodes, encrypts and authenticates frames.
+//!
+//! A frame consists of a cleartext header, a nonce, the encrypted body and payload, and an XChaCha20-Poly1305 tag. Without a key, the nonce
+//! is omitted and a CRC-32 replaces the tag. Nothing after the header is parsed until the tag or checksum has been verified.
 
 use std::fmt;
 
@@ -27,16 +30,17 @@ const TAG: usize = 16;
 const CHECKSUM: usize = 4;
 const BODY: usize = 4 + 4 + 4 + 8 + 8;
 
-/// A fresh frame echoes one of these: a counter that starts at a random number, then four random bytes.
+/// A value that a peer must echo to prove that its frame is recent: a 4-byte counter that starts at a random number, followed by four
+/// random bytes.
 pub(crate) type Challenge = [u8; 8];
-/// One run of a node. It is drawn at random when the process starts.
+/// Identifies one process of a node. It is chosen at random when the process starts.
 pub(crate) type BootId = [u8; 4];
 
-/// The clear beginning of a frame.
+/// The cleartext start of a frame.
 #[derive(Debug, Serialize, Deserialize)]
 struct Header {
     version_and_suite: u8,
-    /// The id of the key; 0 in an unsealed frame.
+    /// The id of the key, or 0 in an unencrypted frame.
     key: u8,
     /// The CRC-32 of the cluster's name.
     cluster: [u8; 4],
@@ -44,12 +48,12 @@ struct Header {
     destination: NodeId,
 }
 
-/// The fields between header and message.
+/// The fields between the header and the payload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Body {
     pub(super) boot: BootId,
     pub(super) timing: TimingDigest,
-    /// A digest of the voters that founded the cluster.
+    /// A digest of the cluster's initial voters.
     pub(super) founders: [u8; 4],
     /// The sender's challenge.
     pub(super) challenge: Challenge,
@@ -57,7 +61,7 @@ pub(super) struct Body {
     pub(super) echo: Challenge,
 }
 
-/// An opened frame.
+/// An authenticated and decoded frame.
 #[derive(Debug)]
 pub(super) struct Frame {
     pub(super) from: NodeId,
@@ -65,22 +69,22 @@ pub(super) struct Frame {
     pub(super) content: Content,
 }
 
-/// Writes and reads frames. It reuses its buffers.
+/// Encodes and decodes frames, reusing its buffers.
 pub(super) struct Codec {
     me: NodeId,
     keys: Option<Keyring>,
     cluster: [u8; 4],
-    /// Additional authenticated data: the length of the cluster's name, the name, and after the first `named` bytes
-    /// the header of the current frame.
+    /// The associated data of the AEAD. The first `named` bytes hold the length of the cluster name and the name. The header of the current
+    /// frame follows.
     associated: Vec<u8>,
     named: usize,
     /// The last written frame.
     written: Vec<u8>,
-    /// The opened body and message of the last read frame.
+    /// The plaintext body and payload of the last frame read.
     read: Vec<u8>,
     /// The sender of the last datagram, if that was authentic.
     sender: Option<NodeId>,
-    /// `None`: the host draws each nonce.
+    /// The nonce generator. While it is `None`, each nonce comes from the driver's random source.
     nonces: Option<ChaCha20Rng>,
 }
 
@@ -101,7 +105,7 @@ impl Codec {
         }
     }
 
-    /// Takes the last written frame, and writes the next one into `spare`.
+    /// Returns the last written frame. `spare` becomes the buffer for the next one.
     pub(super) fn take_written(&mut self, spare: Vec<u8>) -> Vec<u8> {
         std::mem::replace(&mut self.written, spare)
     }
@@ -153,8 +157,8 @@ impl Codec {
                 match &mut self.nonces {
                     Some(nonces) => {
                         nonces.fill_bytes(&mut nonce);
-                        // A copy of a running virtual machine draws the same numbers until the next seed. It must not seal other
-                        // bytes under the same nonce.
+                        // A clone of a running virtual machine generates the same numbers until it reseeds. Mixing in the checksum keeps
+                        // the two from encrypting different data under the same nonce.
                         let sum = checksum(&self.associated, inner);
                         nonce
                             .iter_mut()
@@ -171,7 +175,7 @@ impl Codec {
                 );
                 match tag {
                     Ok(tag) => self.written.extend_from_slice(&tag),
-                    // Only gigabytes cannot be sealed. The receiver ignores an empty datagram.
+                    // Encryption fails only for gigabytes of input. The receiver ignores an empty datagram.
                     Err(_) => self.written.clear(),
                 }
             }
@@ -183,7 +187,7 @@ impl Codec {
         &self.written
     }
 
-    /// Opens a frame. Cheap checks come first.
+    /// Authenticates and decodes a frame. Cheap checks come first, so that most unwanted datagrams cost no decryption.
     pub(super) fn open(
         &mut self,
         datagram: &[u8],
@@ -232,7 +236,7 @@ impl Codec {
         self.sender
     }
 
-    /// Authenticates the bytes after the header and leaves them in `read`.
+    /// Authenticates and decrypts the bytes after the header, and leaves the plaintext in the `read` buffer.
     fn unseal(&mut self, key: u8, rest: &[u8]) -> Result<(), DropReason> {
         self.read.clear();
         match &self.keys {

@@ -1,12 +1,18 @@
-//! Freshness of frames, by challenges. It needs no clocks and no sessions.
+//! Replay protection by challenge and echo, which needs neither synchronized clocks nor sessions.
+//!
+//! Each frame carries the sender's challenge for the receiver, and echoes the receiver's latest challenge. A frame is *fresh* if it echoes
+//! our current or previous challenge, and *stale* otherwise. Only a fresh frame changes the state here, so a replay cannot bring back an
+//! old challenge or an earlier process of the peer.
+//!
+//! A *run* is one process of a node, identified by its boot id.
 
 use raft_core::NodeId;
 
 use super::frame::{Body, BootId, Challenge};
 
-/// The echo of a sender that knows no challenge yet. No challenge has this value.
+/// The echo of a sender that has not learned a challenge yet. No real challenge has this value.
 const NONE: Challenge = [0; 8];
-/// How many replaced runs of a peer are remembered.
+/// How many earlier runs of each peer are remembered, in order to detect clones.
 const FORMER_RUNS: usize = 4;
 
 /// The challenges between this node and its peers.
@@ -14,7 +20,7 @@ const FORMER_RUNS: usize = 4;
 pub(crate) struct Freshness {
     /// Ascending by id.
     peers: Vec<Peer>,
-    /// The latest challenge to a new peer, or `NONE`.
+    /// The challenge from which that of the next new peer is derived, or `NONE`.
     latest: Challenge,
 }
 
@@ -25,31 +31,32 @@ struct Peer {
     current: Challenge,
     /// Our previous challenge, which is still valid, or `NONE`.
     previous: Challenge,
-    /// Whether `previous` is older than this run. It is then valid for this run only.
+    /// Whether `previous` was issued before the peer's current run was first heard. It is then accepted only from that run.
     previous_is_older: bool,
-    /// Its latest challenge to us from a fresh frame, or `NONE`.
+    /// The peer's latest challenge to us, taken from a fresh frame, or `NONE`.
     learnt: Challenge,
-    /// Its current run. `None` until it is heard.
+    /// The peer's current run. `None` until the peer is heard.
     run: Option<BootId>,
-    /// Replaced runs, latest first.
+    /// The runs that have been superseded, most recent first.
     former: [Option<BootId>; FORMER_RUNS],
-    /// Whether a fresh frame of this run came since the latest renewal.
+    /// Whether the current run has sent a fresh frame since the last renewal.
     heard: bool,
 }
 
-/// The judgement of an authentic frame.
+/// The result of checking an authenticated frame for freshness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Fresh,
     Stale,
-    /// Fresh, but from a replaced run: two processes with this id run.
+    /// Fresh, but from a superseded run, so two live processes are using this node id.
     Cloned,
 }
 
 impl Freshness {
-    /// Replaces the peers. Those that stay keep their challenges and runs.
+    /// Replaces the set of peers. Peers that remain keep their challenges and runs.
     pub(super) fn set_peers(&mut self, peers: &[NodeId], random: &mut dyn FnMut(&mut [u8])) {
-        // A peer that is removed may come back. It knows challenges of this run, and learns only later ones.
+        // A removed peer may be added again. It remembers our last challenge and accepts only a later one, so new challenges must continue
+        // after all that were issued.
         for peer in &self.peers {
             if is_later(peer.current, self.latest) {
                 self.latest = peer.current;
@@ -95,7 +102,8 @@ impl Freshness {
             .collect()
     }
 
-    /// Judges an authentic frame. Only a fresh frame teaches us a challenge: a replay must not bring back an old one.
+    /// Checks an authenticated frame for freshness. Only a fresh frame updates the peer's challenge, so that a replay cannot restore an old
+    /// one.
     pub(super) fn judge(
         &mut self,
         from: NodeId,
@@ -114,7 +122,7 @@ impl Freshness {
             peer.previous = peer.current;
             peer.previous_is_older = false;
             peer.current = next(peer.current, random);
-            // The latest run is silent, so it may have been a clone that is gone. Hear the earlier runs again.
+            // The current run has gone silent, so it may have been a clone that has exited. Accept the earlier runs again.
             if !peer.heard {
                 peer.former = [None; FORMER_RUNS];
             }
@@ -158,8 +166,8 @@ impl Peer {
             self.former[0] = self.run;
             self.run = run;
             self.learnt = body.challenge;
-            // Frames of all other runs are stale from now on. So only a living process can look like a restart or a
-            // clone.
+            // Issue a new challenge, which makes all recorded frames of other runs stale. As a result, only a live process can look like a
+            // restart or a clone.
             self.previous = self.current;
             self.previous_is_older = true;
             self.current = next(self.current, random);
@@ -196,8 +204,8 @@ fn count_of([a, b, c, d, ..]: Challenge) -> u32 {
     u32::from_le_bytes([a, b, c, d])
 }
 
-/// Whether a challenge is newer than another one of the same run. A replay of a fresh frame must not bring back a
-/// challenge that the peer has given up: all our frames to it would be stale.
+/// Whether `one` is newer than `other`, given that both come from the same run. Without this check, replaying a frame that is still fresh
+/// could restore a challenge that the peer has retired, and all our frames to it would be stale.
 fn is_later(one: Challenge, other: Challenge) -> bool {
     let steps = count_of(one).wrapping_sub(count_of(other));
     (1..1 << 31).contains(&steps)
@@ -231,7 +239,7 @@ mod tests {
         freshness
     }
 
-    /// Each draw differs from the previous one.
+    /// A random source whose every output differs from the previous one.
     fn counting() -> impl FnMut(&mut [u8]) {
         let mut drawn = 0u8;
         move |buffer| {
@@ -272,8 +280,8 @@ mod tests {
             })
         }
 
-        /// Each step renews the challenges or brings a frame of some run with a recent echo. There are few runs and
-        /// draws, so they meet.
+        /// Each step either renews the challenges, or delivers a frame from some run with a recent echo. The value ranges are small, so
+        /// that collisions occur.
         fn what_is_not_fresh_changes_nothing(steps: Vec<Option<(u8, usize)>>) -> bool {
             let mut random = counting();
             let mut freshness = with_peer(&mut random);

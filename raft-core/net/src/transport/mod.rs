@@ -1,4 +1,7 @@
-//! Datagrams: frames, their seal, and their freshness.
+//! The datagram protocol: frame encoding, encryption and replay protection.
+//!
+//! In this API, to *seal* is to encrypt and authenticate a frame, and to *open* is the reverse. The payload of a frame is delivered only if
+//! the frame is authentic, comes from a node with compatible settings, and is fresh. Calls are the one exception to freshness.
 
 mod content;
 mod digest;
@@ -29,12 +32,13 @@ pub use peer_report::PeerReport;
 pub use pieces::Piece;
 pub(crate) use pieces::Pieces;
 
-/// The digest of a node that does not know the founding voters.
+/// The digest sent by a node that does not know the initial voters.
 const UNKNOWN: [u8; 4] = [0; 4];
 
 type Random = Box<dyn FnMut(&mut [u8]) + Send>;
 
-/// The content of a datagram.
+/// The result of authenticating and decoding a datagram. *Fresh* means that the frame echoes a recent challenge of this node, so it is not
+/// an old replay.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Opened<'a> {
     /// A fresh message for the core.
@@ -51,52 +55,52 @@ pub enum Opened<'a> {
         /// Its content.
         bytes: Bytes,
     },
-    /// A fresh piece of a hello.
+    /// A fresh fragment of a handshake.
     Hello {
         /// Its sender, a peer.
         from: NodeId,
-        /// The piece.
+        /// The fragment.
         piece: Piece,
     },
-    /// A fresh probe, or the answer to one.
+    /// A fresh MTU probe, or the response to one.
     Probe {
         /// Its sender, a peer.
         from: NodeId,
         /// Its kind.
         probe: Probe,
     },
-    /// A fresh frame without a message. It needs no answer.
+    /// A fresh frame without a payload. It needs no response.
     Empty {
         /// Its sender, a peer.
         from: NodeId,
     },
-    /// A peer asks for this node's report. Answer it with [`Transport::seal_report`], within a rate limit.
+    /// A peer requests this node's status report. Respond with [`Transport::seal_report`], subject to a rate limit.
     Question {
         /// Its sender, a peer.
         from: NodeId,
     },
-    /// A fresh answer to [`Transport::seal_question`].
+    /// A fresh response to [`Transport::seal_question`].
     Report {
         /// Its sender, a peer.
         from: NodeId,
         /// Its report.
         report: PeerReport,
     },
-    /// An authentic frame that echoes none of our valid challenges: the peer has not learnt the current one, or the
-    /// frame is a replay. Nothing was learnt from it.
+    /// An authenticated frame that echoes none of our valid challenges. Either the peer has not learned the current one, or the frame is a
+    /// replay. It has changed no state.
     Stale {
         /// The sender that the frame names.
         from: NodeId,
-        /// The answer. Send it to the *configured* address of `from` only. It is no longer than the frame.
+        /// The response, which is no longer than the frame. Send it only to the *configured* address of `from`.
         answer: &'a [u8],
     },
-    /// Only count it.
+    /// The datagram was rejected. The caller only needs to count it.
     Dropped(DropReason),
 }
 
-/// Seals and opens the datagrams of one run of a node.
+/// Encrypts and authenticates (*seals*) a node's outgoing datagrams, and verifies and decrypts (*opens*) incoming ones.
 ///
-/// An [`Endpoint`](crate::Endpoint) has one, and also answers stale frames and renews the challenges.
+/// Most users want an [`Endpoint`](crate::Endpoint), which contains a `Transport`, responds to stale frames and renews the challenges.
 pub struct Transport {
     timing: TimingDigest,
     founders: [u8; 4],
@@ -107,14 +111,13 @@ pub struct Transport {
 }
 
 impl Transport {
-    /// The transport of one run of a node of the cluster that these members founded. Without members, it joins a cluster
-    /// whose founders it does not know.
+    /// Creates the transport for one process of a node. `identity` lists the cluster's initial members, or no members if the node is
+    /// joining and does not know them.
     ///
-    /// With `keys` it seals all frames and refuses unsealed ones; without keys it
-    /// refuses sealed ones.
+    /// With `keys`, all frames are encrypted and unencrypted ones are rejected. Without keys, encrypted frames are rejected.
     ///
-    /// `random` fills a buffer with unpredictable bytes for nonces, challenges and the boot id. Outside of tests they
-    /// come from the operating system.
+    /// `random` fills a buffer with unpredictable bytes for nonces, challenges and the boot id. Outside of tests, use the operating
+    /// system's generator.
     pub fn new(
         identity: &Identity,
         timing: TimingDigest,
@@ -137,9 +140,10 @@ impl Transport {
         }
     }
 
-    /// A datagram with a message for `to`, or with `None` an empty frame that only carries our challenge. It has at
-    /// most [`MAX_DATAGRAM`] bytes.
+    /// Encodes a datagram of at most [`MAX_DATAGRAM`] bytes with a message for `to`. With `None`, the frame is empty and only carries our
+    /// challenge.
     #[must_use = "send it"]
+    #[doc(alias = "encrypt")]
     pub fn seal(&mut self, to: NodeId, message: Option<&Message>) -> &[u8] {
         let content = match message {
             Some(message) => Content::Message(*message),
@@ -148,36 +152,37 @@ impl Transport {
         self.seal_fresh(to, content)
     }
 
-    /// A datagram with the content of a [`Packet::Datagram`](raft_replica::member::Packet::Datagram).
+    /// Encodes a datagram with the content of a [`Packet::Datagram`](raft_replica::member::Packet::Datagram).
     #[must_use = "send it"]
     pub fn seal_datagram(&mut self, to: NodeId, bytes: Bytes) -> &[u8] {
         self.seal_fresh(to, Content::Datagram(bytes))
     }
 
-    /// A datagram with a piece of a hello. A release without hellos counts it, and does not warn.
+    /// Encodes a datagram with a fragment of a handshake. A release that does not support handshakes drops it without a warning.
     #[must_use = "send it"]
+    #[doc(alias = "handshake")]
     pub fn seal_hello(&mut self, to: NodeId, piece: Piece) -> &[u8] {
         self.seal_fresh(to, Content::Hello(piece))
     }
 
-    /// A datagram with a probe. A release without probes counts it, and does not warn.
+    /// Encodes a datagram with an MTU probe. A release that does not support probes drops it without a warning.
     #[must_use = "send it"]
     pub fn seal_probe(&mut self, to: NodeId, probe: Probe) -> &[u8] {
         self.seal_fresh(to, Content::Probe(probe))
     }
 
-    /// Whether a datagram is for [`open`](Transport::open), although it begins like a packet of QUIC.
+    /// Whether a datagram belongs to [`open`](Transport::open) even though it starts like a QUIC packet.
     pub(crate) fn is_disguised(datagram: &[u8]) -> bool {
         datagram.starts_with(MORE_PREFIX)
     }
 
-    /// A datagram that asks `to` for its report. It is as long as the longest answer.
+    /// Encodes a request for the status report of `to`. It is padded to the length of the longest response, to prevent amplification.
     #[must_use = "send it"]
     pub fn seal_question(&mut self, to: NodeId) -> &[u8] {
         self.seal_fresh(to, Content::Talk(Talk::Question))
     }
 
-    /// A datagram with this node's report for `to`.
+    /// Encodes a datagram with this node's status report for `to`.
     #[must_use = "send it"]
     pub fn seal_report(&mut self, to: NodeId, report: PeerReport) -> &[u8] {
         self.seal_fresh(to, Content::Talk(Talk::Answer(report)))
@@ -188,11 +193,12 @@ impl Transport {
         self.seal_with(to, content, echo)
     }
 
-    /// Opens a datagram. No datagram causes a panic or an unbounded allocation.
+    /// Authenticates and decodes a datagram. No input can cause a panic or an unbounded allocation.
+    #[doc(alias = "decrypt")]
     pub fn open(&mut self, datagram: &[u8]) -> Opened<'_> {
         let bare = datagram.strip_prefix(MORE_PREFIX).unwrap_or(datagram);
         let frame = match self.authenticate(bare, false) {
-            // The seal does not cover the prefix.
+            // The prefix is not authenticated, so check that it matches the payload.
             Ok(frame) if datagram.strip_suffix(bare) == Some(frame.content.prefix()) => frame,
             Ok(_) => return Opened::Dropped(DropReason::Malformed),
             Err(reason) => return Opened::Dropped(reason),
@@ -217,14 +223,14 @@ impl Transport {
         }
     }
 
-    /// A call: a datagram that tells `to` the address of this node, even if `to` has never heard of it.
+    /// Encodes a *call*: a datagram that announces this node's address to `to`, even if `to` does not know this node.
     #[must_use = "send it"]
     pub fn seal_call(&mut self, to: NodeId, address: &PeerAddress) -> &[u8] {
         self.seal_with(to, Content::Call(address.clone()), Challenge::default())
     }
 
-    /// The sender of a call and its address. `None` if the datagram is no call. A call is authentic, but it may be a
-    /// recording, so it changes nothing here.
+    /// Authenticates a call, and returns its sender and the announced address. Returns `None` if the datagram is not a call. A call may be
+    /// a replay, so it changes no state here.
     pub fn open_call(
         &mut self,
         datagram: &[u8],
@@ -258,12 +264,12 @@ impl Transport {
         self.codec.sender()
     }
 
-    /// Takes the last sealed datagram without a copy. The next one is written into `spare`.
+    /// Returns the last encoded datagram without copying it. `spare` becomes the buffer for the next one.
     pub(crate) fn take_sealed(&mut self, spare: Vec<u8>) -> Vec<u8> {
         self.codec.take_written(spare)
     }
 
-    /// The id of this run.
+    /// The boot id of this process.
     #[cfg(feature = "quic")]
     pub(crate) fn run(&self) -> BootId {
         self.boot
@@ -274,7 +280,7 @@ impl Transport {
         &self.freshness
     }
 
-    /// Draws the next nonces from a new seed, because the host's generator may cost a system call for each.
+    /// Reseeds the nonce generator. Nonces have their own generator because the driver's may cost a system call for each one.
     pub(crate) fn seed_nonces(&mut self) {
         let seed = self.draw_seed();
         self.codec.seed_nonces(seed);
@@ -286,17 +292,17 @@ impl Transport {
         seed
     }
 
-    /// Replaces the peers, at first the other founders. Those that stay need not get to know this node again.
+    /// Replaces the set of peers, which starts as the other initial members. Peers that remain keep their challenges.
     pub fn set_peers(&mut self, peers: &[NodeId]) {
         self.freshness.set_peers(peers, &mut *self.random);
     }
 
-    /// Renews the challenges to all peers. The previous ones stay valid, older ones do not.
+    /// Renews the challenges to all peers. The previous challenges remain valid, and older ones expire.
     pub fn renew_challenge(&mut self) {
         self.freshness.renew(&mut *self.random);
     }
 
-    /// Replaces the keys. With `None` frames are unsealed from now on.
+    /// Replaces the keys. With `None`, frames are sent unencrypted.
     pub fn replace_keys(&mut self, keys: Option<Keyring>) {
         self.codec.replace_keys(keys);
     }

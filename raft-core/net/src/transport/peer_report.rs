@@ -1,52 +1,52 @@
-//! The reports that nodes ask of each other for `raft status --all`. The core does not see them.
+//! The status reports that nodes request from each other for `raft status --all`. The core never sees them.
 
 use raft_core::{LogIndex, NodeId, RoleKind, Term};
 use serde::{Deserialize, Serialize};
 
 use super::drop_reason::DropReason;
 
-/// First bytes of a question and an answer. Messages of the core begin with lower numbers.
+/// The first byte of a request and of a response. Core messages begin with lower values.
 const QUESTION: u8 = 0x80;
 const ANSWER: u8 = 0x81;
-/// The lowest first byte that no message of the core has.
+/// The lowest first byte that no core message uses.
 const FIRST: u8 = 0x80;
-/// The second byte of both: their version.
+/// The format version, which is the second byte of both.
 const VERSION: u8 = 2;
-/// Length of a question, and upper bound for an answer: an answer must not amplify a flood.
+/// The length of a request, and the maximum length of a response, so that responses cannot amplify a flood.
 const LEN: usize = 80;
 
-/// The part of a node's status that fits into a datagram, in the order of its bytes.
+/// The part of a node's status that fits into a datagram. The fields are encoded in this order.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PeerReport {
-    /// Its role.
+    /// The node's role.
     #[serde(with = "crate::role")]
     pub role: RoleKind,
-    /// Its term.
+    /// The node's current term.
     pub term: Term,
     /// The leader of that term, if it is known.
     pub leader: Option<NodeId>,
-    /// Whether it does a leader's work now.
+    /// Whether the node is the active leader, and may do the leader's work.
     pub active: bool,
-    /// 0 unless the node is active.
+    /// The remaining time of the lease. 0 unless the node is active.
     pub lease_remaining_seconds: f64,
-    /// Whether an operator paused it.
+    /// Whether an operator has paused the node.
     pub paused: bool,
-    /// Whether its host can do a leader's work.
+    /// Whether the node's driver reports that it is able to do the leader's work.
     pub fit: bool,
-    /// Whether it never campaigns.
+    /// Whether the node is a witness.
     pub witness: bool,
     /// How long it has been running.
     pub uptime_seconds: f64,
-    /// How many voters it hears, including itself.
+    /// How many voters the node can reach, including itself.
     pub voters_reachable: u8,
-    /// The last committed entry that the node knows; 0 without a log.
+    /// The node's commit index, or 0 without a log.
     #[serde(default)]
     pub commit: LogIndex,
-    /// The version of its program, in at most 20 bytes.
+    /// The node's software version, in at most 20 bytes.
     pub version: String,
 }
 
-/// The content of a frame that is no message of the core.
+/// A request for a report, or the response to one.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Talk {
     Question,
@@ -64,14 +64,14 @@ pub(super) fn write(talk: &Talk, to: &mut Vec<u8>) {
         }
         Talk::Answer(report) => {
             *kind = ANSWER;
-            // The longest report fits: see the test.
+            // The longest report fits, which a test below checks.
             2 + postcard::to_slice(report, rest).map_or(0, |written| written.len())
         }
     };
     to.extend(buffer.iter().take(length));
 }
 
-/// Reads a question or an answer. `None` if the bytes may be a message of the core.
+/// Decodes a request or a response. Returns `None` if the bytes may be a core message.
 pub(super) fn read(bytes: &[u8]) -> Option<Result<Talk, DropReason>> {
     let [kind, rest @ ..] = bytes else {
         return None;
@@ -134,7 +134,7 @@ mod tests {
         assert_eq!(read(&bytes(Talk::Question)), Some(Ok(Talk::Question)));
     }
 
-    /// These bytes are published. A change of them needs a new version.
+    /// This encoding is released. Changing it requires a new format version.
     #[test]
     fn golden_bytes() {
         let report = PeerReport {

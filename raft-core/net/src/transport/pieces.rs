@@ -1,16 +1,18 @@
-//! Hellos in pieces. A socket with streams forbids the network to split its datagrams, so a long hello would never arrive.
+//! Fragments and reassembles handshakes. A socket that carries QUIC disables IP fragmentation, so a long handshake would never arrive in
+//! one datagram.
 
 use bytes::Bytes;
 use raft_replica::member::Packet;
 
-/// With its frame and the headers of UDP and IPv4, a piece fits into the 576 bytes that every host takes.
+/// With its frame and the UDP and IPv4 headers, a fragment fits into the 576 bytes that every IPv4 host must accept.
 const LENGTH: usize = 420;
 const MAX_COUNT: usize = Packet::MAX_HELLO.div_ceil(LENGTH);
 
-/// A part of a [`Packet::Hello`], or all of it.
+/// A fragment of a handshake ([`Packet::Hello`]). A short handshake has only one.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(alias = "fragment")]
 pub struct Piece {
-    /// The CRC-32 of the whole hello.
+    /// The CRC-32 of the whole handshake.
     sum: [u8; 4],
     index: u8,
     count: u8,
@@ -18,7 +20,7 @@ pub struct Piece {
 }
 
 impl Piece {
-    /// The pieces of a hello of at most [`Packet::MAX_HELLO`] bytes.
+    /// Splits a handshake of at most [`Packet::MAX_HELLO`] bytes into fragments.
     pub fn split(hello: &Bytes) -> impl Iterator<Item = Piece> {
         let sum = crc32fast::hash(hello).to_le_bytes();
         let count = hello.len().div_ceil(LENGTH).clamp(1, MAX_COUNT);
@@ -49,12 +51,12 @@ impl Piece {
     }
 }
 
-/// The pieces of a peer's latest hello. A repetition of that hello fills the gaps.
+/// The fragments received so far of a peer's latest handshake. A retransmission of the same handshake fills in lost fragments.
 #[derive(Debug, Default)]
 pub(crate) struct Pieces(Vec<Piece>);
 
 impl Pieces {
-    /// Returns the hello that this piece completes.
+    /// Adds a fragment, and returns the handshake if it is complete.
     pub(crate) fn add(&mut self, piece: Piece) -> Option<Bytes> {
         let Piece {
             sum, index, count, ..

@@ -15,7 +15,7 @@ fn v6(host: u16) -> SocketAddr {
     ([0xfd00, 0, 0, 0, 0, 0, 0, host], 7400).into()
 }
 
-/// As a socket on `[::]` sees it.
+/// An IPv4 address as a socket bound to `[::]` sees it.
 fn v4(host: u8) -> SocketAddr {
     (Ipv4Addr::new(10, 0, 0, host).to_ipv6_mapped(), 7400).into()
 }
@@ -50,7 +50,7 @@ fn hears(node: &Node, time: Duration, now: Duration) -> bool {
 fn streams_may_come_from_any_source_which_gets_no_answer() {
     let mut pair = Pair::new(&settings(A, &[B]), &settings(B, &[A]));
     pair.pass(T * 3 / 2);
-    // The translation changes before the handshake, and again during the connection.
+    // The NAT mapping changes before the TLS handshake, and again during the connection.
     for host in [10, 20, 30] {
         pair.a.sources = vec![address(NodeId(host))];
         pair.b.sources = vec![address(NodeId(host + 1))];
@@ -111,7 +111,7 @@ fn a_release_that_takes_streams_from_one_address_gets_them_from_there() {
     let mut pair = at(&[v6(1), v4(1)], &[v6(2), v4(2)]);
     pair.b.names = Some(vec![v4(1)]);
     pair.b.admits = Box::new(|datagram, source| !is_quic(datagram) || source == v4(1));
-    // Its first greeting would already show the right address.
+    // Drop the peer's first frame, which would already reveal the right address.
     pair.is_cut = true;
     pair.pass(T / 2);
     pair.is_cut = false;
@@ -123,7 +123,7 @@ fn a_release_that_takes_streams_from_one_address_gets_them_from_there() {
 
 #[test]
 fn a_peer_that_returns_at_a_new_address_is_found_at_once() {
-    // Its name fails or hangs while it is down.
+    // Lookups of the peer's name fail or hang while it is down.
     for (down, names) in [
         (T, None),
         (SECOND * 30, None),
@@ -137,7 +137,7 @@ fn a_peer_that_returns_at_a_new_address_is_found_at_once() {
         place(&mut pair, &[v4(1)], &[v4(7)]);
         pair.pass(T * 2);
         assert!(hears(&pair.b, T * 2, pair.now), "{down:?}");
-        // The answers to the lookups that hung are older.
+        // A hanging lookup completes late. Its outdated result must be ignored.
         let late = pair.a.lookups[pair.a.lookups.len() - 2].clone();
         pair.a.endpoint.resolved(pair.now, late, Ok(vec![v4(2)]));
         pair.assert_carries(b"after");
@@ -166,7 +166,7 @@ fn lookups_slow_down_to_one_in_two_seconds_and_few_hang() {
 
 #[test]
 fn a_twin_never_takes_the_link_of_a_living_peer() {
-    // Not even if the name has the address of the twin too.
+    // This holds even if the name also resolves to the clone's address.
     for names in [vec![v4(1)], vec![v4(9), v4(1)]] {
         let mut pair = at(&[v4(1)], &[v4(2)]);
         pair.assert_carries(b"before");

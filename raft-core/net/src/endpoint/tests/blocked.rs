@@ -1,4 +1,4 @@
-//! Datagrams pass, and streams do not.
+//! Detection of paths that pass datagrams but block streams.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use raft_replica::member::{Cause, Channel, LinkEvent, LinkOrder};
 
 use super::pair::{A, B, Pair, T, is_quic, settings};
 
-/// The verdicts within some seconds, without repetitions. As a member does, `a` keeps asking for a connection.
+/// Runs for `seconds`, and returns the reported causes without repetitions. Like a member, `a` keeps requesting a connection.
 fn verdicts(pair: &mut Pair, seconds: u64) -> Vec<Option<Cause>> {
     let end = pair.now + Duration::from_secs(seconds);
     pair.step = T / 10;

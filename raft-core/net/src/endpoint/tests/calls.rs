@@ -1,4 +1,4 @@
-//! `a` calls `b`, which has never heard of it.
+//! Calls: `a` announces its address to `b`, which does not know it.
 
 use std::net::SocketAddr;
 
@@ -28,7 +28,7 @@ fn calls_of(node: &Node) -> usize {
     sent.filter(|(_, it)| it.starts_with(b"\xc0call")).count()
 }
 
-/// As the member of `b` does.
+/// Adds the caller to the peers of `b`, as its member would.
 fn name_caller(pair: &mut Pair, address: SocketAddr, is_former: bool) {
     let datagrams = &mut pair.b.endpoint.datagrams;
     datagrams.set_peers(pair.now, &[(A, address.into())], |_| is_former);
@@ -108,7 +108,7 @@ fn a_call_needs_the_key_the_founders_and_the_address_of_one_host() {
     assert_eq!(counts.values().sum::<u64>(), refused.len() as u64);
 }
 
-/// An earlier release gives a call to QUIC.
+/// A release that does not support calls passes them to QUIC.
 #[test]
 fn a_node_that_knows_no_calls_counts_them_without_warning_or_answer() {
     let mut pair = Pair::connected();

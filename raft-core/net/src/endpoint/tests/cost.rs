@@ -1,4 +1,4 @@
-//! The cost of a write.
+//! The overhead of a write: acknowledgements and random numbers.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

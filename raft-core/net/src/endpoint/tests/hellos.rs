@@ -1,4 +1,4 @@
-//! Hellos and stamped messages.
+//! Handshakes, and messages that carry the member's header.
 
 use raft_core::Membership;
 use raft_replica::files::Identity;
@@ -11,7 +11,7 @@ fn bytes(length: usize) -> bytes::Bytes {
     (0..length).map(|place| (place % 251) as u8).collect()
 }
 
-/// The datagrams of a packet of `a`.
+/// Sends a packet from `a`, and returns its datagrams.
 fn sealed(pair: &mut Pair, packet: &Packet) -> Vec<Vec<u8>> {
     let mut sent = Vec::new();
     pair.send(packet.clone());

@@ -63,12 +63,13 @@ type Filter = Box<dyn FnMut(&[u8], SocketAddr) -> bool>;
 pub(super) struct Node {
     pub(super) endpoint: Endpoint,
     pub(super) reads: bool,
-    /// The addresses that reach it, and the source of its datagrams to each family of addresses.
+    /// The addresses at which the node is reachable.
     pub(super) at: Vec<SocketAddr>,
+    /// The source address of its datagrams, for each address family.
     pub(super) sources: Vec<SocketAddr>,
     /// Whether a datagram from this source reaches it.
     pub(super) admits: Filter,
-    /// The result of its lookups. `None`: they hang.
+    /// The result of its lookups. With `None`, they hang.
     pub(super) names: Option<Vec<SocketAddr>>,
     pub(super) packets: Vec<Packet>,
     pub(super) events: Vec<LinkEvent>,
@@ -196,7 +197,7 @@ impl Pair {
         }
     }
 
-    /// Asks for room, and waits for it. 0 if none comes within three election timeouts.
+    /// Requests send credit and waits for it. Returns 0 if none is granted within three election timeouts.
     pub(super) fn room(&mut self, channel: Channel) -> usize {
         self.a
             .endpoint
