@@ -1,4 +1,8 @@
-//! The record that all members keep beside the state: position, time, versions, and the answers of sessions.
+//! The replicated metadata that accompanies the state machine: the last applied entry, the cluster's time and version, and the session
+//! table that makes commands run exactly once (section 6.3 of the Raft thesis).
+//!
+//! Every member must make the same decision about each command, so whatever affects a decision depends only on the log. In particular,
+//! sessions expire by the cluster's time and never by a local clock. The field names are part of the snapshot format.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -12,10 +16,10 @@ use crate::numbered::Numbered;
 use crate::outcome::{Outcome, SessionId};
 use crate::{StateMachine, value};
 
-/// How long the members remember a session without requests, in the cluster's time.
+/// How long an idle session is kept, in the cluster's time.
 const REMEMBERED: Duration = Duration::from_secs(3_600);
 
-/// How many sessions the members remember. A new one replaces the one that was idle for longest.
+/// The maximum number of sessions. Beyond it, a new session evicts the least recently used one.
 const SESSIONS: usize = 10_000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -23,32 +27,35 @@ pub(crate) struct Agreed<A> {
     pub(crate) applied: LogPosition,
     pub(crate) time: Duration,
     pub(crate) version: u32,
-    /// The version that each member knows.
+    /// The highest version that each member supports.
     pub(crate) known: BTreeMap<NodeId, u32>,
     pub(crate) sessions: BTreeMap<SessionId, Answers<A>>,
-    /// The fingerprint of the founding state from which this state descends. Images of older releases have none.
+    /// The fingerprint of the cluster's initial state. Images from older releases have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) founded: Option<u64>,
-    /// After a restore: a term above those of the lost cluster. Each founder has its own, and no entry depends on it.
+    /// After a restore from a backup, a term above all terms of the lost cluster. It may differ between initial members, so applying an
+    /// entry must not depend on it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) least_term: Option<Term>,
-    /// Only in the progress that a state machine saves, never in an image: the disk id of its data directory. 0.1.1 saved none.
+    /// The disk id of the data directory. It appears only in the progress that a state machine saves, never in an image. Version 0.1.1 did
+    /// not save it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) disk: Option<u64>,
 }
 
-/// The answers that the owner of a session may still ask for.
+/// One session, with the cached results that its client may still ask for.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Answers<A> {
     /// The time of the latest request.
     used: Duration,
-    /// The owner has all answers below this number.
+    /// The client has received the results of all commands numbered below this. `u64::MAX` marks a closed session.
     pub(crate) answered: u64,
     pub(crate) answers: Numbered<A>,
-    /// The nonce of the request that opened the session, until its owner uses it. Older releases drop it, so no entry depends on it.
+    /// The nonce of the request that opened the session, kept until the session is first used. Older releases drop this field, so applying
+    /// an entry must not depend on it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     nonce: Option<u64>,
-    /// The member that has opened it. Older releases drop this too.
+    /// The member that opened the session. Older releases drop this field too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     member: Option<NodeId>,
 }
@@ -76,7 +83,7 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
         Ok(progress)
     }
 
-    /// Bytes that [`Agreed::read`] takes.
+    /// Serializes the metadata, and verifies that [`Agreed::read`] can parse the result.
     pub(crate) fn write(&self) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         value::write(&mut bytes, self)?;
@@ -84,7 +91,8 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
         Ok(bytes)
     }
 
-    /// The answers to a session that the members remember.
+    /// Records a request of a session, and drops the results numbered below `answered`, which the client has acknowledged. Returns `None`
+    /// if the session is unknown, expired or closed.
     pub(crate) fn answers_of(
         &mut self,
         session: SessionId,
@@ -98,7 +106,7 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
         (known.used, known.nonce) = (now, None);
         known.answered = known.answered.max(answered);
         known.answers.remove_below(known.answered);
-        // An owner that is alive after all must learn that its session was ended.
+        // Treat a closed session as unknown, so that a client that is still alive finds out and opens a new one.
         Some(known).filter(|known| known.answered < u64::MAX)
     }
 
@@ -120,7 +128,7 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
         }
     }
 
-    /// The outcomes that the owner of a session may have missed, because a snapshot has replaced their entries.
+    /// Reconstructs the outcomes that a client may have missed because its member installed a snapshot instead of applying the entries.
     pub(crate) fn recall(&self, session: Option<SessionId>, nonce: u64) -> Vec<Outcome<A>>
     where
         A: Clone,
@@ -145,7 +153,7 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
             .collect()
     }
 
-    /// The earlier sessions of a member that still have answers.
+    /// The sessions that `member` opened before the session `of`, and that still have cached results.
     pub(crate) fn predecessors(&self, member: NodeId, of: SessionId) -> Vec<SessionId> {
         let earlier = self.sessions.range(..of);
         earlier
@@ -154,7 +162,7 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
             .collect()
     }
 
-    /// Goes to the time of an entry. An idle session counts as forgotten anyway, so it is enough to drop them once a minute.
+    /// Advances the cluster's time to that of an entry. Expired sessions are rejected on use, so it is enough to remove them once a minute.
     pub(crate) fn advance(&mut self, time: Duration) {
         let before = self.time;
         self.time = time.max(before);
@@ -169,7 +177,7 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
             .retain(|_, session| now - session.used <= REMEMBERED);
     }
 
-    /// Makes room for a new session. Only the log's order and time decide, so all members forget the same ones.
+    /// Frees a slot for a new session. The choice depends only on the log, so all members evict the same sessions.
     fn forget_sessions(&mut self) {
         self.drop_idle_sessions();
         if self.sessions.len() >= SESSIONS {

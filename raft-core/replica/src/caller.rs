@@ -1,4 +1,4 @@
-//! The commands of a member's callers: when they are sent, repeated and refused.
+//! The policy on top of a [`Session`]: when a member's commands are sent, retried and rejected.
 
 use std::time::Duration;
 
@@ -11,65 +11,67 @@ use crate::request::{Prepared, Request};
 use crate::session::{Sent, Session};
 use crate::{StateMachine, Storage};
 
-/// The largest command, in bytes.
+/// The maximum size of a command, in bytes.
 pub const MAX_COMMAND: usize = 5 << 20;
 
-/// How many requests may be under way at a time. While they are, new commands gather and share the next one.
+/// The maximum number of requests in flight. While the window is full, new commands are batched into the next request.
 const WINDOW: usize = 4;
 
-/// The size of the commands without an answer at which there is no more room, in bytes.
+/// The total size of pending commands, in bytes, at which [`Caller::has_room`] becomes false.
 const MAX_WAITING: usize = 16 << 20;
 
-/// After this time without a command, the session is renewed. The members forget it after an hour.
+/// After this time without a command, the next one gets a new session. This is well before the old one expires, after an hour.
 const IDLE: Duration = Duration::from_secs(1_800);
 
-/// How long new commands are refused after the news that a disk is full.
+/// For how long new commands are rejected after a report of a full disk.
 const FULL: Duration = Duration::from_secs(1);
 
-/// Large commands are not repeated before a link of this many bytes a second has carried them.
+/// The assumed minimum bandwidth, in bytes per second. A large command is not retried before a link this slow could have carried it.
 const SLOW_LINK: usize = 256 << 10;
 
-/// How often the wait for an answer doubles at the most.
+/// The maximum number of times that the retry timeout doubles.
 const MAX_DOUBLINGS: u32 = 5;
 
-/// A member's [`Session`] with its window, retries and limits. `now` is always the time of one monotonic clock.
+/// Submits a member's commands to the leader: a [`Session`] with flow control, retries and size limits. Every `now` must come from the same
+/// monotonic clock.
 ///
-/// After each call that changes it, and at its [`deadline`](Caller::deadline), send every [`request`](Caller::request) to the leader.
+/// After each call that changes the caller, and at its [`deadline`](Caller::deadline), call [`request`](Caller::request) until it returns
+/// `None`, and send each request to the leader.
 ///
-/// Commands run in the order in which they were submitted, even if requests are lost, repeated or delayed: no request follows another
-/// before its answers have arrived. Later commands may overtake only a command that [allows it](Prepared::in_any_order), or that waits
-/// for a newer [version](StateMachine::needs).
+/// Commands are applied in the order in which they were submitted, even if requests are lost, duplicated or delayed, because a request is
+/// sent only after the results of the previous one have arrived. A command can be overtaken only if it [allows
+/// that](Prepared::in_any_order), or if it is waiting for a newer [version](StateMachine::needs).
 #[derive(Clone)]
 pub struct Caller<S: StateMachine> {
     session: Session<S>,
     member: NodeId,
     patience: Duration,
     under_way: Vec<Sent>,
-    /// Since when the oldest answer is awaited, and its command. The session may also await its opening or the next version.
+    /// The retry timer. It also runs while the session waits to be opened, or for a version upgrade.
     awaited: Option<(Duration, Option<Ticket>)>,
-    /// Each repeat without an answer doubles the wait, so that a slow line is not filled with copies.
+    /// Each unsuccessful retry doubles the timeout, so that a slow link is not flooded with duplicates.
     doublings: u32,
-    /// Whether all members know a version that no entry has begun yet.
+    /// Whether all members support a version that the log has not activated yet.
     can_upgrade: bool,
-    /// The state's alarm, and its command while that is under way.
+    /// The state machine's alarm: when it is due, and the command to submit then.
     pub(crate) alarm: Option<(Duration, S::Command)>,
+    /// The alarm's command, while it is in flight.
     ringing: Option<Ticket>,
-    /// When the latest command came.
+    /// When the latest command was submitted.
     used: Duration,
     full_until: Duration,
-    /// The commands that have made way for a deletion. Their owners hear of it with its answer.
+    /// The commands that were dropped so that a deletion could proceed on a full disk. They are reported with the next outcomes.
     displaced: Vec<Ticket>,
-    /// Whether the members still keep answers that have arrived here. These take room in memory and in each snapshot.
+    /// Whether the members still cache results that have already arrived here. Those take up memory, and space in every snapshot.
     holds_answers: bool,
-    /// The sessions of this member's earlier processes that have yet to be ended. `None` if the replica must be asked.
+    /// The sessions of this member's earlier processes that have yet to be closed. `None` if the list must be read from the replica.
     predecessors: Option<Vec<SessionId>>,
-    /// Why no command is taken any more.
+    /// Set once the caller has stopped: the reason with which it rejects all commands.
     end: Option<Refusal>,
 }
 
 impl<S: StateMachine> Caller<S> {
-    /// The caller of a member that has opened its replica. `nonce` is a random number. After `patience` without an answer, requests are
-    /// repeated.
+    /// Creates the caller for a member's replica. `nonce` must be random. `patience` is the initial retry timeout.
     pub fn new(
         member: NodeId,
         replica: &Replica<S>,
@@ -102,17 +104,17 @@ impl<S: StateMachine> Caller<S> {
         }
     }
 
-    /// Whether less than 16 MiB of commands wait. Without room, submit a command only if its caller waits for it, and
-    /// [`withdraw`](Caller::withdraw) it when that caller leaves.
+    /// Whether less than 16 MiB of commands are pending. Otherwise, apply backpressure: submit a command only if its client blocks on the
+    /// result, and [`withdraw`](Caller::withdraw) it if that client goes away.
     pub fn has_room(&self) -> bool {
         self.end.is_some() || self.session.waiting_bytes() < MAX_WAITING
     }
 
-    /// Takes a command.
+    /// Queues a command, and returns the ticket for its result.
     ///
     /// # Errors
     ///
-    /// [`Refusal::TooLarge`], [`Refusal::Full`], or the reason of a [`stop`](Caller::stop).
+    /// [`Refusal::TooLarge`], [`Refusal::Full`], or the reason that was passed to [`stop`](Caller::stop).
     pub fn submit(&mut self, command: Prepared<S>, now: Duration) -> Result<Ticket, Refusal> {
         let (size, limit) = (command.size(), MAX_COMMAND);
         match self.end {
@@ -128,19 +130,19 @@ impl<S: StateMachine> Caller<S> {
         Ok(self.session.submit_prepared(Ok(command)))
     }
 
-    /// Submits the command of the state's alarm, if that is still due at this `time` of the cluster.
+    /// Submits the alarm's command, if the alarm is still due at the cluster time `time`.
     pub(crate) fn ring(&mut self, time: Duration, now: Duration) {
         if let (Some((due, command)), None) = (&self.alarm, self.ringing)
             && *due <= time
         {
-            // After a refusal, the member rings again.
+            // A rejection can be ignored, because the member triggers the alarm again.
             self.ringing = Prepared::new(command)
                 .and_then(|command| self.submit(command.in_any_order(), now))
                 .ok();
         }
     }
 
-    /// The next request for the leader. Call it until it returns None.
+    /// Returns the next request for the leader. Call it until it returns `None`.
     pub fn request(&mut self, now: Duration) -> Option<Vec<u8>> {
         if self.end.is_some() {
             return None;
@@ -153,7 +155,7 @@ impl<S: StateMachine> Caller<S> {
         }
         self.repeat_if_late(now);
         self.under_way.retain_mut(|sent| self.session.awaits(sent));
-        // An earlier request may be lost while this one arrives.
+        // Wait for ordered commands to complete. If their request were lost and the next one arrived, they would be reordered.
         if self.under_way.len() >= WINDOW || self.under_way.iter().any(|sent| sent.keeps_order) {
             return None;
         }
@@ -162,24 +164,23 @@ impl<S: StateMachine> Caller<S> {
         Some(request)
     }
 
-    /// Whether the latest request is known to pass [`Replica::can_read`].
+    /// Whether the latest request is known to pass [`Replica::can_read`], so that this member can skip that check when it leads.
     pub(crate) fn has_checked(&self) -> bool {
         self.under_way.last().is_some_and(|sent| !sent.needs_check)
     }
 
-    /// When [`request`](Caller::request) repeats the requests that have no answer, or lets the members forget the last answers. None
-    /// if neither will be due.
+    /// When [`request`](Caller::request) must be called next, to retry or to acknowledge the last results. `None` if neither is pending.
     pub fn deadline(&self) -> Option<Duration> {
         self.repeat_due().or(self.release_due())
     }
 
-    /// The next command would release the answers, but none may come.
+    /// When to acknowledge the last results explicitly. The next command would do so, but an idle caller may never send one.
     fn release_due(&self) -> Option<Duration> {
         let is_idle = self.holds_answers && self.end.is_none() && self.session.oldest().is_none();
         is_idle.then(|| self.used.saturating_add(self.patience))
     }
 
-    /// An empty request lets the members forget the answers that have arrived.
+    /// Schedules an empty request, which acknowledges the received results so that the members can drop them.
     fn release_answers(&mut self) {
         self.session.wants_stamp |= std::mem::take(&mut self.holds_answers);
     }
@@ -204,7 +205,7 @@ impl<S: StateMachine> Caller<S> {
             self.awaited = Some((now, oldest));
             self.doublings = MAX_DOUBLINGS.min(self.doublings + 1);
             if now < self.full_until {
-                // The link is not the reason.
+                // The full disk explains the delay, not a slow link, so do not back off.
                 self.doublings = 0;
                 self.displaced.extend(self.session.make_way());
             }
@@ -218,15 +219,16 @@ impl<S: StateMachine> Caller<S> {
         self.session.wants_stamp = self.can_upgrade;
     }
 
-    /// Repeats all that has no answer: another node leads, or a snapshot has replaced the entries with the answers.
+    /// Resends all pending commands. Call this when the leader changes, or when a snapshot has replaced the entries that had their results.
+    #[doc(alias = "retry")]
     pub fn repeat(&mut self) {
-        // The new leader's disk may have room.
+        // The new leader's disk may have free space.
         (self.full_until, self.awaited, self.predecessors) = (Duration::ZERO, None, None);
         self.send_again();
     }
 
-    /// Looks at the member's replica after it has applied entries or a snapshot. Once all `members` know a newer version, an empty
-    /// request lets the leader begin it, even in an idle cluster.
+    /// Updates the caller after the member's replica has applied entries or a snapshot. Once all `members` support a newer version, the
+    /// caller sends an empty request, so that the leader activates the version even in an idle cluster.
     pub fn follow(&mut self, replica: &Replica<S>, members: impl IntoIterator<Item = NodeId>)
     where
         S: Storage,
@@ -240,13 +242,13 @@ impl<S: StateMachine> Caller<S> {
         if let (Some(session), None) = (self.session.id(), &self.predecessors) {
             self.predecessors = Some(replica.agreed().predecessors(self.member, session));
         }
-        // A late request of this member's previous program has told another version.
+        // A delayed request from this member's previous binary has announced a different version. A new session announces the right one.
         if self.session.id().is_some() && replica.known_to([self.member]) != S::VERSION {
             self.session.renew();
         }
     }
 
-    /// Takes the outcomes of an entry. Returns the tickets that now have an [`answer`](Caller::answer).
+    /// Processes the outcomes of an applied entry. Returns the tickets whose [result](Caller::answer) has become available.
     pub fn receive(&mut self, outcomes: &[Outcome<S::Answer>]) -> Vec<Ticket> {
         let session = self.session.id();
         let mut tickets = self.session.receive(outcomes);
@@ -265,8 +267,8 @@ impl<S: StateMachine> Caller<S> {
         tickets
     }
 
-    /// Takes the outcomes in a snapshot that the replica has loaded, and repeats the other commands. To repeat all would not do: a
-    /// member that lags may get each repeat in a snapshot too.
+    /// Collects the results from a snapshot that the replica has loaded, and resends the remaining commands. Resending everything would not
+    /// be enough, because a lagging member might receive each retry inside another snapshot, and never see the result.
     pub(crate) fn reload(&mut self, replica: &Replica<S>) -> Vec<Ticket>
     where
         S: Storage,
@@ -280,7 +282,8 @@ impl<S: StateMachine> Caller<S> {
         tickets
     }
 
-    /// Takes the answer to a command. None if it may still arrive.
+    /// Removes and returns the result of a command. Returns `None` while the command is pending.
+    #[doc(alias = "result")]
     pub fn answer(&mut self, ticket: Ticket) -> Option<Result<S::Answer, CommandError>> {
         let arrived = self.session.answer(ticket);
         arrived.or_else(|| {
@@ -292,39 +295,39 @@ impl<S: StateMachine> Caller<S> {
         })
     }
 
-    /// Takes a command back unless it was sent. Returns whether it has done so.
+    /// Cancels a command if it has not been sent yet. Returns whether it was cancelled.
     pub fn withdraw(&mut self, ticket: Ticket) -> bool {
         matches!(self.session.give_up(ticket), CommandError::Refused(_))
     }
 
-    /// The answer, for a caller that does not wait any longer.
+    /// Stops waiting for a command, and returns its result if that has arrived. A command that was already sent is still retried.
     ///
     /// # Errors
     ///
-    /// That of [`Session::give_up`], if no answer has arrived.
+    /// The error from [`Session::give_up`], if the result has not arrived.
     pub fn give_up(&mut self, ticket: Ticket) -> Result<S::Answer, CommandError> {
         let answer = self.answer(ticket);
         answer.unwrap_or_else(|| Err(self.session.give_up(ticket)))
     }
 
-    /// The answer, for a caller that will not ask again.
+    /// Like [`give_up`](Caller::give_up), but for a client that will not ask again: the command is not retried.
     ///
     /// # Errors
     ///
-    /// That of [`Session::abandon`], if no answer has arrived.
+    /// The error from [`Session::abandon`], if the result has not arrived.
     pub fn abandon(&mut self, ticket: Ticket) -> Result<S::Answer, CommandError> {
         let answer = self.answer(ticket);
         answer.unwrap_or_else(|| Err(self.session.abandon(ticket)))
     }
 
-    /// The disk of this member or of the leader is full. New commands are refused for a second, or until the leader
-    /// changes, unless they [shrink](StateMachine::shrinks) the state.
+    /// Reports that the disk of this member or of the leader is full. New commands are rejected for a second, or until the leader changes,
+    /// unless they [shrink](StateMachine::shrinks) the state.
     pub fn disk_is_full(&mut self, now: Duration) {
         self.full_until = now + FULL;
         self.release_answers();
     }
 
-    /// Refuses all further commands for this reason. Every ticket now has an [`answer`](Caller::answer).
+    /// Rejects all further commands with this reason. From then on, [`answer`](Caller::answer) returns a result for every ticket.
     pub fn stop(&mut self, reason: Refusal) {
         (self.end, self.awaited) = (Some(reason), None);
     }

@@ -1,11 +1,11 @@
-//! MessagePack, as entries and images hold it.
+//! The MessagePack encoding of entries and images.
 
 use std::io::{self, Read, Write};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Writes a value with the names of its fields, so that a newer program reads what an older one wrote.
+/// Encodes a value with its field names, so that a newer version can read what an older one wrote.
 pub(crate) fn encode_to(to: &mut impl Write, value: &impl Serialize) -> io::Result<()> {
     rmp_serde::encode::write_named(to, value).map_err(io::Error::other)
 }
@@ -17,7 +17,7 @@ pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
     bytes
 }
 
-/// Reads one value, and leaves what follows it.
+/// Decodes one value, and leaves the bytes after it unread.
 pub(crate) fn decode<T: DeserializeOwned>(from: impl Read) -> io::Result<T> {
     rmp_serde::from_read(from).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }

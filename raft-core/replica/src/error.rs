@@ -1,4 +1,4 @@
-//! Why a command has no answer, and why a replica stops.
+//! The errors of commands, and the errors that stop a replica.
 
 use std::fmt;
 
@@ -8,70 +8,70 @@ use thiserror::Error;
 use crate::At;
 use crate::outcome::Ticket;
 
-/// Why a command has no answer, told apart by what its caller may conclude.
+/// Why a command has no result. The variants differ in what the client may conclude.
 #[derive(Clone, Copy, PartialEq, Eq, Error)]
 pub enum CommandError {
     /// The command has not run, and never will.
     #[error("the command has not run: {0}")]
     Refused(Refusal),
-    /// The command may have run. Ask for its [answer](crate::Session::answer) later, with the ticket. There is none if the members have forgotten
-    /// the session, because it was idle for an hour.
+    /// The command may or may not have run. Use the ticket to ask for its [result](crate::Session::answer) later. There is no ticket if the
+    /// session has expired, which happens after an idle hour.
     #[error("the command may have run or not")]
     Unknown(Option<Ticket>),
 }
 
-/// Why a command will never run.
+/// Why a command was rejected. It has not run and never will.
 #[derive(Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// There was no leader in time.
+    /// No leader was available before the client stopped waiting.
     #[error("there was no leader in time")]
     NoLeader,
-    /// Serde cannot write the command.
+    /// The command failed to serialize.
     #[error("serde cannot write it")]
     NotWritable,
-    /// Too many commands wait already.
+    /// Too many commands are already pending.
     #[error("too many commands wait: try again later")]
     Busy,
-    /// The command is larger than an entry may be.
+    /// The command exceeds the size limit.
     #[error("it has {size} bytes, and at most {limit} are possible")]
     TooLarge {
         /// The size of the command in bytes.
         size: usize,
-        /// The largest size.
+        /// The maximum size in bytes.
         limit: usize,
     },
-    /// The disk of the leader is full.
+    /// The disk of this member or of the leader is full.
     #[error("the disk of this member or of the leader is full: free it")]
     Full,
     /// This member has stopped.
     #[error("this member has stopped")]
     Stopped,
-    /// This node is no member any more.
+    /// This node has been removed from the cluster.
     #[error("this node was removed from the cluster: stop it")]
     Removed,
-    /// Not all members know the command.
+    /// The command needs a version that some members do not support yet.
     #[error("it needs version {needs}, and not all members know more than {version}")]
     TooNew {
         /// The version that the command needs.
         needs: u32,
-        /// The version that all members know.
+        /// The version that all members support.
         version: u32,
     },
-    /// The members would read another command, or none: see [Types](crate#types).
+    /// The command would change or fail when the members deserialize it. See [Types](crate#types).
     #[error(
         "serde does not read it back equal: replace an option in an option by an enum, and use no tag, untagged or flatten around an address or a 128-bit number"
     )]
     NotReadable,
-    /// The parts of the command are nested too deeply.
+    /// The command is nested too deeply.
     #[error("it is nested more than {limit} levels deep: keep its parts in a flat list")]
     TooDeep {
-        /// The largest depth.
+        /// The maximum depth.
         limit: usize,
     },
 }
 
-// `main` prints the error that it returns with `Debug`, so that is the message, too.
+// An error returned from `main` is printed with `Debug`, so `Debug` shows the message too.
 impl fmt::Debug for CommandError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
@@ -84,21 +84,21 @@ impl fmt::Debug for Refusal {
     }
 }
 
-/// A committed entry that cannot be applied.
+/// Why a committed entry cannot be applied. The replica stops, because skipping the entry would make it diverge.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ApplyError {
     /// The state machine panicked.
     #[error("the state machine panicked at entry {} ({reason}): correct it on all members, and start them again", at.index)]
     Panicked {
-        /// The place of the command.
+        /// The command's position in the log, with its time and seed.
         at: At,
-        /// The command. `rmp_serde::from_slice` reads it.
+        /// The serialized command, which `rmp_serde::from_slice` can decode.
         command: Vec<u8>,
         /// The message of the panic.
         reason: String,
     },
-    /// The members have agreed on a version that this program does not know.
+    /// The cluster has activated a version that this binary does not support.
     #[error(
         "the members have agreed on version {version}, which this program does not know: upgrade it"
     )]
@@ -106,30 +106,30 @@ pub enum ApplyError {
         /// The version.
         version: u32,
     },
-    /// The entry has another format.
+    /// The entry cannot be decoded.
     #[error("entry {index} is not readable: {reason}")]
     Unreadable {
-        /// The entry.
+        /// The index of the entry.
         index: LogIndex,
-        /// The reason.
+        /// The decoder's error message.
         reason: String,
     },
-    /// A command has a field or variant that this program would ignore. No command of the entry has run.
+    /// A command has a field or variant that this binary would silently ignore. None of the entry's commands has run.
     #[error(
         "a command of entry {index} has the field or variant {name:?}, which this program does not know: upgrade it"
     )]
     UnknownPart {
-        /// The entry.
+        /// The index of the entry.
         index: LogIndex,
         /// The name of the field or variant.
         name: String,
     },
-    /// The log begins from another founding state than this replica. No command has run here.
+    /// This replica's initial state differs from the one that the cluster was bootstrapped with. No command has run on this replica.
     #[error(
         "the founding state of this member differs from that of member {member}, with which the log begins: found the cluster anew with equal states, or replace this member by a node that joins"
     )]
     FoundersDiffer {
-        /// The founder whose state counts.
+        /// The initial member whose state the log is based on.
         member: NodeId,
     },
 }

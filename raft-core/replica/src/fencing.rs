@@ -1,22 +1,23 @@
-//! Terms after a disaster.
+//! Chooses the term after disaster recovery. Terms serve as fencing tokens, so they must keep increasing even if the cluster is lost.
 
 use std::time::Duration;
 
 use raft_core::Term;
 
-/// More terms, and more entries, than a survivor or a backup is assumed to have missed.
+/// An assumed upper bound on the terms, and on the entries, that a surviving node or a backup has missed.
 pub(crate) const LEAP: u64 = 1_000_000;
 
-/// A clock that shows fewer milliseconds since 1970 was never set. It is the year 2001.
+/// A Unix time in milliseconds, in the year 2001. A clock that shows an earlier time has never been set.
 const SET: u64 = 1_000_000_000_000;
 
-/// A term above those of a lost cluster, of which a survivor or a backup has `known` one. `unix` is the time since 1970.
+/// Returns a term above all terms of a lost cluster. `known` is the term of a surviving node or a backup, and `unix` is the time since
+/// 1970.
 ///
-/// It is that time in milliseconds, because a fixed step would repeat terms when one backup is restored twice. If the clock is
-/// plainly wrong, it is a million above the known term.
+/// The result is the Unix time in milliseconds, because adding a fixed step would repeat terms if the same backup were restored twice. If
+/// the clock is obviously wrong, the result is `known` plus one million.
 pub fn term_after_loss(known: Term, unix: Duration) -> Term {
     match u64::try_from(unix.as_millis()) {
-        // A term ahead of the clock could be above that of the next disaster.
+        // Add no margin: a term that is ahead of the clock could exceed the one chosen after the next disaster.
         Ok(time) if time > known.0.max(SET) => Term(time),
         _ => Term(known.0.saturating_add(LEAP)),
     }

@@ -1,7 +1,8 @@
-//! The frame of an image: chunks that are checked one by one.
+//! The container format of an image, which is the content of a snapshot. Each chunk is verified separately, so that corrupt data never
+//! reaches the state machine and an interrupted transfer can resume.
 //!
-//! An image begins with [`MAGIC`]. Each chunk has its length, a checksum of everything before and in it, and its bytes. An empty
-//! chunk ends the image.
+//! An image begins with [`MAGIC`]. Each chunk consists of its length, a running checksum of all chunks up to and including it, and its
+//! data. An empty chunk ends the image.
 
 use std::io::{self, Read, Write};
 
@@ -9,16 +10,17 @@ use crc32fast::Hasher;
 
 const MAGIC: &[u8; 8] = b"raftimg1";
 
-/// The largest number of bytes in a chunk.
+/// The maximum number of data bytes in one chunk of an image.
 pub const IMAGE_CHUNK: usize = 64 * 1024;
 
 /// The length of a chunk's header.
 const HEADER: usize = 8;
 
-/// Writes an image. It may run on another thread, while the state machine goes on.
+/// A function that writes an image. It may run on another thread while the state machine continues to apply commands.
+#[doc(alias = "snapshot")]
 pub type WriteImage = Box<dyn FnOnce(&mut dyn Write) -> io::Result<()> + Send>;
 
-/// Writes chunks.
+/// Splits the bytes written to it into checksummed chunks.
 pub(crate) struct ChunkWriter<'a> {
     to: &'a mut dyn Write,
     hasher: Hasher,
@@ -71,12 +73,12 @@ impl Write for ChunkWriter<'_> {
     }
 }
 
-/// Reads chunks, and hands out only what was checked.
+/// Reads chunks, and returns only bytes whose checksum has been verified.
 pub(crate) struct ChunkReader<R> {
     from: R,
     hasher: Hasher,
     chunk: Vec<u8>,
-    /// How many bytes of the chunk were handed out.
+    /// How many bytes of the current chunk have been returned.
     used: usize,
     /// The length of the image up to the end of this chunk.
     length: u64,
@@ -135,7 +137,7 @@ impl<R: Read> Read for ChunkReader<R> {
     }
 }
 
-/// Reads a part of a chunk. The image ends with a whole chunk, or something is missing after `checked`.
+/// Fills `part`. An unexpected end of input is reported as damage after the offset `checked`.
 fn read(from: &mut impl Read, part: &mut [u8], checked: u64) -> io::Result<()> {
     from.read_exact(part).map_err(|error| match error.kind() {
         io::ErrorKind::UnexpectedEof => damaged(checked),
@@ -149,21 +151,21 @@ fn damaged(at: u64) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
-/// Checks that an image is whole.
+/// Verifies that an image is complete and that its checksums match.
 ///
 /// # Errors
 ///
-/// [`InvalidData`](io::ErrorKind::InvalidData) if a part is missing or damaged, or an error of `image`.
+/// [`InvalidData`](io::ErrorKind::InvalidData) if the image is truncated or corrupt, or any error from reading `image`.
 pub fn check_image(image: impl Read) -> io::Result<()> {
     check(image, &mut 0)
 }
 
-/// The length of the part of an image that is neither missing nor damaged. A transfer goes on after it, also from another member: if its
-/// image differs, the next chunk counts as damaged.
+/// The length of the intact prefix of an image, which is where an interrupted transfer can resume. It may resume from another member: if
+/// that member's image differs, the next chunk fails its checksum.
 ///
 /// # Errors
 ///
-/// An error of `image` other than its end.
+/// Any error from reading `image`, other than reaching its end.
 pub fn checked_length(image: impl Read) -> io::Result<u64> {
     let mut length = 0;
     match check(image, &mut length) {

@@ -1,6 +1,7 @@
-//! A state machine that every member of a Raft cluster keeps, on top of [`raft_core`]'s log. Without clocks, files and sockets.
+//! Replicates your state machine with Raft. This crate adds to [`raft_core`] everything else that a node needs: log and snapshot
+//! storage, exactly-once commands and linearizable reads. It performs no I/O, so the same code runs in production and in a simulator.
 //!
-//! Write the state and what a command does to it. Each member applies the same commands in the same order:
+//! Implement [`StateMachine`] for your state. Every member applies the same commands in the same order:
 //!
 //! ```
 //! use std::collections::BTreeMap;
@@ -22,14 +23,16 @@
 //! }
 //! ```
 //!
-//! `apply` must have the same effect on every member. So it reads no clock, file or random generator: [`At`] has the time and a
-//! random number from the log. It does not iterate over a `HashMap`, whose order differs. Test this with
+//! Then run it with `raft_driver_mio::replicate`, or drive a [`member`] from your own event loop.
+//!
+//! `apply` must be deterministic, or the members diverge. It must not read a clock, a file or a random generator; [`At`] provides a
+//! time and a random seed from the log instead. It must not depend on the iteration order of a `HashMap` either. Test this with
 //! `raft_driver_sim::check`, which runs your state machine in a simulated cluster under faults.
 //!
-//! # From a command to its answer
+//! # From a command to its result
 //!
-//! A [`Session`] numbers the commands of a client, and repeats them until their answers arrive. The leader puts a [`Stamp`] on them
-//! and proposes them. The [`Replica`] of each member applies them. It runs each command once, however often it was proposed:
+//! A [`Session`] numbers a client's commands, and retries them until their results (*answers* in the API) arrive. The leader adds
+//! entry metadata, a [`Stamp`], and proposes them. Each member's [`Replica`] applies every command once, however often it was proposed:
 //!
 //! ```
 //! # use raft_core::{LogIndex, LogPosition, Term};
@@ -45,10 +48,10 @@
 //! let mut session = Session::<Count>::new(None, 0x5eed);
 //! let ticket = session.submit(5);
 //! let mut index = 0;
-//! // The first request opens the session, the second one has the command.
+//! // The first request opens the session, and the second carries the command.
 //! while let Some(request) = session.request() {
 //!     let entry = Stamp::default().entry(&request);
-//!     // A driver proposes the entry. Here every entry is committed twice.
+//!     // A driver would propose the entry. Here it is applied twice, as after a retry.
 //!     for _ in 0..2 {
 //!         index += 1;
 //!         let position = LogPosition { term: Term(1), index: LogIndex(index) };
@@ -60,60 +63,66 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! A caller that has waited for too long [gives up](Session::give_up), and learns what to conclude: the command will never run, or it
-//! may have run. For the second case there is a ticket to ask again. A caller that will not ask [abandons](Session::abandon) it.
+//! A client that times out calls [`Session::give_up`], which reports either that the command will never run or that it may have run.
+//! In the second case, the client can ask again later with its ticket, or [abandon](Session::abandon) the command to stop the retries.
 //!
-//! A [`Caller`] wraps the session of a member. It decides when to send and repeat requests, keeps commands in order, and limits them.
-//! The members keep its last answers, also in snapshots, until it is idle or its member has restarted. Other sessions go after an idle hour.
+//! A [`Caller`] wraps a member's session. It decides when to send and retry requests, keeps commands in order, and limits their size.
+//! The members cache a session's latest results, in memory and in snapshots. A `Caller` releases them when it becomes idle or its
+//! member restarts. Any session expires after an idle hour.
 //!
 //! # Images
 //!
-//! An image is a replica as bytes, for a member that lags too far behind. [`Replica::image`] is quick. The image can then be
-//! written on another thread while the replica goes on. Each part has a checksum, so a transfer that was interrupted goes on from
-//! [`checked_length`].
+//! An *image* is the content of a snapshot: the serialized state machine and its sessions. [`Replica::image`] returns quickly, and the
+//! image can then be written on another thread while the replica keeps applying entries. Each chunk has a checksum, so an interrupted
+//! transfer can resume at [`checked_length`].
 //!
-//! A state machine with serde's traits is in memory. One that keeps itself on disk implements [`Storage`].
+//! A state machine that implements `Clone` and serde's traits is kept in memory, and gets images automatically. One that keeps its
+//! state on disk implements [`Storage`].
 //!
 //! # Types
 //!
-//! A value reads back equal, as far as its `Serialize` shows, or it is not stored. `raft_driver_sim::check` finds the types that fail.
+//! A value is stored only if it deserializes to an equal value, judged by what its `Serialize` implementation emits.
+//! `raft_driver_sim::check` finds the types that fail. These need care:
 //!
-//! | value | in a command | in a state or an answer |
+//! | value | in a command | in a state or a result |
 //! |---|---|---|
-//! | `Some(None)`, `Some(())` | [`Refusal::NotReadable`] | kept |
-//! | an `IpAddr` or the like, inside `tag`, `untagged` or `flatten` | [`Refusal::NotReadable`] | kept |
-//! | a 128-bit number inside those | [`Refusal::NotReadable`] | images fail |
+//! | `Some(None)`, `Some(())` | [`Refusal::NotReadable`] | supported |
+//! | an `IpAddr` or similar, inside serde's `tag`, `untagged` or `flatten` | [`Refusal::NotReadable`] | supported |
+//! | a 128-bit integer inside one of those | [`Refusal::NotReadable`] | images fail |
 //! | nested lists, maps, structs and variants | up to 256 levels, then [`Refusal::TooDeep`] | up to 2,048 levels, then images fail |
 //!
-//! A refusal concerns only its own command. While images fail, the log keeps all commands and grows.
+//! Rejecting a command does not affect other commands. While images fail, the log cannot be compacted and keeps growing.
 //!
 //! # When types change
 //!
-//! Entries and images name their fields, so a new program reads old ones: give a new field `#[serde(default)]`. Never remove a field
-//! of a command, or change its meaning. To rename it, use `#[serde(alias)]`.
+//! Entries and images store field names, so a new binary can read old data if each new field has `#[serde(default)]`. Never remove a
+//! field from a command or change its meaning. To rename one, use `#[serde(alias)]`.
 //!
-//! An old program cannot run a *new command*: a new variant, or a command that uses a new field. It never applies a part of it. As the
-//! leader it does not propose the request, and the sender's callers get no answers. As a follower it stops with
-//! [`ApplyError::UnknownPart`] or [`ApplyError::Unreadable`] until it is upgraded. A new field is unused while it has its default, if that is zero,
-//! false, `None` or empty. With another default, leave it out by `#[serde(skip_serializing_if)]`.
+//! An old binary cannot run a *new command*, meaning a new variant or a command that uses a new field, and it never applies only part
+//! of one. As the leader, it does not propose the request, so the sender's clients get no results. As a follower, it stops with
+//! [`ApplyError::UnknownPart`] or [`ApplyError::Unreadable`] until it is upgraded.
 //!
-//! So a new command must wait until all members know it. Raise [`StateMachine::VERSION`], and let [`StateMachine::needs`] name the
-//! version of each command. To change the effect of an old command, look at [`At::version`]. Then upgrade one member after another:
+//! A new field counts as unused while it has its default value, provided that the default is zero, false, `None` or empty. For any
+//! other default, omit the field with `#[serde(skip_serializing_if)]`.
 //!
-//! 1. The session of each member tells its version in the log.
-//! 2. The leader puts the version that all members know on its entries ([`Replica::known_to`]).
-//! 3. From the first such entry on, [`At::version`] has it everywhere, and sessions propose the new commands.
+//! A new command must therefore wait until all members support it. Raise [`StateMachine::VERSION`], and return each command's minimum
+//! version from [`StateMachine::needs`]. To change the effect of an existing command, branch on [`At::version`]. Then upgrade the
+//! members one at a time. The cluster activates the new version by itself:
 //!
-//! Until then an upgrade can be undone. After it, an older program stops with [`ApplyError::TooOld`].
+//! 1. Each member's session announces its version in the log.
+//! 2. The leader writes the highest version that all members support ([`Replica::known_to`]) into its entries.
+//! 3. From the first such entry on, [`At::version`] is the new version on every member, and sessions send the new commands.
 //!
-//! A new cluster also begins at version 1. A member that has never started, or is not upgraded, holds the version back until it is
-//! removed.
+//! You can roll back until step 3. After it, an older binary stops with [`ApplyError::TooOld`].
+//!
+//! A new cluster also begins at version 1. A member that has never started, or has not been upgraded, holds the version back until it
+//! is removed.
 //!
 //! # When `apply` panics
 //!
-//! Every member would panic at the same entry, also after a restart. So [`Replica::apply`] catches the panic, and the replica stops.
-//! [`ApplyError::Panicked`] has the command: keep it in a file, mend `apply`, and start the members again. A program that is built
-//! with `panic = "abort"` ends without that file.
+//! Every member would panic at the same entry, and again after each restart. So [`Replica::apply`] catches the panic and stops the
+//! replica. [`ApplyError::Panicked`] contains the command: save it to a file to reproduce the bug, fix `apply`, and restart the
+//! members. A binary built with `panic = "abort"` exits before the command can be saved.
 
 mod agreed;
 mod caller;

@@ -1,17 +1,18 @@
-//! A map for the numbers of commands, which mostly come and go in ascending order. Then each step takes constant time.
+//! A map keyed by command number. Commands are mostly inserted and removed in ascending order, and each operation then takes constant time,
+//! unlike in a `BTreeMap`.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Room for more slots than this is given back when the map is empty.
+/// When the map becomes empty, capacity beyond this many slots is released.
 const KEPT_ROOM: usize = 8192;
 
-/// Serde sees it as a `BTreeMap<u64, T>`.
+/// Serializes exactly like a `BTreeMap<u64, T>`.
 #[derive(Clone, Debug)]
 pub(crate) struct Numbered<T> {
-    /// In ascending order. A removal leaves a gap, but never in the first slot.
+    /// Sorted by number. A removal leaves an empty slot, but the first slot is never empty.
     slots: VecDeque<(u64, Option<T>)>,
     len: usize,
 }
@@ -36,7 +37,7 @@ impl<T> Numbered<T> {
         Some(self.slots.front()?.0)
     }
 
-    /// The slot of a number, or the place for it.
+    /// The index of the number's slot, or the index at which to insert it, as in `binary_search`.
     #[inline]
     fn find(&self, number: u64) -> Result<usize, usize> {
         let guess = self

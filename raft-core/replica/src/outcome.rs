@@ -1,50 +1,50 @@
-//! The names of sessions and commands, and the outcomes that refer to them.
+//! The identifiers of sessions and commands, and the outcomes of applying an entry.
 
 use raft_core::{LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// The identity of a session: the entry that opened it.
+/// Identifies a client session. It is the index of the entry that opened the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct SessionId(pub(crate) LogIndex);
 
-/// A command under way.
+/// Identifies a submitted command. Use it to get the command's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub(crate) u64);
 
-/// The outcome of a part of an entry, for the session that waits for it.
+/// One effect of applying an entry. Pass it to the [`Session`](crate::Session) that is waiting for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Outcome<A> {
     /// A session was opened.
     Opened {
-        /// The number by which its owner recognizes it.
+        /// The random number by which the client recognizes its own session.
         nonce: u64,
-        /// Its identity.
+        /// The id of the new session.
         session: SessionId,
-        /// The version that all members know.
+        /// The version that all members support.
         version: u32,
     },
-    /// All members know this version from now on.
+    /// The cluster has activated a new version, which all members support.
     Upgraded {
         /// The version.
         version: u32,
     },
-    /// A command has run, now or earlier.
+    /// A command has run, in this entry or in an earlier one.
     Answered {
         /// The session.
         session: SessionId,
         /// The number of the command.
         number: u64,
-        /// The answer of its first run.
+        /// The result. A duplicate gets the result of the first execution.
         answer: A,
     },
-    /// The session is unknown. None of the commands ran.
+    /// The session is unknown or has expired. None of the entry's commands ran.
     Forgotten {
         /// The session.
         session: SessionId,
     },
-    /// A member has begun with another founding state than this replica. Tell the operator.
+    /// Another member started with a different initial state than this replica. Report this to the operator.
     FoundersDiffer {
         /// That member.
         member: NodeId,

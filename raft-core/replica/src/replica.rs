@@ -1,4 +1,7 @@
-//! The member's side: it applies committed entries, and remembers the answers of all sessions.
+//! Applies committed entries to the state machine, and caches results so that a retried command runs only once.
+//!
+//! The state and its metadata always describe the same log position, and are saved and restored together. Once an entry fails to apply, the
+//! replica refuses to apply or save anything, so that a half-modified state never becomes durable.
 
 use std::any::Any;
 use std::io::{self, Read, Write};
@@ -18,38 +21,39 @@ use crate::stamp::Stamp;
 use crate::storage::{Storage, WriteImage};
 use crate::{At, StateMachine};
 
-/// A state machine with everything that all members must agree on beside it.
+/// A state machine together with its replicated metadata, called the *progress*: the last applied entry, the cluster's time and version,
+/// and the client sessions.
 #[derive(Debug)]
 pub struct Replica<S: StateMachine> {
     progress: Agreed<S::Answer>,
     state: S,
     stopped: Option<ApplyError>,
     durability: Durability,
-    /// The disk id that the saved progress names.
+    /// The disk id that is stored with the saved progress.
     disk: Option<u64>,
 }
 
-/// Whether the state machine's own files have everything that was applied.
+/// Whether the state machine's own files contain everything that has been applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Durability {
-    /// It has never saved anything.
+    /// The state machine has never saved anything.
     InMemory,
     Saved,
-    /// Its transaction is open, so another reader of its files would miss commands.
+    /// The state machine has an open transaction, so another reader of its files would miss commands.
     Unsaved,
-    /// It may hold another cluster's data, and an image will replace it. Until then its files stay as they are.
+    /// The files may hold another cluster's data. They are left untouched until an image replaces them.
     Foreign,
 }
 
 impl<S: Storage> Replica<S> {
-    /// A replica of a state machine that has just started. All founding members begin with an equal state.
+    /// Wraps a state machine at startup. All initial members must begin with equal states.
     ///
-    /// The members apply the log after [`applied`](Replica::applied). For a state machine in memory this is the start of the log: restore
-    /// the latest image first.
+    /// Continue by applying the entries after [`applied`](Replica::applied). For an in-memory state machine, that is the start of the log,
+    /// so [`restore`](Replica::restore) the latest image first.
     ///
     /// # Errors
     ///
-    /// An error of the state machine's files.
+    /// Any error from the state machine's storage.
     pub fn open(state: S) -> io::Result<Self> {
         let (mut progress, durability) = match state.saved()? {
             Some(saved) => (Agreed::read::<S>(&*saved)?, Durability::Saved),
@@ -64,15 +68,16 @@ impl<S: Storage> Replica<S> {
         })
     }
 
-    /// Declares the present state to be the founding state, before the first entry is applied. Store an [`image`](Replica::image) then,
-    /// and restore it at each start that has no later one.
+    /// Bootstraps: declares the current state to be the cluster's initial state. Call this before the first entry is applied. Then store an
+    /// [`image`](Replica::image), and restore it at every start until there is a later one.
     ///
-    /// The member's [`Caller`](crate::Caller) tells the [fingerprint](Storage::fingerprint) in the log. The first entry decides: a founder
-    /// with another state stops with [`ApplyError::FoundersDiffer`].
+    /// The member's [`Caller`](crate::Caller) announces the state's [fingerprint](Storage::fingerprint) in the log. The first entry decides
+    /// which state is right, and an initial member with a different one stops with [`ApplyError::FoundersDiffer`].
     ///
     /// # Errors
     ///
-    /// The state cannot be written, or an entry was applied.
+    /// The state cannot be serialized or saved, or an entry has already been applied.
+    #[doc(alias = "bootstrap")]
     pub fn found(&mut self) -> io::Result<()> {
         self.check_unused()?;
         self.save_all()?;
@@ -89,9 +94,10 @@ impl<S: Storage> Replica<S> {
         Ok(())
     }
 
-    /// The same with the state of an image of another cluster. Its time and version go on, because the state may depend on them.
+    /// Like [`found`](Replica::found), but takes the initial state from a backup of another cluster. The backup's time and version carry
+    /// over, because the state may depend on them.
     pub(crate) fn found_from(&mut self, image: &mut dyn Read, unix: Duration) -> io::Result<()> {
-        // First, so that a state machine on disk keeps the data of another log.
+        // Check first, so that an on-disk state machine with data from another log is not overwritten.
         self.check_unused()?;
         let mut chunks = ChunkReader::new(image)?;
         let old = Agreed::<S::Answer>::read::<S>(&mut chunks)?;
@@ -101,7 +107,7 @@ impl<S: Storage> Replica<S> {
         self.save_all()?;
         (self.progress.time, self.progress.version) = (old.time, old.version);
         self.progress.least_term = Some(term_after_loss(old.applied.term, unix));
-        // Founders with equal states from different times would differ later.
+        // Include the backup's origin in the fingerprint. Members restored from equal states with different times would diverge later.
         let origin = crc32fast::hash(&encode(&(old.applied, old.time, old.version)));
         self.progress.founded = Some(self.state.fingerprint()?.unwrap_or(0) ^ u64::from(origin));
         Ok(())
@@ -111,12 +117,12 @@ impl<S: Storage> Replica<S> {
         self.disk
     }
 
-    /// From now on the saved progress names this disk id.
+    /// Sets the disk id that future saves store with the progress.
     pub(crate) fn set_disk(&mut self, disk: Option<u64>) {
         self.disk = disk;
     }
 
-    /// Forgets the progress, so that the next image replaces the state, however far that was.
+    /// Discards the progress, so that the next image replaces the state regardless of how many entries it had applied.
     pub(crate) fn disown(&mut self) {
         self.progress = Agreed {
             founded: self.progress.founded,
@@ -127,7 +133,7 @@ impl<S: Storage> Replica<S> {
         }
     }
 
-    /// The term that a restore asks for.
+    /// The minimum term that the member must use after a restore from a backup.
     pub(crate) fn least_term(&self) -> Term {
         self.progress
             .least_term
@@ -143,7 +149,7 @@ impl<S: Storage> Replica<S> {
         &self.progress
     }
 
-    /// Whether an entry was applied. Until then the state may differ from that of other founders, so answer no read.
+    /// Whether any entry has been applied. Serve no reads before that, because the state may differ from that of other initial members.
     pub fn has_begun(&self) -> bool {
         self.progress.applied != LogPosition::default()
     }
@@ -153,7 +159,7 @@ impl<S: Storage> Replica<S> {
         self.stopped.as_ref()
     }
 
-    /// The state. After [`ApplyError::Panicked`] it may be half changed: ask [`stopped`](Replica::stopped) first.
+    /// The state machine. After [`ApplyError::Panicked`] it may be partly modified, so check [`stopped`](Replica::stopped) first.
     pub fn state(&self) -> &S {
         &self.state
     }
@@ -163,44 +169,45 @@ impl<S: Storage> Replica<S> {
         self.progress.applied
     }
 
-    /// The cluster's time as of that entry.
+    /// The cluster's time as of the last applied entry.
     pub fn time(&self) -> Duration {
         self.progress.time
     }
 
-    /// The version that all members know, as of that entry.
+    /// The cluster's active version as of the last applied entry.
     pub fn version(&self) -> u32 {
         self.progress.version
     }
 
-    /// Whether this program understands all of a request. A leader checks this first: an unreadable entry would stop them all.
+    /// Whether this binary can decode a request completely. A leader checks this before it proposes the request, because a committed entry
+    /// that cannot be decoded would stop every member.
     pub fn can_read(request: &[u8]) -> bool {
         Request::<S::Command>::is_understood(request)
     }
 
-    /// Whether an image of this state machine can be restored. Check this before the log before it is deleted.
+    /// Verifies that an image of this state machine can be restored. Do this before deleting the entries that the image covers.
     ///
     /// # Errors
     ///
-    /// The reason why it cannot.
+    /// The reason why the image cannot be restored.
     pub fn check_image(image: impl Read) -> io::Result<()> {
         let mut chunks = ChunkReader::new(image)?;
         Agreed::<S::Answer>::read::<S>(&mut chunks)?;
         S::images().map_or(S::check as fn(&mut dyn Read) -> _, |it| it.check)(&mut chunks)
     }
 
-    /// The version that all of these members know, for the [`Stamp`] of a leader.
+    /// The highest version that all of these members support. A leader puts it into each [`Stamp`].
     pub fn known_to(&self, members: impl IntoIterator<Item = NodeId>) -> u32 {
         let known = |member| self.progress.known.get(&member).copied().unwrap_or(1);
         members.into_iter().map(known).min().unwrap_or(1)
     }
 
-    /// Applies a committed entry. The driver skips entries without content. An entry that was applied before changes nothing.
+    /// Applies a committed entry. The driver must skip entries without content. Applying an entry a second time has no effect.
     ///
     /// # Errors
     ///
-    /// [`ApplyError`] if the entry cannot be applied. The replica then stops: it returns this error for every entry, and cannot be saved
-    /// any more. The members must not go on without the entry.
+    /// [`ApplyError`] if the entry cannot be applied. The replica then stops: it returns this error for every entry, and cannot be saved.
+    /// The member must not skip the entry, because its state would diverge.
     pub fn apply(
         &mut self,
         position: LogPosition,
@@ -324,16 +331,16 @@ impl<S: Storage> Replica<S> {
         Ok(outcomes)
     }
 
-    /// Takes an image of the replica. Write it on another thread, and the log goes on meanwhile.
+    /// Captures an image of the replica. The returned function can write it on another thread while further entries are applied.
     ///
-    /// [Save](Replica::save) a state machine on disk first, or its image may miss the latest commands.
+    /// [Save](Replica::save) an on-disk state machine first, or its image may miss the latest commands.
     ///
     /// # Errors
     ///
-    /// An error of the state machine's files, or the [`ApplyError`] that stopped the replica.
+    /// Any error from the state machine's storage, or the [`ApplyError`] that stopped the replica.
     pub fn image(&self) -> io::Result<WriteImage> {
         self.check()?;
-        // An answer that cannot be stored fails this image, and not the member.
+        // Defer the error, so that a result that cannot be serialized fails only this image and does not stop the member.
         let progress = self.progress.write();
         let state = self.state.image()?;
         Ok(Box::new(move |to| {
@@ -344,12 +351,12 @@ impl<S: Storage> Replica<S> {
         }))
     }
 
-    /// Replaces the replica by an image. A state machine on disk is then [saved](Replica::save).
+    /// Replaces the state and the progress with those of an image. An on-disk state machine is then [saved](Replica::save).
     ///
     /// # Errors
     ///
-    /// An error of `image`, or of the state machine's files. The replica is then as before. [`checked_length`](crate::checked_length) tells
-    /// whether the image is damaged, and where.
+    /// Any error from reading `image` or from the state machine's storage. The replica is then unchanged.
+    /// [`checked_length`](crate::checked_length) shows whether and where the image is corrupt.
     pub fn restore(&mut self, image: impl Read) -> io::Result<()> {
         let mut chunks = ChunkReader::new(image)?;
         let progress = Agreed::read::<S>(&mut chunks)?;
@@ -367,19 +374,20 @@ impl<S: Storage> Replica<S> {
         Ok(())
     }
 
-    /// Drops a state that an image is about to replace, if the state machine allows it. Returns whether it has.
+    /// Frees the state before an image replaces it, so that memory never holds both. Returns false if the state machine does not support
+    /// this.
     pub(crate) fn drop_state(&mut self) -> bool {
         S::images()
             .map(|images| self.state = (images.empty)())
             .is_some()
     }
 
-    /// Lets a state machine on disk make everything durable that was applied. Returns whether it has done so. The log up to
-    /// [`applied`](Replica::applied) is then needed only by other members. For a state machine in memory, write an image instead.
+    /// Asks an on-disk state machine to make all applied commands durable, and returns whether it did. If so, only other members still need
+    /// the log up to [`applied`](Replica::applied). For an in-memory state machine, write an image instead.
     ///
     /// # Errors
     ///
-    /// An error of the state machine's files, or the [`ApplyError`] that stopped the replica.
+    /// Any error from the state machine's storage, or the [`ApplyError`] that stopped the replica.
     pub fn save(&mut self) -> io::Result<bool> {
         self.check()?;
         if self.durability == Durability::Foreign {
@@ -388,7 +396,8 @@ impl<S: Storage> Replica<S> {
         self.progress.disk = self.disk;
         let progress = self.progress.write();
         self.progress.disk = None;
-        // A response cannot be stored. The log has its command, and the session's next request ends the need for it.
+        // A cached result cannot be serialized. Skipping the save is safe, because the log still has the command, and the session's next
+        // request drops the result.
         let Ok(progress) = progress else {
             return Ok(false);
         };
@@ -399,13 +408,13 @@ impl<S: Storage> Replica<S> {
         Ok(is_saved)
     }
 
-    /// Saves, and fails if a state machine on disk declines.
+    /// Saves, and fails if an on-disk state machine declines to.
     fn save_all(&mut self) -> io::Result<()> {
         self.save()?;
         self.check_saved()
     }
 
-    /// Fails if an image or a fingerprint could miss commands.
+    /// Fails if there are unsaved commands, which an image or a fingerprint could miss.
     pub(crate) fn check_saved(&self) -> io::Result<()> {
         if !self.has_unsaved_commands() {
             return Ok(());
@@ -422,26 +431,26 @@ impl<S: Storage> Replica<S> {
         }
     }
 
-    /// Whether a state machine on disk has changed since its latest save. For the drivers.
+    /// Whether an on-disk state machine has changed since it was last saved. For use by drivers.
     #[doc(hidden)]
     pub fn has_unsaved_commands(&self) -> bool {
         self.durability == Durability::Unsaved
     }
 
-    /// The progress and the state's [fingerprint](Storage::fingerprint), which all members have in common. For the simulator.
+    /// The progress and the state's [fingerprint](Storage::fingerprint), which the simulator compares between members.
     #[doc(hidden)]
     pub fn fingerprint(&self) -> io::Result<(Vec<u8>, Option<u64>)> {
         Ok((self.progress.write()?, self.state.fingerprint()?))
     }
 
-    /// The state may be half changed after an error.
+    /// Fails if the replica has stopped, because its state may be partly modified.
     fn check(&self) -> io::Result<()> {
         let error = self.stopped.clone();
         error.map_or(Ok(()), |error| Err(io::Error::other(error)))
     }
 }
 
-/// Runs the command with this number in its session, and catches a panic.
+/// Applies one command, and converts a panic into an error. `number` is the command's number in its session.
 fn run<S: StateMachine>(
     state: &mut S,
     command: S::Command,
@@ -449,7 +458,7 @@ fn run<S: StateMachine>(
     at: At,
     entry: &[u8],
 ) -> Result<S::Answer, ApplyError> {
-    // Each command has another seed.
+    // Give each command of the entry a different seed.
     let seed = at.seed ^ number.wrapping_mul(0x9E37_79B9_7F4A_7C15);
     let at = At { seed, ..at };
     let run = || state.apply(command, &at);
@@ -460,7 +469,7 @@ fn run<S: StateMachine>(
     })
 }
 
-/// A command of an entry that was read before.
+/// Extracts a serialized command from an entry, for the report of a panic.
 fn command_in<S: StateMachine>(mut entry: &[u8], number: u64) -> Vec<u8> {
     let request = decode::<Stamp>(&mut entry).and_then(|_| decode::<Request<S::Command>>(entry));
     let commands = request.map_or(Vec::new(), |request| request.commands);

@@ -1,4 +1,4 @@
-//! The requests of sessions, as the log holds them.
+//! The format of a session's requests in the log. The field and variant names are part of that format.
 
 use std::marker::PhantomData;
 
@@ -12,23 +12,23 @@ use crate::error::Refusal;
 use crate::outcome::SessionId;
 use crate::value::{self, Written};
 
-/// The memory of a command beside its content, about, in bytes.
+/// The approximate memory overhead of a pending command, in bytes.
 const COST: usize = 200;
 
-/// A command is in a pair, in the list of its request.
+/// The nesting depth of a command in a request: inside the request's map, the list of commands, and a pair with its number.
 const COMMANDS_AT: usize = 3;
 
-/// Commands of one session.
+/// A batch of commands from one session.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Request<C> {
     pub(crate) from: Sender,
-    /// All answers below this number have arrived. The members may forget them.
+    /// The client has received the results of all commands numbered below this, so the members can drop them.
     pub(crate) answered: u64,
-    /// If it is there, a member must understand every part of the commands, but for empty fields that this list does not name.
-    /// Entries of older releases lack it, and keep their meaning: unknown fields are skipped.
+    /// If present, a member must understand every field and variant of the commands, except for empty fields that are not listed here.
+    /// Entries from older releases do not have it, and keep their meaning: unknown fields are skipped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) strict: Option<Vec<String>>,
-    /// The last field: [`Request::with_commands`] relies on that.
+    /// This must be the last field, because [`Request::with_commands`] appends to it.
     pub(crate) commands: Vec<(u64, C)>,
 }
 
@@ -36,19 +36,20 @@ pub(crate) struct Request<C> {
 pub(crate) enum Sender {
     Session(SessionId),
     New {
-        /// The owner recognizes its session by this number.
+        /// The random number by which the client recognizes its session.
         nonce: u64,
-        /// The member on which the session is, and the version that its program knows.
+        /// The member that the session belongs to, if any.
         member: Option<NodeId>,
+        /// The highest version that the sender's binary supports.
         version: u32,
-        /// The fingerprint of that member's founding state.
+        /// The fingerprint of that member's initial state.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         founded: Option<u64>,
     },
 }
 
 impl Request<()> {
-    /// Lets the members forget all answers of a session whose owner is gone. None of its commands runs after this.
+    /// A request that closes a session whose client is gone. The members drop its cached results, and run none of its commands afterwards.
     pub(crate) fn ending(session: SessionId) -> Vec<u8> {
         encode(&Request::<()> {
             from: Sender::Session(session),
@@ -58,10 +59,10 @@ impl Request<()> {
         })
     }
 
-    /// Writes this request, which has no commands, with commands that are written already.
+    /// Serializes this request, whose list of commands must be empty, and appends commands that are already serialized.
     pub(crate) fn with_commands(&self, commands: &[(u64, &[u8])]) -> Vec<u8> {
         let mut bytes = encode(self);
-        // The empty list.
+        // Remove the marker of the empty list.
         bytes.pop();
         bytes.reserve(commands.iter().map(|(_, command)| command.len() + 16).sum());
         // Writing numbers to memory cannot fail.
@@ -76,20 +77,20 @@ impl Request<()> {
 }
 
 impl<C: Serialize + DeserializeOwned> Request<C> {
-    /// The name of a field or variant in `bytes`, the source of this request, that this program has skipped and must not.
+    /// The name of a significant field or variant that was skipped when this request was decoded from `bytes`.
     pub(crate) fn ignored_part(&self, bytes: &[u8]) -> Option<String> {
         value::ignored_part(bytes, self, COMMANDS_AT, self.strict.as_ref()?)
     }
 
     pub(crate) fn is_understood(bytes: &[u8]) -> bool {
-        // Sessions of older releases do not limit the depth.
+        // Check the depth before decoding, which could overflow the stack. Sessions of older releases do not limit it.
         value::depth(bytes) <= COMMANDS_AT + value::COMMAND_DEPTH
             && rmp_serde::from_slice(bytes)
                 .is_ok_and(|read: Self| read.ignored_part(bytes).is_none())
     }
 }
 
-/// Whether no command of a request makes the state larger.
+/// Whether all commands of a request [shrink](StateMachine::shrinks) the state.
 pub(crate) fn shrinks<S: StateMachine>(bytes: &[u8]) -> bool {
     let all = |request: Request<S::Command>| {
         request
@@ -100,7 +101,8 @@ pub(crate) fn shrinks<S: StateMachine>(bytes: &[u8]) -> bool {
     Request::<S::Command>::is_understood(bytes) && rmp_serde::from_slice(bytes).is_ok_and(all)
 }
 
-/// A command as bytes that read back equal. Making it takes time, so a driver does that outside of its locks.
+/// A serialized command that has been verified to deserialize to an equal value. Preparing a command takes time, so a driver should do it
+/// without holding locks.
 #[derive(Clone, Debug)]
 pub struct Prepared<S> {
     pub(crate) written: Written,
@@ -111,7 +113,7 @@ pub struct Prepared<S> {
 }
 
 impl<S: StateMachine> Prepared<S> {
-    /// Writes a command, and reads it back.
+    /// Serializes a command, and verifies that it deserializes to an equal value.
     ///
     /// # Errors
     ///
@@ -126,7 +128,7 @@ impl<S: StateMachine> Prepared<S> {
         })
     }
 
-    /// Lets later commands of a [`Caller`](crate::Caller) run before this one, so that they need not wait for its answer.
+    /// Allows later commands of a [`Caller`](crate::Caller) to run before this one, so that they need not wait for its result.
     #[must_use]
     pub fn in_any_order(mut self) -> Self {
         self.keeps_order = false;

@@ -1,4 +1,7 @@
-//! The client's side of exactly-once (thesis section 6.3): commands are numbered, and repeated until their answers arrive.
+//! The client side of exactly-once commands (section 6.3 of the Raft thesis). Commands are numbered and retried until their results arrive,
+//! and the replicas use the numbers to discard duplicates.
+//!
+//! A command that has ever been sent is never reported as rejected, because a copy of its request may still be committed.
 
 use std::mem::take;
 
@@ -11,17 +14,17 @@ use crate::outcome::{Outcome, SessionId, Ticket};
 use crate::request::{Prepared, Request, Sender};
 use crate::value::MeantFields;
 
-/// How many answers a session keeps for callers that have given up.
+/// How many uncollected results a session keeps for clients that have stopped waiting.
 const KEPT_ANSWERS: usize = 10_000;
 
-/// The size at which a request takes no further command, in bytes.
+/// The size in bytes beyond which no further command is added to a request.
 const MAX_REQUEST: usize = 1 << 20;
 
-/// The commands of one client. Each of them runs once, however often it is proposed.
+/// A client session, which ensures that each command runs at most once, however often it is proposed.
 ///
-/// A member has one session for all callers on its host. Send each [`request`](Session::request) to the leader. After a while without
-/// answers, or when another node leads, call [`repeat`](Session::repeat): requests or answers may be lost. A
-/// [`Caller`](crate::Caller) does that, and keeps the commands in order.
+/// A member uses one session for all of its local clients. Send each [`request`](Session::request) to the leader. Requests and results can
+/// be lost, so call [`repeat`](Session::repeat) after a timeout and when the leader changes. [`Caller`](crate::Caller) does this for you,
+/// and also keeps the commands in order.
 #[derive(Clone, Debug)]
 pub struct Session<S: StateMachine> {
     id: Option<SessionId>,
@@ -29,18 +32,18 @@ pub struct Session<S: StateMachine> {
     pub(crate) nonce: u64,
     /// Whether the next request opens the session.
     opens: bool,
-    /// Whether the next request may be empty: a command waits for a newer version, and answers tell the version.
+    /// Whether to send an empty request if a command is held back for a newer version. The outcome of that request reveals an upgrade.
     asks: bool,
-    /// Whether a request is due in any case, because its stamp will begin a new version.
+    /// Whether to send a request even without commands, to activate a new version or to acknowledge results.
     pub(crate) wants_stamp: bool,
-    /// The fingerprint of the member's founding state.
+    /// The fingerprint of the member's initial state.
     pub(crate) founded: Option<u64>,
     meant: MeantFields,
-    /// The version that all members know.
+    /// The cluster's active version.
     version: u32,
     next: u64,
     waiting: Numbered<Waiting<S>>,
-    /// The commands in `waiting` that were in no request since the last [`Session::repeat`].
+    /// The commands in `waiting` that have not been sent since the last [`Session::repeat`].
     new: Numbered<()>,
     /// The size of all commands in `waiting`.
     bytes: usize,
@@ -50,22 +53,22 @@ pub struct Session<S: StateMachine> {
 #[derive(Clone, Debug)]
 struct Waiting<S> {
     command: Prepared<S>,
-    /// Whether it was ever in a request.
+    /// Whether the command has ever been sent.
     may_have_run: bool,
 }
 
-/// The commands of a request.
+/// The commands of a request that is in flight.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sent {
     numbers: Vec<u64>,
     /// Whether one of them must run before all later commands.
     pub(crate) keeps_order: bool,
-    /// Whether this program might ignore a part of one of them.
+    /// Whether decoding might silently skip a part of one of them, so that the leader must check the request.
     pub(crate) needs_check: bool,
 }
 
 impl<S: StateMachine> Session<S> {
-    /// A new session. `member` is the member on which it is, or None for a client elsewhere. `nonce` is a random number.
+    /// Creates a session. `member` is the member that it belongs to, or `None` for an external client. `nonce` must be random.
     pub fn new(member: Option<NodeId>, nonce: u64) -> Self {
         Session {
             id: None,
@@ -85,23 +88,23 @@ impl<S: StateMachine> Session<S> {
         }
     }
 
-    /// The identity of the session. None until the members have opened it.
+    /// The session's id. `None` until the entry that opens it has been applied.
     pub fn id(&self) -> Option<SessionId> {
         self.id
     }
 
-    /// The oldest command without an answer.
+    /// The oldest pending command.
     pub fn oldest(&self) -> Option<Ticket> {
         self.waiting.first().map(Ticket)
     }
 
-    /// The size of all commands without an answer, in bytes. A driver limits it.
+    /// The total size of the pending commands, in bytes. The driver should limit it.
     pub fn waiting_bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Takes a command for the next [`request`](Session::request). If it would not read back equal, its
-    /// [`answer`](Session::answer) is a refusal, at once.
+    /// Queues a command for the next [`request`](Session::request). If the command does not survive serialization unchanged, its
+    /// [result](Session::answer) is an immediate [`Refusal`].
     pub fn submit(&mut self, command: S::Command) -> Ticket {
         self.submit_prepared(Prepared::new(&command))
     }
@@ -134,11 +137,11 @@ impl<S: StateMachine> Session<S> {
         Ticket(number)
     }
 
-    /// The next request for the leader, which puts a [`Stamp`](crate::Stamp) on it. None if nothing is new. Commands that wait share
-    /// a request, up to about a megabyte.
+    /// Returns the next request for the leader, which adds a [`Stamp`](crate::Stamp) and proposes it. Returns `None` if there is nothing to
+    /// send. Queued commands are batched, up to about 1 MiB per request.
     ///
-    /// The first request opens the session: a command that may be repeated needs a session that remembers its answer. Commands that not
-    /// all members know yet wait.
+    /// The first request only opens the session, because a command can be retried safely only in a session that caches its result. A
+    /// command that needs a newer version is held back until all members support it.
     pub fn request(&mut self) -> Option<Vec<u8>> {
         self.next_request().map(|(request, _)| request)
     }
@@ -178,7 +181,7 @@ impl<S: StateMachine> Session<S> {
         Some((request.with_commands(&commands), sent))
     }
 
-    /// The oldest new commands that all members know, as far as they fit into a request.
+    /// Takes the oldest unsent commands that the active version allows, as many as fit into one request.
     fn take_new(&mut self) -> Sent {
         let (mut sent, mut size) = (Sent::default(), 0);
         for (number, ()) in self.new.iter() {
@@ -201,14 +204,15 @@ impl<S: StateMachine> Session<S> {
         sent
     }
 
-    /// Whether a command of a request still waits for its answer.
+    /// Whether any command of the request is still pending. Removes completed commands from the end of `sent`.
     pub(crate) fn awaits(&self, sent: &mut Sent) -> bool {
         let has_ended = |number: &mut u64| self.waiting.get(*number).is_none();
         while sent.numbers.pop_if(has_ended).is_some() {}
         !sent.numbers.is_empty()
     }
 
-    /// Ends the commands that a full disk refuses and that hold up a later deletion. Returns their tickets, which have an answer now.
+    /// If a command that shrinks the state is pending, drops all pending commands that do not. A full disk rejects those, and they would
+    /// block the deletion that frees space. Returns their tickets, which then have an error as their result.
     pub(crate) fn make_way(&mut self) -> Vec<Ticket> {
         if !self
             .waiting
@@ -237,7 +241,8 @@ impl<S: StateMachine> Session<S> {
             .collect()
     }
 
-    /// Puts everything that has no answer into the next request again.
+    /// Marks all pending commands to be sent again.
+    #[doc(alias = "retry")]
     pub fn repeat(&mut self) {
         self.opens = self.id.is_none();
         self.asks = true;
@@ -248,7 +253,7 @@ impl<S: StateMachine> Session<S> {
             .collect();
     }
 
-    /// Looks for answers to this session among the outcomes of an entry. Returns the tickets that now have one.
+    /// Processes the outcomes of an applied entry. Returns the tickets of this session whose results have become available.
     pub fn receive(&mut self, outcomes: &[Outcome<S::Answer>]) -> Vec<Ticket> {
         let mut answered = Vec::new();
         for outcome in outcomes {
@@ -285,19 +290,20 @@ impl<S: StateMachine> Session<S> {
         answered
     }
 
-    /// Begins a new session if no command waits, because the members forget a session that was idle for an hour.
+    /// Switches to a new session, unless a command is pending. Use this after a long pause, because an idle session expires after an hour.
     pub fn renew(&mut self) {
         if self.waiting.is_empty() {
             self.begin_anew();
         }
     }
 
-    /// Learns from an image the version that all members know.
+    /// Sets the cluster's active version, for example after an image was restored. The version never decreases.
     pub fn know(&mut self, version: u32) {
         self.version = self.version.max(version);
     }
 
-    /// The members have forgotten the session. Commands that were never in a request go on in a new one.
+    /// Replaces the session with a new one. Commands that were never sent carry over. The others may have run, and a new session could not
+    /// detect a duplicate, so they are dropped and their tickets returned.
     fn begin_anew(&mut self) -> Vec<Ticket> {
         self.id = None;
         self.opens = true;
@@ -311,7 +317,7 @@ impl<S: StateMachine> Session<S> {
         lost
     }
 
-    /// Ends the wait for a command. Whether it was waited for.
+    /// Removes a pending command. Returns whether it was pending.
     fn forget(&mut self, number: u64) -> bool {
         let waiting = self.waiting.remove(number);
         self.bytes -= waiting.as_ref().map_or(0, |waiting| waiting.command.size());
@@ -319,7 +325,8 @@ impl<S: StateMachine> Session<S> {
         waiting.is_some()
     }
 
-    /// Takes the answer to a command. None if it has not arrived.
+    /// Removes and returns the result of a command. Returns `None` while the command is pending.
+    #[doc(alias = "result")]
     pub fn answer(&mut self, ticket: Ticket) -> Option<Result<S::Answer, CommandError>> {
         if self.waiting.get(ticket.0).is_some() {
             return None;
@@ -328,9 +335,9 @@ impl<S: StateMachine> Session<S> {
         Some(answer.unwrap_or(Err(CommandError::Unknown(None))))
     }
 
-    /// Tells a caller who does not want to wait any longer what to conclude.
+    /// Stops waiting for a command. The returned error says whether the command may have run.
     ///
-    /// A command that may have run stays in the session, which repeats it until it has an answer.
+    /// A command that may have run stays in the session, and is retried until its result arrives.
     pub fn give_up(&mut self, ticket: Ticket) -> CommandError {
         match self.waiting.get(ticket.0) {
             Some(waiting) if !waiting.may_have_run => {
@@ -346,8 +353,8 @@ impl<S: StateMachine> Session<S> {
         }
     }
 
-    /// The same for a caller who will not ask again. The command is not repeated any more, so it cannot run long after this, over newer
-    /// values.
+    /// Like [`give_up`](Session::give_up), but for a client that will not ask again. The command is not retried, so that it cannot run much
+    /// later and overwrite newer values.
     pub fn abandon(&mut self, ticket: Ticket) -> CommandError {
         let error = self.give_up(ticket);
         self.forget(ticket.0);

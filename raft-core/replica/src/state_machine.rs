@@ -9,50 +9,53 @@ use serde::de::DeserializeOwned;
 
 use crate::image::WriteImage;
 
-/// A state that every member keeps, and the commands that change it. See the [crate's documentation](crate).
+/// The replicated state, and the commands that change it. See the [crate documentation](crate) for an example.
 pub trait StateMachine {
-    /// A change of the state.
+    /// A request to change the state.
     type Command: Clone + Serialize + DeserializeOwned;
-    /// What the caller of a command learns. An error of the application is an answer, too.
+    /// The result of a command, which is returned to its client. Application errors belong in this type too.
     type Answer: Clone + Serialize + DeserializeOwned;
 
-    /// The newest version of commands that this program knows.
+    /// The highest version of the commands that this binary supports. See [When types change](crate#when-types-change).
     const VERSION: u32 = 1;
 
-    /// Carries out a committed command.
+    /// Applies a committed command. This must be deterministic.
     fn apply(&mut self, command: Self::Command, at: &At) -> Self::Answer;
 
-    /// The version that all members must know before this command is proposed.
+    /// The version that all members must support before this command is proposed.
     fn needs(_command: &Self::Command) -> u32 {
         1
     }
 
-    /// Whether a command never makes the state larger. A cluster whose disks are full still takes such commands, so that its users
-    /// can make room.
+    /// Whether a command never makes the state larger. A cluster whose disks are full still accepts such commands, so that users can free
+    /// space.
     fn shrinks(_command: &Self::Command) -> bool {
         false
     }
 
-    /// The size of the state in any unit, if it is known at once. When it falls by a quarter, the member gives the disk space back
-    /// within seconds. Without it, that happens with the next snapshot.
+    /// The size of the state in any unit, if that is cheap to compute. When it drops by a quarter, the member reclaims the disk space
+    /// within seconds. Without a hint, the space is reclaimed at the next snapshot.
     fn size_hint(&self) -> Option<u64> {
         None
     }
 
-    /// A command that the leading [member](crate::member) proposes by itself from this [time of the cluster](At::time) on: for a state
-    /// that changes with time alone. It is proposed again, up to 100 times a second, until the alarm has moved. It may also run after
-    /// that, so `apply` must look at the time.
+    /// A timer: a [cluster time](At::time), and a command that the [leader](crate::member) proposes once that time is reached. Use it for
+    /// state that changes with time alone, such as expiring keys.
+    ///
+    /// The command is proposed repeatedly, up to 100 times per second, until the alarm changes. A duplicate may still run after that, so
+    /// `apply` must check the time itself.
     fn alarm(&self) -> Option<(Duration, Self::Command)> {
         None
     }
 
-    /// The members raise their term to this one. The store needs it for `raft restore`.
+    /// The members raise their term to at least this value. The key/value store needs this for `raft restore`.
     #[doc(hidden)]
     fn least_term(&self) -> Term {
         Term(0)
     }
 
-    /// The store has serde's traits, so it cannot implement `Storage` by itself.
+    /// Custom image functions for the key/value store. It implements serde's traits, so the blanket implementation prevents it from
+    /// implementing `Storage` itself.
     #[doc(hidden)]
     fn images() -> Option<Images<Self>>
     where
@@ -62,28 +65,28 @@ pub trait StateMachine {
     }
 }
 
-/// Handles the images of a state without holding it twice. Only this crate can name it.
+/// Functions that write and read images without holding two copies of the state in memory. Only this crate can name this type.
 #[derive(Debug)]
 pub struct Images<S> {
     pub(crate) take: fn(&S) -> WriteImage,
-    /// These two may read beyond the state's end.
+    /// `read` and `check` may consume input beyond the end of the state.
     pub(crate) read: fn(&mut dyn Read) -> io::Result<S>,
     pub(crate) check: fn(&mut dyn Read) -> io::Result<()>,
-    /// The state while a snapshot is loaded.
+    /// Creates the placeholder state that is used while a snapshot loads.
     pub(crate) empty: fn() -> S,
 }
 
-/// The place of a command in the log. It is the same on every member.
+/// A command's position in the log and its entry metadata, which are the same on every member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct At {
-    /// The entry. Several commands may share it.
+    /// The index of the entry. Several commands may share one entry.
     pub index: LogIndex,
     /// The term in which the entry was proposed.
     pub term: Term,
-    /// The cluster's time. It never runs back, and stands still while nobody leads.
+    /// The cluster's time. It never decreases, and does not advance while there is no leader.
     pub time: Duration,
-    /// A number for random choices, another one for each command.
+    /// A seed for random choices, which differs for each command.
     pub seed: u64,
-    /// The version that all members know.
+    /// The cluster's active version, which all members support.
     pub version: u32,
 }

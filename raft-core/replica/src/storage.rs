@@ -1,4 +1,4 @@
-//! Where a state machine keeps its state.
+//! How a state machine is snapshotted and, optionally, stored on disk.
 
 use std::io::{self, Read};
 
@@ -9,68 +9,73 @@ use crate::StateMachine;
 pub use crate::image::WriteImage;
 use crate::value::{self, ByteCounts};
 
-/// A state machine that a [`Replica`](crate::Replica) can use.
+/// Snapshots and persistence for a [`StateMachine`], as required by a [`Replica`](crate::Replica).
 ///
-/// Every state machine with serde's traits is one, and keeps its state in memory. Implement this for one that keeps its state in files
-/// of its own. One rule holds for it: after a crash its state is that of the latest [`save`](Storage::save). So it works in a
-/// transaction, which `save` commits.
+/// This is implemented automatically for in-memory state machines that are `Clone` and have serde's traits. Implement it yourself for a
+/// state machine that keeps its state in its own files.
+///
+/// Such a state machine must follow one rule: after a crash, its state is exactly that of the last [`save`](Storage::save). Otherwise
+/// replaying the log would apply commands twice. So apply commands inside a transaction, and commit it in `save`.
 pub trait Storage: StateMachine {
-    /// Takes an image of the state. This is quick, or the members wait: clone the state, or begin to read a version of it that no
-    /// command changes.
+    /// Captures the state for a snapshot, and returns a function that writes it. No commands are applied during this call, so keep it fast:
+    /// clone the state, or open a read-only view that later commands do not affect.
     ///
-    /// A member calls this only when all commands are [saved](Storage::save), so a read transaction on another connection sees them.
+    /// A member calls this only when all commands have been [saved](Storage::save), so a read transaction on another connection sees them.
     ///
     /// # Errors
     ///
-    /// An error of its files.
+    /// Any error from the underlying storage.
     fn image(&self) -> io::Result<WriteImage>;
 
-    /// Replaces the state by that of an image.
+    /// Replaces the state with that of an image.
     ///
     /// # Errors
     ///
-    /// An error of its files or of `image`. The state is then as before.
+    /// Any error from the underlying storage or from reading `image`. The state must then be unchanged.
     fn restore(&mut self, image: &mut dyn Read) -> io::Result<()>;
 
-    /// Whether [`restore`](Storage::restore) can read this image.
+    /// Verifies that [`restore`](Storage::restore) can read this image.
     ///
     /// # Errors
     ///
-    /// The reason why it cannot.
+    /// The reason why the image cannot be restored.
     fn check(_image: &mut dyn Read) -> io::Result<()> {
         Ok(())
     }
 
-    /// A number that is the same for equal states, by which founders compare theirs. With None they are not compared.
+    /// A hash that is the same for equal states. The initial members use it to verify that they bootstrap with the same state. Return
+    /// `None` to skip that check.
     ///
-    /// The default counts the bytes of an image and ignores their order, because an image may list a `HashMap`. Replace it for an exact
-    /// comparison, or if images of equal states can have different bytes. Like [`image`](Storage::image), it is called only when all
-    /// commands are saved.
+    /// The default hashes the bytes of an image without regard to their order, because an image may list the entries of a `HashMap`.
+    /// Override it for an exact comparison, or if images of equal states can contain different bytes. Like [`image`](Storage::image), it is
+    /// called only when all commands have been saved.
     ///
     /// # Errors
     ///
-    /// An error of its files.
+    /// Any error from the underlying storage.
     fn fingerprint(&self) -> io::Result<Option<u64>> {
         let mut counts = ByteCounts::default();
         self.image()?(&mut counts)?;
         Ok(Some(counts.0))
     }
 
-    /// Makes the state durable, together with the progress of the replica: after a crash there are both or neither. Returns whether it
-    /// has done so. A state machine in memory does not. One on disk that returns false gets no snapshot and no backup until it saves.
+    /// Makes the state durable, atomically with the replica's opaque `progress`: after a crash, either both are stored or neither is.
+    ///
+    /// Returns whether it saved. An in-memory state machine returns false. If an on-disk state machine returns false, no snapshot or backup
+    /// is taken until it does save.
     ///
     /// # Errors
     ///
-    /// An error of its files.
+    /// Any error from the underlying storage.
     fn save(&mut self, _progress: &[u8]) -> io::Result<bool> {
         Ok(false)
     }
 
-    /// The progress that was saved with the current state. None at the first start.
+    /// Returns the progress that was saved with the current state, or `None` at the first start.
     ///
     /// # Errors
     ///
-    /// An error of its files.
+    /// Any error from the underlying storage.
     fn saved(&self) -> io::Result<Option<Vec<u8>>> {
         Ok(None)
     }

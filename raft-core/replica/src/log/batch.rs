@@ -1,24 +1,24 @@
-//! Entries on their way to the disk.
+//! Collects appended entries into one frame, so that they cost one write and one sync.
 
 use raft_core::{Append, Change, LogIndex};
 
 use super::frame::{Frame, kind};
 
-/// The length of an entry without its command.
+/// The encoded length of an entry, excluding its command.
 const ENTRY: usize = 17;
 
-/// Everything that a node appends between two syncs. It becomes one frame, and so one write.
+/// All entries that a node appends between two syncs. They are written as a single frame.
 #[derive(Clone, Debug, Default)]
 pub struct Batch {
-    /// The entry before these.
+    /// The index that precedes the batch's first entry.
     after: LogIndex,
-    /// Where each entry begins in the frame.
+    /// The offset of each entry in the frame.
     entries: Vec<usize>,
     frame: Frame,
 }
 
 impl Batch {
-    /// Adds the next append with the contents of its entries. It may replace entries of earlier ones.
+    /// Adds an append and the contents of its entries. It may overwrite entries that were added earlier.
     pub fn add(&mut self, append: &Append, contents: &[Option<impl AsRef<[u8]>>]) {
         if self.is_empty() || append.after < self.after {
             self.begin(append.after);
@@ -31,7 +31,7 @@ impl Batch {
         self.push(append, contents);
     }
 
-    /// Begins anew, with no entries after this one.
+    /// Resets the batch to an empty list of entries that follows the index `after`.
     pub(super) fn begin(&mut self, after: LogIndex) {
         self.after = after;
         self.entries.clear();
@@ -76,7 +76,7 @@ impl Batch {
         self.after
     }
 
-    /// Makes the batch empty, to use it again.
+    /// Empties the batch for reuse.
     pub fn clear(&mut self) {
         self.frame.truncate(0);
     }

@@ -1,4 +1,4 @@
-//! A log in files: when a segment begins and ends, and in which order files change.
+//! Writes the log to segment files. Files are changed in an order that leaves a readable log after a crash at any point.
 
 use std::io;
 
@@ -13,31 +13,31 @@ use super::places::{Place, Places};
 use super::recovery::{Cut, Recovery, Repairs};
 use super::segments::Segments;
 
-/// A segment that is longer gets a successor.
+/// The default length at which a new segment is started.
 const SEGMENT: u64 = 64 << 20;
 
-/// The files of a log, one for each segment. A change has reached stable storage when the call returns.
+/// The storage for a log: one numbered file per segment. Every change must be durable when its call returns.
 pub trait Files {
-    /// The numbers of the files, ascending.
+    /// Lists the numbers of the files in ascending order.
     ///
     /// # Errors
     ///
-    /// An error of the disk.
+    /// Any I/O error.
     fn numbers(&mut self) -> io::Result<Vec<u64>>;
 
-    /// Reads a file as the disk has it. After a failed sync, a cache shows bytes that the disk never took: sync the file, drop the
-    /// cache, then read.
+    /// Reads a file as it is on disk. After a failed sync, the page cache can hold bytes that never reached the disk, so sync the file and
+    /// drop its cache before reading.
     ///
     /// # Errors
     ///
-    /// An error of the disk.
+    /// Any I/O error.
     fn read(&mut self, number: u64) -> io::Result<Vec<u8>>;
 
     /// Reads a part of a file.
     ///
     /// # Errors
     ///
-    /// An error of the disk.
+    /// Any I/O error.
     fn read_part(&mut self, number: u64, offset: u64, length: u64) -> io::Result<Vec<u8>> {
         Ok(self
             .read(number)?
@@ -47,84 +47,86 @@ pub trait Files {
             .collect())
     }
 
-    /// Makes a file, or replaces it. After a crash there is all of it or nothing.
+    /// Creates or replaces a file atomically: a crash must not leave part of it.
     ///
     /// # Errors
     ///
-    /// An error of the disk.
+    /// Any I/O error.
     fn create(&mut self, number: u64, content: &[u8]) -> io::Result<()>;
 
-    /// Writes at the end of a file, which is at `offset`.
+    /// Appends to a file. `offset` is the current end of its data.
     ///
     /// # Errors
     ///
-    /// An error of the disk. [`StorageFull`](io::ErrorKind::StorageFull) means that the file is as before.
+    /// Any I/O error. After [`StorageFull`](io::ErrorKind::StorageFull), the file must be unchanged.
     fn append(&mut self, number: u64, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
-    /// Cuts off the end of a file.
+    /// Truncates a file to `length` bytes.
     ///
     /// # Errors
     ///
-    /// An error of the disk.
+    /// Any I/O error.
     fn truncate(&mut self, number: u64, length: u64) -> io::Result<()>;
 
     /// Removes a file.
     ///
     /// # Errors
     ///
-    /// An error of the disk.
+    /// Any I/O error.
     fn remove(&mut self, number: u64) -> io::Result<()>;
 
-    /// Takes a damaged file out of the log, and keeps it if there is a place for it.
+    /// Removes a corrupt file from the log. An implementation may keep it elsewhere for inspection.
     ///
     /// # Errors
     ///
-    /// An error of the disk.
+    /// Any I/O error.
     fn set_aside(&mut self, number: u64) -> io::Result<()> {
         self.remove(number)
     }
 
-    /// Whether the disk has room for more than a few writes.
+    /// Whether the disk has enough free space for more than a few writes.
     ///
     /// # Errors
     ///
-    /// An error of the disk.
+    /// Any I/O error.
     fn has_room(&self) -> io::Result<bool>;
 
-    /// A random number.
+    /// Returns a random number, to be used as the salt of a new segment.
     ///
     /// # Errors
     ///
-    /// There is none.
+    /// The random source failed.
     fn salt(&mut self) -> io::Result<u32>;
 }
 
 /// The log of one node, open for writing.
 ///
-/// After an error, drop it and open it again: the disk may hold any part of what was written. Only a full disk
-/// ([`StorageFull`](io::ErrorKind::StorageFull)) leaves the log as it was, and the same call may succeed later.
+/// After an error, drop the log and open it again, because any part of the failed write may be on disk. The exception is a full disk
+/// ([`StorageFull`](io::ErrorKind::StorageFull)), which leaves the log unchanged, so the same call can be retried.
 #[derive(Clone, Debug)]
 pub struct DiskLog<F> {
     files: F,
     cluster: String,
     node: NodeId,
     end: End,
-    /// The last entry, or the base.
+    /// The index of the last entry, or of the base if there are no entries.
     last: LogIndex,
     segments: Segments,
     places: Places,
-    /// A segment that is longer gets a successor.
+    /// The length at which a new segment is started.
     limit: u64,
-    /// Whether the next segment may exist already. No more frames may go to the last one then.
+    /// Whether the file of the next segment may already exist. It is chained to the current last frame, so no more records may be appended
+    /// to the current segment.
     has_successor: bool,
 }
 
 impl<F: Files> DiskLog<F> {
-    /// Makes an empty log. A node that joins a cluster has no founders: its log begins with its first snapshot.
+    /// Creates an empty log. `founders` are the cluster's initial members. Pass `None` for a joining node, whose log begins with its first
+    /// snapshot.
     ///
     /// # Errors
     ///
-    /// An error of the files. [`AlreadyExists`](io::ErrorKind::AlreadyExists) if there is a log.
+    /// Any error from `files`, or [`AlreadyExists`](io::ErrorKind::AlreadyExists) if a log exists.
     pub fn create(
         mut files: F,
         cluster: &str,
@@ -154,11 +156,11 @@ impl<F: Files> DiskLog<F> {
         })
     }
 
-    /// Reads a log, and cuts off what a crash has left of an unfinished write. `command` makes a command of its bytes.
+    /// Reads a log, and truncates a write that was torn by a crash. `command` converts the bytes of each command.
     ///
     /// # Errors
     ///
-    /// [`OpenError`]. The files were not changed.
+    /// [`OpenError`]. The files are left unchanged.
     pub fn open<T>(
         files: F,
         cluster: &str,
@@ -174,7 +176,8 @@ impl<F: Files> DiskLog<F> {
         Ok((log, entries.into_memory(), repairs.cut))
     }
 
-    /// The same without a change of the files. `snapshot` looks for a whole snapshot that can stand in for damaged entries.
+    /// Like [`open`](Self::open), but only returns the necessary repairs instead of making them. `snapshot` is called to find an intact
+    /// snapshot if entries are damaged.
     pub(crate) fn inspect<T>(
         mut files: F,
         cluster: &str,
@@ -201,7 +204,7 @@ impl<F: Files> DiskLog<F> {
         Ok((log, found.log, found.repairs))
     }
 
-    /// Makes the files hold the log that [`inspect`](Self::inspect) has returned. The snapshot must be on stable storage.
+    /// Makes the repairs that [`inspect`](Self::inspect) returned. The snapshot that they rely on must be durable.
     pub(crate) fn repair(&mut self, repairs: &Repairs) -> io::Result<()> {
         if let Some(cut) = repairs.cut {
             self.files.truncate(cut.segment, cut.offset)?;
@@ -213,17 +216,17 @@ impl<F: Files> DiskLog<F> {
         }
     }
 
-    /// The same log with shorter segments.
+    /// Sets the length, in bytes, at which a new segment is started.
     #[must_use]
     pub fn with_segments_of(self, limit: u64) -> Self {
         DiskLog { limit, ..self }
     }
 
-    /// Writes a batch.
+    /// Writes a batch durably.
     ///
     /// # Errors
     ///
-    /// An error of the files.
+    /// Any error from the files.
     pub fn write(&mut self, batch: &mut Batch) -> io::Result<()> {
         let begin = self.write_frame(batch.frame())?;
         self.places.wrote(Place {
@@ -237,11 +240,11 @@ impl<F: Files> DiskLog<F> {
         Ok(())
     }
 
-    /// Begins the log anew behind a snapshot, which is on stable storage.
+    /// Discards all entries, and restarts the log after a snapshot. The snapshot must already be durable.
     ///
     /// # Errors
     ///
-    /// An error of the files.
+    /// Any error from the files.
     pub fn install(&mut self, position: LogPosition, members: &Membership) -> io::Result<()> {
         self.write_frame(&mut Frame::installed(position, Some(members)))?;
         self.segments.installed();
@@ -250,25 +253,25 @@ impl<F: Files> DiskLog<F> {
         self.remove_segments(position.index)
     }
 
-    /// Deletes the entries up to `through`, whose effect is in a snapshot on stable storage. `members` are those as of this entry.
-    /// A file goes when it holds nothing else.
+    /// Compacts the log: deletes the entries up to and including `through`, which a durable snapshot must cover. `members` is the
+    /// configuration as of that entry. A segment file is removed once none of its entries is needed.
     ///
     /// # Errors
     ///
-    /// An error of the files.
+    /// Any error from the files.
     pub fn delete(&mut self, through: LogPosition, members: &Membership) -> io::Result<()> {
         self.write_frame(&mut Frame::deleted(through, members))?;
         self.remove_segments(through.index)
     }
 
-    /// Ends the last segment early, so that a deletion up to `last`, the last entry, can remove it.
+    /// Starts a new segment early, so that compacting up to `last`, the last entry, can remove the current one.
     pub(crate) fn end_segment(&mut self, last: Option<LogIndex>) -> io::Result<()> {
         self.begin_segment()?;
         last.into_iter().for_each(|last| self.segments.wrote(last));
         Ok(())
     }
 
-    /// Reads entries from `first` on, up to `last` or until `bytes` were read.
+    /// Reads the entries from `first` to `last`, stopping early once about `bytes` have been read.
     pub(crate) fn read(
         &mut self,
         first: LogIndex,
@@ -281,7 +284,7 @@ impl<F: Files> DiskLog<F> {
             let read = match self.read_place(place) {
                 Ok(read) => read.into_iter().zip(place.after.0 + 1..),
                 Err(error) if next == first => return Err(error),
-                // The reader learns of it when it gets there.
+                // Return the intact entries. The next read starts at the damage and reports it.
                 Err(_) => break,
             };
             let (wanted, count) = (next.0..=last.min(counts).0, entries.len());
@@ -310,44 +313,45 @@ impl<F: Files> DiskLog<F> {
         })
     }
 
-    /// A [`mark`](Self::mark) that names the last entry. So a start knows whether a snapshot covers a damaged frame before it.
+    /// Writes a [`mark`](Self::mark) that records the last index. If an earlier frame is later found damaged, recovery can then tell
+    /// whether a snapshot covers it.
     pub(crate) fn seal(&mut self) -> io::Result<()> {
         let mut batch = Batch::default();
         batch.begin(self.last);
         self.write(&mut batch)
     }
 
-    /// The number of the last segment, and where its frames end. This only rises, also when entries are replaced.
+    /// The number of the last segment and the offset at which its frames end. This pair only increases, even when entries are overwritten.
     pub(crate) fn end(&self) -> (u64, u64) {
         (self.segments.last(), self.end.length)
     }
 
-    /// Writes an empty frame. Damage to the last entries does not look like a torn write any more. Do this when no write has come for a
-    /// second, and at the end.
+    /// Writes an empty frame. Recovery truncates a corrupt last frame as a torn write, so this makes corruption of the last entries
+    /// detectable. Call it after a second without writes, and on shutdown.
     ///
     /// # Errors
     ///
-    /// An error of the files.
+    /// Any error from the files.
     pub fn mark(&mut self) -> io::Result<()> {
         self.write_frame(&mut Frame::mark()).map(drop)
     }
 
-    /// The length of all files.
+    /// The total length of all segments.
     pub fn bytes(&self) -> u64 {
         self.segments.bytes_before_last() + self.end.length
     }
 
-    /// The files.
+    /// The underlying storage.
     pub fn files(&self) -> &F {
         &self.files
     }
 
-    /// The files, for changes.
+    /// Mutable access to the underlying storage.
     pub fn files_mut(&mut self) -> &mut F {
         &mut self.files
     }
 
-    /// Returns where the frame begins.
+    /// Appends a frame, and returns the position at which it begins.
     fn write_frame(&mut self, frame: &mut Frame) -> io::Result<End> {
         if self.end.length >= self.limit || self.has_successor {
             self.begin_segment()?;
@@ -358,14 +362,14 @@ impl<F: Files> DiskLog<F> {
         Ok(std::mem::replace(&mut self.end, end))
     }
 
-    /// Begins a segment. If this fails because the disk is full, it replaces the new file next time.
+    /// Starts a new segment. If the disk fills up halfway, the next attempt replaces the new file.
     fn begin_segment(&mut self) -> io::Result<()> {
         let last = self.segments.last();
         let salt = self.files.salt()?;
         self.has_successor = true;
         let (segment, begin) = End::begin(Some(self.end), last + 1, salt, &self.cluster, self.node);
         self.files.create(last + 1, &segment)?;
-        // Only now: without its successor, a segment with this frame is damaged.
+        // Write the end frame only after the next segment exists. Recovery treats an end frame without a successor as a lost file.
         let mut frame = Frame::end();
         let (bytes, end) = self.end.place(&mut frame);
         self.files.append(last, self.end.length, bytes)?;
@@ -376,7 +380,7 @@ impl<F: Files> DiskLog<F> {
     }
 
     fn remove_segments(&mut self, through: LogIndex) -> io::Result<()> {
-        // One after another: a gap between segments is damage.
+        // Remove the oldest first, because a crash must not leave a gap between segments, which recovery treats as damage.
         while let Some((number, is_damaged)) = self.segments.unneeded(through) {
             match is_damaged {
                 true => self.files.set_aside(number)?,

@@ -9,7 +9,7 @@ use super::frame::Damage;
 pub enum OpenError {
     /// There is no log.
     Absent,
-    /// The disk failed.
+    /// An I/O error occurred.
     Io(io::Error),
     /// The log is damaged.
     Damaged(Damage),

@@ -1,16 +1,16 @@
-//! Reading a record.
+//! Parses the fields of a record.
 
 use raft_core::{Change, Entry, LogIndex, NodeId, Term};
 
 use super::frame::kind;
 
-/// The entry before those of a record, and their bytes. `None` for other records.
+/// For a record of entries, returns the index that precedes them and their bytes. Returns `None` for other kinds of record.
 pub(super) fn entries_in(record: &[u8]) -> Option<(LogIndex, Fields<'_>)> {
     let mut fields = Fields(record.strip_prefix(&[kind::ENTRIES])?);
     Some((LogIndex(fields.number()?), fields))
 }
 
-/// The bytes of a record that are still to be read.
+/// The unread remainder of a record.
 pub(super) struct Fields<'a>(pub(super) &'a [u8]);
 
 impl Fields<'_> {

@@ -1,4 +1,6 @@
-//! Frames: what is written at once, with checksums that tell a torn write from damage.
+//! A frame is the unit of writing. Its checksums distinguish a torn write, which is safe to truncate, from corruption, which is not.
+//!
+//! Each header includes the checksum of the previous header, so that a missing frame or segment is detected.
 
 use std::fmt;
 
@@ -27,7 +29,7 @@ const MAGIC: &[u8; 8] = b"raftlog1";
 /// The length of a frame's header.
 const HEADER: usize = 24;
 
-/// A record with room for the header of its frame, which says where the frame stands.
+/// A record, preceded by space for its frame header. The header depends on the frame's position, so it is filled in last.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Frame(Vec<u8>);
 
@@ -45,12 +47,13 @@ impl Frame {
         self.0.push(kind);
     }
 
-    /// All entries up to `through` are deleted, because a snapshot holds their effect. `members` are those as of this entry.
+    /// Records that the entries up to `through` are deleted because a snapshot covers them. `members` is the configuration as of that
+    /// entry.
     pub(super) fn deleted(through: LogPosition, members: &Membership) -> Self {
         Frame::base(kind::DELETED, through, Some(members))
     }
 
-    /// The log begins anew behind a snapshot. Without members, it is the log of a node that joins a cluster.
+    /// Records that the log restarts after a snapshot. `members` is `None` for a node that has yet to join a cluster.
     pub(super) fn installed(position: LogPosition, members: Option<&Membership>) -> Self {
         Frame::base(kind::INSTALLED, position, members)
     }
@@ -63,12 +66,12 @@ impl Frame {
         frame
     }
 
-    /// A frame without content. Damage to the frame before it does not look like a torn write any more.
+    /// An empty frame. It proves that the previous frame was synced, so that corruption there is not mistaken for a torn write.
     pub(super) fn mark() -> Self {
         Frame::new(kind::MARK)
     }
 
-    /// The last frame of a segment, when the next segment is on the disk.
+    /// The last frame of a segment, written once the next segment is durable.
     pub(super) fn end() -> Self {
         Frame::new(kind::END)
     }
@@ -95,19 +98,19 @@ impl Frame {
     }
 }
 
-/// The end of a log, where the next frame stands.
+/// A position between two frames, with everything that is needed to write or verify the next one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct End {
     pub(super) salt: u32,
-    /// The header's checksum of the last frame.
+    /// The header checksum of the previous frame.
     pub(super) last: u32,
-    /// The length of the segment.
+    /// The offset in the segment.
     pub(super) length: u64,
 }
 
 impl End {
-    /// The bytes of a new segment, and its end. `before` is the end of the segment before it. `salt` is a random number: without it,
-    /// an entry that holds a log could be taken for the log itself.
+    /// Returns the initial bytes of a new segment, and the position after them. `before` is the end of the previous segment. `salt` must be
+    /// random; otherwise a command that contains log frames could be mistaken for real frames during recovery.
     pub(super) fn begin(
         before: Option<End>,
         number: u64,
@@ -132,7 +135,7 @@ impl End {
         (segment, end)
     }
 
-    /// The place of the first frame in a segment, if it is one.
+    /// The position of the first frame, or `None` if the bytes do not start like a segment.
     pub(super) fn first(segment: &[u8]) -> Option<End> {
         let (salt, frames) = segment.strip_prefix(MAGIC)?.split_first_chunk()?;
         let (_, last) = frames.first_chunk::<8>()?.split_last_chunk()?;
@@ -143,12 +146,13 @@ impl End {
         })
     }
 
-    /// The place of a later frame. The salt stands twice at the beginning of a segment.
+    /// Finds the first intact frame in a segment whose start is damaged. The salt is stored both in the segment header and in the first
+    /// frame, so either copy may have survived.
     pub(super) fn after_damaged_beginning(segment: &[u8]) -> Option<End> {
         let first = MAGIC.len() + 4;
         [MAGIC.len(), first].into_iter().find_map(|at| {
             let salt = u32::from_le_bytes(*segment.get(at..)?.first_chunk()?);
-            // Damage leaves zeros, and a client can guess them.
+            // Reject a salt of zero: damage often leaves zeros, and a client could forge frames with that salt.
             let begin = End {
                 salt,
                 last: 0,
@@ -158,7 +162,7 @@ impl End {
         })
     }
 
-    /// The first whole header in the part of a segment that begins at this place, from byte `from` on.
+    /// Finds the first valid header in `rest`, the bytes from this position on, skipping the first `from` bytes.
     fn search(&self, rest: &[u8], from: usize) -> Option<End> {
         if is_zeros(rest.get(from..)?) {
             return None;
@@ -174,7 +178,8 @@ impl End {
         })
     }
 
-    /// Completes the frame for this place. Returns its bytes and the end behind it, which counts when they are written.
+    /// Fills in the frame's header for this position. Returns the frame's bytes, and the position after it, which the caller adopts once
+    /// the write has succeeded.
     pub(super) fn place<'a>(&self, frame: &'a mut Frame) -> (&'a [u8], End) {
         let (header, record) = frame.0.split_at_mut(HEADER);
         let length = record.len() as u64;
@@ -192,15 +197,15 @@ impl End {
         (&frame.0, end)
     }
 
-    /// Reads the frame at this place. Returns its record and the end behind it.
+    /// Reads the frame at this position. Returns its record and the position after it.
     pub(super) fn read<'a>(&self, segment: &'a [u8]) -> Result<(&'a [u8], End), Broken> {
         self.read_first(segment.get(self.length as usize..).unwrap_or_default())
     }
 
-    /// The same for the part of a segment that begins at this place.
+    /// Like `read`, but `rest` starts at this position instead of at the start of the segment.
     pub(super) fn read_first<'a>(&self, rest: &'a [u8]) -> Result<(&'a [u8], End), Broken> {
         let Some(header) = Header::read(self.salt, self.length, rest) else {
-            // A frame behind this one was written after this one was synced.
+            // A later frame would prove that this one was synced, and is therefore corrupt rather than torn.
             let next = self.search(rest, 1);
             return Err(Broken {
                 is_last: next.is_none(),
@@ -242,11 +247,11 @@ pub(crate) fn is_zeros(bytes: &[u8]) -> bool {
         .all(|chunk| chunk == &[0; 512][..chunk.len()])
 }
 
-/// A frame that is not whole.
+/// A frame that is torn or corrupt.
 pub(super) struct Broken {
-    /// Whether nothing was written behind it, so that a crash may have torn it.
+    /// Whether nothing was written after it, so that it may be a torn write.
     pub(super) is_last: bool,
-    /// The place of the next frame that has a whole header.
+    /// The position of the next frame that has a valid header.
     pub(super) next: Option<End>,
     pub(super) reason: &'static str,
 }
@@ -259,7 +264,7 @@ struct Header {
 }
 
 impl Header {
-    /// Reads a header at this place of a segment, if there is one.
+    /// Parses and verifies a header that is expected at the offset `place` of its segment.
     fn read(salt: u32, place: u64, bytes: &[u8]) -> Option<Header> {
         let (header, _) = bytes.split_first_chunk::<HEADER>()?;
         let number = |at: usize| u32::from_le_bytes([0, 1, 2, 3].map(|byte| header[at + byte]));
@@ -281,12 +286,12 @@ fn header_checksum(place: u64, header: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Why a log cannot be used. It is not changed.
+/// Corruption that makes a log unusable. The files are left unchanged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
     /// The number of the segment.
     pub segment: u64,
-    /// The place in the segment.
+    /// The byte offset in the segment.
     pub offset: u64,
     /// What is wrong there.
     pub reason: &'static str,

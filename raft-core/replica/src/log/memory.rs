@@ -12,27 +12,27 @@ pub struct MemoryFiles {
     pub files: BTreeMap<u64, Vec<u8>>,
     /// Whether the disk is full.
     pub is_full: bool,
-    /// The random number of the next file.
+    /// The salt for the next segment.
     pub salt: u32,
-    /// The file that was written last, and how much of it is on stable storage, until [`synced`](MemoryFiles::synced).
+    /// The last file that was appended to, and its durable length. Cleared by [`synced`](MemoryFiles::synced).
     unsynced: Option<(u64, u64)>,
 }
 
 impl MemoryFiles {
-    /// What was [appended](Files::append) is on stable storage. A simulation calls this when the sync has taken its time, and carries out
-    /// nothing that waits for it before.
+    /// Marks all [appended](Files::append) bytes as durable. A simulation calls this once the sync's simulated duration has passed, and
+    /// until then holds back everything that depends on the sync.
     pub fn synced(&mut self) {
         self.unsynced = None;
     }
 
-    /// How many appended bytes are not on stable storage.
+    /// The number of appended bytes that are not durable yet.
     pub fn unsynced(&self) -> u64 {
         let length =
             |(number, before): (u64, u64)| Some(self.files.get(&number)?.len() as u64 - before);
         self.unsynced.and_then(length).unwrap_or(0)
     }
 
-    /// The machine stops. Of the appended bytes that are not on stable storage, so many are left.
+    /// Simulates a power failure, which only the first `left` of the unsynced bytes survive.
     pub fn crash(&mut self, left: u64) {
         if let Some((number, before)) = self.unsynced.take()
             && let Some(file) = self.files.get_mut(&number)
@@ -75,7 +75,7 @@ impl Files for MemoryFiles {
     fn append(&mut self, number: u64, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.need_room()?;
         self.file(number)?.extend(bytes);
-        // A disk that only claims to sync may lose several writes.
+        // Keep the earliest unsynced offset, because a disk that ignores syncs may lose several writes.
         let earlier = self.unsynced.filter(|(file, _)| *file == number);
         self.unsynced = earlier.or(Some((number, offset)));
         Ok(())

@@ -1,9 +1,11 @@
-//! The bytes of a log on disk, without files: a driver writes what this makes, and gives back what it finds.
+//! The on-disk format of the Raft log, and its crash recovery. This module performs no I/O itself; it uses the [`Files`] trait.
 //!
-//! The log is a row of *segments*. Each segment is a file, a row of *frames*. A driver writes one frame at a time and syncs it before the
-//! next one, so a crash can tear only the last frame. Opening the log cuts it off. Anything else that is missing or has changed is
-//! [`Damage`], and refused: a node that forgets an entry it acknowledged may take a committed entry away from its cluster. Only a
-//! [member](crate::member) gets over damage, in frames whose entries are all in its snapshot.
+//! The log is a sequence of *segments*. Each segment is a file that holds a sequence of *frames*. Each frame is synced before the next is
+//! written, so a crash can tear only the last frame, and opening the log truncates it.
+//!
+//! Anything else that is missing or modified is reported as [`Damage`], and the log does not open, because a node that forgets an entry it
+//! has acknowledged can make the cluster lose a committed entry. The one exception is that a [member](crate::member) tolerates damage to
+//! frames whose entries are all covered by its snapshot.
 //!
 //! Numbers are little-endian.
 //!
@@ -12,34 +14,34 @@
 //! | segment | 8 | `raftlog1` |
 //! | | 4 | salt: a random number, not zero |
 //! | | … | frames |
-//! | | … | zeros, if a driver has written them ahead of the frames |
+//! | | … | zeros, if the driver has preallocated the file |
 //! | frame | 4 | the segment's salt |
-//! | | 4 | header's checksum of the frame before this one, in whichever segment |
+//! | | 4 | header checksum of the previous frame, which may be in the previous segment |
 //! | | 8 | length of the record |
 //! | | 4 | CRC-32 of the record |
-//! | | 4 | CRC-32 of the frame's place in the segment (8) and the 20 bytes before |
+//! | | 4 | CRC-32 of the frame's offset in the segment (8) and the preceding 20 bytes |
 //! | | … | a record |
 //!
-//! A record begins with a byte for its kind:
+//! The first byte of a record is its kind. Lengths in bytes are in parentheses.
 //!
 //! | kind | content |
 //! |---|---|
 //! | 0: segment, the first record in each | number of the segment (8), id of the node (8), the cluster's name |
-//! | 1: entries | index after which they follow (8), entries. Without entries it is a mark that names the last index. |
-//! | 2: deleted | term (8) and index (8) of the last deleted entry, members as of it |
-//! | 3: installed | term (8) and index (8) of the snapshot's last entry, members as of it. All entries are gone. |
-//! | 4: mark | nothing. Damage to the frame before it does not look like a torn write any more. |
+//! | 1: entries | the preceding index (8), then entries. Without entries, it is a mark that records the last index. |
+//! | 2: deleted | term (8) and index (8) of the last deleted entry, and the configuration as of that entry |
+//! | 3: installed | term (8) and index (8) of the snapshot's last entry, and its configuration. Discards all earlier entries. |
+//! | 4: mark | nothing. Proves that the previous frame was synced, so damage to it is not mistaken for a torn write. |
 //! | 5: end | nothing. Another segment follows. |
 //!
-//! An entry has its term (8), its kind (1), and
+//! An entry consists of its term (8), its kind (1), and content that depends on the kind:
 //!
 //! | kind | content |
 //! |---|---|
 //! | 0 | nothing |
 //! | 1 | a length (8) and a command of this length |
-//! | 2, 3, 4 | a member (8), which is added, promoted or removed |
+//! | 2, 3, 4 | the id (8) of a node that is added as a learner, promoted or removed, respectively |
 //!
-//! Members are in MessagePack. They are nil for a node that has not joined its cluster yet.
+//! A configuration is encoded in MessagePack. It is nil for a node that has not joined its cluster yet.
 
 mod batch;
 mod disk_log;

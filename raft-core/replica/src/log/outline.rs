@@ -1,4 +1,5 @@
-//! The terms and changes of a log, without most of its commands. So a start needs no memory for each entry.
+//! A run-length encoded view of the log: terms and membership changes, but few or no commands. It lets a node start without allocating
+//! memory for every entry.
 
 use std::collections::VecDeque;
 
@@ -6,10 +7,10 @@ use raft_core::{
     Append, Entries, Entry, LogError, LogIndex, LogPosition, Membership, MemoryLog, StoredLog, Term,
 };
 
-/// Entries in a row. Those of one term that hold nothing share a run.
+/// Consecutive entries. Neighbours that have the same term and carry neither a command nor a change are merged into one run.
 #[derive(Debug)]
 pub(super) struct Runs<T> {
-    /// The entry before the first one.
+    /// The index that precedes the first entry.
     pub(super) after: LogIndex,
     /// Each run with the index of its last entry.
     runs: VecDeque<(LogIndex, Entry<T>)>,
@@ -36,7 +37,7 @@ impl<T> Runs<T> {
         (index > self.after).then_some(entry.term)
     }
 
-    /// `None` if there is no next index.
+    /// Appends an entry. Returns `None` if the index would overflow.
     pub(super) fn push(&mut self, entry: Entry<T>) -> Option<()> {
         let index = LogIndex(self.last().0.checked_add(1)?);
         let is_plain = |it: &Entry<T>| it.change.is_none() && it.command.is_none();
@@ -49,7 +50,7 @@ impl<T> Runs<T> {
         Some(())
     }
 
-    /// Deletes the entries behind `after`. `None` if they end before it.
+    /// Deletes all entries after the index `after`. Returns `None` if the entries end before that index.
     pub(super) fn cut(&mut self, after: LogIndex) -> Option<()> {
         if after <= self.after {
             *self = Runs::after(after);
@@ -68,10 +69,11 @@ impl<T> Runs<T> {
         self.after = self.after.max(through);
     }
 
-    /// Whether there are entries after a snapshot, and they do not belong to a log that the snapshot replaces.
+    /// Whether these entries continue the log after a snapshot, rather than belonging to a conflicting log that the snapshot replaces.
     ///
-    /// The term at the snapshot's index may be unknown. If it differs although the next term is not lower, a still later leader
-    /// has committed the snapshot. These entries then win no election, and every leader replaces them.
+    /// The term of the entry at the snapshot's index may be unknown, and then only the next entry's term is checked. That is safe: if the
+    /// unknown term differs although the next term is not lower, a still later leader committed the snapshot. These entries then cannot win
+    /// an election, and any leader overwrites them.
     pub(super) fn continue_after(&self, snapshot: LogPosition) -> bool {
         let next = self.term_at(LogIndex(snapshot.index.0.saturating_add(1)));
         next >= Some(snapshot.term)
@@ -81,17 +83,17 @@ impl<T> Runs<T> {
     }
 }
 
-/// A log as a start finds it. It has only the commands that its reader has asked for.
+/// The log as read at startup. It holds only the commands that the reader asked for.
 #[derive(Debug)]
 pub(crate) struct Outline<T> {
     pub(super) base: LogPosition,
-    /// The members as of the base. `None` if the node has not joined its cluster yet.
+    /// The configuration as of the base. `None` if the node has not joined its cluster yet.
     pub(super) members: Option<Membership>,
     pub(super) entries: Runs<T>,
 }
 
 impl<T> Outline<T> {
-    /// The empty log of a founder, or of a node that joins.
+    /// The empty log of an initial member or, with `None`, of a joining node.
     pub(crate) fn new(founders: Option<Membership>) -> Self {
         Outline {
             base: LogPosition::default(),
@@ -104,7 +106,7 @@ impl<T> Outline<T> {
         self.members.is_none()
     }
 
-    /// The last deleted entry.
+    /// The last entry that compaction has deleted.
     pub(crate) fn base(&self) -> LogPosition {
         self.base
     }
@@ -121,7 +123,7 @@ impl<T> Outline<T> {
         entry.or((index == self.base.index).then_some(self.base))
     }
 
-    /// The commands behind `after`, each with the index before its own.
+    /// The retained commands after the index `after`, each paired with the index that precedes it.
     pub(crate) fn commands(&self, after: LogIndex) -> impl Iterator<Item = (LogIndex, &Option<T>)> {
         let runs = self.entries.runs.iter();
         runs.filter(move |(index, entry)| *index > after && entry.command.is_some())

@@ -1,4 +1,4 @@
-//! Where entries are in the files, to read them again.
+//! A sparse index from log indexes to file offsets, for reading entries back from disk.
 
 use std::collections::VecDeque;
 
@@ -8,17 +8,17 @@ use raft_core::{Entry, LogIndex};
 use super::fields::entries_in;
 use super::frame::End;
 
-/// Frames share a place until it has this many bytes, so that the list stays short.
+/// Consecutive frames share an extent up to this many bytes, which keeps the index small.
 const SHARED: u64 = 64 << 10;
 
-/// Ascending. A place replaces the entries of earlier ones from its first entry on.
+/// The extents in ascending order. An extent supersedes earlier ones from its first entry on.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Places(VecDeque<Place>);
 
-/// Frames in a row.
+/// A run of consecutive frames in one segment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Place {
-    /// The entry before the first one.
+    /// The index that precedes the first entry.
     pub(super) after: LogIndex,
     pub(super) segment: u64,
     pub(super) begin: End,
@@ -26,7 +26,7 @@ pub(super) struct Place {
 }
 
 impl Place {
-    /// The entries in the bytes of this place. `None` if they are damaged.
+    /// Decodes the entries from the bytes of this extent. Returns `None` if they are corrupt.
     pub(super) fn read(&self, bytes: &Bytes) -> Option<Vec<Entry<Bytes>>> {
         let (mut at, mut entries) = (self.begin, Vec::new());
         while at.length < self.end {
@@ -61,7 +61,7 @@ impl Places {
             .drain(..self.0.partition_point(|place| place.segment <= number));
     }
 
-    /// The place of an entry, and the last entry that may still count there.
+    /// The extent that holds an entry, and the last index in it that no later extent has overwritten.
     pub(super) fn find(&self, index: LogIndex) -> Option<(Place, LogIndex)> {
         let next = self.0.partition_point(|place| place.after < index);
         let last = self

@@ -1,7 +1,7 @@
-//! Reading a log after a restart.
+//! Rebuilds the log from its segments after a restart.
 //!
-//! A damaged frame may have replaced any entry before it. So all of them are forgotten, and reading goes on at the next whole frame.
-//! The log is usable if later frames name every entry behind a snapshot.
+//! A damaged frame may have overwritten any earlier entry, so all entries before it are discarded, and reading resumes at the next intact
+//! frame. The log is still usable if the remaining frames contain every entry after a snapshot.
 
 use raft_core::{LogIndex, LogPosition, Membership, NodeId, Term};
 
@@ -15,30 +15,31 @@ use crate::encoding::decode;
 
 const NONSENSE: &str = "a record makes no sense";
 
-/// Reads the segments of a log in order. `T` is a command.
+/// Reads the segments of a log in order. `T` is the type of a command.
 pub(super) struct Recovery<'a, T> {
     cluster: &'a str,
     node: NodeId,
-    /// Makes a command of its bytes, if it is wanted.
+    /// Converts the bytes of a command, or returns `None` to skip it.
     command: &'a dyn Fn(&[u8]) -> Option<T>,
-    /// The latest base, and the members as of it.
+    /// The latest base, which is the last compacted entry, and the configuration as of that entry.
     base: Option<(LogPosition, Option<Membership>)>,
-    /// `None` until a frame tells where the entries end.
+    /// `None` until a frame establishes the index at which the entries end.
     entries: Option<Runs<T>>,
     segments: Segments,
     places: Places,
-    /// Where the readable part of the latest segment ends, if it has any, and its length.
+    /// Where the readable part of the current segment ends, if it has one.
     end: Option<End>,
+    /// The length of the current segment.
     length: u64,
-    /// Why the end of the latest segment is unreadable, and whether a crash may have torn it.
+    /// Why the tail of the current segment is unreadable, and whether it may be a torn write.
     broken: Option<(Damage, bool)>,
-    /// The latest damage before that.
+    /// The latest damage that was skipped.
     skipped: Option<Damage>,
-    /// Whether another segment must follow.
+    /// Whether the current segment has an end frame, so that another segment must follow.
     continues: bool,
 }
 
-/// A log as it was found.
+/// The result of recovery.
 pub(super) struct Recovered<T> {
     pub(super) log: Outline<T>,
     pub(super) segments: Segments,
@@ -48,14 +49,14 @@ pub(super) struct Recovered<T> {
     pub(super) repairs: Repairs,
 }
 
-/// The end of a log that a crash has torn, or zeros that were written ahead. It was cut off, and had never been acknowledged.
+/// The tail that was truncated when a log was opened: a torn write, or preallocated zeros. It was never acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cut {
     /// The number of the segment.
     pub segment: u64,
-    /// Where the segment ends now.
+    /// The new length of the segment.
     pub offset: u64,
-    /// The number of bytes that were cut off.
+    /// The number of bytes that were removed.
     pub bytes: u64,
 }
 
@@ -63,14 +64,14 @@ pub struct Cut {
 #[derive(Debug)]
 pub(crate) struct Repairs {
     pub(crate) cut: Option<Cut>,
-    /// Damage to entries that are not needed any more.
+    /// Damage to entries that a snapshot covers.
     pub(crate) skipped: Option<Damage>,
-    /// The snapshot that stands in for them, unless the files say so already.
+    /// The snapshot that replaces those entries, unless the log already records it as its base.
     pub(super) base: Option<(LogPosition, Membership)>,
 }
 
 impl<'a, T> Recovery<'a, T> {
-    /// Reads the log of this node.
+    /// Starts to recover the log of this node.
     pub(super) fn new(
         cluster: &'a str,
         node: NodeId,
@@ -92,7 +93,7 @@ impl<'a, T> Recovery<'a, T> {
         }
     }
 
-    /// Damage in the latest segment.
+    /// Describes damage in the current segment.
     fn damage(&self, offset: u64, reason: &'static str) -> Damage {
         Damage {
             segment: self.segments.last(),
@@ -131,7 +132,7 @@ impl<'a, T> Recovery<'a, T> {
         Ok(())
     }
 
-    /// Checks that the latest segment leads to the next one.
+    /// Checks that the next segment continues the checksum chain of the current one.
     fn follow(&mut self, number: u64, begin: End) -> Result<(), Damage> {
         let Some(end) = self.end.filter(|end| end.last != begin.last) else {
             return Ok(());
@@ -145,7 +146,7 @@ impl<'a, T> Recovery<'a, T> {
             Some((damage, _)) => damage,
             None if self.segments.last() + 1 < number => missing,
             None if !self.continues => self.damage(end.length, "the segment ends too early"),
-            // Both are whole, so they belong to different logs.
+            // Both segments are intact, so they must belong to different logs.
             None => return Err(missing),
         };
         self.skip(damage);
@@ -164,7 +165,7 @@ impl<'a, T> Recovery<'a, T> {
         Ok(())
     }
 
-    /// Returns the end of the last whole frame.
+    /// Reads the frames from `end` on, and returns the position after the last intact one.
     fn read_frames(&mut self, mut end: End, segment: &[u8]) -> Result<End, Damage> {
         while end.length < self.length {
             match end.read(segment) {
@@ -179,7 +180,7 @@ impl<'a, T> Recovery<'a, T> {
                             end: next.length,
                         });
                     }
-                    // The last frame of a segment may be missing, so the next segment follows the one before it.
+                    // A crash can prevent the end frame from being written, so the next segment is chained to the frame before it.
                     let last = if self.continues { end.last } else { next.last };
                     end = End { last, ..next };
                 }
@@ -229,7 +230,7 @@ impl<'a, T> Recovery<'a, T> {
         Some(())
     }
 
-    /// The whole log. `snapshot` looks for a whole snapshot, if the first entries are lost.
+    /// Returns the recovered log. `snapshot` is called to find an intact snapshot if the first entries are lost.
     pub(super) fn finish(
         mut self,
         snapshot: impl FnOnce() -> Option<(LogPosition, Membership)>,
@@ -250,7 +251,7 @@ impl<'a, T> Recovery<'a, T> {
         let log = match self.take_whole() {
             Some(log) => log,
             None => {
-                // The first frames of the first segment were written together with it, so no crash has torn them.
+                // The first frames of segment 1 were created atomically with the file, so a tear there is really corruption.
                 let cause = self.skipped.take().or(torn.filter(|it| it.segment == 1));
                 let damage =
                     cause.unwrap_or(self.damage(end.length, "the first segments are missing"));
@@ -275,11 +276,11 @@ impl<'a, T> Recovery<'a, T> {
         })
     }
 
-    /// The log, if it has all entries behind its base.
+    /// Returns the log if it has all entries after its base.
     fn take_whole(&mut self) -> Option<Outline<T>> {
         let (base, members) = self.base.clone()?;
         if self.skipped.is_none() {
-            // The deletion of all entries leaves only the base.
+            // If compaction has deleted all entries, only the base remains.
             self.entries.get_or_insert(Runs::after(base.index));
         }
         let follows = |it: &mut Runs<T>| {
@@ -293,7 +294,7 @@ impl<'a, T> Recovery<'a, T> {
         })
     }
 
-    /// The log behind a snapshot, if it has all of those entries.
+    /// Returns the log rebased on a snapshot, if no entry after the snapshot is missing.
     fn take_behind(&mut self, base: LogPosition, members: Membership) -> Option<Outline<T>> {
         let mut entries = self.entries.take_if(|it| it.after <= base.index)?;
         match entries.continue_after(base) {

@@ -1,4 +1,4 @@
-//! Which segments are needed.
+//! Tracks which entries each segment holds, to decide when its file can be removed.
 
 use std::collections::VecDeque;
 
@@ -11,9 +11,9 @@ pub(super) struct Segments(VecDeque<Segment>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Segment {
     number: u64,
-    /// Zero for the last one, which still grows.
+    /// Zero for the last segment, which is still growing.
     length: u64,
-    /// The entries from here on are in this segment and later ones.
+    /// All entries from this index on are in this segment or later ones.
     first: LogIndex,
     is_damaged: bool,
 }
@@ -28,14 +28,14 @@ impl Segments {
         });
     }
 
-    /// The last segment ends at this length.
+    /// Records the final length of the last segment.
     pub(super) fn end(&mut self, length: u64) {
         if let Some(last) = self.0.back_mut() {
             last.length = length;
         }
     }
 
-    /// Entries were written behind `after`, and replace all earlier ones there.
+    /// Records that the last segment holds entries after the index `after`, which overwrite any earlier ones.
     pub(super) fn wrote(&mut self, after: LogIndex) {
         if let Some(last) = self.0.back_mut() {
             last.first = last.first.min(LogIndex(after.0.saturating_add(1)));
@@ -48,7 +48,7 @@ impl Segments {
         }
     }
 
-    /// All entries are gone.
+    /// Records that a snapshot has replaced all entries.
     pub(super) fn installed(&mut self) {
         self.wrote(LogIndex(0));
     }
@@ -63,7 +63,7 @@ impl Segments {
         self.0.iter().map(|segment| segment.length).sum()
     }
 
-    /// The number of the first segment and whether it is damaged, if no entry behind `through` needs it.
+    /// If the first segment holds no live entry after `through`, returns its number and whether it is damaged.
     pub(super) fn unneeded(&self, through: LogIndex) -> Option<(u64, bool)> {
         let mut later = self.0.iter().skip(1);
         let suffices = later.any(|segment| segment.first.0 <= through.0.saturating_add(1));

@@ -1,7 +1,9 @@
-//! Finds the parts of a command that this program ignores.
+//! Detects the fields and variants of a command that this binary would silently ignore. Applying such a command in part would make this
+//! member diverge from newer ones.
 //!
-//! Serde skips unknown fields in silence, and inside a tagged enum or a flattened struct no deserializer sees that. So the command is
-//! written again. A name that is missing then was either ignored or renamed. It was ignored if another content changes nothing.
+//! Serde skips unknown fields without an error, and inside a tagged enum or a flattened struct a custom deserializer cannot observe that.
+//! So the decoded command is encoded again and compared. A name that has disappeared was either ignored or renamed with an alias. To tell
+//! which, its value is replaced: if the decoded command stays the same, the name was ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind, Write};
@@ -15,14 +17,14 @@ use super::walk::Field;
 use super::{Written, fingerprint_in};
 use crate::encoding::{encode, encode_to};
 
-/// Contents that no command has, in the plain form.
+/// Encoded replacement values that no real command is expected to contain.
 const ODD_NUMBER: &[u8] = b"\xcb\x41\x23\x45\x67\x89\xab\xcd\xef";
 const ODD_TEXT: &[u8] = b"\xa3\0?\0";
 
-/// In how many places an empty field is tried. Each trial reads the whole command.
+/// How many occurrences of an empty field are tested. Each test decodes the whole command.
 const TRIALS: usize = 16;
 
-/// A leaf of the plain form, or the beginning of a list or map.
+/// A MessagePack scalar, or the header of a list or map.
 struct Token<'a> {
     place: Range<usize>,
     /// The number of lists and maps around it.
@@ -45,7 +47,7 @@ fn tokens(bytes: &[u8]) -> impl Iterator<Item = Token<'_>> {
             *left -= 1;
             *is_map && *left % 2 == 1
         });
-        // A number, or a length, is in the marker or in the bytes after it.
+        // A number or length is stored either in the marker or in the `width` bytes after it.
         let (number, width) = match marker {
             FixPos(number) | FixStr(number) | FixArray(number) | FixMap(number) => (number, 0),
             Null | False => (0, 0),
@@ -89,12 +91,12 @@ fn tokens(bytes: &[u8]) -> impl Iterator<Item = Token<'_>> {
     })
 }
 
-/// How deep the lists and maps of a value are nested.
+/// The maximum nesting depth of an encoded value.
 pub(crate) fn depth(bytes: &[u8]) -> usize {
     tokens(bytes).map(|token| token.depth).max().unwrap_or(0)
 }
 
-/// The place of the value that begins at `start`.
+/// The byte range of the value that begins at `start`.
 fn value_at(bytes: &[u8], start: usize) -> Range<usize> {
     let next = tokens(&bytes[start..])
         .filter(|token| token.depth == 0)
@@ -111,7 +113,7 @@ fn replaced(bytes: &[u8], place: Range<usize>, by: &[u8]) -> Vec<u8> {
     [&bytes[..place.start], by, &bytes[place.end..]].concat()
 }
 
-/// A writer that takes only these bytes, and so compares without a copy.
+/// A writer that accepts only these bytes, which compares an encoding without allocating it.
 struct Expected<'a>(&'a [u8]);
 
 impl Write for Expected<'_> {
@@ -135,8 +137,10 @@ pub(super) fn is_written_as(value: &impl Serialize, bytes: &[u8]) -> bool {
     encode_to(&mut rest, value).is_ok() && rest.0.is_empty()
 }
 
-/// The name of a field or variant in `bytes` that `read` has lost, at `depth` or deeper. An empty field counts only if it is `meant`:
-/// otherwise it has its default, so the writer would read the same value without it.
+/// Returns the name of a field or variant, at `depth` or deeper, that is in `bytes` but was ignored when they were decoded as `read`.
+///
+/// An empty field is reported only if it is listed in `meant`. Any other empty field has its default value, so the sender would decode the
+/// same command without it.
 pub(crate) fn ignored_part<T: Serialize + DeserializeOwned>(
     bytes: &[u8],
     read: &T,
@@ -147,7 +151,7 @@ pub(crate) fn ignored_part<T: Serialize + DeserializeOwned>(
         return None;
     }
     let again = encode(read);
-    // For each text: how often it was read, and how often written again.
+    // For each string, count its occurrences in the original and in the new encoding.
     let mut counts = BTreeMap::<_, [usize; 2]>::new();
     for (side, bytes) in [bytes, &again].into_iter().enumerate() {
         for token in names(bytes, depth, meant) {
@@ -171,7 +175,7 @@ pub(crate) fn ignored_part<T: Serialize + DeserializeOwned>(
         if fingerprint_in::<T>(&trial) == Some(whole) {
             return Some(String::from_utf8_lossy(token.text?).into_owned());
         }
-        // It was renamed everywhere, so one trial is enough.
+        // The name was renamed everywhere, so one test is enough.
         if *written == 0 {
             counts.remove(&name);
         }
@@ -179,7 +183,7 @@ pub(crate) fn ignored_part<T: Serialize + DeserializeOwned>(
     None
 }
 
-/// The texts that may name a field or variant that matters.
+/// The strings that may be the name of a significant field or variant.
 fn names<'a>(bytes: &'a [u8], depth: usize, meant: &[String]) -> impl Iterator<Item = Token<'a>> {
     let texts = tokens(bytes)
         .filter(move |token| token.depth >= depth && token.text.is_some() && !token.is_empty);
@@ -189,7 +193,7 @@ fn names<'a>(bytes: &'a [u8], depth: usize, meant: &[String]) -> impl Iterator<I
     })
 }
 
-/// The fields of a session's commands whose default is not empty. For them even zero, false or `None` says something.
+/// The fields of a session's commands whose default is not empty. For these, even zero, false or `None` carries information.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MeantFields {
     tried: BTreeSet<Field>,
@@ -197,7 +201,7 @@ pub(crate) struct MeantFields {
 }
 
 impl MeantFields {
-    /// Reads the command without each empty field that is new.
+    /// Tests each empty field that has not been seen before, by decoding the command without it and checking whether the result changes.
     pub(crate) fn learn<C: Serialize + DeserializeOwned>(&mut self, command: &Written) {
         let bytes = &command.bytes;
         for &(owner, name) in &command.empty_fields {

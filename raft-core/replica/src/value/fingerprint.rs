@@ -1,11 +1,12 @@
-//! Compares values that have no `PartialEq`. Founders of different releases compare these numbers, so the functions never change.
+//! Hashes for comparing values that do not implement `PartialEq`. Initial members that run different releases compare these hashes, so the
+//! functions must never change.
 
 use std::io::{self, Write};
 
 use super::walk::{Fold, Group, Leaf};
 
-/// A hash that ignores the order of maps and sets. It is 0 for zero, false, `None` and all that is empty. Such a field does not count,
-/// so a program can add it to its state.
+/// A hash that ignores the order of maps and sets. It is 0 for zero, false, `None` and anything empty. Such struct fields are left out, so
+/// that adding a field to the state does not change its fingerprint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Fingerprint(pub(super) u64);
 
@@ -72,7 +73,7 @@ impl Fold for Fingerprint {
     }
 }
 
-/// A hash of how often each byte occurs in an image of unknown form.
+/// A hash of how often each byte occurs, for images whose format is unknown.
 #[derive(Default)]
 pub(crate) struct ByteCounts(pub(crate) u64);
 

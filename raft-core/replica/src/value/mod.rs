@@ -1,8 +1,9 @@
-//! The values of users as bytes: commands, answers and states. A value reads back equal, or it is refused.
+//! Serializes the user's commands, results and states. A value either deserializes to an equal value or is rejected, because a value that
+//! changed silently would make members diverge.
 //!
-//! The plain form is MessagePack with named fields. It loses `Some(None)`, and serde cannot read its compact `IpAddr` inside a tagged
-//! enum. A state or an answer of that kind is stored as a [`Tree`]. A command is refused, because older members read only the plain
-//! form.
+//! The *plain form* is MessagePack with named fields. It cannot represent `Some(None)`, and serde cannot read its compact `IpAddr` inside a
+//! tagged enum. A state or result with such a value is stored as a [`Tree`] instead. A command with one is rejected, because older members
+//! read only the plain form.
 
 mod fields;
 mod fingerprint;
@@ -23,20 +24,21 @@ use fingerprint::Fingerprint;
 use tree::Tree;
 use walk::{Field, Walk, WalkError};
 
-/// How deep lists, maps, structs and variants may be nested in a command. Serde reads them by recursion, which can exhaust the stack.
+/// The maximum nesting depth of lists, maps, structs and variants in a command. Serde is recursive, so deeper values could overflow the
+/// stack.
 pub(crate) const COMMAND_DEPTH: usize = 256;
 
-/// The same for a state.
+/// The maximum nesting depth in a state.
 const STATE_DEPTH: usize = 2_048;
 
-/// The first byte of a [`Tree`]. No value of MessagePack begins with it.
+/// The first byte of a [`Tree`]. No MessagePack value begins with it.
 const TREE: u8 = 0xc1;
 
-/// A command in the plain form, which reads back equal.
+/// A command in the plain form that has been verified to deserialize to an equal value.
 #[derive(Clone, Debug)]
 pub(crate) struct Written {
     pub(crate) bytes: Vec<u8>,
-    /// Whether the value that was read back gives the same bytes. Then no part of them is [ignored](ignored_part).
+    /// Whether decoding and encoding it again gives the same bytes, which proves that no part is [ignored](ignored_part).
     pub(crate) is_exact: bool,
     fingerprint: Fingerprint,
     empty_fields: Vec<Field>,
@@ -64,27 +66,27 @@ pub(crate) fn write_command<C: Serialize + DeserializeOwned>(
     })
 }
 
-/// The fingerprint of the value that these bytes give. None if they give none.
+/// Decodes the bytes and returns the value's fingerprint, or `None` if they do not decode.
 fn fingerprint_in<T: Serialize + DeserializeOwned>(plain: &[u8]) -> Option<Fingerprint> {
     let value: T = rmp_serde::from_slice(plain).ok()?;
     Walk::new(STATE_DEPTH).fold(&value).ok()
 }
 
-/// A number that is the same for equal states, in every program and release.
+/// A hash that is the same for equal states, in every binary and release.
 pub(crate) fn fingerprint(state: &impl Serialize) -> io::Result<u64> {
     let mut walk = Walk::new(STATE_DEPTH);
     walk.keeps_order = true;
     Ok(walk.fold::<Fingerprint>(state)?.0)
 }
 
-/// Writes a state or answers, in the plain form if that keeps them.
+/// Serializes a state or cached results, in the plain form if that is lossless and as a [`Tree`] otherwise.
 pub(crate) fn write<T: Serialize + DeserializeOwned>(
     mut to: &mut dyn Write,
     value: &T,
 ) -> io::Result<()> {
     let mut walk = Walk::new(STATE_DEPTH);
     let fingerprint: Fingerprint = walk.fold(value)?;
-    // The trial below needs two more copies of the state in memory.
+    // Skip the round trip where possible, because it needs two more copies of the state in memory.
     if !walk.is_doubtful {
         return encode_to(&mut to, value);
     }
@@ -98,7 +100,7 @@ pub(crate) fn write<T: Serialize + DeserializeOwned>(
     let mut bytes = Vec::new();
     encode_to(&mut bytes, value)?;
     if reads_back(&bytes).is_err() {
-        // Serde expects the readable form of a value inside a tagged enum or a flattened struct.
+        // Inside a tagged enum or a flattened struct, serde expects the human-readable form of a value.
         walk.is_human_readable = true;
         bytes = vec![TREE];
         encode_to(&mut bytes, &walk.fold::<Tree>(value)?)?;
@@ -107,7 +109,7 @@ pub(crate) fn write<T: Serialize + DeserializeOwned>(
     to.write_all(&bytes)
 }
 
-/// Reads a value in either form, and leaves the bytes after it.
+/// Decodes a value in either form, and leaves the bytes after it unread.
 pub(crate) fn read<T: DeserializeOwned>(mut from: impl Read) -> io::Result<T> {
     let mut first = [0];
     from.read_exact(&mut first).map_err(invalid)?;
@@ -115,7 +117,7 @@ pub(crate) fn read<T: DeserializeOwned>(mut from: impl Read) -> io::Result<T> {
         return decode(first.chain(from));
     }
     let mut reader = rmp_serde::Deserializer::new(from);
-    // A map of a tree is a list of pairs, so it takes two levels.
+    // A tree stores a map as a list of pairs, which takes two levels.
     reader.set_max_depth(2 * STATE_DEPTH + 2);
     let tree: Tree = serde::Deserialize::deserialize(&mut reader).map_err(invalid)?;
     T::deserialize(tree).map_err(invalid)

@@ -1,4 +1,4 @@
-//! The second form of a value. It is larger than the plain one, and keeps every option.
+//! The fallback encoding for values that plain MessagePack would change. It is larger, but preserves nested options.
 
 use serde::de::value::{Error, MapAccessDeserializer, MapDeserializer, SeqDeserializer};
 use serde::de::{IntoDeserializer, Visitor};
@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer, Serialize, forward_to_deserialize_any};
 
 use super::walk::{Fold, Group, Leaf};
 
-/// Images hold it, so the names of its variants never change.
+/// The variant names are stored in images, so they must never change.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Tree {
     Unit,
@@ -82,7 +82,7 @@ impl<'de> Deserializer<'de> for Tree {
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         match self {
             Tree::Unit | Tree::None | Tree::Some(_) => self.deserialize_any(visitor),
-            // A newer program has made the field optional.
+            // A newer version of the type has made this field optional.
             _ => visitor.visit_some(self),
         }
     }

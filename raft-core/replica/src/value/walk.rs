@@ -1,4 +1,4 @@
-//! Visits all parts of a value through serde, and folds them into a fingerprint or a tree.
+//! A serializer that visits every part of a value and folds the parts into a fingerprint or a tree.
 
 use std::any::type_name;
 use std::fmt::Display;
@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 
 use serde::ser::{self, Serialize, Serializer};
 
-/// A part without parts.
+/// A scalar value.
 #[derive(Clone, Copy)]
 pub(super) enum Leaf<'a> {
     Unit,
@@ -19,7 +19,7 @@ pub(super) enum Leaf<'a> {
     Bytes(&'a [u8]),
 }
 
-/// A part with parts. A variant with content is a map with one key.
+/// A kind of container. An enum variant with content is treated as a map with one key.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Group {
     List,
@@ -35,13 +35,13 @@ pub(super) trait Fold: Sized {
     fn some(self) -> Self;
     fn begin(group: Group) -> Self;
     fn push(&mut self, group: Group, key: Option<Self>, value: Self);
-    /// Whether it belongs among [`Walk::empty_fields`].
+    /// Whether a field with this value is recorded in [`Walk::empty_fields`].
     fn is_empty(&self) -> bool {
         false
     }
 }
 
-/// The names of a struct or variant, and of its field.
+/// The name of a struct or variant, and the name of one of its fields.
 pub(super) type Field = (&'static str, &'static str);
 
 #[derive(Debug, thiserror::Error)]
@@ -58,26 +58,26 @@ impl ser::Error for WalkError {
     }
 }
 
-/// The depth from which the plain form may exceed the limit of its reader.
+/// The depth beyond which the plain form may exceed the decoder's recursion limit.
 const DOUBTFUL_DEPTH: usize = 1_000;
 
-/// The options of a walk, and its findings.
+/// The options of a traversal, and what it has found.
 #[derive(Default)]
 pub(super) struct Walk {
     pub(super) is_human_readable: bool,
     /// Whether a `Vec` is a [`Group::List`].
     pub(super) keeps_order: bool,
-    /// Whether the plain form may fail to keep some part.
+    /// Whether the plain form might lose some part of the value, so that a round trip must verify it.
     pub(super) is_doubtful: bool,
-    /// The fields that are zero, false, `None` or empty somewhere.
+    /// The fields that were zero, false, `None` or empty at least once.
     pub(super) empty_fields: Vec<Field>,
     limit: usize,
     groups: usize,
-    /// The depth with options and newtypes, through which a type can also contain itself.
+    /// The recursion depth including options and newtypes, through which a type can also contain itself.
     calls: usize,
     /// Whether the latest part is nil in the plain form.
     was_nil: bool,
-    /// Whether a type has asked which of its two forms to write.
+    /// Whether a type has called `is_human_readable`, which means that it has two representations.
     has_two_forms: std::cell::Cell<bool>,
 }
 
@@ -188,7 +188,7 @@ impl<'a, F: Fold> Serializer for Part<'a, F> {
     }
 
     fn serialize_unit_struct(self, _: Name) -> Result<F, WalkError> {
-        // Its plain form is an empty list, which an untagged enum does not take for it.
+        // Its plain form is an empty list, which an untagged enum does not accept as a unit struct.
         self.0.is_doubtful = true;
         self.leaf(Leaf::Unit)
     }
@@ -254,8 +254,8 @@ impl<'a, F: Fold> Serializer for Part<'a, F> {
     }
 }
 
-/// Serde writes a `Vec` and a `HashSet` alike, so only the name of the type tells whether the order counts. A list of references was
-/// collected from something else, perhaps from a `HashMap`.
+/// Whether the order of a collection is significant. Serde serializes a `Vec` and a `HashSet` alike, so only the type name can tell. A list
+/// of references is treated as unordered, because it may have been collected from a `HashMap`.
 fn is_ordered(collection: &str) -> bool {
     let name = collection.trim_start_matches('&');
     let (outer, items) = name.split_once(['<', '[']).unwrap_or((name, ""));

@@ -1,4 +1,4 @@
-//! A member's commands keep their order and their limits, whatever happens to requests.
+//! A `Caller` keeps commands in order and enforces its limits, even if requests are lost, duplicated or delayed.
 
 use raft_replica::{Caller, MAX_COMMAND, Prepared};
 
@@ -7,7 +7,7 @@ use super::*;
 pub(super) const PATIENCE: Duration = Duration::from_secs(2);
 pub(super) const START: Duration = Duration::ZERO;
 
-/// A list of numbers. The text gives a command its size.
+/// A list of numbers. The string in a command only pads its size.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Notes(Vec<usize>);
 
@@ -37,7 +37,7 @@ impl<S: Storage> Member<S> {
         Member { replica, caller }
     }
 
-    /// Applies a request with the stamp of a leader of members 1 and 2.
+    /// Applies a request as the leader of members 1 and 2 would have proposed it.
     pub(super) fn commit(&mut self, request: &[u8]) -> Result<Vec<Outcome<S::Answer>>, ApplyError> {
         let members = [1, 2].map(NodeId);
         let stamp = Stamp {
@@ -154,7 +154,7 @@ fn a_full_disk_releases_the_answers_that_have_arrived() {
     let before = size(&member);
     member.caller.disk_is_full(START);
     member.settle(START);
-    // Each answer took a byte for its number and a byte for its content.
+    // Each cached result took one byte for its number and one for its content.
     assert!(size(&member) <= before - 200);
     member.caller.disk_is_full(START);
     assert_eq!(
@@ -229,7 +229,7 @@ fn the_latest_program_of_each_member_counts() {
     member.commit(&opening::<New>(2)).unwrap();
     member.commit(&opening::<Old>(2)).unwrap();
     member.settle(START);
-    // A request of this member's old program arrives late.
+    // A request from this member's previous binary arrives late.
     member.commit(&opening::<Old>(1)).unwrap();
     member.settle(START);
     assert_eq!(member.replica.version(), 1);
@@ -261,7 +261,7 @@ fn the_first_entry_stops_a_founder_with_another_state_and_both_name_the_other() 
 fn only_a_command_that_reads_back_to_the_same_bytes_is_spared_the_check_of_the_leader() {
     use raft_replica::member::Input;
 
-    /// It reads back in another order, as a `HashSet` may.
+    /// It deserializes in a different order, as a `HashSet` may.
     #[derive(Clone, Default, Serialize, Deserialize)]
     #[serde(from = "std::collections::BTreeSet<u8>")]
     struct Set(Vec<u8>);

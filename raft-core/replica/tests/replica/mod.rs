@@ -1,4 +1,4 @@
-//! Commands run once, images read back, and all members agree.
+//! Exactly-once commands, images, panics and version upgrades, tested on replicas and sessions without a cluster.
 
 mod caller;
 mod values;
@@ -12,7 +12,7 @@ use raft_replica::{
 };
 use serde::{Deserialize, Serialize};
 
-/// A list of numbers. A number below 0 is a bug in the state machine.
+/// A list of numbers. A negative number makes `apply` panic.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct List(Vec<i64>);
 
@@ -27,7 +27,7 @@ impl StateMachine for List {
     }
 }
 
-/// A log with one replica behind it.
+/// A log and one replica that applies it.
 struct Log<S: Storage> {
     entries: Vec<Vec<u8>>,
     replica: Replica<S>,
@@ -51,7 +51,7 @@ impl<S: Storage> Log<S> {
         }
     }
 
-    /// Commits an entry, and gives its outcome to the sessions. Returns the tickets with an answer.
+    /// Commits an entry, and passes its outcomes to the sessions. Returns the tickets whose results arrived.
     fn commit(&mut self, entry: &[u8], sessions: &mut [&mut Session<S>]) -> Vec<Ticket> {
         self.entries.push(entry.to_vec());
         let outcomes = self.replica.apply(position(self.entries.len()), entry);
@@ -118,7 +118,7 @@ fn a_repeated_command_gets_its_first_answer() {
     let [mut a, mut b] = [1, 2].map(|nonce| log.session(nonce));
     let [of_a, of_b] = [&mut a, &mut b].map(|session| session.submit(5));
     let entry = at(0).entry(&a.request().unwrap());
-    // The answer does not arrive, and another client's command comes between.
+    // The result is lost, and another client's command runs before the retry.
     log.commit(&entry, &mut []);
     log.run(&mut b, at(0));
     assert_eq!(a.answer(of_a), None);
@@ -140,7 +140,7 @@ fn who_gives_up_learns_whether_the_command_may_have_run() {
         session.give_up(proposed),
         CommandError::Unknown(Some(proposed))
     );
-    // It is repeated without its caller, who asks again later.
+    // The session retries the command on its own, and the client asks again later.
     session.repeat();
     log.run(&mut session, at(0));
     log.commit(&entry, &mut [&mut session]);
@@ -148,7 +148,7 @@ fn who_gives_up_learns_whether_the_command_may_have_run() {
     assert_eq!(log.replica.state().0, [1], "the refused one never runs");
 }
 
-/// It would run over what others have written since.
+/// A late retry could overwrite what other clients have written since.
 #[test]
 fn an_abandoned_command_is_not_repeated() {
     let mut log = Log::<List>::new();
@@ -176,7 +176,7 @@ fn an_idle_session_is_forgotten_and_its_commands_never_run_later() {
     log.commit(&late, &mut [&mut idle]);
     assert_eq!(idle.answer(lost), Some(Err(CommandError::Unknown(None))));
     assert!(log.replica.state().0.is_empty());
-    // The command that was not proposed goes on in a new session.
+    // The command that was never sent carries over to a new session.
     log.run(&mut idle, at(0));
     log.run(&mut idle, at(0));
     assert_eq!(idle.answer(new), Some(Ok(1)));
@@ -199,7 +199,7 @@ fn the_time_goes_on_from_leader_to_leader_at_the_pace_of_their_clocks() {
         stamps.push(clock.time(applied, ms(70_000 + 4 * turn as u64)));
     }
     assert_eq!(stamps[100], ms(500 + 400));
-    // Its successor has another clock, and has not applied the last entries yet. Nobody led for a while.
+    // After a gap without a leader, the successor has a different clock and has not applied the last entries yet.
     let mut clock = Clock::new(ms(3));
     assert_eq!(clock.time(stamps[98], ms(5)), stamps[98] + ms(0));
     assert_eq!(clock.time(stamps[100], ms(6)), stamps[100]);
@@ -219,7 +219,7 @@ fn an_image_continues_like_the_replica_itself_also_with_the_sessions() {
     }
     let last = log.entries.len();
     let write = log.replica.image().unwrap();
-    // The log goes on while another thread writes the image.
+    // Entries are applied while another thread writes the image.
     let writer = std::thread::spawn(move || {
         let mut image = Vec::new();
         write(&mut image).map(|()| image)
@@ -240,7 +240,7 @@ fn an_image_continues_like_the_replica_itself_also_with_the_sessions() {
     );
     assert_eq!(restored.state().0.len(), 30_000);
 
-    // A part that arrived is used, and damage is found where it is.
+    // The intact prefix of a partial image is usable, and corruption is located correctly.
     for length in (0..image.len()).step_by(9_973) {
         let part = &image[..length];
         let checked = checked_length(part).unwrap() as usize;
@@ -268,11 +268,11 @@ fn a_panic_stops_the_replica_and_returns_the_command() {
     let ApplyError::Panicked { at, command, .. } = &error else {
         panic!("{error}");
     };
-    // The developer repeats it.
+    // A developer can reproduce the panic from the error.
     let command: i64 = rmp_serde::from_slice(command).unwrap();
     let repeated = std::panic::catch_unwind(|| List::default().apply(command, at));
     assert!(repeated.is_err());
-    // Nothing else runs, and the half changed state is not kept.
+    // Nothing else runs, and the partly modified state is not saved.
     assert_eq!(log.replica.apply(position(3), &entry), Err(error));
     assert!(log.replica.image().is_err() && log.replica.save().is_err());
 }
@@ -284,7 +284,7 @@ fn an_entry_of_something_else_stops_the_replica() {
     assert!(error.to_string().starts_with("entry 3 is not readable"));
 }
 
-/// The first version of a program.
+/// The first version of the state machine.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Old {
     numbers: Vec<i64>,
@@ -341,7 +341,7 @@ impl StateMachine for New {
     }
 }
 
-/// The new program in the place of the old one.
+/// Restarts a replica with the new binary.
 fn upgrade(old: &Replica<Old>) -> Replica<New> {
     let mut image = Vec::new();
     old.image().unwrap()(&mut image).unwrap();
@@ -358,7 +358,7 @@ fn members_are_upgraded_one_after_another_and_then_run_new_commands() {
         second.map(|log| log.commit(entry, &mut []));
         first.commit(entry, &mut []);
     };
-    // Both members tell their version, and run an old command.
+    // Both members announce their versions, and run an old command.
     let mut sessions = members.map(|member| Session::<Old>::new(Some(member), member.0));
     for session in &mut sessions {
         commit(&at(0).entry(&session.request().unwrap()), Some(&mut second));
@@ -391,7 +391,7 @@ fn members_are_upgraded_one_after_another_and_then_run_new_commands() {
     let refused = CommandError::Refused(Refusal::TooNew { needs, version });
     assert_eq!(session.give_up(early), refused);
 
-    // The second member is upgraded, too. The next entry has the version that both know.
+    // The second member is upgraded too. The next entry activates the version that both support.
     let mut upgraded = upgrade(&second.replica);
     let named = session.submit(rename());
     let mut other = Session::<New>::new(Some(members[1]), 11);
@@ -413,7 +413,7 @@ fn members_are_upgraded_one_after_another_and_then_run_new_commands() {
     assert_eq!(upgraded.state(), new.replica.state());
     assert_eq!(upgraded.state().name, "sevens");
 
-    // The old program says why it cannot go on, with the log and with an image.
+    // The old binary reports why it cannot continue, both from the log and from an image.
     let late = second.replica.apply(position(100), &entry).unwrap_err();
     assert_eq!(late, ApplyError::TooOld { version: 2 });
     let mut image = Vec::new();

@@ -1,4 +1,4 @@
-//! A value reads back equal or is refused, and no member applies a part of a command.
+//! A value either survives serialization unchanged or is rejected, and no member applies only part of a command.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt::Debug;
@@ -17,7 +17,7 @@ macro_rules! values {
 }
 
 values! {
-    /// A command adds values, and its answer has all of them.
+    /// A command pushes values, and its result is the whole stack.
     struct Stack<T>(Vec<T>);
     #[serde(tag = "type")]
     enum Tagged<T> { With { value: T }, Inline(T), Without }
@@ -64,7 +64,7 @@ fn request_of<T: Value>(values: Vec<T>) -> Vec<u8> {
     session.request().unwrap()
 }
 
-/// Puts the value into an image, as a state and as an answer, and expects it back.
+/// Round-trips the value through an image, both as a state and as a cached result.
 fn through_image<T: Value>(value: T) -> std::io::Result<()> {
     let mut log = log_of(vec![value]);
     log.session(1);
@@ -116,7 +116,7 @@ fn a_state_may_be_deep_up_to_a_limit() {
     assert!(error.contains("2048 levels"), "{error}");
 }
 
-/// Members of older releases must read it.
+/// Members that run older releases must be able to read it.
 #[test]
 fn a_state_keeps_the_plain_form_where_that_reads_back() {
     let (state, mut image) = (Stack(vec![IP]), Vec::new());
@@ -197,7 +197,7 @@ fn take(more: u8, remove: bool) -> TakeMany {
     }
 }
 
-/// The part of a request at which a program with commands of type `T` stops.
+/// The field or variant of a request that stops a binary whose commands have the type `T`.
 fn unknown_part<T: Value>(request: &[u8]) -> Option<String> {
     let mut log = log_of(Vec::<T>::new());
     log.session(1);

@@ -1,4 +1,4 @@
-//! Whatever was written is read again.
+//! Everything that was written is read back.
 
 use quickcheck::{Arbitrary, Gen, quickcheck};
 use raft_core::{Change, NodeId};
@@ -26,7 +26,7 @@ quickcheck! {
         let both = Both::after(&steps);
         let (disk, log, cut) = open(both.disk.files()).expect("a whole log");
         let same = log == both.log && cut.is_none() && disk.bytes() == both.disk.bytes();
-        // The log goes on where it was.
+        // The reopened log accepts further changes.
         let mut again = Both { disk, log };
         more.iter().for_each(|step| again.take(step).expect("a disk without faults"));
         let (_, log, cut) = open(again.disk.files()).expect("a whole log");

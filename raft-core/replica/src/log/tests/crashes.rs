@@ -1,12 +1,12 @@
-//! The machine crashes at any change of a file, in the middle of a write too.
+//! Crashes and full disks at every file operation, including in the middle of a write.
 
 use super::{Both, all_steps, open, write};
 
 /// The longest frame of these tests.
 const LONGEST: u64 = 260;
 
-/// Crashes at every change of a file, with any part of it left. Without the right order of changes, the log would not be readable, or
-/// would lack what was acknowledged.
+/// Crashes at every file operation, with every possible prefix of it surviving. If the operations were in the wrong order, the log would be
+/// unreadable or would lose acknowledged entries.
 #[test]
 fn a_crash_at_any_time_loses_nothing_that_was_acknowledged() {
     let steps = all_steps();
@@ -31,7 +31,7 @@ fn a_crash_at_any_time_loses_nothing_that_was_acknowledged() {
             );
             assert!(cut.is_none() || log == before);
             cuts += u32::from(cut.is_some());
-            // The log goes on, and nothing that was cut off comes back.
+            // The log accepts further writes, and nothing that was truncated reappears.
             let mut again = Both { disk, log };
             again
                 .take(&write(0, 1, &["z"]))
@@ -46,7 +46,7 @@ fn a_crash_at_any_time_loses_nothing_that_was_acknowledged() {
     assert!(cuts > 1_000);
 }
 
-/// A full disk leaves no half frame, which would hide all later ones. The same change succeeds when there is room again.
+/// A full disk must not leave a partial frame, which would hide all later ones. The same change succeeds once there is free space.
 #[test]
 fn a_change_waits_for_room() {
     let steps = all_steps();

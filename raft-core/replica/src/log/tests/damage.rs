@@ -1,10 +1,10 @@
-//! Files change by themselves. What was acknowledged is read as it was, or the log is refused.
+//! Corrupt files. Either all acknowledged entries are read back unchanged, or the log fails to open.
 
 use super::files::Faulty;
 use super::{Both, OpenError, Step, all_steps, open, write};
 
-/// Every bit of every file, after each step. Without the chain of checksums, damage to an early entry would pass for a torn write, and a
-/// committed entry would be lost.
+/// Flips every bit of every file, after each step. Without the checksum chain, damage to an early entry would be mistaken for a torn write,
+/// and a committed entry would be lost.
 #[test]
 fn only_damage_to_the_last_write_looks_like_a_torn_one() {
     let steps = all_steps();
@@ -19,7 +19,7 @@ fn only_damage_to_the_last_write_looks_like_a_torn_one() {
                 damaged.file(*number)[bit / 8] ^= 1 << (bit % 8);
                 match open(&damaged) {
                     Err(OpenError::Damaged(damage)) => {
-                        // A segment is also refused because the one before it does not lead to it.
+                        // The error may also be that the previous segment does not chain to this one.
                         assert!([*number, *number + 1].contains(&damage.segment));
                     }
                     // The last frame of a segment may be missing, if the next one is there.
@@ -100,7 +100,7 @@ fn a_write_with_missing_sectors_is_cut_off() {
     }
 }
 
-/// An entry can hold a copy of the log, and end in a torn write. Frames in it are no frames that follow.
+/// A torn entry may contain a copy of the log. The frames in that copy must not be mistaken for later frames.
 #[test]
 fn an_entry_that_holds_the_log_is_torn_like_any_other() {
     let mut both = Both::after(&[write(0, 1, &["a"]), write(0, 0, &["b"])]);
@@ -118,7 +118,7 @@ fn an_entry_that_holds_the_log_is_torn_like_any_other() {
     );
 }
 
-/// Lost files, as after the repair of a file system or an incomplete copy. Otherwise a part of the log would pass for all of it.
+/// Files can be lost in a file system repair or an incomplete copy. The remainder must not be mistaken for the whole log.
 #[test]
 fn a_missing_file_is_noticed() {
     let steps = [
@@ -137,7 +137,7 @@ fn a_missing_file_is_noticed() {
             "file {number}"
         );
     }
-    // Two files with each other's names.
+    // Two files have swapped names.
     let mut damaged = files.clone();
     let (first, second) = (
         files.memory.files[&1].clone(),
@@ -148,7 +148,7 @@ fn a_missing_file_is_noticed() {
     assert!(matches!(open(&Faulty::default()), Err(OpenError::Absent)));
 }
 
-/// The log of another node, in a state directory that was copied: two nodes would acknowledge with one log.
+/// If a data directory is copied to another node, two nodes would acknowledge entries on the strength of one log.
 #[test]
 fn the_log_of_another_node_is_refused() {
     let both = Both::after(&[write(0, 1, &["a"])]);

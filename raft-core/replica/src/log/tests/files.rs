@@ -1,4 +1,4 @@
-//! A disk that crashes at a certain change, or is full from then on.
+//! A disk that crashes or becomes full at a chosen operation.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! Logs are written, damaged and read again.
+//! Helpers for tests that write a log, damage it and read it back.
 
 mod changes;
 mod crashes;
@@ -30,12 +30,12 @@ fn open(files: &Faulty) -> Result<(DiskLog<Faulty>, Log, Option<Cut>), OpenError
 /// A change of a log.
 #[derive(Clone, Debug)]
 enum Step {
-    /// Replaces so many of the last entries. The term grows by the second number.
+    /// Overwrites the given number of entries at the end. The term grows by the second number.
     Write(u64, u64, Vec<Option<Vec<u8>>>),
     Members(Change),
-    /// Deletes so many entries.
+    /// Deletes the given number of entries.
     Delete(u64),
-    /// Installs a snapshot that ends so far behind the log.
+    /// Installs a snapshot that ends the given number of entries after the log.
     Install(u64),
     Mark,
 }
@@ -121,7 +121,7 @@ impl Both {
     }
 }
 
-/// Steps of every kind. The segments end at different ones of them.
+/// Steps of every kind, chosen so that segments end at different kinds of step.
 fn all_steps() -> Vec<Step> {
     vec![
         write(0, 1, &["a", "b", "c"]),
