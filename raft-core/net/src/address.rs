@@ -72,7 +72,7 @@ impl FromStr for PeerAddress {
 /// The error from parsing an invalid [`PeerAddress`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "`{0}` is no address: write HOST:PORT, as in 10.0.0.2:7400, [fd00::2]:7400 or host2.example:7400"
+    "`{0}` is not a valid address: write HOST:PORT, as in 10.0.0.2:7400, [fd00::2]:7400 or host2.example:7400"
 )]
 pub struct PeerAddressError(String);
 

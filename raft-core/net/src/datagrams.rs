@@ -342,8 +342,8 @@ impl Datagrams {
     fn warn_if_unheard(&self) {
         if self.peers.iter().all(|peer| peer.last_received.is_none()) {
             warn!(event = "no_peer_heard", node = self.id.0, listen = %self.listen,
-                remedy = "see that the peers run and that UDP passes both ways; their logs name what they drop. Make sure \
-                          that no other host uses the id of this node");
+                remedy = "check that the peers are running, that UDP passes both ways, and what their logs report as dropped. \
+                          Make sure that no other host uses the id of this node");
         }
     }
 

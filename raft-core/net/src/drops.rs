@@ -81,33 +81,33 @@ impl Drops {
 /// The advice to the operator that accompanies the warning.
 fn remedy(reason: &str) -> &'static str {
     match reason {
-        "malformed" => "another program sends to this port: stop it, or choose another port",
+        "malformed" => "another program is sending to this port: stop it, or choose another port",
         "version" => "run the same version of raft on all nodes",
         "unsealed" => "give the sender the key file of this node",
         "sealed" => "give this node the key file of the sender",
         "other_cluster" => "give all nodes the same cluster name, or each cluster its own ports",
         "other_node" => {
-            "this address belongs to another id: correct the id of this node, or its address at the sender, or finish `raft replace`"
+            "the sender expects another node id at this address: correct the id of this node or its address at the sender, or finish `raft replace`"
         }
         "unknown_peer" | "message_unknown_sender" => {
-            "nothing if the sender is a new member (raft add); otherwise add it to the peers of this node, or stop it"
+            "no action is needed if the sender is a new member (raft add); otherwise add it to the peers of this node, or stop it"
         }
         "unknown_key" | "unauthentic" => "copy the same key file to all nodes and reload them",
         "other_timing" => "give all nodes the same heartbeat, election timeout and kill delay",
         "other_voters" => {
-            "name the same voters on all nodes, each node and all its peers: with two lists there can be two leaders. If a node \
-             with a wrong list is in term 0, remove its state directory and start it with --init again"
+            "name the same voters on all nodes (each node plus its peers), because different lists can elect two leaders. If a node \
+             with the wrong list is still in term 0, remove its state directory and start it with --init again"
         }
         "cloned_id" | "stale_elsewhere" => {
-            "correct the address of this peer; if it is right, two nodes use its id: start one of them with a new id and state"
+            "correct the address of this peer; if it is already correct, two nodes use its id: start one of them with a new id and state"
         }
         "implausible_term" => {
-            "the state of the sender is damaged: start it with a new id and state"
+            "the state of the sender is corrupt: start it with a new id and state"
         }
         "no_streams" => "build raft-net with the feature `quic`",
         "lease_too_long" => "give all nodes the same election timeout",
         "message_impossible" | "stream_malformed" => {
-            "run the same version of raft on all nodes, and no copy of a node"
+            "run the same version of raft on all nodes, and check that no node has been cloned"
         }
         "send_failed" | "receive_failed" => "check the network and the firewall of this host",
         _ => "compare the versions and the options of all nodes",

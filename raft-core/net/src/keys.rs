@@ -48,7 +48,7 @@ impl Keyring {
             let key = parse_line(line).map_err(in_line)?;
             if keys.iter().any(|other| other.id == key.id) {
                 return Err(in_line(format!(
-                    "an earlier line has the key id {} too; give each key an id of its own, as `raft keygen --id N` does",
+                    "an earlier line has the key id {} too; give each key a unique id, as `raft keygen --id N` does",
                     key.id
                 )));
             }
@@ -63,7 +63,7 @@ impl Keyring {
         let mut keys = keys.into_iter();
         let first = keys
             .next()
-            .ok_or("holds no key; `raft keygen` writes one")?;
+            .ok_or("holds no key; create one with `raft keygen`")?;
         Ok(Keyring {
             first,
             others: keys.collect(),
@@ -94,7 +94,7 @@ impl fmt::Debug for Keyring {
 fn parse_line(line: &str) -> Result<SealingKey, String> {
     let (id, digits) = line
         .split_once(':')
-        .ok_or("it has no colon; write ID:KEY, for example as `raft keygen` does")?;
+        .ok_or("it has no colon; use the format ID:KEY, which `raft keygen` writes")?;
     let id = id.trim().parse();
     let id = id.map_err(|_| "no key id precedes the colon; use a number from 0 to 255")?;
     let digits = digits.trim();
@@ -112,7 +112,7 @@ fn parse_line(line: &str) -> Result<SealingKey, String> {
                 let digit = char::from(*digit).to_digit(16)?;
                 u8::try_from(digit).ok().map(|digit| value << 4 | digit)
             })
-            .ok_or("the key has a character that is no hexadecimal digit")?;
+            .ok_or("the key has a character that is not a hexadecimal digit")?;
     }
     Ok(SealingKey {
         id,

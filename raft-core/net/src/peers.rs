@@ -240,7 +240,7 @@ impl Peer {
                         peer,
                         name,
                         error,
-                        remedy = "start the peer; if it runs, correct its name or the name service of this host"
+                        remedy = "start the peer; if it is running, correct its host name or the DNS setup of this host"
                     );
                 }
                 return false;
@@ -275,8 +275,8 @@ fn usable(
     let others: Vec<_> = reachable.filter(|it| *it != listen).collect();
     match others.is_empty() {
         false => Ok(others),
-        true if found.contains(&listen) => Err("it is the address of this node".to_owned()),
-        true => Err(format!("it has no address of the family of {listen}")),
+        true if found.contains(&listen) => Err("it resolves to the address of this node".to_owned()),
+        true => Err(format!("it has no address in the same family as {listen}")),
     }
 }
 

@@ -28,5 +28,5 @@ pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<RoleKind, D::Er
     ROLES
         .into_iter()
         .find(|role| snake_case(role) == name)
-        .ok_or_else(|| D::Error::custom(format!("`{name}` is no role")))
+        .ok_or_else(|| D::Error::custom(format!("`{name}` is not a valid role")))
 }

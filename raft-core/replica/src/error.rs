@@ -28,7 +28,7 @@ pub enum Refusal {
     #[error("there was no leader in time")]
     NoLeader,
     /// The command failed to serialize.
-    #[error("serde cannot write it")]
+    #[error("it failed to serialize")]
     NotWritable,
     /// Too many commands are already pending.
     #[error("too many commands wait: try again later")]
@@ -60,7 +60,7 @@ pub enum Refusal {
     },
     /// The command would change or fail when the members deserialize it. See [Types](crate#types).
     #[error(
-        "serde does not read it back equal: replace an option in an option by an enum, and use no tag, untagged or flatten around an address or a 128-bit number"
+        "serde does not read it back unchanged: replace nested options with an enum, and do not use `tag`, `untagged` or `flatten` around an IP address or a 128-bit integer"
     )]
     NotReadable,
     /// The command is nested too deeply.
@@ -89,7 +89,7 @@ impl fmt::Debug for Refusal {
 #[non_exhaustive]
 pub enum ApplyError {
     /// The state machine panicked.
-    #[error("the state machine panicked at entry {} ({reason}): correct it on all members, and start them again", at.index)]
+    #[error("the state machine panicked at entry {} ({reason}): fix the bug, and restart all members with the new binary", at.index)]
     Panicked {
         /// The command's position in the log, with its time and seed.
         at: At,
@@ -100,7 +100,7 @@ pub enum ApplyError {
     },
     /// The cluster has activated a version that this binary does not support.
     #[error(
-        "the members have agreed on version {version}, which this program does not know: upgrade it"
+        "the cluster has activated version {version}, which this binary does not support: upgrade it"
     )]
     TooOld {
         /// The version.
@@ -116,7 +116,7 @@ pub enum ApplyError {
     },
     /// A command has a field or variant that this binary would silently ignore. None of the entry's commands has run.
     #[error(
-        "a command of entry {index} has the field or variant {name:?}, which this program does not know: upgrade it"
+        "a command in entry {index} has the field or variant {name:?}, which this binary does not support: upgrade it"
     )]
     UnknownPart {
         /// The index of the entry.
@@ -126,7 +126,7 @@ pub enum ApplyError {
     },
     /// This replica's initial state differs from the one that the cluster was bootstrapped with. No command has run on this replica.
     #[error(
-        "the founding state of this member differs from that of member {member}, with which the log begins: found the cluster anew with equal states, or replace this member by a node that joins"
+        "the initial state of this member differs from that of member {member}, on which the log is based: bootstrap the cluster again with equal states, or replace this member with a new node that joins"
     )]
     FoundersDiffer {
         /// The initial member whose state the log is based on.

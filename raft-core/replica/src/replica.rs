@@ -88,7 +88,7 @@ impl<S: Storage> Replica<S> {
     fn check_unused(&self) -> io::Result<()> {
         if self.has_begun() {
             return Err(io::Error::other(
-                "it has applied entries of another log: remove the progress that it has saved",
+                "the state machine has already applied entries of another log: remove its saved progress",
             ));
         }
         Ok(())

@@ -13,7 +13,7 @@ use super::places::{Place, Places};
 use super::segments::Segments;
 use crate::encoding::decode;
 
-const NONSENSE: &str = "a record makes no sense";
+const NONSENSE: &str = "a record is invalid";
 
 /// Reads the segments of a log in order. `T` is the type of a command.
 pub(super) struct Recovery<'a, T> {
@@ -124,7 +124,7 @@ impl<'a, T> Recovery<'a, T> {
                 Some(next)
             }
             None => {
-                self.skip(self.damage(0, "the file does not begin like a segment of a log"));
+                self.skip(self.damage(0, "the file has no valid segment header"));
                 End::after_damaged_beginning(segment)
             }
         };
@@ -160,7 +160,7 @@ impl<'a, T> Recovery<'a, T> {
             return Err("the log belongs to another node or cluster");
         }
         if segment != self.segments.last() {
-            return Err("the segment has the name of another one");
+            return Err("the segment number does not match the file name");
         }
         Ok(())
     }

@@ -94,7 +94,7 @@ pub(crate) fn write<T: Serialize + DeserializeOwned>(
         let read: Fingerprint = Walk::new(STATE_DEPTH).fold(&read::<T>(bytes)?)?;
         match read == fingerprint {
             true => Ok(()),
-            false => Err(invalid("it changes")),
+            false => Err(invalid("the decoded value differs")),
         }
     };
     let mut bytes = Vec::new();
@@ -125,7 +125,7 @@ pub(crate) fn read<T: DeserializeOwned>(mut from: impl Read) -> io::Result<T> {
 
 pub(crate) fn not_read_back(error: io::Error) -> io::Error {
     invalid(format!(
-        "serde cannot read back the state or an answer ({error}): change the type, and test it with raft_driver_sim::check"
+        "serde cannot read back the state or a result ({error}): change the type, and test it with raft_driver_sim::check"
     ))
 }
 
