@@ -63,7 +63,8 @@ struct Pace {
 
 impl Channels {
     pub(crate) fn new(settings: &Settings, seed: [u8; 32]) -> Channels {
-        let (me, cluster) = (settings.identity.id(), settings.identity.cluster());
+        let me = settings.identity.id();
+        let cluster = settings.identity.cluster();
         let keys = StreamKeys::derive(me, cluster, settings.keys.as_ref());
         Channels {
             cluster: cluster.to_owned(),
@@ -89,7 +90,8 @@ impl Channels {
         source: SocketAddr,
         datagrams: &mut Datagrams,
     ) {
-        let (at, mut answer) = (self.epoch + now, Vec::new());
+        let at = self.epoch + now;
+        let mut answer = Vec::new();
         let passes = || {
             let tries_all = self.knocks.allows(MAX_KNOCKS, Duration::from_secs(1), now);
             passes_of(datagrams, |peer| tries_all || peer.is_likely_at(source))
@@ -207,7 +209,8 @@ impl Channels {
             self.next_round = datagrams.next_maintenance + ROUND;
             self.watch(now, datagrams);
         }
-        let (has_room, at) = (datagrams.flush(sink), self.epoch + now);
+        let has_room = datagrams.flush(sink);
+        let at = self.epoch + now;
         self.deadline = Duration::MAX;
         self.streams.expire(at);
         self.streams
@@ -228,9 +231,11 @@ impl Channels {
 
     /// Checks the path to each peer, sends the probes that are due, and logs when streams become blocked or recover.
     fn watch(&mut self, now: Duration, datagrams: &mut Datagrams) {
-        let (node, quiet) = (datagrams.id.0, datagrams.quiet());
+        let node = datagrams.id.0;
+        let quiet = datagrams.quiet();
         for (&id, Pace { watch, .. }) in &mut self.paces {
-            let (before, Some(peer)) = (watch.cause(), datagrams.peers.get_mut(id)) else {
+            let before = watch.cause();
+            let Some(peer) = datagrams.peers.get_mut(id) else {
                 continue;
             };
             let round = Round {
@@ -287,12 +292,14 @@ impl Channels {
     }
 
     fn transmit(&mut self, now: Duration, sink: &mut dyn Sink, drops: &mut Drops) -> bool {
-        let (at, mut sent) = (self.epoch + now, 0);
+        let at = self.epoch + now;
+        let mut sent = 0;
         while let Some(next) = self.unsent.take().or_else(|| {
             let max = sink.max_joined().clamp(1, MAX_JOINED);
             self.streams.transmit(at, max, &mut self.buffer)
         }) {
-            let (to, length) = (next.destination, next.segment_size);
+            let to = next.destination;
+            let length = next.segment_size;
             let bytes = self.buffer.get(..next.size).unwrap_or_default();
             if !sink.send(Transmit { to, bytes, length }, drops) {
                 self.unsent = Some(next);

@@ -59,7 +59,8 @@ pub(crate) struct Datagrams {
 
 impl Datagrams {
     pub(crate) fn new(now: Duration, settings: &Settings, mut transport: Transport) -> Datagrams {
-        let (id, interval) = (settings.identity.id(), settings.election_timeout);
+        let id = settings.identity.id();
+        let interval = settings.election_timeout;
         let mut peers = Peers::default();
         peers.set(&settings.peers, settings.listen, now);
         transport.seed_nonces();
@@ -106,7 +107,8 @@ impl Datagrams {
                 _ = self.transport.seal_datagram(to, bytes)
             }
             Packet::Hello(hello) if hello.len() <= Packet::MAX_HELLO => {
-                if let (quiet, Some(peer)) = (self.quiet(), self.peers.get_mut(to)) {
+                let quiet = self.quiet();
+                if let Some(peer) = self.peers.get_mut(to) {
                     peer.follow_earlier_release(quiet, now);
                 }
                 return Piece::split(&hello).for_each(|piece| {
@@ -151,8 +153,12 @@ impl Datagrams {
     /// Sends the queued datagrams. Returns false if the sink is full.
     pub(crate) fn flush(&mut self, sink: &mut dyn Sink) -> bool {
         while let Some((to, bytes)) = self.unsent.front_mut() {
-            let (to, length) = (*to, None);
-            if !sink.send(Transmit { to, bytes, length }, &mut self.drops) {
+            let transmit = Transmit {
+                to: *to,
+                bytes,
+                length: None,
+            };
+            if !sink.send(transmit, &mut self.drops) {
                 return false;
             }
             self.spare = take(bytes);
@@ -230,7 +236,8 @@ impl Datagrams {
 
     /// Records a fresh frame. Returns whether it is the peer's first or ends a silence, or `None` for an unknown peer.
     fn heard(&mut self, now: Duration, from: NodeId, source: SocketAddr) -> Option<bool> {
-        let (quiet, peer) = (self.quiet(), self.peers.get_mut(from)?);
+        let quiet = self.quiet();
+        let peer = self.peers.get_mut(from)?;
         // Record the frame before using its source as a hint: a fresh frame proves that the current address works, so it should be kept.
         let is_new_contact = peer.heard(source, quiet, now);
         self.lookups.extend(peer.hint(source, quiet, now));
@@ -238,7 +245,8 @@ impl Datagrams {
     }
 
     fn answer_stale(&mut self, now: Duration, from: NodeId, source: SocketAddr) {
-        let (quiet, Some(peer)) = (self.quiet(), self.peers.get_mut(from)) else {
+        let quiet = self.quiet();
+        let Some(peer) = self.peers.get_mut(from) else {
             return;
         };
         self.lookups.extend(peer.hint(source, quiet, now));
@@ -271,7 +279,8 @@ impl Datagrams {
         reason: DropReason,
         source: SocketAddr,
     ) -> Option<Event> {
-        let (name, peer) = (reason.name(), self.transport.sender());
+        let name = reason.name();
+        let peer = self.transport.sender();
         self.drops.warn(now, name, peer, Some(source), None);
         (reason == DropReason::UnknownPeer && self.strangers.allows(1, self.interval / 4, now))
             .then(|| Event::link(self.id, LinkEvent::Called(None)))
@@ -349,7 +358,8 @@ impl Datagrams {
 
     /// Resolves new names and those of silent peers, and tries the next address of each silent peer.
     fn search(&mut self, now: Duration) {
-        let (quiet, mut moved) = (self.quiet(), Vec::new());
+        let quiet = self.quiet();
+        let mut moved = Vec::new();
         for peer in self.peers.iter_mut() {
             self.lookups.extend(peer.lookup(quiet, now));
             if !peer.is_heard_within(quiet, now) && peer.tries_next_address(self.interval, now) {
@@ -409,14 +419,16 @@ impl Datagrams {
         for peer in self.peers.iter_mut() {
             peer.is_former = is_former(peer.id);
             if new.contains(&peer.id) && self.calls.has(now, peer.id, &peer.name) {
-                (peer.is_caller, peer.last_received) = (true, None);
+                peer.is_caller = true;
+                peer.last_received = None;
             }
         }
         for id in moved {
             let Some(peer) = self.peers.get(id) else {
                 continue;
             };
-            let (node, name) = (self.id.0, peer.name.to_string());
+            let node = self.id.0;
+            let name = peer.name.to_string();
             info!(event = "address_replaced", node, peer = id.0, name);
             self.greet_at_new_address(now, id);
         }

@@ -65,7 +65,8 @@ impl Drops {
                 error = error.map(display),
                 remedy = remedy(reason)
             );
-            (drops.unreported, drops.warned) = (0, Some(now));
+            drops.unreported = 0;
+            drops.warned = Some(now);
         }
     }
 

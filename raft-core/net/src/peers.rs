@@ -56,9 +56,16 @@ pub struct Peer {
     /// Whether the last lookup failed. The warning is logged only once per outage.
     is_unresolved: bool,
     /// The current series of stale frames from an unexpected address.
-    strays: Option<(Duration, Duration)>,
-    /// The probes that the peer has responded to since the last path check.
+    strays: Option<StaleSeries>,
+    /// Whether a short (index 0) and a long (index 1) probe got a response since the last path check.
     pub(crate) answered: [bool; 2],
+}
+
+/// When the first and the latest frame of a series of stale frames arrived.
+#[derive(Clone, Copy, Debug)]
+struct StaleSeries {
+    first: Duration,
+    latest: Duration,
 }
 
 impl Peer {
@@ -107,9 +114,9 @@ impl Peer {
     /// Records a stale frame from an unexpected address, and returns whether such frames have kept arriving for the time `quiet`. A few are
     /// normal after each start of a peer that has moved or is behind NAT, and do not deserve a warning.
     pub(crate) fn keeps_straying(&mut self, quiet: Duration, now: Duration) -> bool {
-        let row = self.strays.filter(|(_, latest)| now < *latest + quiet);
-        let first = row.map_or(now, |(first, _)| first);
-        self.strays = Some((first, now));
+        let series = self.strays.filter(|series| now < series.latest + quiet);
+        let first = series.map_or(now, |series| series.first);
+        self.strays = Some(StaleSeries { first, latest: now });
         now >= first + quiet
     }
 
@@ -133,7 +140,8 @@ impl Peer {
     pub(crate) fn heard(&mut self, source: SocketAddr, quiet: Duration, now: Duration) -> bool {
         let is_new_contact = !self.is_heard_within(quiet, now);
         self.contact = self.contact.wrapping_add(is_new_contact.into());
-        (self.source, self.last_received) = (Some(source), Some(now));
+        self.source = Some(source);
+        self.last_received = Some(now);
         is_new_contact
     }
 
@@ -159,7 +167,8 @@ impl Peer {
         }
         self.name = name.clone();
         self.is_caller = false;
-        (self.search, self.is_unresolved) = (Search::default(), false);
+        self.search = Search::default();
+        self.is_unresolved = false;
         let before = self.address;
         if let PeerAddress::Address(address) = name {
             self.address = reachable_as(*address, listen);
@@ -227,7 +236,9 @@ impl Peer {
         if self.name != (PeerAddress::Name { host, port }) || !self.search.ends_lookup(began) {
             return false;
         }
-        let (node, peer, name) = (node.0, self.id.0, self.name.to_string());
+        let node = node.0;
+        let peer = self.id.0;
+        let name = self.name.to_string();
         let result = usable(result, listen);
         let was_unresolved = replace(&mut self.is_unresolved, result.is_err());
         let addresses = match result {
@@ -275,7 +286,9 @@ fn usable(
     let others: Vec<_> = reachable.filter(|it| *it != listen).collect();
     match others.is_empty() {
         false => Ok(others),
-        true if found.contains(&listen) => Err("it resolves to the address of this node".to_owned()),
+        true if found.contains(&listen) => {
+            Err("it resolves to the address of this node".to_owned())
+        }
         true => Err(format!("it has no address in the same family as {listen}")),
     }
 }

@@ -51,7 +51,8 @@ impl Search {
             if !take(&mut self.is_urgent) {
                 self.pause = (self.pause * 2).clamp(MIN_PAUSE, MAX_PAUSE);
             }
-            (self.began, self.running) = (Some(now), self.running + 1);
+            self.began = Some(now);
+            self.running += 1;
         }
         is_due
     }
@@ -65,7 +66,8 @@ impl Search {
     pub(crate) fn set_addresses(&mut self, began: Duration, mut addresses: Vec<SocketAddr>) {
         addresses.truncate(MAX_ADDRESSES);
         addresses.sort_unstable();
-        (self.addresses, self.found) = (addresses, began);
+        self.addresses = addresses;
+        self.found = began;
     }
 
     /// The resolved address that matches `source`.

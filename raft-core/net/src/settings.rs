@@ -64,8 +64,9 @@ impl Settings {
         epoch: Instant,
     ) -> Result<Settings, ConfigError> {
         let settings = member.settings();
-        let (config, founders) = (&settings.config, Membership::new(&member.founders())?);
-        let identity = Identity::new(&settings.cluster, config.id(), founders);
+        let config = &settings.config;
+        let initial_members = Membership::new(&member.founders())?;
+        let identity = Identity::new(&settings.cluster, config.id(), initial_members);
         let parse = |(id, address): (&NodeId, &String)| Some((*id, address.parse().ok()?));
         Ok(Settings {
             timing: TimingDigest::new(config, takeover_wait(config, settings.kill_delay)),

@@ -27,7 +27,7 @@ pub(crate) struct Round {
     pub(crate) is_wanted: bool,
     /// The total number of datagrams received on the outgoing and on the incoming connection. `None` if there is no such connection.
     pub(crate) received: [Option<u64>; 2],
-    /// The probes that got a response.
+    /// Whether a short (index 0) and a long (index 1) probe got a response.
     pub(crate) answered: [bool; 2],
 }
 

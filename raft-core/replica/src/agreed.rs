@@ -103,7 +103,8 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
         if now - known.used > REMEMBERED {
             return None;
         }
-        (known.used, known.nonce) = (now, None);
+        known.used = now;
+        known.nonce = None;
         known.answered = known.answered.max(answered);
         known.answers.remove_below(known.answered);
         // Treat a closed session as unknown, so that a client that is still alive finds out and opens a new one.

@@ -48,7 +48,7 @@ pub struct Caller<S: StateMachine> {
     patience: Duration,
     under_way: Vec<Sent>,
     /// The retry timer. It also runs while the session waits to be opened, or for a version upgrade.
-    awaited: Option<(Duration, Option<Ticket>)>,
+    retry_timer: Option<RetryTimer>,
     /// Each unsuccessful retry doubles the timeout, so that a slow link is not flooded with duplicates.
     doublings: u32,
     /// Whether all members support a version that the log has not activated yet.
@@ -68,6 +68,13 @@ pub struct Caller<S: StateMachine> {
     predecessors: Option<Vec<SessionId>>,
     /// Set once the caller has stopped: the reason with which it rejects all commands.
     end: Option<Refusal>,
+}
+
+#[derive(Clone, Copy)]
+struct RetryTimer {
+    since: Duration,
+    /// The oldest pending command at that time. The timer restarts when another command becomes the oldest.
+    oldest: Option<Ticket>,
 }
 
 impl<S: StateMachine> Caller<S> {
@@ -90,7 +97,7 @@ impl<S: StateMachine> Caller<S> {
             member,
             patience,
             under_way: Vec::new(),
-            awaited: None,
+            retry_timer: None,
             doublings: 0,
             can_upgrade: false,
             alarm: None,
@@ -116,7 +123,8 @@ impl<S: StateMachine> Caller<S> {
     ///
     /// [`Refusal::TooLarge`], [`Refusal::Full`], or the reason that was passed to [`stop`](Caller::stop).
     pub fn submit(&mut self, command: Prepared<S>, now: Duration) -> Result<Ticket, Refusal> {
-        let (size, limit) = (command.size(), MAX_COMMAND);
+        let size = command.size();
+        let limit = MAX_COMMAND;
         match self.end {
             Some(refusal) => return Err(refusal),
             None if now < self.full_until && !command.shrinks => return Err(Refusal::Full),
@@ -186,7 +194,7 @@ impl<S: StateMachine> Caller<S> {
     }
 
     fn repeat_due(&self) -> Option<Duration> {
-        let (since, _) = self.awaited?;
+        let since = self.retry_timer?.since;
         let on_the_wire = Duration::from_secs((self.session.waiting_bytes() / SLOW_LINK) as u64);
         Some(
             since
@@ -198,11 +206,13 @@ impl<S: StateMachine> Caller<S> {
     fn repeat_if_late(&mut self, now: Duration) {
         let oldest = self.session.oldest();
         if oldest.is_none() && self.session.id().is_some() && !self.can_upgrade {
-            (self.awaited, self.doublings) = (None, 0);
-        } else if self.awaited.is_none_or(|(_, awaited)| awaited != oldest) {
-            (self.awaited, self.doublings) = (Some((now, oldest)), 0);
+            self.retry_timer = None;
+            self.doublings = 0;
+        } else if self.retry_timer.is_none_or(|timer| timer.oldest != oldest) {
+            self.retry_timer = Some(RetryTimer { since: now, oldest });
+            self.doublings = 0;
         } else if self.repeat_due().is_some_and(|due| due <= now) {
-            self.awaited = Some((now, oldest));
+            self.retry_timer = Some(RetryTimer { since: now, oldest });
             self.doublings = MAX_DOUBLINGS.min(self.doublings + 1);
             if now < self.full_until {
                 // The full disk explains the delay, not a slow link, so do not back off.
@@ -223,7 +233,9 @@ impl<S: StateMachine> Caller<S> {
     #[doc(alias = "retry")]
     pub fn repeat(&mut self) {
         // The new leader's disk may have free space.
-        (self.full_until, self.awaited, self.predecessors) = (Duration::ZERO, None, None);
+        self.full_until = Duration::ZERO;
+        self.retry_timer = None;
+        self.predecessors = None;
         self.send_again();
     }
 
@@ -237,7 +249,8 @@ impl<S: StateMachine> Caller<S> {
         self.session.founded = replica.founded();
         let can_upgrade = replica.known_to(members) > replica.version();
         if can_upgrade != self.can_upgrade {
-            (self.can_upgrade, self.session.wants_stamp) = (can_upgrade, can_upgrade);
+            self.can_upgrade = can_upgrade;
+            self.session.wants_stamp = can_upgrade;
         }
         if let (Some(session), None) = (self.session.id(), &self.predecessors) {
             self.predecessors = Some(replica.agreed().predecessors(self.member, session));
@@ -254,7 +267,8 @@ impl<S: StateMachine> Caller<S> {
         let mut tickets = self.session.receive(outcomes);
         tickets.append(&mut self.displaced);
         if self.session.id() != session {
-            (self.awaited, self.predecessors) = (None, None);
+            self.retry_timer = None;
+            self.predecessors = None;
         }
         if !tickets.is_empty() {
             self.holds_answers = true;
@@ -329,7 +343,8 @@ impl<S: StateMachine> Caller<S> {
 
     /// Rejects all further commands with this reason. From then on, [`answer`](Caller::answer) returns a result for every ticket.
     pub fn stop(&mut self, reason: Refusal) {
-        (self.end, self.awaited) = (Some(reason), None);
+        self.end = Some(reason);
+        self.retry_timer = None;
     }
 }
 

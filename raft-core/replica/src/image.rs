@@ -146,8 +146,9 @@ fn read(from: &mut impl Read, part: &mut [u8], checked: u64) -> io::Result<()> {
 }
 
 fn damaged(at: u64) -> io::Error {
-    let text =
-        format!("the image is incomplete or damaged after byte {at}: transfer it again from that offset");
+    let text = format!(
+        "the image is incomplete or damaged after byte {at}: transfer it again from that offset"
+    );
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 

@@ -138,7 +138,8 @@ mod tests {
     #[test]
     fn it_equals_a_btree_map_and_its_gaps_are_bounded() {
         fn holds(steps: Vec<(u8, u8)>) {
-            let (mut ours, mut model) = (Numbered::new(), BTreeMap::new());
+            let mut ours = Numbered::new();
+            let mut model = BTreeMap::new();
             for (step, number) in steps {
                 let number = u64::from(number % 16);
                 match step % 16 {

@@ -105,7 +105,8 @@ impl<S: Storage> Replica<S> {
         io::copy(&mut chunks, &mut io::sink())?;
         self.changed();
         self.save_all()?;
-        (self.progress.time, self.progress.version) = (old.time, old.version);
+        self.progress.time = old.time;
+        self.progress.version = old.version;
         self.progress.least_term = Some(term_after_loss(old.applied.term, unix));
         // Include the backup's origin in the fingerprint. Members restored from equal states with different times would diverge later.
         let origin = crc32fast::hash(&encode(&(old.applied, old.time, old.version)));

@@ -183,7 +183,8 @@ impl<S: StateMachine> Session<S> {
 
     /// Takes the oldest unsent commands that the active version allows, as many as fit into one request.
     fn take_new(&mut self) -> Sent {
-        let (mut sent, mut size) = (Sent::default(), 0);
+        let mut sent = Sent::default();
+        let mut size = 0;
         for (number, ()) in self.new.iter() {
             let waiting = self.waiting.get_mut(number);
             let Some(waiting) = waiting.filter(|it| it.command.needs <= self.version) else {
@@ -341,7 +342,8 @@ impl<S: StateMachine> Session<S> {
     pub fn give_up(&mut self, ticket: Ticket) -> CommandError {
         match self.waiting.get(ticket.0) {
             Some(waiting) if !waiting.may_have_run => {
-                let (needs, version) = (waiting.command.needs, self.version);
+                let needs = waiting.command.needs;
+                let version = self.version;
                 self.forget(ticket.0);
                 CommandError::Refused(if needs > version {
                     Refusal::TooNew { needs, version }

@@ -32,7 +32,8 @@ const LONGEST: u16 = 8952;
 
 /// The parameters of an outgoing connection.
 fn sender() -> TransportConfig {
-    let (mut limits, mut acks) = (limits(), AckFrequencyConfig::default());
+    let mut limits = limits();
+    let mut acks = AckFrequencyConfig::default();
     // A gap in the packet numbers is still acknowledged immediately.
     acks.ack_eliciting_threshold(VarInt::from_u32(UNACKNOWLEDGED))
         .max_ack_delay(Some(ACK_DELAY))

@@ -147,7 +147,8 @@ impl Reader {
                         return Err(Malformed);
                     }
                     bytes.clear();
-                    (self.part, self.spare) = (Part::Frame { bulk, length }, bytes);
+                    self.part = Part::Frame { bulk, length };
+                    self.spare = bytes;
                 }
                 Part::Frame { bulk: false, .. } => {
                     self.part = Part::Length { bulk: false };

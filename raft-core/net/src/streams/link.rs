@@ -105,7 +105,9 @@ impl Link {
     /// Processes the connection's pending events.
     pub(super) fn settle(&mut self, endpoint: &mut Endpoint) -> Change {
         self.may_send = true;
-        let (mut forgotten, mut lost, was_connected) = (false, false, self.is_connected);
+        let mut forgotten = false;
+        let mut lost = false;
+        let was_connected = self.is_connected;
         while let Some(event) = self.connection.poll_endpoint_events() {
             forgotten |= event.is_drained();
             if let Some(event) = endpoint.handle_event(self.handle, event) {

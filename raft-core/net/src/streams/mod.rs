@@ -316,7 +316,8 @@ impl Streams {
             Change::None => {}
             Change::Lost { forgotten } => self.remove(now, index, forgotten),
             Change::Connected => {
-                let (peer, handle) = (link.remote.id, link.handle);
+                let peer = link.remote.id;
+                let handle = link.handle;
                 let receives = link.receives_from(peer);
                 // The peer is authenticated at this point, so its new connection can safely replace the previous one.
                 self.end(now, |link| {
@@ -337,7 +338,8 @@ impl Streams {
             if !link.is_readable() {
                 continue;
             }
-            let (peer, handle) = (link.remote.id, link.handle);
+            let peer = link.remote.id;
+            let handle = link.handle;
             match link.next() {
                 Ok(None) => {}
                 Ok(Some(arrived)) => return Some((peer, Ok(arrived))),

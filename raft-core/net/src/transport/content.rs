@@ -92,7 +92,8 @@ pub(super) fn read_content(bytes: &[u8]) -> Result<Content, DropReason> {
                 .ok_or(DropReason::Malformed);
         }
         [PROBE, kind @ 0..=1, padding @ ..] => {
-            let (is_long, is_answer) = (!padding.is_empty(), *kind == 1);
+            let is_long = !padding.is_empty();
+            let is_answer = *kind == 1;
             return Ok(Content::Probe(Probe { is_long, is_answer }));
         }
         _ => {}

@@ -46,7 +46,8 @@ impl TimingDigest {
     pub fn and(self, takeover_wait: Duration) -> TimingDigest {
         // A CRC is linear, so XOR can replace the zero wait that `of` hashed before the last byte.
         let end = |wait: Duration| {
-            let (seconds, nanos) = (wait.as_secs(), wait.subsec_nanos());
+            let seconds = wait.as_secs();
+            let nanos = wait.subsec_nanos();
             crc32fast::hash(&[&seconds.to_le_bytes()[..], &nanos.to_le_bytes(), &[0]].concat())
         };
         let change = end(takeover_wait) ^ end(Duration::ZERO);

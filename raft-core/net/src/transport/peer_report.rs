@@ -166,7 +166,8 @@ mod tests {
         }
         assert_eq!(read(&[]), None);
         let malformed = Some(Err(DropReason::Malformed));
-        let (question, answer) = (bytes(Talk::Question), bytes(Talk::Answer(longest())));
+        let question = bytes(Talk::Question);
+        let answer = bytes(Talk::Answer(longest()));
         for whole in [&question, &answer] {
             assert_eq!(read(&whole[..whole.len() - 1]), malformed);
             assert_eq!(read(&[&whole[..], &[0]].concat()), malformed);

@@ -278,7 +278,8 @@ impl<F: Files> DiskLog<F> {
         last: LogIndex,
         mut bytes: u64,
     ) -> Result<Vec<Entry<Bytes>>, OpenError> {
-        let (mut entries, mut next) = (Vec::new(), first);
+        let mut entries = Vec::new();
+        let mut next = first;
         while next <= last && (bytes > 0 || next == first) {
             let (place, counts) = self.places.find(next).ok_or(OpenError::Absent)?;
             let read = match self.read_place(place) {
@@ -287,7 +288,8 @@ impl<F: Files> DiskLog<F> {
                 // Return the intact entries. The next read starts at the damage and reports it.
                 Err(_) => break,
             };
-            let (wanted, count) = (next.0..=last.min(counts).0, entries.len());
+            let wanted = next.0..=last.min(counts).0;
+            let count = entries.len();
             entries
                 .extend(read.filter_map(|(entry, index)| wanted.contains(&index).then_some(entry)));
             if entries.len() == count {
@@ -300,7 +302,8 @@ impl<F: Files> DiskLog<F> {
     }
 
     fn read_place(&mut self, place: Place) -> Result<Vec<Entry<Bytes>>, OpenError> {
-        let (segment, offset) = (place.segment, place.begin.length);
+        let segment = place.segment;
+        let offset = place.begin.length;
         let bytes = self.files.read_part(segment, offset, place.end - offset)?;
         place.read(&bytes.into()).ok_or_else(|| {
             self.segments.damaged(segment);
@@ -375,7 +378,8 @@ impl<F: Files> DiskLog<F> {
         self.files.append(last, self.end.length, bytes)?;
         self.segments.end(end.length);
         self.segments.begin(last + 1);
-        (self.end, self.has_successor) = (begin, false);
+        self.end = begin;
+        self.has_successor = false;
         Ok(())
     }
 

@@ -27,8 +27,10 @@ impl Fields<'_> {
     }
 
     pub(super) fn entry<T>(&mut self, to_command: impl Fn(&[u8]) -> Option<T>) -> Option<Entry<T>> {
-        let (term, kind) = (Term(self.number()?), self.byte()?);
-        let (mut change, mut command) = (None, None);
+        let term = Term(self.number()?);
+        let kind = self.byte()?;
+        let mut change = None;
+        let mut command = None;
         match kind {
             kind::BLANK => {}
             kind::COMMAND => {

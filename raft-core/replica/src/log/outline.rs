@@ -152,7 +152,8 @@ impl<T> Outline<T> {
         let mut log = MemoryLog::behind(self.base, members);
         for (last, mut entry) in self.entries.runs {
             for after in (log.last().index.0..last.0).map(LogIndex) {
-                let (term, change) = (entry.term, entry.change);
+                let term = entry.term;
+                let change = entry.change;
                 let entries = Entries { term, count: 1 };
                 log.write(
                     &Append {

@@ -28,7 +28,8 @@ pub(super) struct Place {
 impl Place {
     /// Decodes the entries from the bytes of this extent. Returns `None` if they are corrupt.
     pub(super) fn read(&self, bytes: &Bytes) -> Option<Vec<Entry<Bytes>>> {
-        let (mut at, mut entries) = (self.begin, Vec::new());
+        let mut at = self.begin;
+        let mut entries = Vec::new();
         while at.length < self.end {
             let rest = bytes.get((at.length - self.begin.length) as usize..)?;
             let (record, next) = at.read_first(rest).ok()?;

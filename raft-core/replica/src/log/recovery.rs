@@ -104,7 +104,9 @@ impl<'a, T> Recovery<'a, T> {
 
     fn skip(&mut self, damage: Damage) {
         self.segments.damaged(damage.segment);
-        (self.base, self.entries, self.places) = (None, None, Places::default());
+        self.base = None;
+        self.entries = None;
+        self.places = Places::default();
         self.skipped = Some(damage);
     }
 
@@ -116,7 +118,9 @@ impl<'a, T> Recovery<'a, T> {
         }
         self.segments.end(self.length);
         self.segments.begin(number);
-        (self.length, self.broken, self.continues) = (segment.len() as u64, None, false);
+        self.length = segment.len() as u64;
+        self.broken = None;
+        self.continues = false;
         let second = match first {
             Some((begin, (record, next))) => {
                 self.check_names(record)
@@ -255,7 +259,8 @@ impl<'a, T> Recovery<'a, T> {
                 let cause = self.skipped.take().or(torn.filter(|it| it.segment == 1));
                 let damage =
                     cause.unwrap_or(self.damage(end.length, "the first segments are missing"));
-                (base, self.skipped) = (snapshot(), Some(damage.clone()));
+                base = snapshot();
+                self.skipped = Some(damage.clone());
                 base.clone()
                     .and_then(|(position, members)| self.take_behind(position, members))
                     .ok_or(damage)?

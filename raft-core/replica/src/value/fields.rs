@@ -39,10 +39,13 @@ struct Token<'a> {
 fn tokens(bytes: &[u8]) -> impl Iterator<Item = Token<'_>> {
     use Marker::*;
     // For each open list or map: the number of tokens left, and whether it is a map.
-    let (mut open, mut at) = (Vec::<(u64, bool)>::new(), 0);
+    let mut open = Vec::<(u64, bool)>::new();
+    let mut at = 0;
     std::iter::from_fn(move || {
         while open.pop_if(|(left, _)| *left == 0).is_some() {}
-        let (start, depth, marker) = (at, open.len(), Marker::from_u8(*bytes.get(at)?));
+        let start = at;
+        let depth = open.len();
+        let marker = Marker::from_u8(*bytes.get(at)?);
         let is_key = open.last_mut().is_some_and(|(left, is_map)| {
             *left -= 1;
             *is_map && *left % 2 == 1

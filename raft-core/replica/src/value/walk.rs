@@ -295,7 +295,8 @@ impl<F: Fold> Parts<'_, F> {
         if !self.is_variant {
             return self.folded;
         }
-        let (mut variant, name) = (F::begin(Group::Map), F::leaf(Leaf::Text(self.name)));
+        let mut variant = F::begin(Group::Map);
+        let name = F::leaf(Leaf::Text(self.name));
         variant.push(Group::Map, Some(name), self.folded);
         variant
     }

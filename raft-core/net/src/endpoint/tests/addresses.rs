@@ -37,7 +37,8 @@ fn at(a: &[SocketAddr], b: &[SocketAddr]) -> Pair {
 fn place(pair: &mut Pair, a: &[SocketAddr], b: &[SocketAddr]) {
     pair.a.move_to(a);
     pair.b.move_to(b);
-    (pair.a.names, pair.b.names) = (Some(b.to_vec()), Some(a.to_vec()));
+    pair.a.names = Some(b.to_vec());
+    pair.b.names = Some(a.to_vec());
 }
 
 fn hears(node: &Node, time: Duration, now: Duration) -> bool {
@@ -131,9 +132,11 @@ fn a_peer_that_returns_at_a_new_address_is_found_at_once() {
     ] {
         let mut pair = at(&[v4(1)], &[v4(2)]);
         pair.assert_carries(b"before");
-        (pair.is_cut, pair.a.names) = (true, names);
+        pair.is_cut = true;
+        pair.a.names = names;
         pair.pass(down);
-        (pair.is_cut, pair.b) = (false, Node::start(pair.now, &named(B, A)));
+        pair.is_cut = false;
+        pair.b = Node::start(pair.now, &named(B, A));
         place(&mut pair, &[v4(1)], &[v4(7)]);
         pair.pass(T * 2);
         assert!(hears(&pair.b, T * 2, pair.now), "{down:?}");
@@ -158,7 +161,9 @@ fn running_peers_that_swap_their_addresses_find_each_other() {
 fn lookups_slow_down_to_one_in_two_seconds_and_few_hang() {
     for (names, expected) in [(Some(Vec::new()), 32), (None, 7)] {
         let mut pair = at(&[v4(1)], &[v4(2)]);
-        (pair.is_cut, pair.a.names, pair.step) = (true, names, T);
+        pair.is_cut = true;
+        pair.a.names = names;
+        pair.step = T;
         pair.pass(SECOND * 60);
         assert_eq!(pair.a.lookups.len(), expected);
     }
@@ -172,7 +177,8 @@ fn a_twin_never_takes_the_link_of_a_living_peer() {
         pair.assert_carries(b"before");
         let mut twin = Node::start(pair.now, &named(A, B));
         twin.move_to(&[v4(9)]);
-        (twin.names, pair.b.names) = (Some(vec![v4(2)]), Some(names));
+        twin.names = Some(vec![v4(2)]);
+        pair.b.names = Some(names);
         for _ in 0..40 {
             twin.endpoint.send(pair.now, B, super::HEARTBEAT);
             twin.turn(pair.now, &mut pair.b, false);

@@ -99,7 +99,8 @@ impl Node {
     }
 
     pub(super) fn move_to(&mut self, addresses: &[SocketAddr]) {
-        (self.at, self.sources) = (addresses.to_vec(), addresses.to_vec());
+        self.at = addresses.to_vec();
+        self.sources = addresses.to_vec();
     }
 
     pub(super) fn receive(&mut self, now: Duration, datagram: &[u8], source: SocketAddr) {
