@@ -12,20 +12,20 @@ use crate::address::PeerAddress;
 /// The number of distinct calls that are remembered. Further calls are ignored until an entry expires.
 const MAX_CALLS: usize = 64;
 /// For how many election timeouts a call is remembered. The member must add the caller to its peers within this time.
-const KEPT_INTERVALS: u32 = 4;
+const REMEMBERED_TIMEOUTS: u32 = 4;
 
 #[derive(Debug)]
 pub(crate) struct Calls {
     /// The election timeout.
-    interval: Duration,
+    election_timeout: Duration,
     /// The sender and address of each call, and when it was last passed to the member.
     recent: Vec<(NodeId, PeerAddress, Duration)>,
 }
 
 impl Calls {
-    pub(crate) fn new(interval: Duration) -> Calls {
+    pub(crate) fn new(election_timeout: Duration) -> Calls {
         Calls {
-            interval,
+            election_timeout,
             recent: Vec::new(),
         }
     }
@@ -35,7 +35,7 @@ impl Calls {
     pub(crate) fn admit(&mut self, now: Duration, from: NodeId, address: &PeerAddress) -> bool {
         self.recent.retain(|(id, name, at)| {
             let is_repeated = (*id, name) == (from, address);
-            now < *at + self.interval * if is_repeated { 1 } else { KEPT_INTERVALS }
+            now < *at + self.election_timeout * if is_repeated { 1 } else { REMEMBERED_TIMEOUTS }
         });
         let is_admitted = self.recent.len() < MAX_CALLS && !self.has(now, from, address);
         if is_admitted {
@@ -46,7 +46,8 @@ impl Calls {
 
     pub(crate) fn has(&self, now: Duration, from: NodeId, address: &PeerAddress) -> bool {
         self.recent.iter().any(|(id, name, at)| {
-            (*id, name) == (from, address) && now < *at + self.interval * KEPT_INTERVALS
+            (*id, name) == (from, address)
+                && now < *at + self.election_timeout * REMEMBERED_TIMEOUTS
         })
     }
 }

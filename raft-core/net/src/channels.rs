@@ -15,23 +15,23 @@ use crate::datagrams::Datagrams;
 use crate::drops::Drops;
 use crate::io::{Event, Sink, Transmit};
 use crate::keys::Keyring;
+use crate::path_monitor::{CHECK_INTERVAL, Observation, PathMonitor};
 use crate::peers::Peer;
 use crate::rate::RateLimit;
 use crate::settings::Settings;
-use crate::streams::{Arrived, Outcome, Pass, Remote, StreamKeys, Streams};
-use crate::watch::{ROUND, Round, Watch};
+use crate::streams::{Arrived, Outcome, Remote, StreamKeys, Streams, Token};
 
 /// The number of bytes after which a flush stops. Sending more at once would delay the driver's timers.
-const MAX_PER_FLUSH: usize = 256 << 10;
+const MAX_BYTES_PER_FLUSH: usize = 256 << 10;
 /// The maximum number of datagrams in one call of the sink.
 const MAX_JOINED: usize = 16;
 /// The minimum interval between two attempts to connect to a peer.
 const CONNECT_INTERVAL: Duration = Duration::from_millis(50);
 /// How often per election timeout the member is notified that a partly received frame is making progress.
-const PROGRESS_EVENTS: u32 = 4;
+const PROGRESS_EVENTS_PER_TIMEOUT: u32 = 4;
 /// How many QUIC Initial packets per second are checked against the tokens of all peers. Above this rate, a packet is checked only against
 /// the peers associated with its source address, which bounds the cost of a flood.
-const MAX_KNOCKS: u32 = 100;
+const MAX_INITIAL_PACKETS_PER_SECOND: u32 = 100;
 
 #[derive(Debug)]
 pub(crate) struct Channels {
@@ -40,11 +40,11 @@ pub(crate) struct Channels {
     streams: Streams,
     /// The channels on which the member is waiting for send credit.
     wanted: BTreeSet<(NodeId, Channel)>,
-    paces: BTreeMap<NodeId, Pace>,
-    knocks: RateLimit,
-    next_round: Duration,
+    peer_states: BTreeMap<NodeId, PeerState>,
+    initial_packets: RateLimit,
+    next_check: Duration,
     /// The results of the latest path check that have not been reported to the member yet.
-    verdicts: BTreeMap<NodeId, Option<Cause>>,
+    path_reports: BTreeMap<NodeId, Option<Cause>>,
     /// Datagrams to send.
     buffer: Vec<u8>,
     /// Describes the datagrams in `buffer` if the sink was too full to accept them.
@@ -55,10 +55,10 @@ pub(crate) struct Channels {
 
 /// The rate limits and the path monitor of one peer.
 #[derive(Debug, Default)]
-struct Pace {
+struct PeerState {
     next_attempt: Duration,
     progress: RateLimit,
-    watch: Watch,
+    monitor: PathMonitor,
 }
 
 impl Channels {
@@ -71,10 +71,10 @@ impl Channels {
             epoch: settings.epoch,
             streams: Streams::new(keys, settings.may_fragment, seed),
             wanted: BTreeSet::new(),
-            paces: BTreeMap::new(),
-            knocks: RateLimit::default(),
-            next_round: Duration::ZERO,
-            verdicts: BTreeMap::new(),
+            peer_states: BTreeMap::new(),
+            initial_packets: RateLimit::default(),
+            next_check: Duration::ZERO,
+            path_reports: BTreeMap::new(),
             buffer: Vec::new(),
             unsent: None,
             deadline: Duration::MAX,
@@ -91,21 +91,25 @@ impl Channels {
         datagrams: &mut Datagrams,
     ) {
         let at = self.epoch + now;
-        let mut answer = Vec::new();
-        let passes = || {
-            let tries_all = self.knocks.allows(MAX_KNOCKS, Duration::from_secs(1), now);
-            passes_of(datagrams, |peer| tries_all || peer.is_likely_at(source))
+        let mut response = Vec::new();
+        let tokens = || {
+            let tries_all = self.initial_packets.allows(
+                MAX_INITIAL_PACKETS_PER_SECOND,
+                Duration::from_secs(1),
+                now,
+            );
+            tokens_of(datagrams, |peer| tries_all || peer.is_likely_at(source))
         };
-        match self.streams.receive(at, datagram, passes, &mut answer) {
-            Outcome::Taken => {}
+        match self.streams.receive(at, datagram, tokens, &mut response) {
+            Outcome::Delivered => {}
             Outcome::Unknown => datagrams.drops.count("stream_unknown"),
             Outcome::Refused => datagrams.drops.count("stream_refused"),
             Outcome::Reset(length) => {
                 datagrams.drops.count("stream_unknown");
-                answer.truncate(length);
+                response.truncate(length);
                 let sender = datagrams.peers.iter().find(|it| it.is_likely_at(source));
                 if let Some(address) = sender.and_then(|peer| peer.address) {
-                    datagrams.queue(address, answer);
+                    datagrams.queue(address, response);
                 }
             }
         }
@@ -120,8 +124,8 @@ impl Channels {
                 Ok(Arrived::Bulk(bytes)) => Packet::Bulk(bytes),
                 Ok(Arrived::BulkEnded { complete }) => Packet::BulkEnded { complete },
                 Ok(Arrived::Progress) => {
-                    let limit = &mut self.paces.entry(from).or_default().progress;
-                    if limit.allows(1, datagrams.interval / PROGRESS_EVENTS, now) {
+                    let limit = &mut self.peer_states.entry(from).or_default().progress;
+                    if limit.allows(1, datagrams.interval / PROGRESS_EVENTS_PER_TIMEOUT, now) {
                         return Some(Event::link(from, LinkEvent::Receiving));
                     }
                     continue;
@@ -182,19 +186,19 @@ impl Channels {
         if let Some(peer) = self.streams.take_lost() {
             return Some(Event::link(peer, LinkEvent::Broken));
         }
-        if let Some((peer, cause)) = self.verdicts.pop_first() {
+        if let Some((peer, cause)) = self.path_reports.pop_first() {
             return Some(Event::link(peer, LinkEvent::Blocked(cause)));
         }
-        let (peer, channel, room) = self.wanted.iter().find_map(|&(peer, channel)| {
+        let (peer, channel, credit) = self.wanted.iter().find_map(|&(peer, channel)| {
             let outbox = self.streams.outbox(peer)?;
-            let room = match channel {
-                Channel::Bulk => outbox.bulk_room(),
-                Channel::Ordered | Channel::Datagram => outbox.room(),
+            let credit = match channel {
+                Channel::Bulk => outbox.bulk_credit(),
+                Channel::Ordered | Channel::Datagram => outbox.credit(),
             };
-            (room > 0).then_some((peer, channel, room))
+            (credit > 0).then_some((peer, channel, credit))
         })?;
         self.wanted.remove(&(peer, channel));
-        Some(Event::link(peer, LinkEvent::Room(channel, room)))
+        Some(Event::link(peer, LinkEvent::Room(channel, credit)))
     }
 
     /// Handles timers, opens connections and sends. Raft's datagrams go out before stream data. Returns false if the sink is full.
@@ -205,24 +209,24 @@ impl Channels {
         sink: &mut dyn Sink,
     ) -> bool {
         // Path checks are aligned with the periodic maintenance, so that they cause no extra wakeups in an idle driver.
-        if self.next_round <= datagrams.next_maintenance {
-            self.next_round = datagrams.next_maintenance + ROUND;
-            self.watch(now, datagrams);
+        if self.next_check <= datagrams.next_maintenance {
+            self.next_check = datagrams.next_maintenance + CHECK_INTERVAL;
+            self.check_paths(now, datagrams);
         }
-        let has_room = datagrams.flush(sink);
+        let is_writable = datagrams.flush(sink);
         let at = self.epoch + now;
         self.deadline = Duration::MAX;
         self.streams.expire(at);
         self.streams
-            .end_former(at, |link| remote(datagrams, link.id) == Some(*link));
+            .close_superseded(at, |link| remote(datagrams, link.id) == Some(*link));
         self.connect(now, datagrams);
-        let has_room = has_room && self.transmit(now, sink, &mut datagrams.drops);
+        let is_writable = is_writable && self.transmit(now, sink, &mut datagrams.drops);
         if let Some(timer) = self.streams.deadline() {
             self.deadline = self
                 .deadline
                 .min(timer.saturating_duration_since(self.epoch));
         }
-        has_room
+        is_writable
     }
 
     pub(crate) fn deadline(&self) -> Duration {
@@ -230,28 +234,28 @@ impl Channels {
     }
 
     /// Checks the path to each peer, sends the probes that are due, and logs when streams become blocked or recover.
-    fn watch(&mut self, now: Duration, datagrams: &mut Datagrams) {
+    fn check_paths(&mut self, now: Duration, datagrams: &mut Datagrams) {
         let node = datagrams.id.0;
-        let quiet = datagrams.quiet();
-        for (&id, Pace { watch, .. }) in &mut self.paces {
-            let before = watch.cause();
+        let silence_timeout = datagrams.silence_timeout();
+        for (&id, PeerState { monitor, .. }) in &mut self.peer_states {
+            let before = monitor.cause();
             let Some(peer) = datagrams.peers.get_mut(id) else {
                 continue;
             };
-            let round = Round {
+            let observation = Observation {
                 is_wanted: self.wanted.iter().any(|(peer, _)| *peer == id),
                 received: self.streams.received(id),
-                answered: std::mem::take(&mut peer.answered),
+                probe_responses: std::mem::take(&mut peer.probe_responses),
             };
-            let is_heard = peer.is_heard_within(quiet, now);
+            let is_heard = peer.is_heard_within(silence_timeout, now);
             if is_heard {
-                for is_long in watch.round(&round) {
+                for is_long in monitor.record(&observation) {
                     datagrams.send_probe(id, *is_long, false);
                 }
             } else {
-                *watch = Watch::default();
+                *monitor = PathMonitor::default();
             }
-            match watch.cause() {
+            match monitor.cause() {
                 None if before.is_none() => continue,
                 None if is_heard => info!(event = "stream_works", node, peer = id.0),
                 Some(cause) if before != Some(cause) => {
@@ -259,33 +263,33 @@ impl Channels {
                 }
                 _ => {}
             }
-            self.verdicts.insert(id, watch.cause());
+            self.path_reports.insert(id, monitor.cause());
         }
     }
 
     fn connect(&mut self, now: Duration, datagrams: &Datagrams) {
         let is_peer = |id: &NodeId| datagrams.peers.get(*id).is_some();
         self.wanted.retain(|(id, _)| is_peer(id));
-        self.paces.retain(|id, _| is_peer(id));
+        self.peer_states.retain(|id, _| is_peer(id));
         for &(server, _) in &self.wanted {
-            let pass = Pass {
+            let token = Token {
                 client: datagrams.id,
                 server,
                 run: datagrams.transport.run(),
                 challenge: datagrams.transport.freshness().challenges(server).1,
             };
             self.streams
-                .give_up_outdated(self.epoch + now, server, &pass);
+                .give_up_outdated(self.epoch + now, server, &token);
             if !self.streams.has_link_to(server)
                 && datagrams.sends_to(now, server)
                 && let Some(to) = remote(datagrams, server)
             {
-                let due = &mut self.paces.entry(server).or_default().next_attempt;
+                let due = &mut self.peer_states.entry(server).or_default().next_attempt;
                 if now < *due {
                     self.deadline = self.deadline.min(*due);
                 } else {
                     *due = now + CONNECT_INTERVAL;
-                    self.streams.connect(self.epoch + now, to, &pass);
+                    self.streams.connect(self.epoch + now, to, &token);
                 }
             }
         }
@@ -306,7 +310,7 @@ impl Channels {
                 return false;
             }
             sent += bytes.len();
-            if sent >= MAX_PER_FLUSH {
+            if sent >= MAX_BYTES_PER_FLUSH {
                 self.deadline = now;
                 break;
             }
@@ -327,18 +331,18 @@ fn remote(datagrams: &Datagrams, id: NodeId) -> Option<Remote> {
 }
 
 /// The tokens with which the selected peers may currently open a connection.
-fn passes_of(datagrams: &Datagrams, which: impl Fn(&&Peer) -> bool) -> Vec<(Remote, Pass)> {
-    let mut passes = Vec::new();
+fn tokens_of(datagrams: &Datagrams, which: impl Fn(&&Peer) -> bool) -> Vec<(Remote, Token)> {
+    let mut tokens = Vec::new();
     for peer in datagrams.peers.iter().filter(which) {
         for (run, challenge) in datagrams.transport.freshness().valid(peer.id) {
-            let pass = Pass {
+            let token = Token {
                 client: peer.id,
                 server: datagrams.id,
                 run,
                 challenge,
             };
-            passes.extend(remote(datagrams, peer.id).map(|remote| (remote, pass)));
+            tokens.extend(remote(datagrams, peer.id).map(|remote| (remote, token)));
         }
     }
-    passes
+    tokens
 }

@@ -25,9 +25,9 @@ use crate::settings::Settings;
 use crate::transport::{DropReason, Opened, PeerReport, Piece, Probe, Transport};
 
 /// A peer counts as silent after this many election timeouts without a fresh frame. Even an idle peer sends one within three.
-const QUIET_INTERVALS: u32 = 4;
+const SILENT_AFTER_TIMEOUTS: u32 = 4;
 /// A node logs a warning if no peer has been heard within this many election timeouts after it starts.
-const SILENT_INTERVALS: u32 = 12;
+const WARN_AFTER_TIMEOUTS: u32 = 12;
 /// The capacity of the send queue. Streams can fill the socket's send buffer, and dropping heartbeats then would cause elections.
 const MAX_UNSENT: usize = 256;
 
@@ -42,7 +42,7 @@ pub(crate) struct Datagrams {
     pub(crate) address: Option<PeerAddress>,
     calls: Calls,
     /// Limits how often the member is notified of datagrams from unknown peers.
-    strangers: RateLimit,
+    unknown_peer_limit: RateLimit,
     /// The lookups that the driver has yet to start, at most eight per peer.
     pub(crate) lookups: Vec<Lookup>,
     unsent: VecDeque<(SocketAddr, Vec<u8>)>,
@@ -73,7 +73,7 @@ impl Datagrams {
             drops: Drops::new(id),
             address: None,
             calls: Calls::new(interval),
-            strangers: RateLimit::default(),
+            unknown_peer_limit: RateLimit::default(),
             lookups: Vec::new(),
             unsent: VecDeque::new(),
             spare: Vec::new(),
@@ -81,19 +81,19 @@ impl Datagrams {
             next_maintenance: now,
             renewed: true,
             warn_of_silence: (!settings.peers.is_empty())
-                .then_some(now + interval * SILENT_INTERVALS),
+                .then_some(now + interval * WARN_AFTER_TIMEOUTS),
         }
     }
 
     /// The time without a fresh frame after which a peer counts as silent.
-    pub(crate) fn quiet(&self) -> Duration {
-        self.interval * QUIET_INTERVALS
+    pub(crate) fn silence_timeout(&self) -> Duration {
+        self.interval * SILENT_AFTER_TIMEOUTS
     }
 
     /// Whether this node may send to the peer on its own initiative, rather than only in response.
     pub(crate) fn sends_to(&self, now: Duration, id: NodeId) -> bool {
         let peer = self.peers.get(id);
-        peer.is_some_and(|peer| peer.is_there(self.listen, self.quiet(), now))
+        peer.is_some_and(|peer| peer.may_contact(self.listen, self.silence_timeout(), now))
     }
 
     /// Sends a packet of [`Channel::Datagram`](raft_replica::member::Channel::Datagram).
@@ -106,38 +106,38 @@ impl Datagrams {
             Packet::Datagram(bytes) if bytes.len() <= Packet::MAX_DATAGRAM => {
                 _ = self.transport.seal_datagram(to, bytes)
             }
-            Packet::Hello(hello) if hello.len() <= Packet::MAX_HELLO => {
-                let quiet = self.quiet();
+            Packet::Hello(handshake) if handshake.len() <= Packet::MAX_HELLO => {
+                let silence_timeout = self.silence_timeout();
                 if let Some(peer) = self.peers.get_mut(to) {
-                    peer.follow_earlier_release(quiet, now);
+                    peer.use_source_for_old_release(silence_timeout, now);
                 }
-                return Piece::split(&hello).for_each(|piece| {
+                return Piece::split(&handshake).for_each(|piece| {
                     _ = self.transport.seal_hello(to, piece);
-                    self.send_sealed(to);
+                    self.send_encoded(to);
                 });
             }
             _ => return self.drops.count("send_too_long"),
         }
-        self.send_sealed(to);
+        self.send_encoded(to);
     }
 
     /// Sends an empty frame, which tells the peer our current challenge.
-    fn greet(&mut self, now: Duration, to: NodeId) {
+    fn send_challenge(&mut self, now: Duration, to: NodeId) {
         if self.sends_to(now, to) {
             _ = self.transport.seal(to, None);
-            self.send_sealed(to);
+            self.send_encoded(to);
         }
     }
 
     /// Queues the most recently encoded datagram for the peer's address.
-    fn send_sealed(&mut self, to: NodeId) {
+    fn send_encoded(&mut self, to: NodeId) {
         let Some(peer) = self.peers.get_mut(to) else {
             return;
         };
         let Some(address) = peer.address else {
             return self.drops.count("unresolved");
         };
-        let datagram = self.transport.take_sealed(take(&mut self.spare));
+        let datagram = self.transport.take_encoded(take(&mut self.spare));
         // Version 0.1.0 drops frames that are disguised as QUIC, so they do not count as having delivered our challenge.
         peer.was_contacted |= !Transport::is_disguised(&datagram);
         self.queue(address, datagram);
@@ -173,7 +173,7 @@ impl Datagrams {
         }
         for id in self.peers.ids(|peer| self.sends_to(now, peer.id)) {
             _ = self.transport.seal_question(id);
-            self.send_sealed(id);
+            self.send_encoded(id);
         }
     }
 
@@ -181,7 +181,7 @@ impl Datagrams {
         let peer = self.peers.get_mut(to);
         if peer.is_some_and(|peer| peer.may_get_report(now)) {
             _ = self.transport.seal_report(to, report);
-            self.send_sealed(to);
+            self.send_encoded(to);
         }
     }
 
@@ -195,7 +195,7 @@ impl Datagrams {
             Opened::Message { from, message } => (from, Some(Packet::Message(message))),
             Opened::Datagram { from, bytes } => (from, Some(Packet::Datagram(bytes))),
             Opened::Hello { from, piece } => {
-                let pieces = self.peers.get_mut(from)?.hello.get_or_insert_default();
+                let pieces = self.peers.get_mut(from)?.handshake.get_or_insert_default();
                 (from, pieces.add(piece).map(Packet::Hello))
             }
             Opened::Empty { from } => {
@@ -203,7 +203,7 @@ impl Datagrams {
                 // fresh. Send one, so that it learns our challenge. Doing this only once keeps two nodes from responding to each other
                 // forever.
                 if self.heard(now, from, source)? {
-                    self.greet(now, from);
+                    self.send_challenge(now, from);
                 }
                 return None;
             }
@@ -218,17 +218,17 @@ impl Datagrams {
             Opened::Probe { from, probe } => {
                 let peer = self.peers.get_mut(from)?;
                 if probe.is_answer {
-                    peer.answered[usize::from(probe.is_long)] = true;
+                    peer.probe_responses[usize::from(probe.is_long)] = true;
                 } else if peer.may_get_report(now) {
                     self.send_probe(from, probe.is_long, true);
                 }
                 (from, None)
             }
             Opened::Stale { from, .. } => {
-                self.answer_stale(now, from, source);
+                self.respond_to_stale(now, from, source);
                 return None;
             }
-            Opened::Dropped(reason) => return self.refuse(now, reason, source),
+            Opened::Dropped(reason) => return self.reject(now, reason, source),
         };
         self.heard(now, from, source);
         Some(Event::packet(from, packet?))
@@ -236,23 +236,23 @@ impl Datagrams {
 
     /// Records a fresh frame. Returns whether it is the peer's first or ends a silence, or `None` for an unknown peer.
     fn heard(&mut self, now: Duration, from: NodeId, source: SocketAddr) -> Option<bool> {
-        let quiet = self.quiet();
+        let silence_timeout = self.silence_timeout();
         let peer = self.peers.get_mut(from)?;
         // Record the frame before using its source as a hint: a fresh frame proves that the current address works, so it should be kept.
-        let is_new_contact = peer.heard(source, quiet, now);
-        self.lookups.extend(peer.hint(source, quiet, now));
+        let is_new_contact = peer.heard(source, silence_timeout, now);
+        self.lookups.extend(peer.hint(source, silence_timeout, now));
         Some(is_new_contact)
     }
 
-    fn answer_stale(&mut self, now: Duration, from: NodeId, source: SocketAddr) {
-        let quiet = self.quiet();
+    fn respond_to_stale(&mut self, now: Duration, from: NodeId, source: SocketAddr) {
+        let silence_timeout = self.silence_timeout();
         let Some(peer) = self.peers.get_mut(from) else {
             return;
         };
-        self.lookups.extend(peer.hint(source, quiet, now));
+        self.lookups.extend(peer.hint(source, silence_timeout, now));
         if !peer.is_elsewhere(source) {
             self.drops.count("stale");
-        } else if peer.keeps_straying(quiet, now) {
+        } else if peer.record_stale_from_elsewhere(silence_timeout, now) {
             self.drops
                 .warn(now, "stale_elsewhere", Some(from), Some(source), None);
         } else {
@@ -261,19 +261,19 @@ impl Datagrams {
         // This response does not count as having delivered our challenge. If the stale frame came from a clone of the peer, the response
         // echoes the clone's challenge, and the real peer rejects it.
         if let Some(address) = peer.address
-            && peer.may_get_answer(now)
+            && peer.may_get_response(now)
         {
-            let answer = self.transport.take_sealed(take(&mut self.spare));
-            self.queue(address, answer);
+            let response = self.transport.take_encoded(take(&mut self.spare));
+            self.queue(address, response);
         }
     }
 
     pub(crate) fn send_probe(&mut self, to: NodeId, is_long: bool, is_answer: bool) {
         _ = self.transport.seal_probe(to, Probe { is_long, is_answer });
-        self.send_sealed(to);
+        self.send_encoded(to);
     }
 
-    pub(crate) fn refuse(
+    pub(crate) fn reject(
         &mut self,
         now: Duration,
         reason: DropReason,
@@ -282,8 +282,9 @@ impl Datagrams {
         let name = reason.name();
         let peer = self.transport.sender();
         self.drops.warn(now, name, peer, Some(source), None);
-        (reason == DropReason::UnknownPeer && self.strangers.allows(1, self.interval / 4, now))
-            .then(|| Event::link(self.id, LinkEvent::Called(None)))
+        (reason == DropReason::UnknownPeer
+            && self.unknown_peer_limit.allows(1, self.interval / 4, now))
+        .then(|| Event::link(self.id, LinkEvent::Called(None)))
     }
 
     /// Handles an authenticated call. It may introduce an unknown node or correct the address of a silent caller. It never changes the
@@ -294,21 +295,26 @@ impl Datagrams {
         from: NodeId,
         address: &PeerAddress,
     ) -> Option<Event> {
-        let is_news = self.peers.get(from).is_none_or(|peer| {
-            peer.is_caller && peer.name != *address && !peer.is_heard_within(self.quiet(), now)
+        let is_new_address = self.peers.get(from).is_none_or(|peer| {
+            peer.is_caller
+                && peer.name != *address
+                && !peer.is_heard_within(self.silence_timeout(), now)
         });
-        (is_news && from != self.id && self.calls.admit(now, from, address))
+        (is_new_address && from != self.id && self.calls.admit(now, from, address))
             .then(|| Event::link(from, LinkEvent::Called(Some(address.to_string()))))
     }
 
     /// Announces this node's address to silent peers, which may not know about this node at all.
     fn call_silent_peers(&mut self, now: Duration) {
-        for id in self.peers.ids(|peer| peer.silence(now) >= self.quiet()) {
+        for id in self
+            .peers
+            .ids(|peer| peer.silence(now) >= self.silence_timeout())
+        {
             if let Some(address) = &self.address
                 && self.sends_to(now, id)
             {
                 _ = self.transport.seal_call(id, address);
-                self.send_sealed(id);
+                self.send_encoded(id);
             }
         }
     }
@@ -337,7 +343,7 @@ impl Datagrams {
                 .for_each(|peer| peer.was_contacted = false);
         } else {
             for peer in self.peers.ids(|peer| !peer.was_contacted) {
-                self.greet(now, peer);
+                self.send_challenge(now, peer);
             }
             self.call_silent_peers(now);
         }
@@ -358,15 +364,19 @@ impl Datagrams {
 
     /// Resolves new names and those of silent peers, and tries the next address of each silent peer.
     fn search(&mut self, now: Duration) {
-        let quiet = self.quiet();
+        let silence_timeout = self.silence_timeout();
         let mut moved = Vec::new();
         for peer in self.peers.iter_mut() {
-            self.lookups.extend(peer.lookup(quiet, now));
-            if !peer.is_heard_within(quiet, now) && peer.tries_next_address(self.interval, now) {
+            self.lookups.extend(peer.lookup(silence_timeout, now));
+            if !peer.is_heard_within(silence_timeout, now)
+                && peer.tries_next_address(self.interval, now)
+            {
                 moved.push(peer.id);
             }
         }
-        moved.into_iter().for_each(|id| self.greet(now, id));
+        moved
+            .into_iter()
+            .for_each(|id| self.send_challenge(now, id));
     }
 
     pub(crate) fn resolved(
@@ -379,16 +389,16 @@ impl Datagrams {
             && peer.resolved(now, (self.id, self.listen), lookup, result)
         {
             let id = peer.id;
-            self.greet_at_new_address(now, id);
+            self.send_challenge_to_new_address(now, id);
         }
     }
 
-    fn greet_at_new_address(&mut self, now: Duration, id: NodeId) {
+    fn send_challenge_to_new_address(&mut self, now: Duration, id: NodeId) {
         // A caller gets this one frame even before it has been heard. The frame is shorter than the call, so a replayed call cannot amplify
         // traffic.
         if self.peers.get(id).is_some_and(|peer| peer.is_caller) || self.sends_to(now, id) {
             _ = self.transport.seal(id, None);
-            self.send_sealed(id);
+            self.send_encoded(id);
         }
     }
 
@@ -430,7 +440,7 @@ impl Datagrams {
             let node = self.id.0;
             let name = peer.name.to_string();
             info!(event = "address_replaced", node, peer = id.0, name);
-            self.greet_at_new_address(now, id);
+            self.send_challenge_to_new_address(now, id);
         }
         self.search(now);
     }

@@ -12,13 +12,13 @@ pub const KEY_LEN: usize = 32;
 /// which allows rotation without downtime. The keys are wiped from memory when the keyring is dropped.
 #[derive(Clone)]
 pub struct Keyring {
-    first: SealingKey,
-    others: Vec<SealingKey>,
+    first: ClusterKey,
+    others: Vec<ClusterKey>,
 }
 
 /// A cluster key. It is wiped from memory when dropped.
 #[derive(Clone)]
-pub(crate) struct SealingKey {
+pub(crate) struct ClusterKey {
     pub(crate) id: u8,
     pub(crate) cipher: XChaCha20Poly1305,
     /// The raw key, from which the stream keys are derived.
@@ -37,7 +37,7 @@ impl Keyring {
     ///
     /// A message that names the line, the problem and the fix. It never contains a key.
     pub fn parse(text: &str) -> Result<Keyring, String> {
-        let mut keys: Vec<SealingKey> = Vec::with_capacity(Self::MAX_KEYS);
+        let mut keys: Vec<ClusterKey> = Vec::with_capacity(Self::MAX_KEYS);
         for (index, line) in text.lines().enumerate() {
             // A byte order mark can start any line, because key rotation concatenates files.
             let line = line.trim_start_matches('\u{feff}').trim();
@@ -71,11 +71,11 @@ impl Keyring {
     }
 
     /// The key for outgoing datagrams.
-    pub(crate) fn first(&self) -> &SealingKey {
+    pub(crate) fn first(&self) -> &ClusterKey {
         &self.first
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &SealingKey> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &ClusterKey> {
         std::iter::once(&self.first).chain(&self.others)
     }
 }
@@ -91,7 +91,7 @@ impl fmt::Debug for Keyring {
     }
 }
 
-fn parse_line(line: &str) -> Result<SealingKey, String> {
+fn parse_line(line: &str) -> Result<ClusterKey, String> {
     let (id, digits) = line
         .split_once(':')
         .ok_or("it has no colon; use the format ID:KEY, which `raft keygen` writes")?;
@@ -114,7 +114,7 @@ fn parse_line(line: &str) -> Result<SealingKey, String> {
             })
             .ok_or("the key has a character that is not a hexadecimal digit")?;
     }
-    Ok(SealingKey {
+    Ok(ClusterKey {
         id,
         cipher: XChaCha20Poly1305::new((&*key).into()),
         #[cfg(feature = "quic")]

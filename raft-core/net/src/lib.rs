@@ -71,6 +71,8 @@ mod drops;
 mod endpoint;
 mod io;
 mod keys;
+#[cfg(feature = "quic")]
+mod path_monitor;
 mod peers;
 mod rate;
 #[doc(hidden)]
@@ -80,8 +82,6 @@ mod settings;
 #[cfg(feature = "quic")]
 mod streams;
 mod transport;
-#[cfg(feature = "quic")]
-mod watch;
 
 pub use address::{PeerAddress, PeerAddressError, reachable_as};
 pub use drops::Drops;

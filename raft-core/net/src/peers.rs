@@ -14,13 +14,13 @@ use tracing::{info, warn};
 use crate::address::{PeerAddress, reachable_as};
 use crate::io::Lookup;
 use crate::rate::RateLimit;
-use crate::search::{Search, is_same};
-use crate::transport::{PeerReport, Pieces};
+use crate::search::{AddressSearch, is_same};
+use crate::transport::{PeerReport, Reassembly};
 
 /// Limits the responses to a peer's stale frames, so that replaying datagrams causes almost no traffic.
-const MAX_ANSWERS: u32 = 10;
+const MAX_RESPONSES_PER_SECOND: u32 = 10;
 /// Limits the reports and probe responses sent to each peer, and separately this node's own requests for reports.
-const MAX_REPORTS: u32 = 20;
+const MAX_REPORTS_PER_SECOND: u32 = 20;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A peer, as an endpoint sees it.
@@ -49,16 +49,16 @@ pub struct Peer {
     /// The peer's latest status report, and when it arrived.
     pub report: Option<(Duration, PeerReport)>,
     /// Reassembles the peer's handshake. `None` until the first fragment arrives.
-    pub(crate) hello: Option<Pieces>,
-    answers: RateLimit,
+    pub(crate) handshake: Option<Reassembly>,
+    responses: RateLimit,
     reports: RateLimit,
-    search: Search,
+    search: AddressSearch,
     /// Whether the last lookup failed. The warning is logged only once per outage.
     is_unresolved: bool,
     /// The current series of stale frames from an unexpected address.
-    strays: Option<StaleSeries>,
+    stale_elsewhere: Option<StaleSeries>,
     /// Whether a short (index 0) and a long (index 1) probe got a response since the last path check.
-    pub(crate) answered: [bool; 2],
+    pub(crate) probe_responses: [bool; 2],
 }
 
 /// When the first and the latest frame of a series of stale frames arrived.
@@ -85,13 +85,13 @@ impl Peer {
             added: now,
             source: None,
             report: None,
-            hello: None,
-            answers: RateLimit::default(),
+            handshake: None,
+            responses: RateLimit::default(),
             reports: RateLimit::default(),
-            search: Search::default(),
+            search: AddressSearch::default(),
             is_unresolved: false,
-            strays: None,
-            answered: [false; 2],
+            stale_elsewhere: None,
+            probe_responses: [false; 2],
         }
     }
 
@@ -111,20 +111,26 @@ impl Peer {
             .any(|it| is_same(it, source))
     }
 
-    /// Records a stale frame from an unexpected address, and returns whether such frames have kept arriving for the time `quiet`. A few are
-    /// normal after each start of a peer that has moved or is behind NAT, and do not deserve a warning.
-    pub(crate) fn keeps_straying(&mut self, quiet: Duration, now: Duration) -> bool {
-        let series = self.strays.filter(|series| now < series.latest + quiet);
+    /// Records a stale frame from an unexpected address, and returns whether such frames have kept arriving for the time `silence_timeout`.
+    /// A few are normal after each start of a peer that has moved or is behind NAT, and do not deserve a warning.
+    pub(crate) fn record_stale_from_elsewhere(
+        &mut self,
+        silence_timeout: Duration,
+        now: Duration,
+    ) -> bool {
+        let series = self
+            .stale_elsewhere
+            .filter(|series| now < series.latest + silence_timeout);
         let first = series.map_or(now, |series| series.first);
-        self.strays = Some(StaleSeries { first, latest: now });
-        now >= first + quiet
+        self.stale_elsewhere = Some(StaleSeries { first, latest: now });
+        now >= first + silence_timeout
     }
 
     /// Whether this node may send to the peer on its own initiative.
     ///
     /// The address of a removed member may have been reassigned, even to this node. So a removed member must make contact first, and only
     /// then learns of its removal. A call may be a replay, so a caller must have sent at least one fresh frame.
-    pub(crate) fn is_there(&self, listen: SocketAddr, silence: Duration, now: Duration) -> bool {
+    pub(crate) fn may_contact(&self, listen: SocketAddr, silence: Duration, now: Duration) -> bool {
         self.address != Some(listen)
             && (!self.is_former || self.is_heard_within(silence, now))
             && (!self.is_caller || self.last_received.is_some())
@@ -137,8 +143,13 @@ impl Peer {
     }
 
     /// Records a fresh datagram. Returns true if it is the first one, or ends a silence.
-    pub(crate) fn heard(&mut self, source: SocketAddr, quiet: Duration, now: Duration) -> bool {
-        let is_new_contact = !self.is_heard_within(quiet, now);
+    pub(crate) fn heard(
+        &mut self,
+        source: SocketAddr,
+        silence_timeout: Duration,
+        now: Duration,
+    ) -> bool {
+        let is_new_contact = !self.is_heard_within(silence_timeout, now);
         self.contact = self.contact.wrapping_add(is_new_contact.into());
         self.source = Some(source);
         self.last_received = Some(now);
@@ -151,13 +162,13 @@ impl Peer {
     }
 
     /// Counts a response to a stale frame, and returns whether it is within the rate limit.
-    pub(crate) fn may_get_answer(&mut self, now: Duration) -> bool {
-        self.answers.allows(MAX_ANSWERS, SECOND, now)
+    pub(crate) fn may_get_response(&mut self, now: Duration) -> bool {
+        self.responses.allows(MAX_RESPONSES_PER_SECOND, SECOND, now)
     }
 
     /// Counts a report or probe response, and returns whether it is within the rate limit.
     pub(crate) fn may_get_report(&mut self, now: Duration) -> bool {
-        self.reports.allows(MAX_REPORTS, SECOND, now)
+        self.reports.allows(MAX_REPORTS_PER_SECOND, SECOND, now)
     }
 
     /// Changes the configured address. Returns true if that changes the destination immediately; a host name must be resolved first.
@@ -167,7 +178,7 @@ impl Peer {
         }
         self.name = name.clone();
         self.is_caller = false;
-        self.search = Search::default();
+        self.search = AddressSearch::default();
         self.is_unresolved = false;
         let before = self.address;
         if let PeerAddress::Address(address) = name {
@@ -181,12 +192,16 @@ impl Peer {
     pub(crate) fn hint(
         &mut self,
         source: SocketAddr,
-        quiet: Duration,
+        silence_timeout: Duration,
         now: Duration,
     ) -> Option<Lookup> {
         match self.search.find(source) {
-            Some(address) if !self.is_heard_within(quiet, now) => self.address = Some(address),
-            None if self.search.doubt(source) => return self.lookup(quiet, now),
+            Some(address) if !self.is_heard_within(silence_timeout, now) => {
+                self.address = Some(address)
+            }
+            None if self.search.record_unexpected_source(source) => {
+                return self.lookup(silence_timeout, now);
+            }
             Some(_) | None => {}
         }
         None
@@ -194,8 +209,8 @@ impl Peer {
 
     /// A peer that has sent no handshake may run version 0.1.0, which accepts streams only from the address that it sends to. To match
     /// that, send to the source of the peer's datagrams, provided that its name resolves to that address.
-    pub(crate) fn follow_earlier_release(&mut self, quiet: Duration, now: Duration) {
-        if self.hello.is_none() && self.is_heard_within(quiet, now) {
+    pub(crate) fn use_source_for_old_release(&mut self, silence_timeout: Duration, now: Duration) {
+        if self.handshake.is_none() && self.is_heard_within(silence_timeout, now) {
             let source = self.source.and_then(|it| self.search.find(it));
             self.address = source.or(self.address);
         }
@@ -209,11 +224,11 @@ impl Peer {
     }
 
     /// Starts a lookup of the peer's name, if one is due.
-    pub(crate) fn lookup(&mut self, quiet: Duration, now: Duration) -> Option<Lookup> {
+    pub(crate) fn lookup(&mut self, silence_timeout: Duration, now: Duration) -> Option<Lookup> {
         let PeerAddress::Name { host, port } = &self.name else {
             return None;
         };
-        let is_silent = !self.is_heard_within(quiet, now);
+        let is_silent = !self.is_heard_within(silence_timeout, now);
         self.search.begins_lookup(now, is_silent).then(|| Lookup {
             id: self.id,
             began: now,
@@ -355,7 +370,8 @@ impl Peers {
 
     /// Counts a request for reports, and returns whether it is within the rate limit.
     pub(crate) fn may_request_reports(&mut self, now: Duration) -> bool {
-        self.report_requests.allows(MAX_REPORTS, SECOND, now)
+        self.report_requests
+            .allows(MAX_REPORTS_PER_SECOND, SECOND, now)
     }
 }
 
@@ -378,12 +394,12 @@ mod tests {
     }
 
     #[test]
-    fn stale_frames_get_ten_answers_a_second() {
+    fn stale_frames_get_at_most_ten_responses_per_second() {
         let mut peer = peer("127.0.0.1:7401");
         let now = Duration::ZERO;
-        let answered = (0..1000).filter(|_| peer.may_get_answer(now)).count();
-        assert_eq!(answered, 10);
-        assert!(!peer.may_get_answer(now + Duration::from_millis(999)));
-        assert!(peer.may_get_answer(now + Duration::from_millis(1000)));
+        let allowed = (0..1000).filter(|_| peer.may_get_response(now)).count();
+        assert_eq!(allowed, 10);
+        assert!(!peer.may_get_response(now + Duration::from_millis(999)));
+        assert!(peer.may_get_response(now + Duration::from_millis(1000)));
     }
 }

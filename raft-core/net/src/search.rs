@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 /// The delay between two lookups doubles from the minimum to the maximum.
-const MIN_PAUSE: Duration = Duration::from_millis(250);
-const MAX_PAUSE: Duration = Duration::from_secs(2);
+const MIN_LOOKUP_DELAY: Duration = Duration::from_millis(250);
+const MAX_LOOKUP_DELAY: Duration = Duration::from_secs(2);
 /// The limit on concurrent lookups of one name. One would not be enough: a lookup of a stopped container can hang for longer than the
 /// container takes to restart.
-const MAX_RUNNING: u32 = 8;
+const MAX_CONCURRENT_LOOKUPS: u32 = 8;
 /// Further addresses of a name are ignored.
 const MAX_ADDRESSES: usize = 16;
 
@@ -19,7 +19,7 @@ pub(crate) fn is_same(one: SocketAddr, other: SocketAddr) -> bool {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Search {
+pub(crate) struct AddressSearch {
     /// Sorted, because some resolvers shuffle their results.
     addresses: Vec<SocketAddr>,
     /// The address that was tried last, and when.
@@ -27,29 +27,30 @@ pub(crate) struct Search {
     /// When the latest lookup began.
     began: Option<Duration>,
     /// When the lookup that produced `addresses` began.
-    found: Duration,
+    result_began: Duration,
     running: u32,
-    pause: Duration,
+    lookup_delay: Duration,
     /// The latest source address of the peer that is not in `addresses`.
-    stranger: Option<SocketAddr>,
-    /// Whether `stranger` has changed since the last lookup began.
+    unexpected_source: Option<SocketAddr>,
+    /// Whether `unexpected_source` has changed since the last lookup began.
     is_urgent: bool,
 }
 
-impl Search {
+impl AddressSearch {
     /// Returns whether a lookup is due. If so, it counts as started.
     pub(crate) fn begins_lookup(&mut self, now: Duration, is_silent: bool) -> bool {
         let is_missing = is_silent || self.addresses.is_empty();
         if self.is_urgent || !is_missing {
-            self.pause = MIN_PAUSE;
+            self.lookup_delay = MIN_LOOKUP_DELAY;
         }
         // One slot is reserved for an urgent lookup, so that hanging lookups cannot block it.
         let is_due = (is_missing || self.is_urgent)
-            && self.running + u32::from(!self.is_urgent) < MAX_RUNNING
-            && self.began.is_none_or(|at| now >= at + self.pause);
+            && self.running + u32::from(!self.is_urgent) < MAX_CONCURRENT_LOOKUPS
+            && self.began.is_none_or(|at| now >= at + self.lookup_delay);
         if is_due {
             if !take(&mut self.is_urgent) {
-                self.pause = (self.pause * 2).clamp(MIN_PAUSE, MAX_PAUSE);
+                self.lookup_delay =
+                    (self.lookup_delay * 2).clamp(MIN_LOOKUP_DELAY, MAX_LOOKUP_DELAY);
             }
             self.began = Some(now);
             self.running += 1;
@@ -60,14 +61,14 @@ impl Search {
     /// Records the end of the lookup that started at `began`. Returns false if a later lookup has already produced a result.
     pub(crate) fn ends_lookup(&mut self, began: Duration) -> bool {
         self.running = self.running.saturating_sub(1);
-        began >= self.found
+        began >= self.result_began
     }
 
     pub(crate) fn set_addresses(&mut self, began: Duration, mut addresses: Vec<SocketAddr>) {
         addresses.truncate(MAX_ADDRESSES);
         addresses.sort_unstable();
         self.addresses = addresses;
-        self.found = began;
+        self.result_began = began;
     }
 
     /// The resolved address that matches `source`.
@@ -80,10 +81,10 @@ impl Search {
 
     /// Records that the peer sent from an address that its name does not resolve to, so it may have moved. Returns whether this source is
     /// new, which makes the next lookup urgent.
-    pub(crate) fn doubt(&mut self, source: SocketAddr) -> bool {
-        let is_news = self.stranger.replace(source) != Some(source);
-        self.is_urgent |= is_news;
-        is_news
+    pub(crate) fn record_unexpected_source(&mut self, source: SocketAddr) -> bool {
+        let is_new = self.unexpected_source.replace(source) != Some(source);
+        self.is_urgent |= is_new;
+        is_new
     }
 
     pub(crate) fn try_address(&mut self, now: Duration, address: SocketAddr) -> SocketAddr {

@@ -15,19 +15,19 @@ use crate::{StateMachine, Storage};
 pub const MAX_COMMAND: usize = 5 << 20;
 
 /// The maximum number of requests in flight. While the window is full, new commands are batched into the next request.
-const WINDOW: usize = 4;
+const MAX_IN_FLIGHT: usize = 4;
 
 /// The total size of pending commands, in bytes, at which [`Caller::has_room`] becomes false.
-const MAX_WAITING: usize = 16 << 20;
+const MAX_PENDING_BYTES: usize = 16 << 20;
 
 /// After this time without a command, the next one gets a new session. This is well before the old one expires, after an hour.
-const IDLE: Duration = Duration::from_secs(1_800);
+const RENEW_SESSION_AFTER: Duration = Duration::from_secs(1_800);
 
 /// For how long new commands are rejected after a report of a full disk.
-const FULL: Duration = Duration::from_secs(1);
+const FULL_DISK_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The assumed minimum bandwidth, in bytes per second. A large command is not retried before a link this slow could have carried it.
-const SLOW_LINK: usize = 256 << 10;
+const MIN_BYTES_PER_SECOND: usize = 256 << 10;
 
 /// The maximum number of times that the retry timeout doubles.
 const MAX_DOUBLINGS: u32 = 5;
@@ -45,8 +45,8 @@ const MAX_DOUBLINGS: u32 = 5;
 pub struct Caller<S: StateMachine> {
     session: Session<S>,
     member: NodeId,
-    patience: Duration,
-    under_way: Vec<Sent>,
+    retry_timeout: Duration,
+    in_flight: Vec<Sent>,
     /// The retry timer. It also runs while the session waits to be opened, or for a version upgrade.
     retry_timer: Option<RetryTimer>,
     /// Each unsuccessful retry doubles the timeout, so that a slow link is not flooded with duplicates.
@@ -56,18 +56,18 @@ pub struct Caller<S: StateMachine> {
     /// The state machine's alarm: when it is due, and the command to submit then.
     pub(crate) alarm: Option<(Duration, S::Command)>,
     /// The alarm's command, while it is in flight.
-    ringing: Option<Ticket>,
+    alarm_ticket: Option<Ticket>,
     /// When the latest command was submitted.
-    used: Duration,
+    last_submit: Duration,
     full_until: Duration,
     /// The commands that were dropped so that a deletion could proceed on a full disk. They are reported with the next outcomes.
     displaced: Vec<Ticket>,
     /// Whether the members still cache results that have already arrived here. Those take up memory, and space in every snapshot.
-    holds_answers: bool,
+    has_cached_results: bool,
     /// The sessions of this member's earlier processes that have yet to be closed. `None` if the list must be read from the replica.
     predecessors: Option<Vec<SessionId>>,
     /// Set once the caller has stopped: the reason with which it rejects all commands.
-    end: Option<Refusal>,
+    stop_reason: Option<Refusal>,
 }
 
 #[derive(Clone, Copy)]
@@ -78,43 +78,43 @@ struct RetryTimer {
 }
 
 impl<S: StateMachine> Caller<S> {
-    /// Creates the caller for a member's replica. `nonce` must be random. `patience` is the initial retry timeout.
+    /// Creates the caller for a member's replica. `nonce` must be random. `retry_timeout` is the initial retry timeout.
     pub fn new(
         member: NodeId,
         replica: &Replica<S>,
         nonce: u64,
-        patience: Duration,
+        retry_timeout: Duration,
         now: Duration,
     ) -> Self
     where
         S: Storage,
     {
         let mut session = Session::new(Some(member), nonce);
-        session.founded = replica.founded();
+        session.initial_fingerprint = replica.initial_fingerprint();
         session.know(replica.version());
         Caller {
             session,
             member,
-            patience,
-            under_way: Vec::new(),
+            retry_timeout,
+            in_flight: Vec::new(),
             retry_timer: None,
             doublings: 0,
             can_upgrade: false,
             alarm: None,
-            ringing: None,
-            used: now,
+            alarm_ticket: None,
+            last_submit: now,
             full_until: now,
             displaced: Vec::new(),
-            holds_answers: false,
+            has_cached_results: false,
             predecessors: None,
-            end: None,
+            stop_reason: None,
         }
     }
 
     /// Whether less than 16 MiB of commands are pending. Otherwise, apply backpressure: submit a command only if its client blocks on the
     /// result, and [`withdraw`](Caller::withdraw) it if that client goes away.
     pub fn has_room(&self) -> bool {
-        self.end.is_some() || self.session.waiting_bytes() < MAX_WAITING
+        self.stop_reason.is_some() || self.session.waiting_bytes() < MAX_PENDING_BYTES
     }
 
     /// Queues a command, and returns the ticket for its result.
@@ -125,26 +125,26 @@ impl<S: StateMachine> Caller<S> {
     pub fn submit(&mut self, command: Prepared<S>, now: Duration) -> Result<Ticket, Refusal> {
         let size = command.size();
         let limit = MAX_COMMAND;
-        match self.end {
+        match self.stop_reason {
             Some(refusal) => return Err(refusal),
             None if now < self.full_until && !command.shrinks => return Err(Refusal::Full),
             None if size > limit => return Err(Refusal::TooLarge { size, limit }),
             None => {}
         }
-        if now.saturating_sub(self.used) > IDLE {
+        if now.saturating_sub(self.last_submit) > RENEW_SESSION_AFTER {
             self.session.renew();
         }
-        self.used = now;
+        self.last_submit = now;
         Ok(self.session.submit_prepared(Ok(command)))
     }
 
     /// Submits the alarm's command, if the alarm is still due at the cluster time `time`.
     pub(crate) fn ring(&mut self, time: Duration, now: Duration) {
-        if let (Some((due, command)), None) = (&self.alarm, self.ringing)
+        if let (Some((due, command)), None) = (&self.alarm, self.alarm_ticket)
             && *due <= time
         {
             // A rejection can be ignored, because the member triggers the alarm again.
-            self.ringing = Prepared::new(command)
+            self.alarm_ticket = Prepared::new(command)
                 .and_then(|command| self.submit(command.in_any_order(), now))
                 .ok();
         }
@@ -152,58 +152,63 @@ impl<S: StateMachine> Caller<S> {
 
     /// Returns the next request for the leader. Call it until it returns `None`.
     pub fn request(&mut self, now: Duration) -> Option<Vec<u8>> {
-        if self.end.is_some() {
+        if self.stop_reason.is_some() {
             return None;
         }
         if let Some(session) = self.predecessors.as_mut().and_then(Vec::pop) {
-            return Some(Request::ending(session));
+            return Some(Request::closing(session));
         }
         if self.release_due().is_some_and(|due| due <= now) {
-            self.release_answers();
+            self.release_results();
         }
-        self.repeat_if_late(now);
-        self.under_way.retain_mut(|sent| self.session.awaits(sent));
+        self.retry_if_late(now);
+        self.in_flight.retain_mut(|sent| self.session.awaits(sent));
         // Wait for ordered commands to complete. If their request were lost and the next one arrived, they would be reordered.
-        if self.under_way.len() >= WINDOW || self.under_way.iter().any(|sent| sent.keeps_order) {
+        if self.in_flight.len() >= MAX_IN_FLIGHT
+            || self.in_flight.iter().any(|sent| sent.keeps_order)
+        {
             return None;
         }
         let (request, sent) = self.session.next_request()?;
-        self.under_way.push(sent);
+        self.in_flight.push(sent);
         Some(request)
     }
 
     /// Whether the latest request is known to pass [`Replica::can_read`], so that this member can skip that check when it leads.
     pub(crate) fn has_checked(&self) -> bool {
-        self.under_way.last().is_some_and(|sent| !sent.needs_check)
+        self.in_flight.last().is_some_and(|sent| !sent.needs_check)
     }
 
     /// When [`request`](Caller::request) must be called next, to retry or to acknowledge the last results. `None` if neither is pending.
     pub fn deadline(&self) -> Option<Duration> {
-        self.repeat_due().or(self.release_due())
+        self.retry_due().or(self.release_due())
     }
 
     /// When to acknowledge the last results explicitly. The next command would do so, but an idle caller may never send one.
     fn release_due(&self) -> Option<Duration> {
-        let is_idle = self.holds_answers && self.end.is_none() && self.session.oldest().is_none();
-        is_idle.then(|| self.used.saturating_add(self.patience))
+        let is_idle = self.has_cached_results
+            && self.stop_reason.is_none()
+            && self.session.oldest().is_none();
+        is_idle.then(|| self.last_submit.saturating_add(self.retry_timeout))
     }
 
     /// Schedules an empty request, which acknowledges the received results so that the members can drop them.
-    fn release_answers(&mut self) {
-        self.session.wants_stamp |= std::mem::take(&mut self.holds_answers);
+    fn release_results(&mut self) {
+        self.session.wants_empty_request |= std::mem::take(&mut self.has_cached_results);
     }
 
-    fn repeat_due(&self) -> Option<Duration> {
+    fn retry_due(&self) -> Option<Duration> {
         let since = self.retry_timer?.since;
-        let on_the_wire = Duration::from_secs((self.session.waiting_bytes() / SLOW_LINK) as u64);
+        let transfer_time =
+            Duration::from_secs((self.session.waiting_bytes() / MIN_BYTES_PER_SECOND) as u64);
         Some(
             since
-                .saturating_add(self.patience.saturating_mul(1 << self.doublings))
-                .saturating_add(on_the_wire),
+                .saturating_add(self.retry_timeout.saturating_mul(1 << self.doublings))
+                .saturating_add(transfer_time),
         )
     }
 
-    fn repeat_if_late(&mut self, now: Duration) {
+    fn retry_if_late(&mut self, now: Duration) {
         let oldest = self.session.oldest();
         if oldest.is_none() && self.session.id().is_some() && !self.can_upgrade {
             self.retry_timer = None;
@@ -211,22 +216,22 @@ impl<S: StateMachine> Caller<S> {
         } else if self.retry_timer.is_none_or(|timer| timer.oldest != oldest) {
             self.retry_timer = Some(RetryTimer { since: now, oldest });
             self.doublings = 0;
-        } else if self.repeat_due().is_some_and(|due| due <= now) {
+        } else if self.retry_due().is_some_and(|due| due <= now) {
             self.retry_timer = Some(RetryTimer { since: now, oldest });
             self.doublings = MAX_DOUBLINGS.min(self.doublings + 1);
             if now < self.full_until {
                 // The full disk explains the delay, not a slow link, so do not back off.
                 self.doublings = 0;
-                self.displaced.extend(self.session.make_way());
+                self.displaced.extend(self.session.drop_growing_commands());
             }
             self.send_again();
         }
     }
 
     fn send_again(&mut self) {
-        self.under_way.clear();
+        self.in_flight.clear();
         self.session.repeat();
-        self.session.wants_stamp = self.can_upgrade;
+        self.session.wants_empty_request = self.can_upgrade;
     }
 
     /// Resends all pending commands. Call this when the leader changes, or when a snapshot has replaced the entries that had their results.
@@ -246,11 +251,11 @@ impl<S: StateMachine> Caller<S> {
         S: Storage,
     {
         self.session.know(replica.version());
-        self.session.founded = replica.founded();
+        self.session.initial_fingerprint = replica.initial_fingerprint();
         let can_upgrade = replica.known_to(members) > replica.version();
         if can_upgrade != self.can_upgrade {
             self.can_upgrade = can_upgrade;
-            self.session.wants_stamp = can_upgrade;
+            self.session.wants_empty_request = can_upgrade;
         }
         if let (Some(session), None) = (self.session.id(), &self.predecessors) {
             self.predecessors = Some(replica.agreed().predecessors(self.member, session));
@@ -271,10 +276,10 @@ impl<S: StateMachine> Caller<S> {
             self.predecessors = None;
         }
         if !tickets.is_empty() {
-            self.holds_answers = true;
+            self.has_cached_results = true;
             self.doublings = 0;
         }
-        if let Some(own) = self.ringing.take_if(|own| tickets.contains(own)) {
+        if let Some(own) = self.alarm_ticket.take_if(|own| tickets.contains(own)) {
             self.session.answer(own);
             tickets.retain(|ticket| *ticket != own);
         }
@@ -290,7 +295,7 @@ impl<S: StateMachine> Caller<S> {
         let tickets = self.receive(
             &replica
                 .agreed()
-                .recall(self.session.id(), self.session.nonce),
+                .missed_outcomes(self.session.id(), self.session.nonce),
         );
         self.repeat();
         tickets
@@ -301,9 +306,9 @@ impl<S: StateMachine> Caller<S> {
     pub fn answer(&mut self, ticket: Ticket) -> Option<Result<S::Answer, CommandError>> {
         let arrived = self.session.answer(ticket);
         arrived.or_else(|| {
-            let end = self.end?;
+            let stop_reason = self.stop_reason?;
             Some(Err(match self.withdraw(ticket) {
-                true => CommandError::Refused(end),
+                true => CommandError::Refused(stop_reason),
                 false => CommandError::Unknown(Some(ticket)),
             }))
         })
@@ -320,8 +325,8 @@ impl<S: StateMachine> Caller<S> {
     ///
     /// The error from [`Session::give_up`], if the result has not arrived.
     pub fn give_up(&mut self, ticket: Ticket) -> Result<S::Answer, CommandError> {
-        let answer = self.answer(ticket);
-        answer.unwrap_or_else(|| Err(self.session.give_up(ticket)))
+        let result = self.answer(ticket);
+        result.unwrap_or_else(|| Err(self.session.give_up(ticket)))
     }
 
     /// Like [`give_up`](Caller::give_up), but for a client that will not ask again: the command is not retried.
@@ -330,20 +335,20 @@ impl<S: StateMachine> Caller<S> {
     ///
     /// The error from [`Session::abandon`], if the result has not arrived.
     pub fn abandon(&mut self, ticket: Ticket) -> Result<S::Answer, CommandError> {
-        let answer = self.answer(ticket);
-        answer.unwrap_or_else(|| Err(self.session.abandon(ticket)))
+        let result = self.answer(ticket);
+        result.unwrap_or_else(|| Err(self.session.abandon(ticket)))
     }
 
     /// Reports that the disk of this member or of the leader is full. New commands are rejected for a second, or until the leader changes,
     /// unless they [shrink](StateMachine::shrinks) the state.
     pub fn disk_is_full(&mut self, now: Duration) {
-        self.full_until = now + FULL;
-        self.release_answers();
+        self.full_until = now + FULL_DISK_BACKOFF;
+        self.release_results();
     }
 
     /// Rejects all further commands with this reason. From then on, [`answer`](Caller::answer) returns a result for every ticket.
     pub fn stop(&mut self, reason: Refusal) {
-        self.end = Some(reason);
+        self.stop_reason = Some(reason);
         self.retry_timer = None;
     }
 }

@@ -8,7 +8,7 @@ use raft_core::Term;
 pub(crate) const LEAP: u64 = 1_000_000;
 
 /// A Unix time in milliseconds, in the year 2001. A clock that shows an earlier time has never been set.
-const SET: u64 = 1_000_000_000_000;
+const MIN_PLAUSIBLE_UNIX_MILLIS: u64 = 1_000_000_000_000;
 
 /// Returns a term above all terms of a lost cluster. `known` is the term of a surviving node or a backup, and `unix` is the time since
 /// 1970.
@@ -18,7 +18,7 @@ const SET: u64 = 1_000_000_000_000;
 pub fn term_after_loss(known: Term, unix: Duration) -> Term {
     match u64::try_from(unix.as_millis()) {
         // Add no margin: a term that is ahead of the clock could exceed the one chosen after the next disaster.
-        Ok(time) if time > known.0.max(SET) => Term(time),
+        Ok(time) if time > known.0.max(MIN_PLAUSIBLE_UNIX_MILLIS) => Term(time),
         _ => Term(known.0.saturating_add(LEAP)),
     }
 }

@@ -14,7 +14,7 @@ const MAGIC: &[u8; 8] = b"raftimg1";
 pub const IMAGE_CHUNK: usize = 64 * 1024;
 
 /// The length of a chunk's header.
-const HEADER: usize = 8;
+const CHUNK_HEADER_LEN: usize = 8;
 
 /// A function that writes an image. It may run on another thread while the state machine continues to apply commands.
 #[doc(alias = "snapshot")]
@@ -82,7 +82,7 @@ pub(crate) struct ChunkReader<R> {
     used: usize,
     /// The length of the image up to the end of this chunk.
     length: u64,
-    is_whole: bool,
+    is_complete: bool,
 }
 
 impl<R: Read> ChunkReader<R> {
@@ -98,12 +98,12 @@ impl<R: Read> ChunkReader<R> {
             chunk: Vec::new(),
             used: 0,
             length: MAGIC.len() as u64,
-            is_whole: false,
+            is_complete: false,
         })
     }
 
     fn next_chunk(&mut self) -> io::Result<()> {
-        let [mut length, mut checksum] = [[0; HEADER / 2]; 2];
+        let [mut length, mut checksum] = [[0; CHUNK_HEADER_LEN / 2]; 2];
         read(&mut self.from, &mut length, self.length)?;
         read(&mut self.from, &mut checksum, self.length)?;
         let bytes = u32::from_le_bytes(length) as usize;
@@ -119,15 +119,15 @@ impl<R: Read> ChunkReader<R> {
             self.chunk.clear();
             return Err(damaged(self.length));
         }
-        self.length += (HEADER + bytes) as u64;
-        self.is_whole = bytes == 0;
+        self.length += (CHUNK_HEADER_LEN + bytes) as u64;
+        self.is_complete = bytes == 0;
         Ok(())
     }
 }
 
 impl<R: Read> Read for ChunkReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.used == self.chunk.len() && !self.is_whole {
+        if self.used == self.chunk.len() && !self.is_complete {
             self.next_chunk()?;
         }
         let taken = buffer.len().min(self.chunk.len() - self.used);
@@ -178,7 +178,7 @@ pub fn checked_length(image: impl Read) -> io::Result<u64> {
 fn check(image: impl Read, length: &mut u64) -> io::Result<()> {
     let mut chunks = ChunkReader::new(image)?;
     *length = chunks.length;
-    while !chunks.is_whole {
+    while !chunks.is_complete {
         chunks.next_chunk()?;
         *length = chunks.length;
     }

@@ -124,7 +124,6 @@
 //! replica. [`ApplyError::Panicked`] contains the command: save it to a file to reproduce the bug, fix `apply`, and restart the
 //! members. A binary built with `panic = "abort"` exits before the command can be saved.
 
-mod agreed;
 mod caller;
 mod encoding;
 mod error;
@@ -137,6 +136,7 @@ pub mod log;
 pub mod member;
 mod numbered;
 mod outcome;
+mod progress;
 mod replica;
 mod request;
 mod session;

@@ -7,7 +7,7 @@ use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// When the map becomes empty, capacity beyond this many slots is released.
-const KEPT_ROOM: usize = 8192;
+const RETAINED_CAPACITY: usize = 8192;
 
 /// Serializes exactly like a `BTreeMap<u64, T>`.
 #[derive(Clone, Debug)]
@@ -56,22 +56,22 @@ impl<T> Numbered<T> {
     }
 
     pub(crate) fn get_mut(&mut self, number: u64) -> Option<&mut T> {
-        let place = self.find(number).ok()?;
-        self.slots[place].1.as_mut()
+        let index = self.find(number).ok()?;
+        self.slots[index].1.as_mut()
     }
 
     pub(crate) fn insert(&mut self, number: u64, value: T) {
         match self.find(number) {
-            Ok(place) => self.len -= usize::from(self.slots[place].1.replace(value).is_some()),
-            Err(place) if place == self.slots.len() => self.slots.push_back((number, Some(value))),
-            Err(place) => self.slots.insert(place, (number, Some(value))),
+            Ok(index) => self.len -= usize::from(self.slots[index].1.replace(value).is_some()),
+            Err(index) if index == self.slots.len() => self.slots.push_back((number, Some(value))),
+            Err(index) => self.slots.insert(index, (number, Some(value))),
         }
         self.len += 1;
     }
 
     pub(crate) fn remove(&mut self, number: u64) -> Option<T> {
-        let place = self.find(number).ok()?;
-        let value = self.slots[place].1.take()?;
+        let index = self.find(number).ok()?;
+        let value = self.slots[index].1.take()?;
         self.len -= 1;
         self.tidy();
         Some(value)
@@ -92,7 +92,7 @@ impl<T> Numbered<T> {
             self.slots.pop_front();
         }
         if self.slots.is_empty() {
-            self.slots.shrink_to(KEPT_ROOM);
+            self.slots.shrink_to(RETAINED_CAPACITY);
         } else if self.slots.len() > 2 * self.len {
             self.slots.retain(|slot| slot.1.is_some());
         }

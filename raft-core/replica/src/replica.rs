@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use raft_core::{LogPosition, NodeId, Term};
 
-use crate::agreed::Agreed;
 use crate::encoding::{decode, encode};
 use crate::error::ApplyError;
 use crate::fencing::term_after_loss;
 use crate::image::{ChunkReader, ChunkWriter};
 use crate::outcome::{Outcome, SessionId};
+use crate::progress::Progress;
 use crate::request::{Request, Sender};
 use crate::stamp::Stamp;
 use crate::storage::{Storage, WriteImage};
@@ -25,7 +25,7 @@ use crate::{At, StateMachine};
 /// and the client sessions.
 #[derive(Debug)]
 pub struct Replica<S: StateMachine> {
-    progress: Agreed<S::Answer>,
+    progress: Progress<S::Answer>,
     state: S,
     stopped: Option<ApplyError>,
     durability: Durability,
@@ -56,8 +56,8 @@ impl<S: Storage> Replica<S> {
     /// Any error from the state machine's storage.
     pub fn open(state: S) -> io::Result<Self> {
         let (mut progress, durability) = match state.saved()? {
-            Some(saved) => (Agreed::read::<S>(&*saved)?, Durability::Saved),
-            None => (Agreed::new(), Durability::InMemory),
+            Some(saved) => (Progress::read::<S>(&*saved)?, Durability::Saved),
+            None => (Progress::new(), Durability::InMemory),
         };
         Ok(Replica {
             disk: progress.disk.take(),
@@ -100,7 +100,7 @@ impl<S: Storage> Replica<S> {
         // Check first, so that an on-disk state machine with data from another log is not overwritten.
         self.check_unused()?;
         let mut chunks = ChunkReader::new(image)?;
-        let old = Agreed::<S::Answer>::read::<S>(&mut chunks)?;
+        let old = Progress::<S::Answer>::read::<S>(&mut chunks)?;
         self.state.restore(&mut chunks)?;
         io::copy(&mut chunks, &mut io::sink())?;
         self.changed();
@@ -125,9 +125,9 @@ impl<S: Storage> Replica<S> {
 
     /// Discards the progress, so that the next image replaces the state regardless of how many entries it had applied.
     pub(crate) fn disown(&mut self) {
-        self.progress = Agreed {
+        self.progress = Progress {
             founded: self.progress.founded,
-            ..Agreed::new()
+            ..Progress::new()
         };
         if self.durability != Durability::InMemory {
             self.durability = Durability::Foreign;
@@ -142,11 +142,11 @@ impl<S: Storage> Replica<S> {
             .max(self.state.least_term())
     }
 
-    pub(crate) fn founded(&self) -> Option<u64> {
+    pub(crate) fn initial_fingerprint(&self) -> Option<u64> {
         self.progress.founded
     }
 
-    pub(crate) fn agreed(&self) -> &Agreed<S::Answer> {
+    pub(crate) fn agreed(&self) -> &Progress<S::Answer> {
         &self.progress
     }
 
@@ -193,7 +193,7 @@ impl<S: Storage> Replica<S> {
     /// The reason why the image cannot be restored.
     pub fn check_image(image: impl Read) -> io::Result<()> {
         let mut chunks = ChunkReader::new(image)?;
-        Agreed::<S::Answer>::read::<S>(&mut chunks)?;
+        Progress::<S::Answer>::read::<S>(&mut chunks)?;
         S::images().map_or(S::check as fn(&mut dyn Read) -> _, |it| it.check)(&mut chunks)
     }
 
@@ -239,7 +239,7 @@ impl<S: Storage> Replica<S> {
             founded: Some(theirs),
             ..
         } = request.from
-            && self.founded().is_some_and(|own| own != theirs)
+            && self.initial_fingerprint().is_some_and(|own| own != theirs)
         {
             if !self.has_begun() {
                 return Err(ApplyError::FoundersDiffer { member });
@@ -307,7 +307,7 @@ impl<S: Storage> Replica<S> {
         at: At,
         entry: &[u8],
     ) -> Result<Vec<Outcome<S::Answer>>, ApplyError> {
-        let Some(known) = self.progress.answers_of(session, request.answered) else {
+        let Some(known) = self.progress.touch_session(session, request.answered) else {
             return Ok(vec![Outcome::Forgotten { session }]);
         };
         let mut outcomes = Vec::with_capacity(request.commands.len());
@@ -360,12 +360,12 @@ impl<S: Storage> Replica<S> {
     /// [`checked_length`](crate::checked_length) shows whether and where the image is corrupt.
     pub fn restore(&mut self, image: impl Read) -> io::Result<()> {
         let mut chunks = ChunkReader::new(image)?;
-        let progress = Agreed::read::<S>(&mut chunks)?;
+        let progress = Progress::read::<S>(&mut chunks)?;
         match S::images() {
             Some(images) => self.state = (images.read)(&mut chunks)?,
             None => self.state.restore(&mut chunks)?,
         }
-        self.progress = Agreed {
+        self.progress = Progress {
             disk: None,
             ..progress
         };

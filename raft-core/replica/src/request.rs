@@ -13,10 +13,10 @@ use crate::outcome::SessionId;
 use crate::value::{self, Written};
 
 /// The approximate memory overhead of a pending command, in bytes.
-const COST: usize = 200;
+const COMMAND_OVERHEAD: usize = 200;
 
 /// The nesting depth of a command in a request: inside the request's map, the list of commands, and a pair with its number.
-const COMMANDS_AT: usize = 3;
+const COMMAND_NESTING: usize = 3;
 
 /// A batch of commands from one session.
 #[derive(Debug, Serialize, Deserialize)]
@@ -50,7 +50,7 @@ pub(crate) enum Sender {
 
 impl Request<()> {
     /// A request that closes a session whose client is gone. The members drop its cached results, and run none of its commands afterwards.
-    pub(crate) fn ending(session: SessionId) -> Vec<u8> {
+    pub(crate) fn closing(session: SessionId) -> Vec<u8> {
         encode(&Request::<()> {
             from: Sender::Session(session),
             answered: u64::MAX,
@@ -79,12 +79,12 @@ impl Request<()> {
 impl<C: Serialize + DeserializeOwned> Request<C> {
     /// The name of a significant field or variant that was skipped when this request was decoded from `bytes`.
     pub(crate) fn ignored_part(&self, bytes: &[u8]) -> Option<String> {
-        value::ignored_part(bytes, self, COMMANDS_AT, self.strict.as_ref()?)
+        value::ignored_part(bytes, self, COMMAND_NESTING, self.strict.as_ref()?)
     }
 
     pub(crate) fn is_understood(bytes: &[u8]) -> bool {
         // Check the depth before decoding, which could overflow the stack. Sessions of older releases do not limit it.
-        value::depth(bytes) <= COMMANDS_AT + value::COMMAND_DEPTH
+        value::depth(bytes) <= COMMAND_NESTING + value::MAX_COMMAND_DEPTH
             && rmp_serde::from_slice(bytes)
                 .is_ok_and(|read: Self| read.ignored_part(bytes).is_none())
     }
@@ -136,6 +136,6 @@ impl<S: StateMachine> Prepared<S> {
     }
 
     pub(crate) fn size(&self) -> usize {
-        self.written.bytes.len() + COST
+        self.written.bytes.len() + COMMAND_OVERHEAD
     }
 }

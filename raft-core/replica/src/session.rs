@@ -12,13 +12,13 @@ use crate::error::{CommandError, Refusal};
 use crate::numbered::Numbered;
 use crate::outcome::{Outcome, SessionId, Ticket};
 use crate::request::{Prepared, Request, Sender};
-use crate::value::MeantFields;
+use crate::value::SignificantFields;
 
 /// How many uncollected results a session keeps for clients that have stopped waiting.
-const KEPT_ANSWERS: usize = 10_000;
+const MAX_UNCOLLECTED_RESULTS: usize = 10_000;
 
 /// The size in bytes beyond which no further command is added to a request.
-const MAX_REQUEST: usize = 1 << 20;
+const MAX_REQUEST_BYTES: usize = 1 << 20;
 
 /// A client session, which ensures that each command runs at most once, however often it is proposed.
 ///
@@ -31,23 +31,23 @@ pub struct Session<S: StateMachine> {
     member: Option<NodeId>,
     pub(crate) nonce: u64,
     /// Whether the next request opens the session.
-    opens: bool,
+    needs_open: bool,
     /// Whether to send an empty request if a command is held back for a newer version. The outcome of that request reveals an upgrade.
-    asks: bool,
+    asks_for_version: bool,
     /// Whether to send a request even without commands, to activate a new version or to acknowledge results.
-    pub(crate) wants_stamp: bool,
+    pub(crate) wants_empty_request: bool,
     /// The fingerprint of the member's initial state.
-    pub(crate) founded: Option<u64>,
-    meant: MeantFields,
+    pub(crate) initial_fingerprint: Option<u64>,
+    significant: SignificantFields,
     /// The cluster's active version.
     version: u32,
     next: u64,
     waiting: Numbered<Waiting<S>>,
     /// The commands in `waiting` that have not been sent since the last [`Session::repeat`].
-    new: Numbered<()>,
+    unsent: Numbered<()>,
     /// The size of all commands in `waiting`.
     bytes: usize,
-    answers: Numbered<Result<S::Answer, CommandError>>,
+    results: Numbered<Result<S::Answer, CommandError>>,
 }
 
 #[derive(Clone, Debug)]
@@ -74,17 +74,17 @@ impl<S: StateMachine> Session<S> {
             id: None,
             member,
             nonce,
-            opens: true,
-            asks: false,
-            wants_stamp: false,
-            founded: None,
-            meant: MeantFields::default(),
+            needs_open: true,
+            asks_for_version: false,
+            wants_empty_request: false,
+            initial_fingerprint: None,
+            significant: SignificantFields::default(),
             version: 1,
             next: 1,
             waiting: Numbered::new(),
-            new: Numbered::new(),
+            unsent: Numbered::new(),
             bytes: 0,
-            answers: Numbered::new(),
+            results: Numbered::new(),
         }
     }
 
@@ -110,30 +110,30 @@ impl<S: StateMachine> Session<S> {
     }
 
     pub(crate) fn submit_prepared(&mut self, command: Result<Prepared<S>, Refusal>) -> Ticket {
-        if self.answers.len() > KEPT_ANSWERS
-            && let Some(oldest) = self.answers.first()
+        if self.results.len() > MAX_UNCOLLECTED_RESULTS
+            && let Some(oldest) = self.results.first()
         {
-            self.answers.remove(oldest);
+            self.results.remove(oldest);
         }
         let number = self.next;
         self.next += 1;
         let command = match command {
             Ok(command) => command,
             Err(refusal) => {
-                self.answers
+                self.results
                     .insert(number, Err(CommandError::Refused(refusal)));
                 return Ticket(number);
             }
         };
-        self.meant.learn::<S::Command>(&command.written);
-        self.asks |= command.needs > self.version;
+        self.significant.learn::<S::Command>(&command.written);
+        self.asks_for_version |= command.needs > self.version;
         self.bytes += command.size();
         let waiting = Waiting {
             command,
             may_have_run: false,
         };
         self.waiting.insert(number, waiting);
-        self.new.insert(number, ());
+        self.unsent.insert(number, ());
         Ticket(number)
     }
 
@@ -149,9 +149,11 @@ impl<S: StateMachine> Session<S> {
     pub(crate) fn next_request(&mut self) -> Option<(Vec<u8>, Sent)> {
         let (from, sent, is_due) = match self.id {
             Some(id) => {
-                let sent = self.take_new();
-                let asks = take(&mut self.asks) && !self.new.is_empty();
-                let is_due = take(&mut self.wants_stamp) || asks || !sent.numbers.is_empty();
+                let sent = self.take_unsent();
+                let asks_for_version = take(&mut self.asks_for_version) && !self.unsent.is_empty();
+                let is_due = take(&mut self.wants_empty_request)
+                    || asks_for_version
+                    || !sent.numbers.is_empty();
                 (Sender::Session(id), sent, is_due)
             }
             None => {
@@ -159,10 +161,10 @@ impl<S: StateMachine> Session<S> {
                     nonce: self.nonce,
                     member: self.member,
                     version: S::VERSION,
-                    founded: self.founded,
+                    founded: self.initial_fingerprint,
                 };
-                self.asks = false;
-                (from, Sent::default(), take(&mut self.opens))
+                self.asks_for_version = false;
+                (from, Sent::default(), take(&mut self.needs_open))
             }
         };
         if !is_due {
@@ -171,27 +173,27 @@ impl<S: StateMachine> Session<S> {
         let bytes =
             |number: &u64| Some((*number, &*self.waiting.get(*number)?.command.written.bytes));
         let commands: Vec<_> = sent.numbers.iter().filter_map(bytes).collect();
-        let meant = self.meant.names.iter().map(ToString::to_string);
+        let significant = self.significant.names.iter().map(ToString::to_string);
         let request = Request {
             from,
             answered: self.oldest().map_or(self.next, |oldest| oldest.0),
-            strict: (!commands.is_empty()).then(|| meant.collect()),
+            strict: (!commands.is_empty()).then(|| significant.collect()),
             commands: Vec::new(),
         };
         Some((request.with_commands(&commands), sent))
     }
 
     /// Takes the oldest unsent commands that the active version allows, as many as fit into one request.
-    fn take_new(&mut self) -> Sent {
+    fn take_unsent(&mut self) -> Sent {
         let mut sent = Sent::default();
         let mut size = 0;
-        for (number, ()) in self.new.iter() {
+        for (number, ()) in self.unsent.iter() {
             let waiting = self.waiting.get_mut(number);
             let Some(waiting) = waiting.filter(|it| it.command.needs <= self.version) else {
                 continue;
             };
             size += waiting.command.size();
-            if size > MAX_REQUEST && !sent.numbers.is_empty() {
+            if size > MAX_REQUEST_BYTES && !sent.numbers.is_empty() {
                 break;
             }
             waiting.may_have_run = true;
@@ -200,7 +202,7 @@ impl<S: StateMachine> Session<S> {
             sent.numbers.push(number);
         }
         for number in &sent.numbers {
-            self.new.remove(*number);
+            self.unsent.remove(*number);
         }
         sent
     }
@@ -214,7 +216,7 @@ impl<S: StateMachine> Session<S> {
 
     /// If a command that shrinks the state is pending, drops all pending commands that do not. A full disk rejects those, and they would
     /// block the deletion that frees space. Returns their tickets, which then have an error as their result.
-    pub(crate) fn make_way(&mut self) -> Vec<Ticket> {
+    pub(crate) fn drop_growing_commands(&mut self) -> Vec<Ticket> {
         if !self
             .waiting
             .iter()
@@ -232,7 +234,7 @@ impl<S: StateMachine> Session<S> {
         for &(number, may_have_run) in &ended {
             self.forget(number);
             if !may_have_run {
-                self.answers
+                self.results
                     .insert(number, Err(CommandError::Refused(Refusal::Full)));
             }
         }
@@ -245,9 +247,9 @@ impl<S: StateMachine> Session<S> {
     /// Marks all pending commands to be sent again.
     #[doc(alias = "retry")]
     pub fn repeat(&mut self) {
-        self.opens = self.id.is_none();
-        self.asks = true;
-        self.new = self
+        self.needs_open = self.id.is_none();
+        self.asks_for_version = true;
+        self.unsent = self
             .waiting
             .iter()
             .map(|(number, _)| (number, ()))
@@ -256,7 +258,7 @@ impl<S: StateMachine> Session<S> {
 
     /// Processes the outcomes of an applied entry. Returns the tickets of this session whose results have become available.
     pub fn receive(&mut self, outcomes: &[Outcome<S::Answer>]) -> Vec<Ticket> {
-        let mut answered = Vec::new();
+        let mut completed = Vec::new();
         for outcome in outcomes {
             match outcome {
                 Outcome::Opened {
@@ -265,7 +267,7 @@ impl<S: StateMachine> Session<S> {
                     version,
                 } if self.id.is_none() && *nonce == self.nonce => {
                     self.id = Some(*session);
-                    self.opens = false;
+                    self.needs_open = false;
                     self.know(*version);
                 }
                 Outcome::Upgraded { version } => self.know(*version),
@@ -275,12 +277,12 @@ impl<S: StateMachine> Session<S> {
                     answer,
                 } if self.id == Some(*session) => {
                     if self.forget(*number) {
-                        self.answers.insert(*number, Ok(answer.clone()));
-                        answered.push(Ticket(*number));
+                        self.results.insert(*number, Ok(answer.clone()));
+                        completed.push(Ticket(*number));
                     }
                 }
                 Outcome::Forgotten { session } if self.id == Some(*session) => {
-                    answered.extend(self.begin_anew());
+                    completed.extend(self.restart());
                 }
                 Outcome::Opened { .. }
                 | Outcome::Answered { .. }
@@ -288,13 +290,13 @@ impl<S: StateMachine> Session<S> {
                 | Outcome::FoundersDiffer { .. } => {}
             }
         }
-        answered
+        completed
     }
 
     /// Switches to a new session, unless a command is pending. Use this after a long pause, because an idle session expires after an hour.
     pub fn renew(&mut self) {
         if self.waiting.is_empty() {
-            self.begin_anew();
+            self.restart();
         }
     }
 
@@ -305,9 +307,9 @@ impl<S: StateMachine> Session<S> {
 
     /// Replaces the session with a new one. Commands that were never sent carry over. The others may have run, and a new session could not
     /// detect a duplicate, so they are dropped and their tickets returned.
-    fn begin_anew(&mut self) -> Vec<Ticket> {
+    fn restart(&mut self) -> Vec<Ticket> {
         self.id = None;
-        self.opens = true;
+        self.needs_open = true;
         self.nonce = self.nonce.wrapping_add(1);
         let waiting = self.waiting.iter();
         let lost = waiting.filter(|(_, waiting)| waiting.may_have_run);
@@ -322,7 +324,7 @@ impl<S: StateMachine> Session<S> {
     fn forget(&mut self, number: u64) -> bool {
         let waiting = self.waiting.remove(number);
         self.bytes -= waiting.as_ref().map_or(0, |waiting| waiting.command.size());
-        self.new.remove(number);
+        self.unsent.remove(number);
         waiting.is_some()
     }
 
@@ -332,8 +334,8 @@ impl<S: StateMachine> Session<S> {
         if self.waiting.get(ticket.0).is_some() {
             return None;
         }
-        let answer = self.answers.remove(ticket.0);
-        Some(answer.unwrap_or(Err(CommandError::Unknown(None))))
+        let result = self.results.remove(ticket.0);
+        Some(result.unwrap_or(Err(CommandError::Unknown(None))))
     }
 
     /// Stops waiting for a command. The returned error says whether the command may have run.

@@ -53,9 +53,9 @@ impl Endpoint {
         datagrams.maintain(now);
         match datagrams.transport.open_call(datagram) {
             Some(Ok((from, address))) => datagrams.called(now, from, &address),
-            Some(Err(reason)) => datagrams.refuse(now, reason, source),
+            Some(Err(reason)) => datagrams.reject(now, reason, source),
             #[cfg(feature = "quic")]
-            None if Streams::is_theirs(datagram) && !Transport::is_disguised(datagram) => {
+            None if Streams::has_quic_bit(datagram) && !Transport::is_disguised(datagram) => {
                 self.channels.receive(now, datagram, source, datagrams);
                 None
             }

@@ -4,7 +4,7 @@ mod addresses;
 mod blocked;
 mod calls;
 mod cost;
-mod hellos;
+mod handshakes;
 mod pair;
 
 use std::time::Duration;
@@ -23,15 +23,15 @@ const HEARTBEAT: Packet = Packet::Message(Message::Heartbeat(Heartbeat {
 }));
 
 #[test]
-fn a_bulk_transfer_begins_and_ends_beside_frames() {
+fn a_bulk_transfer_runs_alongside_frames() {
     let mut pair = Pair::connected();
     pair.send(Packet::BulkBegan(Bytes::from_static(b"header")));
     let mut left = 3_000_000;
     while left > 0 {
-        let room = pair.room(Channel::Bulk).min(left);
-        assert_ne!(room, 0);
-        pair.send(Packet::Bulk(vec![7; room].into()));
-        left -= room;
+        let credit = pair.request_credit(Channel::Bulk).min(left);
+        assert_ne!(credit, 0);
+        pair.send(Packet::Bulk(vec![7; credit].into()));
+        left -= credit;
     }
     pair.write(b"frame");
     pair.send(Packet::BulkEnded { complete: true });
@@ -51,11 +51,11 @@ fn a_bulk_transfer_begins_and_ends_beside_frames() {
 
 /// A follower with a slow disk must not accumulate entries in memory, and must still respond to heartbeats.
 #[test]
-fn frames_wait_for_a_node_that_does_not_take_them_and_datagrams_do_not() {
+fn backpressure_blocks_frames_but_not_datagrams() {
     let mut pair = Pair::connected();
     pair.b.reads = false;
     let mut written = 0;
-    while pair.room(Channel::Ordered) > 0 {
+    while pair.request_credit(Channel::Ordered) > 0 {
         pair.write(&[7; 100_000]);
         written += 1;
         assert!(written < 50);
@@ -153,7 +153,7 @@ fn keys_change_while_frames_flow() {
 fn a_peer_that_is_removed_loses_its_connection_and_can_come_back() {
     let mut pair = Pair::connected();
     pair.a.endpoint.obey(pair.now, LinkOrder::Peers(Vec::new()));
-    assert_eq!(pair.room(Channel::Ordered), 0);
+    assert_eq!(pair.request_credit(Channel::Ordered), 0);
     let datagrams = &mut pair.a.endpoint.datagrams;
     datagrams.set_peers(pair.now, &[(B, address(B).into())], |_| false);
     pair.assert_carries(b"back");
@@ -162,7 +162,7 @@ fn a_peer_that_is_removed_loses_its_connection_and_can_come_back() {
 /// A new node may reuse the address of a dead one, and receive streams from nodes that it does not know. That must not be reported as a
 /// version mismatch.
 #[test]
-fn streams_of_a_stranger_are_counted_as_such() {
+fn streams_from_an_unknown_peer_are_not_counted_as_a_version_mismatch() {
     let mut pair = Pair::connected();
     pair.b = Node::start(pair.now, &settings(B, &[NodeId(3)]));
     pair.write(b"frame");

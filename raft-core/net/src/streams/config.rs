@@ -15,9 +15,9 @@ use super::keys::StreamKeys;
 
 /// The flow control windows of one stream and of the whole connection. They bound the unread data that a receiver buffers.
 const STREAM_WINDOW: u32 = 1 << 20;
-const WINDOW: u32 = 2 << 20;
+const CONNECTION_WINDOW: u32 = 2 << 20;
 /// One for frames, one for a bulk transfer.
-const STREAMS: u32 = 2;
+const MAX_STREAMS: u32 = 2;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The assumed round-trip time of a new connection. A lost Initial packet is retransmitted after three times this value.
 const INITIAL_RTT: Duration = Duration::from_millis(100);
@@ -25,21 +25,21 @@ const INITIAL_RTT: Duration = Duration::from_millis(100);
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(3);
 /// An acknowledgement is delayed for this many further packets, but no longer than `ACK_DELAY`. Raft acknowledges entries itself, so this
 /// delays no commit. With a higher threshold, a new connection would fill its congestion window before the first acknowledgement.
-const UNACKNOWLEDGED: u32 = 7;
+const ACK_THRESHOLD: u32 = 7;
 const ACK_DELAY: Duration = Duration::from_millis(10);
 /// The upper bound for path MTU discovery: a jumbo frame of 9,000 bytes, less the IPv6 and UDP headers.
-const LONGEST: u16 = 8952;
+const MAX_UDP_PAYLOAD: u16 = 8952;
 
 /// The parameters of an outgoing connection.
 fn sender() -> TransportConfig {
     let mut limits = limits();
     let mut acks = AckFrequencyConfig::default();
     // A gap in the packet numbers is still acknowledged immediately.
-    acks.ack_eliciting_threshold(VarInt::from_u32(UNACKNOWLEDGED))
+    acks.ack_eliciting_threshold(VarInt::from_u32(ACK_THRESHOLD))
         .max_ack_delay(Some(ACK_DELAY))
         .reordering_threshold(VarInt::from_u32(1));
     let mut search = MtuDiscoveryConfig::default();
-    search.upper_bound(LONGEST);
+    search.upper_bound(MAX_UDP_PAYLOAD);
     limits
         .mtu_discovery_config(Some(search))
         .ack_frequency_config(Some(acks))
@@ -60,11 +60,11 @@ fn limits() -> TransportConfig {
     let mut limits = TransportConfig::default();
     limits
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
-        .max_concurrent_uni_streams(VarInt::from_u32(STREAMS))
+        .max_concurrent_uni_streams(VarInt::from_u32(MAX_STREAMS))
         .datagram_receive_buffer_size(None)
         .stream_receive_window(VarInt::from_u32(STREAM_WINDOW))
-        .receive_window(VarInt::from_u32(WINDOW))
-        .send_window(u64::from(WINDOW))
+        .receive_window(VarInt::from_u32(CONNECTION_WINDOW))
+        .send_window(u64::from(CONNECTION_WINDOW))
         .initial_rtt(INITIAL_RTT)
         .max_idle_timeout(IdleTimeout::try_from(IDLE_TIMEOUT).ok());
     limits
@@ -77,7 +77,7 @@ pub(super) fn endpoint(keys: &StreamKeys, may_fragment: bool, seed: [u8; 32]) ->
     // Raft's datagrams are told apart from QUIC by the fixed bit in the first byte, so that bit must not be greased.
     config.grease_quic_bit(false).supported_versions(vec![1]);
     // This fails only for a size that UDP does not allow.
-    let _ = config.max_udp_payload_size(LONGEST);
+    let _ = config.max_udp_payload_size(MAX_UDP_PAYLOAD);
     config.cid_generator(move || Box::new(HashedConnectionIdGenerator::from_key(ids)));
     // Each accepted connection gets its own configuration. This default is needed only so that the endpoint reports Initial packets.
     let server = server(keys, keys.me).ok();

@@ -13,12 +13,12 @@ use subtle::ConstantTimeEq;
 
 use crate::transport::{BootId, Challenge};
 
-const COUNTER: usize = 4;
-const CODE: usize = 16;
+const COUNTER_LEN: usize = 4;
+const MAC_LEN: usize = 16;
 
 /// The inputs from which a connection id is computed. Only a client that has the key and receives the server's datagrams knows them.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Pass {
+pub(crate) struct Token {
     pub(crate) client: NodeId,
     pub(crate) server: NodeId,
     /// The client's boot id.
@@ -27,14 +27,14 @@ pub(crate) struct Pass {
     pub(crate) challenge: Challenge,
 }
 
-impl Pass {
+impl Token {
     pub(super) fn id(&self, key: &hmac::Key, counter: u32) -> ConnectionId {
         let counter = counter.to_le_bytes();
-        let mut id = [0; COUNTER + CODE];
-        let (first, code) = id.split_at_mut(COUNTER);
+        let mut id = [0; COUNTER_LEN + MAC_LEN];
+        let (first, mac) = id.split_at_mut(COUNTER_LEN);
         first.copy_from_slice(&counter);
         let tag = self.tag(key, counter);
-        for (byte, tag) in code.iter_mut().zip(tag.as_ref()) {
+        for (byte, tag) in mac.iter_mut().zip(tag.as_ref()) {
             *byte = *tag;
         }
         ConnectionId::new(&id)
@@ -42,20 +42,20 @@ impl Pass {
 
     /// Verifies that `id` was computed from this token with one of the keys, and returns its counter.
     pub(super) fn counter(&self, keys: &[hmac::Key], id: &[u8]) -> Option<u32> {
-        let (counter, code) = id.split_first_chunk::<COUNTER>()?;
-        let code: &[u8; CODE] = code.try_into().ok()?;
+        let (counter, mac) = id.split_first_chunk::<COUNTER_LEN>()?;
+        let mac: &[u8; MAC_LEN] = mac.try_into().ok()?;
         let fits = |key| {
             let tag = self.tag(key, *counter);
             // Compare in constant time, so that timing does not reveal how much of a forged HMAC is correct.
-            let expected = tag.as_ref().get(..CODE);
-            expected.is_some_and(|expected| expected.ct_eq(code).into())
+            let expected = tag.as_ref().get(..MAC_LEN);
+            expected.is_some_and(|expected| expected.ct_eq(mac).into())
         };
         keys.iter()
             .any(fits)
             .then_some(u32::from_le_bytes(*counter))
     }
 
-    fn tag(&self, key: &hmac::Key, counter: [u8; COUNTER]) -> hmac::Tag {
+    fn tag(&self, key: &hmac::Key, counter: [u8; COUNTER_LEN]) -> hmac::Tag {
         let mut context = hmac::Context::with_key(key);
         context.update(&counter);
         context.update(&self.client.0.to_le_bytes());

@@ -10,7 +10,7 @@ use super::outbox::{BULK, FRAMES};
 /// The maximum frame length: 8 MiB of entries plus their metadata.
 pub(crate) const MAX_FRAME: usize = (8 << 20) + (64 << 10);
 /// A bulk transfer is delivered in chunks of at most this length.
-const PIECE: usize = 64 << 10;
+const MAX_BULK_CHUNK: usize = 64 << 10;
 
 /// What arrived from a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,7 +111,7 @@ impl Reader {
                 Part::Kind => 1,
                 Part::Length { .. } => 4,
                 Part::Frame { length, .. } => length,
-                Part::Bulk => PIECE,
+                Part::Bulk => MAX_BULK_CHUNK,
             };
             let before = self.bytes.len();
             if self.end.is_none() {
@@ -162,7 +162,7 @@ impl Reader {
                 }
                 // The member bounds its backlog by the lengths of the chunks. Copy a short chunk, so that it does not keep a full-size
                 // buffer alive.
-                Part::Bulk if bytes.len() < PIECE / 2 => {
+                Part::Bulk if bytes.len() < MAX_BULK_CHUNK / 2 => {
                     let piece = Bytes::copy_from_slice(&bytes);
                     bytes.clear();
                     self.bytes = bytes;

@@ -25,20 +25,20 @@ use zeroize::Zeroizing;
 
 use crate::keys::Keyring;
 
-const SECRET: usize = 32;
+const SECRET_LEN: usize = 32;
 /// The PKCS #8 encoding of an Ed25519 key is this prefix followed by the seed.
-const PKCS8: [u8; 16] = [
+const PKCS8_PREFIX: [u8; 16] = [
     0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20,
 ];
 
 /// The secret from which the stream keys are derived. The cluster key cannot be recovered from it.
 #[derive(Clone)]
-pub(crate) struct StreamSecret(Zeroizing<[u8; SECRET]>);
+pub(crate) struct StreamSecret(Zeroizing<[u8; SECRET_LEN]>);
 
 impl StreamSecret {
     pub(crate) fn new(key: &[u8]) -> StreamSecret {
         let salt = hmac::Key::new(hmac::HMAC_SHA256, b"raft streams v1");
-        let mut secret = Zeroizing::new([0; SECRET]);
+        let mut secret = Zeroizing::new([0; SECRET_LEN]);
         // HKDF-Extract.
         secret.copy_from_slice(hmac::sign(&salt, key).as_ref());
         StreamSecret(secret)
@@ -49,9 +49,9 @@ impl StreamSecret {
         StreamSecret::new(b"")
     }
 
-    fn derive(&self, purpose: &[u8], node: NodeId, cluster: &[u8]) -> Zeroizing<[u8; SECRET]> {
+    fn derive(&self, purpose: &[u8], node: NodeId, cluster: &[u8]) -> Zeroizing<[u8; SECRET_LEN]> {
         let secret = hkdf::Prk::new_less_safe(hkdf::HKDF_SHA256, &*self.0);
-        let mut derived = Zeroizing::new([0; SECRET]);
+        let mut derived = Zeroizing::new([0; SECRET_LEN]);
         let node = node.0.to_le_bytes();
         let info: [&[u8]; 3] = [purpose, &node, cluster];
         // This fails only if the requested output is too long for HKDF.
@@ -100,7 +100,7 @@ impl StreamKeys {
         }
     }
 
-    pub(super) fn are_like(&self, other: &StreamKeys) -> bool {
+    pub(super) fn has_same_secrets(&self, other: &StreamKeys) -> bool {
         let bytes = |secret: &StreamSecret| *secret.0;
         self.secrets
             .iter()
@@ -127,7 +127,7 @@ impl StreamKeys {
         let mut config = ClientConfig::builder_with_provider(Arc::clone(&self.provider))
             .with_protocol_versions(&[&TLS13])?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(self.only(peer)?))
+            .with_custom_certificate_verifier(Arc::new(self.verifier_for(peer)?))
             .with_client_cert_resolver(Arc::new(AlwaysResolvesClientRawPublicKeys::new(
                 self.identity()?,
             )));
@@ -140,7 +140,7 @@ impl StreamKeys {
     pub(super) fn server(&self, peer: NodeId) -> Result<QuicServerConfig, Error> {
         let mut config = ServerConfig::builder_with_provider(Arc::clone(&self.provider))
             .with_protocol_versions(&[&TLS13])?
-            .with_client_cert_verifier(Arc::new(self.only(peer)?))
+            .with_client_cert_verifier(Arc::new(self.verifier_for(peer)?))
             .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(
                 self.identity()?,
             )));
@@ -156,12 +156,12 @@ impl StreamKeys {
         Ok(Arc::new(CertifiedKey::new(vec![public], key)))
     }
 
-    fn only(&self, peer: NodeId) -> Result<Only, Error> {
+    fn verifier_for(&self, peer: NodeId) -> Result<PeerVerifier, Error> {
         let keys = self.secrets.iter().map(|secret| {
             let key = self.signing_key(secret, peer)?;
             public_key(&*key)
         });
-        Ok(Only {
+        Ok(PeerVerifier {
             keys: keys.collect::<Result<_, _>>()?,
             provider: Arc::clone(&self.provider),
         })
@@ -173,7 +173,7 @@ impl StreamKeys {
         node: NodeId,
     ) -> Result<Arc<dyn SigningKey>, Error> {
         let seed = secret.derive(b"identity", node, &self.cluster);
-        let der = Zeroizing::new([PKCS8.as_slice(), &*seed].concat());
+        let der = Zeroizing::new([PKCS8_PREFIX.as_slice(), &*seed].concat());
         any_eddsa_type(&PrivatePkcs8KeyDer::from(der.as_slice()))
     }
 }
@@ -205,12 +205,12 @@ fn public_key(key: &dyn SigningKey) -> Result<CertificateDer<'static>, Error> {
 
 /// A verifier that accepts exactly one peer, which must prove that it owns one of the keys derived for its node id.
 #[derive(Debug)]
-struct Only {
+struct PeerVerifier {
     keys: Vec<CertificateDer<'static>>,
     provider: Arc<CryptoProvider>,
 }
 
-impl Only {
+impl PeerVerifier {
     fn check(&self, key: &CertificateDer<'_>) -> Result<(), Error> {
         match self.keys.iter().any(|known| known == key) {
             true => Ok(()),
@@ -264,7 +264,7 @@ macro_rules! verifies_signatures {
     };
 }
 
-impl ServerCertVerifier for Only {
+impl ServerCertVerifier for PeerVerifier {
     fn verify_server_cert(
         &self,
         key: &CertificateDer<'_>,
@@ -279,7 +279,7 @@ impl ServerCertVerifier for Only {
     verifies_signatures!();
 }
 
-impl ClientCertVerifier for Only {
+impl ClientCertVerifier for PeerVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }

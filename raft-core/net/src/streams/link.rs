@@ -37,7 +37,7 @@ pub(super) struct Link {
     timer: Option<Instant>,
     began: Instant,
     /// For an outgoing connection, the challenge that its Initial packet presents.
-    shows: Option<Challenge>,
+    presented_challenge: Option<Challenge>,
 }
 
 pub(super) enum Side {
@@ -50,9 +50,9 @@ pub(super) enum Side {
 pub(super) enum Change {
     None,
     Connected,
-    /// `forgotten` is true if the QUIC endpoint has already dropped the connection.
+    /// `is_drained` is true if the QUIC endpoint has already dropped the connection.
     Lost {
-        forgotten: bool,
+        is_drained: bool,
     },
 }
 
@@ -72,14 +72,14 @@ impl Link {
             may_send: true,
             timer: None,
             began: now,
-            shows: None,
+            presented_challenge: None,
         }
     }
 
     /// Records the challenge that the Initial packet of this outgoing connection presents.
-    pub(super) fn showing(self, challenge: Challenge) -> Link {
+    pub(super) fn presenting(self, challenge: Challenge) -> Link {
         Link {
-            shows: Some(challenge),
+            presented_challenge: Some(challenge),
             ..self
         }
     }
@@ -103,13 +103,13 @@ impl Link {
     }
 
     /// Processes the connection's pending events.
-    pub(super) fn settle(&mut self, endpoint: &mut Endpoint) -> Change {
+    pub(super) fn process_events(&mut self, endpoint: &mut Endpoint) -> Change {
         self.may_send = true;
-        let mut forgotten = false;
+        let mut is_drained = false;
         let mut lost = false;
         let was_connected = self.is_connected;
         while let Some(event) = self.connection.poll_endpoint_events() {
-            forgotten |= event.is_drained();
+            is_drained |= event.is_drained();
             if let Some(event) = endpoint.handle_event(self.handle, event) {
                 self.connection.handle_event(event);
             }
@@ -125,8 +125,8 @@ impl Link {
                 _ => {}
             }
         }
-        match (lost || forgotten, was_connected || !self.is_connected) {
-            (true, _) => Change::Lost { forgotten },
+        match (lost || is_drained, was_connected || !self.is_connected) {
+            (true, _) => Change::Lost { is_drained },
             (false, true) => Change::None,
             (false, false) => Change::Connected,
         }
@@ -189,7 +189,9 @@ impl Link {
     /// Whether this connection attempt has had no response and presents an outdated challenge. The peer would ignore every retransmission.
     pub(super) fn is_outdated(&self, challenge: Challenge) -> bool {
         !self.is_connected
-            && self.shows.is_some_and(|shown| shown != challenge)
+            && self
+                .presented_challenge
+                .is_some_and(|shown| shown != challenge)
             && self.connection.stats().udp_rx.datagrams == 0
     }
 

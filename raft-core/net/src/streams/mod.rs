@@ -28,16 +28,16 @@ use link::{Change, Link, Side};
 use outbox::Outbox;
 
 pub(crate) use config::KEEP_ALIVE;
-pub(crate) use gate::Pass;
+pub(crate) use gate::Token;
 pub(crate) use inbox::{Arrived, Malformed};
 pub(crate) use keys::StreamKeys;
 pub(crate) use link::Remote;
 
 /// The placeholder address that the QUIC library sees for every peer. QUIC finds a connection by its id and authenticates packets by their
 /// keys, so the real source does not matter. Each link substitutes its peer's configured address when it sends.
-const ANYWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
+const PLACEHOLDER_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
 /// How many CONNECTION_CLOSE packets are queued while the socket is full. A peer that misses one gets a stateless reset later.
-const MAX_FAREWELLS: usize = 256;
+const MAX_CLOSE_PACKETS: usize = 256;
 
 /// The connections of a node.
 pub(crate) struct Streams {
@@ -50,13 +50,13 @@ pub(crate) struct Streams {
     /// The round-robin position in `links`, for both sending and reading.
     turn: usize,
     /// The number of connections that this node has opened, which is the counter in its connection ids.
-    begun: u32,
+    opened: u32,
     /// For each peer, the boot id and counter of its last accepted connection. Used to reject replayed Initial packets.
-    passed: BTreeMap<NodeId, (BootId, u32)>,
+    last_accepted: BTreeMap<NodeId, (BootId, u32)>,
     /// The CONNECTION_CLOSE packets that have yet to be sent.
-    farewells: Vec<(Transmit, Vec<u8>)>,
+    close_packets: Vec<(Transmit, Vec<u8>)>,
     /// The peers whose incoming bulk transfer was cut off by a closed connection.
-    broken: Vec<NodeId>,
+    aborted_transfers: Vec<NodeId>,
     /// The peers whose outgoing connection has closed.
     lost: Vec<NodeId>,
 }
@@ -64,7 +64,7 @@ pub(crate) struct Streams {
 /// The result of processing an incoming datagram.
 pub(crate) enum Outcome {
     /// It was passed to a connection.
-    Taken,
+    Delivered,
     /// No connection has its id.
     Unknown,
     /// It tried to open a connection, and was not admitted.
@@ -83,49 +83,49 @@ impl Streams {
             links: Vec::new(),
             arrived: BytesMut::new(),
             turn: 0,
-            begun: 0,
-            passed: BTreeMap::new(),
-            farewells: Vec::new(),
-            broken: Vec::new(),
+            opened: 0,
+            last_accepted: BTreeMap::new(),
+            close_packets: Vec::new(),
+            aborted_transfers: Vec::new(),
             lost: Vec::new(),
         }
     }
 
     /// Whether a datagram has QUIC's fixed bit set. The first byte of our own frames is below 0x40.
-    pub(crate) fn is_theirs(datagram: &[u8]) -> bool {
+    pub(crate) fn has_quic_bit(datagram: &[u8]) -> bool {
         datagram.first().is_some_and(|first| first & 0x40 != 0)
     }
 
     /// Switches to new keys and closes all connections, so that a removed key cannot live on in one. Does nothing if the keys are
     /// unchanged.
     pub(crate) fn replace_keys(&mut self, now: Instant, keys: StreamKeys, seed: [u8; 32]) {
-        if keys.are_like(&self.keys) {
+        if keys.has_same_secrets(&self.keys) {
             return;
         }
-        self.end(now, |_| true);
+        self.close_matching(now, |_| true);
         *self = Streams {
-            begun: self.begun,
-            passed: take(&mut self.passed),
-            farewells: take(&mut self.farewells),
-            broken: take(&mut self.broken),
+            opened: self.opened,
+            last_accepted: take(&mut self.last_accepted),
+            close_packets: take(&mut self.close_packets),
+            aborted_transfers: take(&mut self.aborted_transfers),
             lost: take(&mut self.lost),
             ..Streams::new(keys, self.may_fragment, seed)
         };
     }
 
-    /// Processes a datagram. `passes` is called only for an Initial packet, and returns the peers that may connect, with their tokens.
+    /// Processes a datagram. `tokens` is called only for an Initial packet, and returns the peers that may connect, with their tokens.
     pub(crate) fn receive(
         &mut self,
         now: Instant,
         datagram: &[u8],
-        passes: impl FnOnce() -> Vec<(Remote, Pass)>,
-        answer: &mut Vec<u8>,
+        tokens: impl FnOnce() -> Vec<(Remote, Token)>,
+        response: &mut Vec<u8>,
     ) -> Outcome {
         self.arrived.extend_from_slice(datagram);
         let data = self.arrived.split();
         match self
             .endpoint
-            .handle(now, ANYWHERE, None, None, data, answer)
+            .handle(now, PLACEHOLDER_ADDRESS, None, None, data, response)
         {
             None => Outcome::Unknown,
             Some(DatagramEvent::ConnectionEvent(handle, event)) => {
@@ -134,12 +134,12 @@ impl Streams {
                     && let Some(link) = self.links.get_mut(index)
                 {
                     link.connection.handle_event(event);
-                    self.settle(now, index);
+                    self.process_events(now, index);
                 }
-                Outcome::Taken
+                Outcome::Delivered
             }
             Some(DatagramEvent::NewConnection(incoming)) => {
-                match self.admit(&incoming, &passes()) {
+                match self.admit(&incoming, &tokens()) {
                     Some((remote, counter)) => self.accept(now, remote, counter, incoming),
                     None => {
                         self.endpoint.ignore(incoming);
@@ -149,7 +149,7 @@ impl Streams {
             }
             // Only a stateless reset, which has a short header, may be sent. A response with a long header would go to a client that has
             // not been admitted.
-            Some(DatagramEvent::Response(reset)) => match answer.first() {
+            Some(DatagramEvent::Response(reset)) => match response.first() {
                 Some(first) if first & 0x80 == 0 => Outcome::Reset(reset.size),
                 _ => Outcome::Refused,
             },
@@ -158,11 +158,12 @@ impl Streams {
 
     /// Finds the peer whose token produced the connection id of this Initial packet, and returns it with the id's counter. The counter must
     /// increase, so each id opens at most one connection.
-    fn admit(&self, incoming: &Incoming, passes: &[(Remote, Pass)]) -> Option<(Remote, u32)> {
+    fn admit(&self, incoming: &Incoming, tokens: &[(Remote, Token)]) -> Option<(Remote, u32)> {
         let id = incoming.orig_dst_cid();
-        let fits = |(remote, pass): &(_, Pass)| Some((*remote, pass.counter(&self.keys.gate, id)?));
-        let (remote, counter): (Remote, u32) = passes.iter().find_map(fits)?;
-        let last = self.passed.get(&remote.id);
+        let fits =
+            |(remote, token): &(_, Token)| Some((*remote, token.counter(&self.keys.gate, id)?));
+        let (remote, counter): (Remote, u32) = tokens.iter().find_map(fits)?;
+        let last = self.last_accepted.get(&remote.id);
         let is_old = last.is_some_and(|(run, last)| *run == remote.run && counter <= *last);
         (!is_old).then_some((remote, counter))
     }
@@ -179,50 +180,53 @@ impl Streams {
             return Outcome::Refused;
         };
         // A new attempt means that the peer has abandoned any earlier, unfinished one.
-        self.end(now, |link| {
+        self.close_matching(now, |link| {
             link.receives_from(remote.id) && !link.is_connected
         });
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         let accepted = self
             .endpoint
-            .accept(incoming, now, &mut answer, Some(config));
+            .accept(incoming, now, &mut response, Some(config));
         // Record the counter only on success. Otherwise an attacker could use up an id by copying it into an invalid packet.
         let Ok(connection) = accepted else {
             return Outcome::Refused;
         };
-        self.passed.insert(remote.id, (remote.run, counter));
+        self.last_accepted.insert(remote.id, (remote.run, counter));
         let side = Side::Receives {
             inbox: Inbox::default(),
             is_readable: false,
         };
         self.links.push(Link::new(remote, connection, side, now));
-        self.settle(now, self.links.len() - 1);
-        Outcome::Taken
+        self.process_events(now, self.links.len() - 1);
+        Outcome::Delivered
     }
 
     /// Starts to open a connection to a peer.
-    pub(crate) fn connect(&mut self, now: Instant, to: Remote, pass: &Pass) {
+    pub(crate) fn connect(&mut self, now: Instant, to: Remote, token: &Token) {
         let Some(key) = self.keys.gate.first() else {
             return;
         };
-        self.begun = self.begun.wrapping_add(1);
-        let id = pass.id(key, self.begun);
+        self.opened = self.opened.wrapping_add(1);
+        let id = token.id(key, self.opened);
         let Ok(config) = config::client(&self.keys, to.id, id) else {
             return;
         };
         // The server name is not sent, because SNI is disabled.
-        if let Ok(connection) = self.endpoint.connect(now, config, ANYWHERE, "raft") {
+        if let Ok(connection) = self
+            .endpoint
+            .connect(now, config, PLACEHOLDER_ADDRESS, "raft")
+        {
             let side = Side::Sends(Outbox::new());
             let link = Link::new(to, connection, side, now);
-            self.links.push(link.showing(pass.challenge));
+            self.links.push(link.presenting(token.challenge));
         }
     }
 
     /// Abandons a connection attempt that presents an outdated challenge. Returns whether there was one.
-    pub(crate) fn give_up_outdated(&mut self, now: Instant, to: NodeId, pass: &Pass) -> bool {
+    pub(crate) fn give_up_outdated(&mut self, now: Instant, to: NodeId, token: &Token) -> bool {
         let before = self.links.len();
-        self.end(now, |link| {
-            link.sends_to(to) && link.is_outdated(pass.challenge)
+        self.close_matching(now, |link| {
+            link.sends_to(to) && link.is_outdated(token.challenge)
         });
         self.links.len() < before
     }
@@ -263,16 +267,16 @@ impl Streams {
 
     /// Closes the outgoing connection to a peer, and discards its queued data.
     pub(crate) fn reset(&mut self, now: Instant, to: NodeId) {
-        self.end(now, |link| link.sends_to(to));
+        self.close_matching(now, |link| link.sends_to(to));
     }
 
-    /// Closes the connections of peers that have restarted or moved, which are those for which `is_there` returns false.
-    pub(crate) fn end_former(&mut self, now: Instant, is_there: impl Fn(&Remote) -> bool) {
-        self.end(now, |link| !is_there(&link.remote));
+    /// Closes the connections of peers that have restarted or moved, which are those for which `is_current` returns false.
+    pub(crate) fn close_superseded(&mut self, now: Instant, is_current: impl Fn(&Remote) -> bool) {
+        self.close_matching(now, |link| !is_current(&link.remote));
     }
 
     /// Closes the matching connections immediately, and notifies their peers.
-    fn end(&mut self, now: Instant, which: impl Fn(&Link) -> bool) {
+    fn close_matching(&mut self, now: Instant, which: impl Fn(&Link) -> bool) {
         let mut index = 0;
         while let Some(link) = self.links.get(index) {
             match which(link) {
@@ -282,45 +286,45 @@ impl Streams {
         }
     }
 
-    /// Closes and removes a link. `forgotten` is true if the QUIC endpoint has already dropped the connection.
-    fn remove(&mut self, now: Instant, index: usize, forgotten: bool) {
+    /// Closes and removes a link. `is_drained` is true if the QUIC endpoint has already dropped the connection.
+    fn remove(&mut self, now: Instant, index: usize, is_drained: bool) {
         let mut link = self.links.swap_remove(index);
         let mut bytes = Vec::new();
         link.connection
             .close(now, VarInt::from_u32(0), Bytes::new());
         if let Some(transmit) = link.poll_transmit(now, 1, &mut bytes)
-            && self.farewells.len() < MAX_FAREWELLS
+            && self.close_packets.len() < MAX_CLOSE_PACKETS
         {
-            self.farewells.push((transmit, bytes));
+            self.close_packets.push((transmit, bytes));
         }
         if link.is_connected && link.sends_to(link.remote.id) {
             self.lost.push(link.remote.id);
         }
-        if !forgotten {
+        if !is_drained {
             let drained = EndpointEvent::drained();
             self.endpoint.handle_event(link.handle, drained);
         }
         if let Side::Receives { inbox, .. } = &link.side
             && inbox.has_bulk()
         {
-            self.broken.push(link.remote.id);
+            self.aborted_transfers.push(link.remote.id);
         }
     }
 
     /// Processes the pending events of a connection.
-    fn settle(&mut self, now: Instant, index: usize) {
+    fn process_events(&mut self, now: Instant, index: usize) {
         let Some(link) = self.links.get_mut(index) else {
             return;
         };
-        match link.settle(&mut self.endpoint) {
+        match link.process_events(&mut self.endpoint) {
             Change::None => {}
-            Change::Lost { forgotten } => self.remove(now, index, forgotten),
+            Change::Lost { is_drained } => self.remove(now, index, is_drained),
             Change::Connected => {
                 let peer = link.remote.id;
                 let handle = link.handle;
                 let receives = link.receives_from(peer);
                 // The peer is authenticated at this point, so its new connection can safely replace the previous one.
-                self.end(now, |link| {
+                self.close_matching(now, |link| {
                     link.handle != handle && receives && link.receives_from(peer)
                 });
             }
@@ -329,7 +333,7 @@ impl Streams {
 
     /// Returns the next arrival and its sender, serving the connections in turn.
     pub(crate) fn next(&mut self, now: Instant) -> Option<(NodeId, Result<Arrived, Malformed>)> {
-        if let Some(peer) = self.broken.pop() {
+        if let Some(peer) = self.aborted_transfers.pop() {
             return Some((peer, Ok(Arrived::BulkEnded { complete: false })));
         }
         for _ in 0..self.links.len() {
@@ -344,7 +348,7 @@ impl Streams {
                 Ok(None) => {}
                 Ok(Some(arrived)) => return Some((peer, Ok(arrived))),
                 Err(malformed) => {
-                    self.end(now, |link| link.handle == handle);
+                    self.close_matching(now, |link| link.handle == handle);
                     return Some((peer, Err(malformed)));
                 }
             }
@@ -359,7 +363,7 @@ impl Streams {
 
     /// Whether `next` may return something.
     pub(crate) fn is_readable(&self) -> bool {
-        !self.broken.is_empty() || self.links.iter().any(Link::is_readable)
+        !self.aborted_transfers.is_empty() || self.links.iter().any(Link::is_readable)
     }
 
     /// The next datagrams to send, which all belong to one connection.
@@ -370,7 +374,7 @@ impl Streams {
         buffer: &mut Vec<u8>,
     ) -> Option<Transmit> {
         buffer.clear();
-        if let Some((transmit, bytes)) = self.farewells.pop() {
+        if let Some((transmit, bytes)) = self.close_packets.pop() {
             buffer.extend_from_slice(&bytes);
             return Some(transmit);
         }
@@ -387,14 +391,14 @@ impl Streams {
 
     /// Handles the expired timers of all connections.
     pub(crate) fn expire(&mut self, now: Instant) {
-        self.end(now, |link| link.is_overdue(now));
+        self.close_matching(now, |link| link.is_overdue(now));
         // Iterate backwards, because removing a link moves the last one into its slot.
         for index in (0..self.links.len()).rev() {
             if let Some(link) = self.links.get_mut(index)
                 && link.deadline().is_some_and(|at| at <= now)
             {
                 link.connection.handle_timeout(now);
-                self.settle(now, index);
+                self.process_events(now, index);
             }
         }
     }

@@ -11,26 +11,26 @@ pub(super) const BULK: u8 = 2;
 
 /// How many bytes are queued per stream, in addition to the connection's own send window. With less, the connection would run out of data
 /// between two iterations of the event loop.
-const QUEUE: usize = 1 << 20;
+const QUEUE_CAPACITY: usize = 1 << 20;
 /// Parts of a frame up to this length are copied into one buffer, because a separate chunk costs more than the copy.
-const SHORT: usize = 1 << 10;
+const MAX_COPIED_PART: usize = 1 << 10;
 
 #[derive(Debug)]
 pub(crate) struct Outbox {
-    frames: Pipe,
-    bulk: Option<Pipe>,
+    frames: StreamQueue,
+    bulk: Option<StreamQueue>,
 }
 
 impl Outbox {
     pub(super) fn new() -> Outbox {
         Outbox {
-            frames: Pipe::new(FRAMES, 1),
+            frames: StreamQueue::new(FRAMES, 1),
             bulk: None,
         }
     }
 
-    pub(crate) fn room(&self) -> usize {
-        self.frames.room()
+    pub(crate) fn credit(&self) -> usize {
+        self.frames.credit()
     }
 
     pub(crate) fn write(&mut self, frame: &[Bytes]) {
@@ -45,15 +45,15 @@ impl Outbox {
             // This fails harmlessly if the stream is already closed.
             let _ = connection.send_stream(stream).reset(VarInt::from_u32(0));
         }
-        let mut bulk = Pipe::new(BULK, 0);
+        let mut bulk = StreamQueue::new(BULK, 0);
         bulk.write_frame(&[header]);
         self.bulk = Some(bulk);
     }
 
     /// The send credit of the current transfer, or that of a new one if none is in progress.
-    pub(crate) fn bulk_room(&self) -> usize {
+    pub(crate) fn bulk_credit(&self) -> usize {
         let bulk = self.bulk.as_ref().filter(|bulk| !bulk.has_ended);
-        bulk.map_or(QUEUE, Pipe::room)
+        bulk.map_or(QUEUE_CAPACITY, StreamQueue::credit)
     }
 
     pub(crate) fn write_bulk(&mut self, bytes: Bytes) {
@@ -82,7 +82,7 @@ impl Outbox {
 
 /// A stream and its send queue.
 #[derive(Debug)]
-struct Pipe {
+struct StreamQueue {
     priority: i32,
     stream: Option<StreamId>,
     queue: VecDeque<Bytes>,
@@ -90,21 +90,21 @@ struct Pipe {
     has_ended: bool,
 }
 
-impl Pipe {
-    fn new(kind: u8, priority: i32) -> Pipe {
-        let mut pipe = Pipe {
+impl StreamQueue {
+    fn new(kind: u8, priority: i32) -> StreamQueue {
+        let mut stream_queue = StreamQueue {
             priority,
             stream: None,
             queue: VecDeque::new(),
             queued: 0,
             has_ended: false,
         };
-        pipe.push(Bytes::copy_from_slice(&[kind]));
-        pipe
+        stream_queue.push(Bytes::copy_from_slice(&[kind]));
+        stream_queue
     }
 
-    fn room(&self) -> usize {
-        QUEUE.saturating_sub(self.queued)
+    fn credit(&self) -> usize {
+        QUEUE_CAPACITY.saturating_sub(self.queued)
     }
 
     fn push(&mut self, bytes: Bytes) {
@@ -117,10 +117,10 @@ impl Pipe {
     /// Queues a frame: its length in 4 bytes, followed by its parts.
     fn write_frame(&mut self, parts: &[Bytes]) {
         let length: usize = parts.iter().map(Bytes::len).sum();
-        let mut short = BytesMut::with_capacity(4 + length.min(SHORT));
+        let mut short = BytesMut::with_capacity(4 + length.min(MAX_COPIED_PART));
         short.put_u32_le(u32::try_from(length).unwrap_or(u32::MAX));
         for part in parts {
-            if part.len() <= SHORT {
+            if part.len() <= MAX_COPIED_PART {
                 short.extend_from_slice(part);
             } else {
                 self.push(short.split().freeze());

@@ -8,12 +8,12 @@ use quinn_proto::Dir;
 use raft_core::NodeId;
 
 use super::keys::StreamSecret;
-use super::{Arrived, Outcome, Pass, Remote, StreamKeys, Streams};
+use super::{Arrived, Outcome, Remote, StreamKeys, Streams, Token};
 
 const CLIENT: NodeId = NodeId(1);
 const SERVER: NodeId = NodeId(2);
 /// The token that the client presents.
-const PASS: Pass = Pass {
+const TOKEN: Token = Token {
     client: CLIENT,
     server: SERVER,
     run: [1; 4],
@@ -39,7 +39,7 @@ struct World {
     client: Streams,
     server: Streams,
     /// What the server accepts.
-    passes: Vec<Pass>,
+    tokens: Vec<Token>,
     /// All datagrams of the client.
     recording: Vec<Vec<u8>>,
 }
@@ -51,7 +51,7 @@ impl World {
             now: Instant::now(),
             client,
             server,
-            passes: vec![PASS],
+            tokens: vec![TOKEN],
             recording: Vec::new(),
         }
     }
@@ -71,7 +71,7 @@ impl World {
             address: address(SERVER),
             contact: 0,
         };
-        self.client.connect(self.now, to, &PASS);
+        self.client.connect(self.now, to, &TOKEN);
         self.exchange();
     }
 
@@ -98,29 +98,30 @@ impl World {
 
     /// Delivers a datagram to the server, and any stateless reset back to the client.
     fn deliver(&mut self, datagram: &[u8]) -> Outcome {
-        let (now, mut answer) = (self.now, Vec::new());
-        let remote = |pass: &Pass| Remote {
-            id: pass.client,
-            run: pass.run,
+        let (now, mut response) = (self.now, Vec::new());
+        let remote = |token: &Token| Remote {
+            id: token.client,
+            run: token.run,
             address: address(CLIENT),
             contact: 0,
         };
-        let passes = || {
-            self.passes
+        let tokens = || {
+            self.tokens
                 .iter()
-                .map(|pass| (remote(pass), *pass))
+                .map(|token| (remote(token), *token))
                 .collect()
         };
-        let outcome = self.server.receive(now, datagram, passes, &mut answer);
+        let outcome = self.server.receive(now, datagram, tokens, &mut response);
         if let Outcome::Reset(length) = outcome {
-            let answer = &answer[..length];
-            self.client.receive(now, answer, Vec::new, &mut Vec::new());
+            let response = &response[..length];
+            self.client
+                .receive(now, response, Vec::new, &mut Vec::new());
         }
         outcome
     }
 
     /// Lets time pass in steps that are shorter than all timers.
-    fn pass(&mut self, time: Duration) {
+    fn advance(&mut self, time: Duration) {
         let end = self.now + time;
         while self.now < end {
             self.now += Duration::from_millis(100);
@@ -156,7 +157,7 @@ fn datagrams(node: &mut Streams, now: Instant) -> Vec<Vec<u8>> {
 /// A node without the key must neither reach the TLS handshake nor get a response. A handshake costs the server a hundred times more than a
 /// rejection, and the response could be directed at a third party.
 #[test]
-fn a_stranger_opens_no_connection_and_gets_no_answer() {
+fn a_node_without_the_key_gets_no_connection_and_no_response() {
     let mut world = World::new(node(CLIENT, &[2]), node(SERVER, &[1]));
     world.connect();
     assert!(world.recording.len() == 1 && world.recording[0].len() >= 1200);
@@ -168,27 +169,27 @@ fn a_stranger_opens_no_connection_and_gets_no_answer() {
 
 /// Having the key is not enough: every field of the token must match what the server expects.
 #[test]
-fn a_pass_is_for_one_client_server_run_and_challenge() {
+fn a_token_is_bound_to_its_client_server_boot_id_and_challenge() {
     for other in [
-        Pass {
+        Token {
             client: NodeId(3),
-            ..PASS
+            ..TOKEN
         },
-        Pass {
+        Token {
             server: NodeId(3),
-            ..PASS
+            ..TOKEN
         },
-        Pass {
+        Token {
             run: [3; 4],
-            ..PASS
+            ..TOKEN
         },
-        Pass {
+        Token {
             challenge: [8; 8],
-            ..PASS
+            ..TOKEN
         },
     ] {
         let mut world = World::new(node(CLIENT, &[1]), node(SERVER, &[1]));
-        world.passes = vec![other];
+        world.tokens = vec![other];
         world.connect();
         assert!(world.server.links.is_empty(), "{other:?}");
     }
@@ -196,11 +197,11 @@ fn a_pass_is_for_one_client_server_run_and_challenge() {
 
 /// Otherwise, replaying an Initial packet would make the server perform one TLS handshake after another.
 #[test]
-fn a_first_packet_played_again_does_nothing() {
+fn a_replayed_initial_packet_has_no_effect() {
     let mut world = World::connected();
     let first = world.recording[0].clone();
     // The existing connection absorbs the duplicate.
-    assert!(matches!(world.deliver(&first), Outcome::Taken));
+    assert!(matches!(world.deliver(&first), Outcome::Delivered));
     assert_eq!(world.server.links.len(), 1);
     world.client.reset(world.now, SERVER);
     world.exchange();
@@ -215,21 +216,21 @@ fn a_first_packet_played_again_does_nothing() {
 
 /// An on-path attacker can copy a valid connection id and outrun its owner. TLS must then reject the attacker.
 #[test]
-fn whoever_passes_the_gate_without_the_key_gets_no_connection() {
+fn tls_rejects_a_client_with_a_copied_connection_id() {
     let mut thief = node(CLIENT, &[2, 1]);
     thief.keys.gate.remove(0);
     let mut world = World::new(thief, node(SERVER, &[1]));
     world.connect();
-    assert!(world.recording.len() > 1, "the server answered");
+    assert!(world.recording.len() > 1, "the server responded");
     assert!(world.client.outbox(SERVER).is_none());
     assert!(world.server.links.iter().all(|link| !link.is_connected));
-    world.pass(Duration::from_secs(3));
+    world.advance(Duration::from_secs(3));
     assert!(world.server.links.is_empty());
 }
 
 /// Covers packets that are valid QUIC: other versions, unknown ids, retries and early data.
 #[test]
-fn no_packet_of_a_stranger_is_answered() {
+fn forged_packets_get_no_response() {
     let mut world = World::connected();
     let (first, short) = (
         world.recording[0].clone(),
@@ -284,7 +285,7 @@ fn a_restarted_server_resets_the_connection_at_once() {
 #[test]
 fn a_connection_outlasts_a_pause_but_not_a_silent_peer() {
     let mut world = World::connected();
-    world.pass(Duration::from_secs(60));
+    world.advance(Duration::from_secs(60));
     world.write(b"after the pause");
     assert_eq!(
         world.arrived(),
@@ -303,11 +304,11 @@ fn a_connection_outlasts_a_pause_but_not_a_silent_peer() {
 #[test]
 fn an_attempt_to_connect_to_a_silent_peer_ends_soon() {
     let mut world = World::new(node(CLIENT, &[1]), node(SERVER, &[1]));
-    world.passes.clear();
+    world.tokens.clear();
     world.connect();
-    world.pass(Duration::from_secs(1));
+    world.advance(Duration::from_secs(1));
     assert!(world.client.has_link_to(SERVER));
-    world.pass(Duration::from_secs(1));
+    world.advance(Duration::from_secs(1));
     assert!(!world.client.has_link_to(SERVER));
 }
 
@@ -315,13 +316,13 @@ fn an_attempt_to_connect_to_a_silent_peer_ends_soon() {
 #[test]
 fn an_attempt_with_an_old_challenge_ends_when_a_new_one_is_known() {
     let mut world = World::new(node(CLIENT, &[1]), node(SERVER, &[1]));
-    let newer = Pass {
+    let newer = Token {
         challenge: [8; 8],
-        ..PASS
+        ..TOKEN
     };
-    world.passes = vec![newer];
+    world.tokens = vec![newer];
     world.connect();
-    assert!(!world.client.give_up_outdated(world.now, SERVER, &PASS));
+    assert!(!world.client.give_up_outdated(world.now, SERVER, &TOKEN));
     assert!(world.client.give_up_outdated(world.now, SERVER, &newer));
     assert!(!world.client.has_link_to(SERVER));
 
@@ -332,11 +333,11 @@ fn an_attempt_with_an_old_challenge_ends_when_a_new_one_is_known() {
 
 /// Two connections of one peer would mix up the order of its frames.
 #[test]
-fn a_new_connection_replaces_the_one_before() {
+fn a_new_connection_replaces_the_previous_one() {
     let mut world = World::connected();
     let mut before = std::mem::replace(&mut world.client, node(CLIENT, &[1]));
     // The client's CONNECTION_CLOSE packet was lost, so the server still has the old connection.
-    world.client.begun = before.begun;
+    world.client.opened = before.opened;
     world.connect();
     assert_eq!(world.server.links.len(), 1);
     world.write(b"new");
@@ -358,19 +359,19 @@ fn connections_end_when_their_peer_has_restarted_moved_or_come_back() {
         let mut now_there = world.client.links[0].remote;
         world
             .client
-            .end_former(world.now, |peer| *peer == now_there);
+            .close_superseded(world.now, |peer| *peer == now_there);
         assert!(world.client.has_link_to(SERVER));
         change(&mut now_there);
         world
             .client
-            .end_former(world.now, |peer| *peer == now_there);
+            .close_superseded(world.now, |peer| *peer == now_there);
         assert!(!world.client.has_link_to(SERVER));
     }
 }
 
 /// A transfer that breaks off must not look complete.
 #[test]
-fn a_bulk_transfer_that_breaks_off_is_not_complete() {
+fn an_interrupted_bulk_transfer_is_reported_as_incomplete() {
     let breaks: [fn(&mut World); 3] = [
         |world| world.client.reset(world.now, SERVER),
         |world| {
@@ -380,7 +381,7 @@ fn a_bulk_transfer_that_breaks_off_is_not_complete() {
         |world| {
             // The client dies.
             world.client = node(CLIENT, &[1]);
-            world.pass(Duration::from_secs(15));
+            world.advance(Duration::from_secs(15));
         },
     ];
     for (number, break_off) in breaks.into_iter().enumerate() {
@@ -410,7 +411,10 @@ fn a_peer_that_breaks_the_format_loses_its_connection() {
         let mut world = World::connected();
         let (_, connection) = world.client.outbox_mut(SERVER).expect("a connection");
         let stream = connection.streams().open(Dir::Uni).expect("a stream");
-        connection.send_stream(stream).write(bytes).expect("room");
+        connection
+            .send_stream(stream)
+            .write(bytes)
+            .expect("send credit");
         world.exchange();
         assert!(matches!(
             world.server.next(world.now),

@@ -6,7 +6,7 @@ use raft_replica::files::MAX_TERM;
 use raft_replica::member::Packet;
 
 use super::drop_reason::DropReason;
-use super::peer_report::{self as report, Talk};
+use super::peer_report::{self as report, ReportMessage};
 use super::pieces::Piece;
 use crate::address::PeerAddress;
 
@@ -19,9 +19,9 @@ pub(super) const CALL_PREFIX: &[u8] = b"\xc0call";
 /// The first two bytes of a call's payload: its kind and its version.
 const CALL: [u8; 2] = [0x82, 1];
 /// Precedes handshakes and probes, and hides them from older releases in the same way.
-pub(super) const MORE_PREFIX: &[u8] = b"\xc0more";
+pub(super) const DISGUISE_PREFIX: &[u8] = b"\xc0more";
 const DATAGRAM: u8 = 0x83;
-const HELLO: u8 = 0x84;
+const HANDSHAKE: u8 = 0x84;
 const PROBE: u8 = 0x85;
 
 /// The payload of a frame.
@@ -29,11 +29,11 @@ const PROBE: u8 = 0x85;
 pub(super) enum Content {
     Nothing,
     Message(Message),
-    Talk(Talk),
+    Report(ReportMessage),
     /// The address of the sender.
     Call(PeerAddress),
     Datagram(Bytes),
-    Hello(Piece),
+    Handshake(Piece),
     Probe(Probe),
 }
 
@@ -51,8 +51,10 @@ impl Content {
     pub(super) fn prefix(&self) -> &'static [u8] {
         match self {
             Content::Call(_) => CALL_PREFIX,
-            Content::Hello(_) | Content::Probe(_) => MORE_PREFIX,
-            Content::Nothing | Content::Message(_) | Content::Talk(_) | Content::Datagram(_) => &[],
+            Content::Handshake(_) | Content::Probe(_) => DISGUISE_PREFIX,
+            Content::Nothing | Content::Message(_) | Content::Report(_) | Content::Datagram(_) => {
+                &[]
+            }
         }
     }
 
@@ -63,7 +65,7 @@ impl Content {
             Content::Message(message) => {
                 to.extend_from_slice(wire::encode(message, &mut [0; wire::MAX_LEN]))
             }
-            Content::Talk(talk) => report::write(talk, to),
+            Content::Report(report_message) => report::write(report_message, to),
             Content::Call(address) => {
                 to.extend(CALL);
                 to.extend(address.to_string().bytes());
@@ -72,8 +74,8 @@ impl Content {
                 to.push(DATAGRAM);
                 to.extend_from_slice(bytes);
             }
-            Content::Hello(piece) => {
-                to.push(HELLO);
+            Content::Handshake(piece) => {
+                to.push(HANDSHAKE);
                 piece.write(to);
             }
         }
@@ -86,9 +88,9 @@ pub(super) fn read_content(bytes: &[u8]) -> Result<Content, DropReason> {
         [DATAGRAM, rest @ ..] if rest.len() <= Packet::MAX_DATAGRAM => {
             return Ok(Content::Datagram(Bytes::copy_from_slice(rest)));
         }
-        [HELLO, rest @ ..] => {
+        [HANDSHAKE, rest @ ..] => {
             return Piece::read(rest)
-                .map(Content::Hello)
+                .map(Content::Handshake)
                 .ok_or(DropReason::Malformed);
         }
         [PROBE, kind @ 0..=1, padding @ ..] => {
@@ -105,8 +107,8 @@ pub(super) fn read_content(bytes: &[u8]) -> Result<Content, DropReason> {
             .map(Content::Call)
             .ok_or(DropReason::Malformed);
     }
-    if let Some(talk) = report::read(bytes) {
-        return talk.map(Content::Talk);
+    if let Some(report_message) = report::read(bytes) {
+        return report_message.map(Content::Report);
     }
     let message = wire::decode(bytes).map_err(|_| DropReason::Malformed)?;
     // Accepting this term would leave no valid higher term for the next election.

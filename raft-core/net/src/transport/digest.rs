@@ -56,7 +56,7 @@ impl TimingDigest {
 }
 
 /// The CRC-32 of a cluster's initial voters, in ascending order. It is zero for an empty list, which is what a joining node has.
-pub(super) fn of_founders(voters: impl Iterator<Item = NodeId>) -> [u8; 4] {
+pub(super) fn of_initial_voters(voters: impl Iterator<Item = NodeId>) -> [u8; 4] {
     let mut digest = crc32fast::Hasher::new();
     for voter in voters {
         digest.update(&voter.0.to_le_bytes());

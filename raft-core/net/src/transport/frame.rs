@@ -21,14 +21,14 @@ use crate::keys::Keyring;
 /// The first byte of a frame holds the version in its upper half and the cipher suite in its lower half.
 const VERSION: u8 = 0x20;
 const VERSION_MASK: u8 = 0xf0;
-const UNSEALED: u8 = VERSION;
-const SEALED: u8 = VERSION | 1;
+const CLEARTEXT: u8 = VERSION;
+const ENCRYPTED: u8 = VERSION | 1;
 
-const MAX_HEADER: usize = 6 + 10 + 10;
-const NONCE: usize = 24;
-const TAG: usize = 16;
-const CHECKSUM: usize = 4;
-const BODY: usize = 4 + 4 + 4 + 8 + 8;
+const MAX_HEADER_LEN: usize = 6 + 10 + 10;
+const NONCE_LEN: usize = 24;
+const TAG_LEN: usize = 16;
+const CHECKSUM_LEN: usize = 4;
+const BODY_LEN: usize = 4 + 4 + 4 + 8 + 8;
 
 /// A value that a peer must echo to prove that its frame is recent: a 4-byte counter that starts at a random number, followed by four
 /// random bytes.
@@ -54,7 +54,7 @@ pub(super) struct Body {
     pub(super) boot: BootId,
     pub(super) timing: TimingDigest,
     /// A digest of the cluster's initial voters.
-    pub(super) founders: [u8; 4],
+    pub(super) initial_voters: [u8; 4],
     /// The sender's challenge.
     pub(super) challenge: Challenge,
     /// The receiver's latest challenge that the sender knows.
@@ -74,10 +74,10 @@ pub(super) struct Codec {
     me: NodeId,
     keys: Option<Keyring>,
     cluster: [u8; 4],
-    /// The associated data of the AEAD. The first `named` bytes hold the length of the cluster name and the name. The header of the current
-    /// frame follows.
+    /// The associated data of the AEAD. The first `name_len` bytes hold the length of the cluster name and the name. The header of the
+    /// current frame follows.
     associated: Vec<u8>,
-    named: usize,
+    name_len: usize,
     /// The last written frame.
     written: Vec<u8>,
     /// The plaintext body and payload of the last frame read.
@@ -96,7 +96,7 @@ impl Codec {
             me,
             keys,
             cluster: crc32fast::hash(cluster.as_bytes()).to_le_bytes(),
-            named: associated.len(),
+            name_len: associated.len(),
             associated,
             written: Vec::with_capacity(MAX_DATAGRAM),
             read: Vec::with_capacity(MAX_DATAGRAM),
@@ -127,29 +127,29 @@ impl Codec {
     ) -> &[u8] {
         let key = self.keys.as_ref().map(Keyring::first);
         let header = Header {
-            version_and_suite: if key.is_some() { SEALED } else { UNSEALED },
+            version_and_suite: if key.is_some() { ENCRYPTED } else { CLEARTEXT },
             key: key.map_or(0, |key| key.id),
             cluster: self.cluster,
             source: self.me,
             destination: to,
         };
         self.written.clear();
-        self.associated.truncate(self.named);
-        append::<MAX_HEADER>(&mut self.associated, &header);
+        self.associated.truncate(self.name_len);
+        append::<MAX_HEADER_LEN>(&mut self.associated, &header);
         self.written.extend_from_slice(content.prefix());
         self.written
-            .extend_from_slice(self.associated.split_at(self.named).1);
+            .extend_from_slice(self.associated.split_at(self.name_len).1);
 
-        let mut nonce = [0; NONCE];
+        let mut nonce = [0; NONCE_LEN];
         if key.is_some() {
             self.written.extend_from_slice(&nonce);
         }
         let start = self.written.len();
-        append::<BODY>(&mut self.written, body);
+        append::<BODY_LEN>(&mut self.written, body);
         content.write(&mut self.written);
         if let Content::Probe(Probe { is_long: true, .. }) = content {
             self.written
-                .resize(MAX_DATAGRAM - key.map_or(CHECKSUM, |_| TAG), 0);
+                .resize(MAX_DATAGRAM - key.map_or(CHECKSUM_LEN, |_| TAG_LEN), 0);
         }
         let (clear, inner) = self.written.split_at_mut(start);
         match key {
@@ -167,7 +167,10 @@ impl Codec {
                     }
                     None => random(&mut nonce),
                 }
-                clear.split_at_mut(start - NONCE).1.copy_from_slice(&nonce);
+                clear
+                    .split_at_mut(start - NONCE_LEN)
+                    .1
+                    .copy_from_slice(&nonce);
                 let tag = key.cipher.encrypt_inout_detached(
                     &XNonce::from(nonce),
                     &self.associated,
@@ -191,7 +194,7 @@ impl Codec {
     pub(super) fn open(
         &mut self,
         datagram: &[u8],
-        knows: impl Fn(NodeId) -> bool,
+        is_peer: impl Fn(NodeId) -> bool,
     ) -> Result<Frame, DropReason> {
         self.sender = None;
         if datagram.len() > MAX_DATAGRAM {
@@ -200,9 +203,9 @@ impl Codec {
         match (datagram.first(), &self.keys) {
             (None, _) => return Err(DropReason::Malformed),
             (Some(first), _) if first & VERSION_MASK != VERSION => return Err(DropReason::Version),
-            (Some(&SEALED), Some(_)) | (Some(&UNSEALED), None) => {}
-            (Some(&SEALED), None) => return Err(DropReason::Sealed),
-            (Some(&UNSEALED), Some(_)) => return Err(DropReason::Unsealed),
+            (Some(&ENCRYPTED), Some(_)) | (Some(&CLEARTEXT), None) => {}
+            (Some(&ENCRYPTED), None) => return Err(DropReason::Sealed),
+            (Some(&CLEARTEXT), Some(_)) => return Err(DropReason::Unsealed),
             (Some(_), _) => return Err(DropReason::Version),
         }
         let (header, rest): (Header, &[u8]) =
@@ -213,13 +216,13 @@ impl Codec {
         if header.destination != self.me {
             return Err(DropReason::OtherNode);
         }
-        if !knows(header.source) {
+        if !is_peer(header.source) {
             return Err(DropReason::UnknownPeer);
         }
         let (clear, _) = datagram.split_at(datagram.len() - rest.len());
-        self.associated.truncate(self.named);
+        self.associated.truncate(self.name_len);
         self.associated.extend_from_slice(clear);
-        self.unseal(header.key, rest)?;
+        self.decrypt(header.key, rest)?;
         self.sender = Some(header.source);
 
         let (body, message): (Body, &[u8]) =
@@ -237,7 +240,7 @@ impl Codec {
     }
 
     /// Authenticates and decrypts the bytes after the header, and leaves the plaintext in the `read` buffer.
-    fn unseal(&mut self, key: u8, rest: &[u8]) -> Result<(), DropReason> {
+    fn decrypt(&mut self, key: u8, rest: &[u8]) -> Result<(), DropReason> {
         self.read.clear();
         match &self.keys {
             Some(keys) => {
@@ -284,7 +287,7 @@ fn append<const N: usize>(to: &mut Vec<u8>, value: &impl Serialize) {
     }
 }
 
-fn checksum(associated: &[u8], inner: &[u8]) -> [u8; CHECKSUM] {
+fn checksum(associated: &[u8], inner: &[u8]) -> [u8; CHECKSUM_LEN] {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(associated);
     hasher.update(inner);

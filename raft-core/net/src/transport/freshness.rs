@@ -34,7 +34,7 @@ struct Peer {
     /// Whether `previous` was issued before the peer's current run was first heard. It is then accepted only from that run.
     previous_is_older: bool,
     /// The peer's latest challenge to us, taken from a fresh frame, or `NONE`.
-    learnt: Challenge,
+    peer_challenge: Challenge,
     /// The peer's current run. `None` until the peer is heard.
     run: Option<BootId>,
     /// The runs that have been superseded, most recent first.
@@ -74,14 +74,14 @@ impl Freshness {
         }
     }
 
-    pub(super) fn knows(&self, id: NodeId) -> bool {
+    pub(super) fn is_peer(&self, id: NodeId) -> bool {
         self.peer(id).is_some()
     }
 
     /// Our challenge to a peer, and its latest challenge to us.
     pub(crate) fn challenges(&self, id: NodeId) -> (Challenge, Challenge) {
         self.peer(id)
-            .map_or((NONE, NONE), |peer| (peer.current, peer.learnt))
+            .map_or((NONE, NONE), |peer| (peer.current, peer.peer_challenge))
     }
 
     /// The current run of a peer.
@@ -104,7 +104,7 @@ impl Freshness {
 
     /// Checks an authenticated frame for freshness. Only a fresh frame updates the peer's challenge, so that a replay cannot restore an old
     /// one.
-    pub(super) fn judge(
+    pub(super) fn check(
         &mut self,
         from: NodeId,
         body: &Body,
@@ -112,7 +112,7 @@ impl Freshness {
     ) -> Verdict {
         let index = self.peers.binary_search_by_key(&from, |peer| peer.id);
         match index.ok().and_then(|index| self.peers.get_mut(index)) {
-            Some(peer) => peer.judge(body, random),
+            Some(peer) => peer.check(body, random),
             None => Verdict::Stale,
         }
     }
@@ -143,14 +143,14 @@ impl Peer {
             current,
             previous: NONE,
             previous_is_older: false,
-            learnt: NONE,
+            peer_challenge: NONE,
             run: None,
             former: [None; FORMER_RUNS],
             heard: false,
         }
     }
 
-    fn judge(&mut self, body: &Body, random: &mut dyn FnMut(&mut [u8])) -> Verdict {
+    fn check(&mut self, body: &Body, random: &mut dyn FnMut(&mut [u8])) -> Verdict {
         let run = Some(body.boot);
         let previous_holds = !self.previous_is_older || run == self.run;
         let echoes_ours =
@@ -165,14 +165,14 @@ impl Peer {
             self.former.rotate_right(1);
             self.former[0] = self.run;
             self.run = run;
-            self.learnt = body.challenge;
+            self.peer_challenge = body.challenge;
             // Issue a new challenge, which makes all recorded frames of other runs stale. As a result, only a live process can look like a
             // restart or a clone.
             self.previous = self.current;
             self.previous_is_older = true;
             self.current = next(self.current, random);
-        } else if is_later(body.challenge, self.learnt) {
-            self.learnt = body.challenge;
+        } else if is_later(body.challenge, self.peer_challenge) {
+            self.peer_challenge = body.challenge;
         }
         self.heard = true;
         Verdict::Fresh
@@ -227,7 +227,7 @@ mod tests {
         Body {
             boot: [run; 4],
             timing: TimingDigest::new(&config.unwrap(), Duration::ZERO),
-            founders: [0; 4],
+            initial_voters: [0; 4],
             challenge,
             echo,
         }
@@ -258,7 +258,7 @@ mod tests {
 
     quickcheck! {
         /// A replay of a fresh frame must not undo anything.
-        fn a_frame_played_again_changes_nothing(renewals: Vec<bool>, replayed: usize) -> bool {
+        fn a_replayed_frame_changes_nothing(renewals: Vec<bool>, replayed: usize) -> bool {
             let mut random = counting();
             let mut freshness = with_peer(&mut random);
             let mut frames = Vec::new();
@@ -269,12 +269,12 @@ mod tests {
                 }
                 let challenge = [number / 2 + 1, 0, 0, 0, 1, 1, 1, 1];
                 let frame = frame(1, challenge, freshness.challenges(PEER).0);
-                assert_eq!(freshness.judge(PEER, &frame, &mut random), Verdict::Fresh);
+                assert_eq!(freshness.check(PEER, &frame, &mut random), Verdict::Fresh);
                 frames.push(frame);
             }
             let before = freshness.clone();
             frames.get(replayed % frames.len().max(1)).is_none_or(|frame| {
-                freshness.judge(PEER, frame, &mut random) != Verdict::Cloned
+                freshness.check(PEER, frame, &mut random) != Verdict::Cloned
                     // A replay may make us believe that we heard the peer. That does no harm.
                     && freshness.with_all_heard() == before.with_all_heard()
             })
@@ -282,7 +282,7 @@ mod tests {
 
         /// Each step either renews the challenges, or delivers a frame from some run with a recent echo. The value ranges are small, so
         /// that collisions occur.
-        fn what_is_not_fresh_changes_nothing(steps: Vec<Option<(u8, usize)>>) -> bool {
+        fn a_frame_that_is_not_fresh_changes_nothing(steps: Vec<Option<(u8, usize)>>) -> bool {
             let mut random = counting();
             let mut freshness = with_peer(&mut random);
             let mut ours = vec![NONE];
@@ -299,7 +299,7 @@ mod tests {
                 let echo = ours.iter().rev().nth(age).copied().unwrap_or(NONE);
                 let frame = frame(run % 3, [run; 8], echo);
                 let before = freshness.clone();
-                match freshness.judge(PEER, &frame, &mut random) {
+                match freshness.check(PEER, &frame, &mut random) {
                     Verdict::Fresh => age < 2,
                     Verdict::Stale | Verdict::Cloned => freshness == before,
                 }
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn later_is_later_around_the_end_of_the_count() {
+    fn challenge_order_survives_counter_wraparound() {
         let challenge = |count: u32| {
             let [a, b, c, d] = count.to_le_bytes();
             [a, b, c, d, 9, 9, 9, 9]
@@ -326,11 +326,11 @@ mod tests {
 
     /// Even with a broken random source, the echo of a sender that knows nothing is not fresh.
     #[test]
-    fn no_challenge_is_the_echo_of_none() {
+    fn an_empty_echo_is_never_fresh() {
         let mut freshness = with_peer(&mut |_| {});
         let body = frame(1, [1; 8], NONE);
-        assert_eq!(freshness.judge(PEER, &body, &mut |_| {}), Verdict::Stale);
+        assert_eq!(freshness.check(PEER, &body, &mut |_| {}), Verdict::Stale);
         freshness.renew(&mut |_| {});
-        assert_eq!(freshness.judge(PEER, &body, &mut |_| {}), Verdict::Stale);
+        assert_eq!(freshness.check(PEER, &body, &mut |_| {}), Verdict::Stale);
     }
 }

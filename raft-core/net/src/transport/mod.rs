@@ -18,10 +18,10 @@ use raft_core::{Message, NodeId};
 
 use crate::address::PeerAddress;
 use crate::keys::Keyring;
-use content::{CALL_PREFIX, Content, MORE_PREFIX};
+use content::{CALL_PREFIX, Content, DISGUISE_PREFIX};
 use frame::{Body, Codec, Frame};
 use freshness::{Freshness, Verdict};
-use peer_report::Talk;
+use peer_report::ReportMessage;
 use raft_replica::files::Identity;
 
 pub use content::{MAX_DATAGRAM, Probe};
@@ -30,10 +30,10 @@ pub use drop_reason::DropReason;
 pub(crate) use frame::{BootId, Challenge};
 pub use peer_report::PeerReport;
 pub use pieces::Piece;
-pub(crate) use pieces::Pieces;
+pub(crate) use pieces::Reassembly;
 
 /// The digest sent by a node that does not know the initial voters.
-const UNKNOWN: [u8; 4] = [0; 4];
+const UNKNOWN_VOTERS: [u8; 4] = [0; 4];
 
 type Random = Box<dyn FnMut(&mut [u8]) + Send>;
 
@@ -103,7 +103,7 @@ pub enum Opened<'a> {
 /// Most users want an [`Endpoint`](crate::Endpoint), which contains a `Transport`, responds to stale frames and renews the challenges.
 pub struct Transport {
     timing: TimingDigest,
-    founders: [u8; 4],
+    initial_voters: [u8; 4],
     boot: BootId,
     codec: Codec,
     freshness: Freshness,
@@ -132,7 +132,7 @@ impl Transport {
         freshness.set_peers(&peers, &mut *random);
         Transport {
             timing,
-            founders: digest::of_founders(identity.members().voters()),
+            initial_voters: digest::of_initial_voters(identity.members().voters()),
             boot,
             codec: Codec::new(identity.cluster(), identity.id(), keys),
             freshness,
@@ -162,7 +162,7 @@ impl Transport {
     #[must_use = "send it"]
     #[doc(alias = "handshake")]
     pub fn seal_hello(&mut self, to: NodeId, piece: Piece) -> &[u8] {
-        self.seal_fresh(to, Content::Hello(piece))
+        self.seal_fresh(to, Content::Handshake(piece))
     }
 
     /// Encodes a datagram with an MTU probe. A release that does not support probes drops it without a warning.
@@ -173,19 +173,19 @@ impl Transport {
 
     /// Whether a datagram belongs to [`open`](Transport::open) even though it starts like a QUIC packet.
     pub(crate) fn is_disguised(datagram: &[u8]) -> bool {
-        datagram.starts_with(MORE_PREFIX)
+        datagram.starts_with(DISGUISE_PREFIX)
     }
 
     /// Encodes a request for the status report of `to`. It is padded to the length of the longest response, to prevent amplification.
     #[must_use = "send it"]
     pub fn seal_question(&mut self, to: NodeId) -> &[u8] {
-        self.seal_fresh(to, Content::Talk(Talk::Question))
+        self.seal_fresh(to, Content::Report(ReportMessage::Request))
     }
 
     /// Encodes a datagram with this node's status report for `to`.
     #[must_use = "send it"]
     pub fn seal_report(&mut self, to: NodeId, report: PeerReport) -> &[u8] {
-        self.seal_fresh(to, Content::Talk(Talk::Answer(report)))
+        self.seal_fresh(to, Content::Report(ReportMessage::Response(report)))
     }
 
     fn seal_fresh(&mut self, to: NodeId, content: Content) -> &[u8] {
@@ -196,7 +196,7 @@ impl Transport {
     /// Authenticates and decodes a datagram. No input can cause a panic or an unbounded allocation.
     #[doc(alias = "decrypt")]
     pub fn open(&mut self, datagram: &[u8]) -> Opened<'_> {
-        let bare = datagram.strip_prefix(MORE_PREFIX).unwrap_or(datagram);
+        let bare = datagram.strip_prefix(DISGUISE_PREFIX).unwrap_or(datagram);
         let frame = match self.authenticate(bare, false) {
             // The prefix is not authenticated, so check that it matches the payload.
             Ok(frame) if datagram.strip_suffix(bare) == Some(frame.content.prefix()) => frame,
@@ -204,7 +204,7 @@ impl Transport {
             Err(reason) => return Opened::Dropped(reason),
         };
         let from = frame.from;
-        match self.freshness.judge(from, &frame.body, &mut *self.random) {
+        match self.freshness.check(from, &frame.body, &mut *self.random) {
             Verdict::Cloned => Opened::Dropped(DropReason::ClonedId),
             Verdict::Stale => Opened::Stale {
                 from,
@@ -213,11 +213,11 @@ impl Transport {
             Verdict::Fresh => match frame.content {
                 Content::Message(message) => Opened::Message { from, message },
                 Content::Datagram(bytes) => Opened::Datagram { from, bytes },
-                Content::Hello(piece) => Opened::Hello { from, piece },
+                Content::Handshake(piece) => Opened::Hello { from, piece },
                 Content::Probe(probe) => Opened::Probe { from, probe },
                 Content::Nothing => Opened::Empty { from },
-                Content::Talk(Talk::Question) => Opened::Question { from },
-                Content::Talk(Talk::Answer(report)) => Opened::Report { from, report },
+                Content::Report(ReportMessage::Request) => Opened::Question { from },
+                Content::Report(ReportMessage::Response(report)) => Opened::Report { from, report },
                 Content::Call(_) => Opened::Dropped(DropReason::Malformed),
             },
         }
@@ -245,12 +245,14 @@ impl Transport {
     fn authenticate(
         &mut self,
         datagram: &[u8],
-        admits_strangers: bool,
+        admits_unknown_peers: bool,
     ) -> Result<Frame, DropReason> {
-        let admits = |id| admits_strangers || self.freshness.knows(id);
+        let admits = |id| admits_unknown_peers || self.freshness.is_peer(id);
         let frame = self.codec.open(datagram, admits)?;
-        let founders = frame.body.founders;
-        if founders != self.founders && ![founders, self.founders].contains(&UNKNOWN) {
+        let initial_voters = frame.body.initial_voters;
+        if initial_voters != self.initial_voters
+            && ![initial_voters, self.initial_voters].contains(&UNKNOWN_VOTERS)
+        {
             return Err(DropReason::OtherVoters);
         }
         if frame.body.timing != self.timing {
@@ -265,7 +267,7 @@ impl Transport {
     }
 
     /// Returns the last encoded datagram without copying it. `spare` becomes the buffer for the next one.
-    pub(crate) fn take_sealed(&mut self, spare: Vec<u8>) -> Vec<u8> {
+    pub(crate) fn take_encoded(&mut self, spare: Vec<u8>) -> Vec<u8> {
         self.codec.take_written(spare)
     }
 
@@ -312,7 +314,7 @@ impl Transport {
         let body = Body {
             boot: self.boot,
             timing: self.timing,
-            founders: self.founders,
+            initial_voters: self.initial_voters,
             challenge,
             echo,
         };

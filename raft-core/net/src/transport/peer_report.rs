@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 use super::drop_reason::DropReason;
 
 /// The first byte of a request and of a response. Core messages begin with lower values.
-const QUESTION: u8 = 0x80;
-const ANSWER: u8 = 0x81;
+const REQUEST: u8 = 0x80;
+const RESPONSE: u8 = 0x81;
 /// The lowest first byte that no core message uses.
-const FIRST: u8 = 0x80;
+const FIRST_NON_CORE_KIND: u8 = 0x80;
 /// The format version, which is the second byte of both.
 const VERSION: u8 = 2;
 /// The length of a request, and the maximum length of a response, so that responses cannot amplify a flood.
-const LEN: usize = 80;
+const REQUEST_LEN: usize = 80;
 
 /// The part of a node's status that fits into a datagram. The fields are encoded in this order.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -48,22 +48,22 @@ pub struct PeerReport {
 
 /// A request for a report, or the response to one.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Talk {
-    Question,
-    Answer(PeerReport),
+pub(super) enum ReportMessage {
+    Request,
+    Response(PeerReport),
 }
 
-pub(super) fn write(talk: &Talk, to: &mut Vec<u8>) {
-    let mut buffer = [0; LEN];
+pub(super) fn write(report_message: &ReportMessage, to: &mut Vec<u8>) {
+    let mut buffer = [0; REQUEST_LEN];
     let [kind, version, rest @ ..] = &mut buffer;
     *version = VERSION;
-    let length = match talk {
-        Talk::Question => {
-            *kind = QUESTION;
-            LEN
+    let length = match report_message {
+        ReportMessage::Request => {
+            *kind = REQUEST;
+            REQUEST_LEN
         }
-        Talk::Answer(report) => {
-            *kind = ANSWER;
+        ReportMessage::Response(report) => {
+            *kind = RESPONSE;
             // The longest report fits, which a test below checks.
             2 + postcard::to_slice(report, rest).map_or(0, |written| written.len())
         }
@@ -72,22 +72,22 @@ pub(super) fn write(talk: &Talk, to: &mut Vec<u8>) {
 }
 
 /// Decodes a request or a response. Returns `None` if the bytes may be a core message.
-pub(super) fn read(bytes: &[u8]) -> Option<Result<Talk, DropReason>> {
+pub(super) fn read(bytes: &[u8]) -> Option<Result<ReportMessage, DropReason>> {
     let [kind, rest @ ..] = bytes else {
         return None;
     };
-    if *kind < FIRST {
+    if *kind < FIRST_NON_CORE_KIND {
         return None;
     }
     Some(match (*kind, rest) {
-        (QUESTION, [VERSION, padding @ ..])
-            if bytes.len() == LEN && padding.iter().all(|byte| *byte == 0) =>
+        (REQUEST, [VERSION, padding @ ..])
+            if bytes.len() == REQUEST_LEN && padding.iter().all(|byte| *byte == 0) =>
         {
-            Ok(Talk::Question)
+            Ok(ReportMessage::Request)
         }
-        (ANSWER, [VERSION, rest @ ..]) if bytes.len() <= LEN => {
+        (RESPONSE, [VERSION, rest @ ..]) if bytes.len() <= REQUEST_LEN => {
             match postcard::take_from_bytes(rest) {
-                Ok((report, [])) => Ok(Talk::Answer(report)),
+                Ok((report, [])) => Ok(ReportMessage::Response(report)),
                 Ok(_) | Err(_) => Err(DropReason::Malformed),
             }
         }
@@ -116,22 +116,28 @@ mod tests {
         }
     }
 
-    fn bytes(talk: Talk) -> Vec<u8> {
+    fn bytes(report_message: ReportMessage) -> Vec<u8> {
         let mut bytes = Vec::new();
-        write(&talk, &mut bytes);
+        write(&report_message, &mut bytes);
         bytes
     }
 
     #[test]
-    fn an_answer_is_never_longer_than_its_question() {
-        let answer = bytes(Talk::Answer(longest()));
+    fn a_response_is_never_longer_than_its_request() {
+        let response = bytes(ReportMessage::Response(longest()));
         assert!(
-            answer.len() <= bytes(Talk::Question).len(),
+            response.len() <= bytes(ReportMessage::Request).len(),
             "{}",
-            answer.len()
+            response.len()
         );
-        assert_eq!(read(&answer), Some(Ok(Talk::Answer(longest()))));
-        assert_eq!(read(&bytes(Talk::Question)), Some(Ok(Talk::Question)));
+        assert_eq!(
+            read(&response),
+            Some(Ok(ReportMessage::Response(longest())))
+        );
+        assert_eq!(
+            read(&bytes(ReportMessage::Request)),
+            Some(Ok(ReportMessage::Request))
+        );
     }
 
     /// This encoding is released. Changing it requires a new format version.
@@ -156,28 +162,28 @@ mod tests {
             3, 200, 1, 5,
         ];
         expected.extend(b"0.1.0");
-        assert_eq!(bytes(Talk::Answer(report)), expected);
+        assert_eq!(bytes(ReportMessage::Response(report)), expected);
     }
 
     #[test]
     fn other_bytes_are_malformed_or_a_message_of_the_core() {
-        for kind in 0..FIRST {
+        for kind in 0..FIRST_NON_CORE_KIND {
             assert_eq!(read(&[kind, 1, 2]), None);
         }
         assert_eq!(read(&[]), None);
         let malformed = Some(Err(DropReason::Malformed));
-        let question = bytes(Talk::Question);
-        let answer = bytes(Talk::Answer(longest()));
-        for whole in [&question, &answer] {
+        let request = bytes(ReportMessage::Request);
+        let response = bytes(ReportMessage::Response(longest()));
+        for whole in [&request, &response] {
             assert_eq!(read(&whole[..whole.len() - 1]), malformed);
             assert_eq!(read(&[&whole[..], &[0]].concat()), malformed);
             let mut newer = whole.clone();
             newer[1] = 3;
             assert_eq!(read(&newer), malformed);
         }
-        let mut padded = question;
+        let mut padded = request;
         padded[9] = 1;
         assert_eq!(read(&padded), malformed);
-        assert_eq!(read(&[0xff; LEN]), malformed);
+        assert_eq!(read(&[0xff; REQUEST_LEN]), malformed);
     }
 }

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use raft_replica::member::Packet;
 
 /// With its frame and the UDP and IPv4 headers, a fragment fits into the 576 bytes that every IPv4 host must accept.
-const LENGTH: usize = 420;
-const MAX_COUNT: usize = Packet::MAX_HELLO.div_ceil(LENGTH);
+const FRAGMENT_LEN: usize = 420;
+const MAX_FRAGMENTS: usize = Packet::MAX_HELLO.div_ceil(FRAGMENT_LEN);
 
 /// A fragment of a handshake ([`Packet::Hello`]). A short handshake has only one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,14 +21,18 @@ pub struct Piece {
 
 impl Piece {
     /// Splits a handshake of at most [`Packet::MAX_HELLO`] bytes into fragments.
-    pub fn split(hello: &Bytes) -> impl Iterator<Item = Piece> {
-        let sum = crc32fast::hash(hello).to_le_bytes();
-        let count = hello.len().div_ceil(LENGTH).clamp(1, MAX_COUNT);
+    pub fn split(handshake: &Bytes) -> impl Iterator<Item = Piece> {
+        let sum = crc32fast::hash(handshake).to_le_bytes();
+        let count = handshake
+            .len()
+            .div_ceil(FRAGMENT_LEN)
+            .clamp(1, MAX_FRAGMENTS);
         (0..count).map(move |index| Piece {
             sum,
             index: index as u8,
             count: count as u8,
-            bytes: hello.slice(index * LENGTH..hello.len().min((index + 1) * LENGTH)),
+            bytes: handshake
+                .slice(index * FRAGMENT_LEN..handshake.len().min((index + 1) * FRAGMENT_LEN)),
         })
     }
 
@@ -40,9 +44,9 @@ impl Piece {
 
     pub(super) fn read(bytes: &[u8]) -> Option<Piece> {
         let (&[sum @ .., index, count], bytes) = bytes.split_first_chunk::<6>()?;
-        let end = usize::from(index) * LENGTH + bytes.len();
-        let fits = bytes.len() <= LENGTH && end <= Packet::MAX_HELLO;
-        (fits && index < count && usize::from(count) <= MAX_COUNT).then(|| Piece {
+        let end = usize::from(index) * FRAGMENT_LEN + bytes.len();
+        let fits = bytes.len() <= FRAGMENT_LEN && end <= Packet::MAX_HELLO;
+        (fits && index < count && usize::from(count) <= MAX_FRAGMENTS).then(|| Piece {
             sum,
             index,
             count,
@@ -53,9 +57,9 @@ impl Piece {
 
 /// The fragments received so far of a peer's latest handshake. A retransmission of the same handshake fills in lost fragments.
 #[derive(Debug, Default)]
-pub(crate) struct Pieces(Vec<Piece>);
+pub(crate) struct Reassembly(Vec<Piece>);
 
-impl Pieces {
+impl Reassembly {
     /// Adds a fragment, and returns the handshake if it is complete.
     pub(crate) fn add(&mut self, piece: Piece) -> Option<Bytes> {
         let Piece {
@@ -68,7 +72,7 @@ impl Pieces {
             return None;
         }
         self.0.sort_unstable_by_key(|it| it.index);
-        let hello: Bytes = self.0.drain(..).flat_map(|it| it.bytes).collect();
-        (crc32fast::hash(&hello).to_le_bytes() == sum).then_some(hello)
+        let handshake: Bytes = self.0.drain(..).flat_map(|it| it.bytes).collect();
+        (crc32fast::hash(&handshake).to_le_bytes() == sum).then_some(handshake)
     }
 }

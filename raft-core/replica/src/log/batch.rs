@@ -5,7 +5,7 @@ use raft_core::{Append, Change, LogIndex};
 use super::frame::{Frame, kind};
 
 /// The encoded length of an entry, excluding its command.
-const ENTRY: usize = 17;
+const ENTRY_OVERHEAD: usize = 17;
 
 /// All entries that a node appends between two syncs. They are written as a single frame.
 #[derive(Clone, Debug, Default)]
@@ -46,7 +46,7 @@ impl Batch {
     fn push(&mut self, append: &Append, contents: &[Option<impl AsRef<[u8]>>]) {
         let commands = contents.iter().flatten().map(|it| it.as_ref().len());
         self.frame
-            .reserve(contents.len() * ENTRY + commands.sum::<usize>());
+            .reserve(contents.len() * ENTRY_OVERHEAD + commands.sum::<usize>());
         self.entries.reserve(contents.len());
         for content in contents {
             self.entries.push(self.frame.length());

@@ -7,14 +7,14 @@ use raft_core::{Entry, LogIndex, LogPosition, Membership, MemoryLog, NodeId};
 
 use super::batch::Batch;
 use super::error::OpenError;
-use super::frame::{Damage, End, Frame};
+use super::extents::{Extent, Extents};
+use super::frame::{Cursor, Damage, Frame};
 use super::outline::Outline;
-use super::places::{Place, Places};
 use super::recovery::{Cut, Recovery, Repairs};
 use super::segments::Segments;
 
 /// The default length at which a new segment is started.
-const SEGMENT: u64 = 64 << 20;
+const DEFAULT_SEGMENT_LEN: u64 = 64 << 20;
 
 /// The storage for a log: one numbered file per segment. Every change must be durable when its call returns.
 pub trait Files {
@@ -108,11 +108,11 @@ pub struct DiskLog<F> {
     files: F,
     cluster: String,
     node: NodeId,
-    end: End,
+    end: Cursor,
     /// The index of the last entry, or of the base if there are no entries.
     last: LogIndex,
     segments: Segments,
-    places: Places,
+    extents: Extents,
     /// The length at which a new segment is started.
     limit: u64,
     /// Whether the file of the next segment may already exist. It is chained to the current last frame, so no more records may be appended
@@ -121,8 +121,7 @@ pub struct DiskLog<F> {
 }
 
 impl<F: Files> DiskLog<F> {
-    /// Creates an empty log. `founders` are the cluster's initial members. Pass `None` for a joining node, whose log begins with its first
-    /// snapshot.
+    /// Creates an empty log. `initial_members` is `None` for a joining node, whose log begins with its first snapshot.
     ///
     /// # Errors
     ///
@@ -131,14 +130,14 @@ impl<F: Files> DiskLog<F> {
         mut files: F,
         cluster: &str,
         node: NodeId,
-        founders: Option<&Membership>,
+        initial_members: Option<&Membership>,
     ) -> io::Result<Self> {
         if !files.numbers()?.is_empty() {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
-        let (mut segment, end) = End::begin(None, 1, files.salt()?, cluster, node);
-        let mut first = Frame::installed(LogPosition::default(), founders);
-        let (first, end) = end.place(&mut first);
+        let (mut segment, end) = Cursor::begin(None, 1, files.salt()?, cluster, node);
+        let mut first = Frame::installed(LogPosition::default(), initial_members);
+        let (first, end) = end.finish_frame(&mut first);
         segment.extend(first);
         files.create(1, &segment)?;
         let mut segments = Segments::default();
@@ -150,8 +149,8 @@ impl<F: Files> DiskLog<F> {
             end,
             last: LogIndex(0),
             segments,
-            places: Places::default(),
-            limit: SEGMENT,
+            extents: Extents::default(),
+            limit: DEFAULT_SEGMENT_LEN,
             has_successor: false,
         })
     }
@@ -197,8 +196,8 @@ impl<F: Files> DiskLog<F> {
             end: found.end,
             last: found.log.last().index,
             segments: found.segments,
-            places: found.places,
-            limit: SEGMENT,
+            extents: found.extents,
+            limit: DEFAULT_SEGMENT_LEN,
             has_successor: false,
         };
         Ok((log, found.log, found.repairs))
@@ -229,7 +228,7 @@ impl<F: Files> DiskLog<F> {
     /// Any error from the files.
     pub fn write(&mut self, batch: &mut Batch) -> io::Result<()> {
         let begin = self.write_frame(batch.frame())?;
-        self.places.wrote(Place {
+        self.extents.wrote(Extent {
             after: batch.after(),
             segment: self.segments.last(),
             begin,
@@ -249,7 +248,7 @@ impl<F: Files> DiskLog<F> {
         self.write_frame(&mut Frame::installed(position, Some(members)))?;
         self.segments.installed();
         self.last = position.index;
-        self.places = Places::default();
+        self.extents = Extents::default();
         self.remove_segments(position.index)
     }
 
@@ -281,14 +280,14 @@ impl<F: Files> DiskLog<F> {
         let mut entries = Vec::new();
         let mut next = first;
         while next <= last && (bytes > 0 || next == first) {
-            let (place, counts) = self.places.find(next).ok_or(OpenError::Absent)?;
-            let read = match self.read_place(place) {
-                Ok(read) => read.into_iter().zip(place.after.0 + 1..),
+            let (extent, last_valid) = self.extents.find(next).ok_or(OpenError::Absent)?;
+            let read = match self.read_extent(extent) {
+                Ok(read) => read.into_iter().zip(extent.after.0 + 1..),
                 Err(error) if next == first => return Err(error),
                 // Return the intact entries. The next read starts at the damage and reports it.
                 Err(_) => break,
             };
-            let wanted = next.0..=last.min(counts).0;
+            let wanted = next.0..=last.min(last_valid).0;
             let count = entries.len();
             entries
                 .extend(read.filter_map(|(entry, index)| wanted.contains(&index).then_some(entry)));
@@ -296,16 +295,16 @@ impl<F: Files> DiskLog<F> {
                 return Err(OpenError::Absent);
             }
             next = LogIndex(first.0 + entries.len() as u64);
-            bytes = bytes.saturating_sub(place.end - place.begin.length);
+            bytes = bytes.saturating_sub(extent.end - extent.begin.length);
         }
         Ok(entries)
     }
 
-    fn read_place(&mut self, place: Place) -> Result<Vec<Entry<Bytes>>, OpenError> {
-        let segment = place.segment;
-        let offset = place.begin.length;
-        let bytes = self.files.read_part(segment, offset, place.end - offset)?;
-        place.read(&bytes.into()).ok_or_else(|| {
+    fn read_extent(&mut self, extent: Extent) -> Result<Vec<Entry<Bytes>>, OpenError> {
+        let segment = extent.segment;
+        let offset = extent.begin.length;
+        let bytes = self.files.read_part(segment, offset, extent.end - offset)?;
+        extent.read(&bytes.into()).ok_or_else(|| {
             self.segments.damaged(segment);
             let reason = "entries have changed since they were written";
             OpenError::Damaged(Damage {
@@ -355,11 +354,11 @@ impl<F: Files> DiskLog<F> {
     }
 
     /// Appends a frame, and returns the position at which it begins.
-    fn write_frame(&mut self, frame: &mut Frame) -> io::Result<End> {
+    fn write_frame(&mut self, frame: &mut Frame) -> io::Result<Cursor> {
         if self.end.length >= self.limit || self.has_successor {
             self.begin_segment()?;
         }
-        let (bytes, end) = self.end.place(frame);
+        let (bytes, end) = self.end.finish_frame(frame);
         self.files
             .append(self.segments.last(), self.end.length, bytes)?;
         Ok(std::mem::replace(&mut self.end, end))
@@ -370,11 +369,12 @@ impl<F: Files> DiskLog<F> {
         let last = self.segments.last();
         let salt = self.files.salt()?;
         self.has_successor = true;
-        let (segment, begin) = End::begin(Some(self.end), last + 1, salt, &self.cluster, self.node);
+        let (segment, begin) =
+            Cursor::begin(Some(self.end), last + 1, salt, &self.cluster, self.node);
         self.files.create(last + 1, &segment)?;
         // Write the end frame only after the next segment exists. Recovery treats an end frame without a successor as a lost file.
         let mut frame = Frame::end();
-        let (bytes, end) = self.end.place(&mut frame);
+        let (bytes, end) = self.end.finish_frame(&mut frame);
         self.files.append(last, self.end.length, bytes)?;
         self.segments.end(end.length);
         self.segments.begin(last + 1);
@@ -391,7 +391,7 @@ impl<F: Files> DiskLog<F> {
                 false => self.files.remove(number)?,
             }
             self.segments.remove_first();
-            self.places.segment_removed(number);
+            self.extents.segment_removed(number);
         }
         Ok(())
     }

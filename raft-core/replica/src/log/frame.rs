@@ -27,7 +27,7 @@ use crate::encoding::encode;
 
 const MAGIC: &[u8; 8] = b"raftlog1";
 /// The length of a frame's header.
-const HEADER: usize = 24;
+const HEADER_LEN: usize = 24;
 
 /// A record, preceded by space for its frame header. The header depends on the frame's position, so it is filled in last.
 #[derive(Clone, Debug, Default)]
@@ -43,7 +43,7 @@ impl Frame {
     /// Begins a new record.
     pub(super) fn begin(&mut self, kind: u8) {
         self.0.clear();
-        self.0.extend([0; HEADER]);
+        self.0.extend([0; HEADER_LEN]);
         self.0.push(kind);
     }
 
@@ -100,7 +100,7 @@ impl Frame {
 
 /// A position between two frames, with everything that is needed to write or verify the next one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct End {
+pub(super) struct Cursor {
     pub(super) salt: u32,
     /// The header checksum of the previous frame.
     pub(super) last: u32,
@@ -108,20 +108,20 @@ pub(super) struct End {
     pub(super) length: u64,
 }
 
-impl End {
+impl Cursor {
     /// Returns the initial bytes of a new segment, and the position after them. `before` is the end of the previous segment. `salt` must be
     /// random; otherwise a command that contains log frames could be mistaken for real frames during recovery.
     pub(super) fn begin(
-        before: Option<End>,
+        before: Option<Cursor>,
         number: u64,
         salt: u32,
         cluster: &str,
         node: NodeId,
-    ) -> (Vec<u8>, End) {
+    ) -> (Vec<u8>, Cursor) {
         let salt = salt.max(1);
         let mut segment = MAGIC.to_vec();
         segment.extend(salt.to_le_bytes());
-        let end = End {
+        let end = Cursor {
             salt,
             last: before.map_or(0, |end| end.last),
             length: segment.len() as u64,
@@ -130,16 +130,16 @@ impl End {
         first.number(number);
         first.number(node.0);
         first.bytes(cluster.as_bytes());
-        let (bytes, end) = end.place(&mut first);
+        let (bytes, end) = end.finish_frame(&mut first);
         segment.extend(bytes);
         (segment, end)
     }
 
     /// The position of the first frame, or `None` if the bytes do not start like a segment.
-    pub(super) fn first(segment: &[u8]) -> Option<End> {
+    pub(super) fn first(segment: &[u8]) -> Option<Cursor> {
         let (salt, frames) = segment.strip_prefix(MAGIC)?.split_first_chunk()?;
         let (_, last) = frames.first_chunk::<8>()?.split_last_chunk()?;
-        Some(End {
+        Some(Cursor {
             salt: u32::from_le_bytes(*salt),
             last: u32::from_le_bytes(*last),
             length: (MAGIC.len() + salt.len()) as u64,
@@ -148,12 +148,12 @@ impl End {
 
     /// Finds the first intact frame in a segment whose start is damaged. The salt is stored both in the segment header and in the first
     /// frame, so either copy may have survived.
-    pub(super) fn after_damaged_beginning(segment: &[u8]) -> Option<End> {
+    pub(super) fn after_damaged_beginning(segment: &[u8]) -> Option<Cursor> {
         let first = MAGIC.len() + 4;
         [MAGIC.len(), first].into_iter().find_map(|at| {
             let salt = u32::from_le_bytes(*segment.get(at..)?.first_chunk()?);
             // Reject a salt of zero: damage often leaves zeros, and a client could forge frames with that salt.
-            let begin = End {
+            let begin = Cursor {
                 salt,
                 last: 0,
                 length: 0,
@@ -163,14 +163,14 @@ impl End {
     }
 
     /// Finds the first valid header in `rest`, the bytes from this position on, skipping the first `from` bytes.
-    fn search(&self, rest: &[u8], from: usize) -> Option<End> {
+    fn search(&self, rest: &[u8], from: usize) -> Option<Cursor> {
         if is_zeros(rest.get(from..)?) {
             return None;
         }
         (from..rest.len()).find_map(|skipped| {
             let length = self.length + skipped as u64;
             let last = Header::read(self.salt, length, &rest[skipped..])?.before;
-            Some(End {
+            Some(Cursor {
                 last,
                 length,
                 ..*self
@@ -180,8 +180,8 @@ impl End {
 
     /// Fills in the frame's header for this position. Returns the frame's bytes, and the position after it, which the caller adopts once
     /// the write has succeeded.
-    pub(super) fn place<'a>(&self, frame: &'a mut Frame) -> (&'a [u8], End) {
-        let (header, record) = frame.0.split_at_mut(HEADER);
+    pub(super) fn finish_frame<'a>(&self, frame: &'a mut Frame) -> (&'a [u8], Cursor) {
+        let (header, record) = frame.0.split_at_mut(HEADER_LEN);
         let length = record.len() as u64;
         header[..4].copy_from_slice(&self.salt.to_le_bytes());
         header[4..8].copy_from_slice(&self.last.to_le_bytes());
@@ -189,7 +189,7 @@ impl End {
         header[16..20].copy_from_slice(&crc32fast::hash(record).to_le_bytes());
         let last = header_checksum(self.length, &header[..20]);
         header[20..].copy_from_slice(&last.to_le_bytes());
-        let end = End {
+        let end = Cursor {
             last,
             length: self.length + frame.0.len() as u64,
             ..*self
@@ -198,12 +198,12 @@ impl End {
     }
 
     /// Reads the frame at this position. Returns its record and the position after it.
-    pub(super) fn read<'a>(&self, segment: &'a [u8]) -> Result<(&'a [u8], End), Broken> {
+    pub(super) fn read<'a>(&self, segment: &'a [u8]) -> Result<(&'a [u8], Cursor), Broken> {
         self.read_first(segment.get(self.length as usize..).unwrap_or_default())
     }
 
     /// Like `read`, but `rest` starts at this position instead of at the start of the segment.
-    pub(super) fn read_first<'a>(&self, rest: &'a [u8]) -> Result<(&'a [u8], End), Broken> {
+    pub(super) fn read_first<'a>(&self, rest: &'a [u8]) -> Result<(&'a [u8], Cursor), Broken> {
         let Some(header) = Header::read(self.salt, self.length, rest) else {
             // A later frame would prove that this one was synced, and is therefore corrupt rather than torn.
             let next = self.search(rest, 1);
@@ -222,19 +222,19 @@ impl End {
         }
         let record = usize::try_from(header.length)
             .ok()
-            .and_then(|length| rest[HEADER..].get(..length));
+            .and_then(|length| rest[HEADER_LEN..].get(..length));
         match record {
             Some(record) if crc32fast::hash(record) == header.record => {
-                let end = End {
+                let end = Cursor {
                     last: header.checksum,
-                    length: self.length + (HEADER + record.len()) as u64,
+                    length: self.length + (HEADER_LEN + record.len()) as u64,
                     ..*self
                 };
                 Ok((record, end))
             }
             _ => Err(Broken {
-                is_last: record.is_none_or(|record| is_zeros(&rest[HEADER + record.len()..])),
-                next: record.and_then(|record| self.search(rest, HEADER + record.len())),
+                is_last: record.is_none_or(|record| is_zeros(&rest[HEADER_LEN + record.len()..])),
+                next: record.and_then(|record| self.search(rest, HEADER_LEN + record.len())),
                 reason: "entries are damaged",
             }),
         }
@@ -252,7 +252,7 @@ pub(super) struct Broken {
     /// Whether nothing was written after it, so that it may be a torn write.
     pub(super) is_last: bool,
     /// The position of the next frame that has a valid header.
-    pub(super) next: Option<End>,
+    pub(super) next: Option<Cursor>,
     pub(super) reason: &'static str,
 }
 
@@ -264,12 +264,12 @@ struct Header {
 }
 
 impl Header {
-    /// Parses and verifies a header that is expected at the offset `place` of its segment.
-    fn read(salt: u32, place: u64, bytes: &[u8]) -> Option<Header> {
-        let (header, _) = bytes.split_first_chunk::<HEADER>()?;
+    /// Parses and verifies a header that is expected at the offset `offset` of its segment.
+    fn read(salt: u32, offset: u64, bytes: &[u8]) -> Option<Header> {
+        let (header, _) = bytes.split_first_chunk::<HEADER_LEN>()?;
         let number = |at: usize| u32::from_le_bytes([0, 1, 2, 3].map(|byte| header[at + byte]));
         let checksum = number(20);
-        let is_header = number(0) == salt && header_checksum(place, &header[..20]) == checksum;
+        let is_header = number(0) == salt && header_checksum(offset, &header[..20]) == checksum;
         is_header.then(|| Header {
             before: number(4),
             length: u64::from(number(8)) | u64::from(number(12)) << 32,
@@ -279,9 +279,9 @@ impl Header {
     }
 }
 
-fn header_checksum(place: u64, header: &[u8]) -> u32 {
+fn header_checksum(offset: u64, header: &[u8]) -> u32 {
     let mut hasher = Hasher::new();
-    hasher.update(&place.to_le_bytes());
+    hasher.update(&offset.to_le_bytes());
     hasher.update(header);
     hasher.finalize()
 }

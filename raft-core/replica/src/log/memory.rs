@@ -47,7 +47,7 @@ impl MemoryFiles {
             .ok_or(io::ErrorKind::NotFound.into())
     }
 
-    fn need_room(&self) -> io::Result<()> {
+    fn check_free_space(&self) -> io::Result<()> {
         match self.is_full {
             true => Err(io::ErrorKind::StorageFull.into()),
             false => Ok(()),
@@ -66,14 +66,14 @@ impl Files for MemoryFiles {
     }
 
     fn create(&mut self, number: u64, content: &[u8]) -> io::Result<()> {
-        self.need_room()?;
+        self.check_free_space()?;
         self.synced();
         self.files.insert(number, content.to_vec());
         Ok(())
     }
 
     fn append(&mut self, number: u64, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.need_room()?;
+        self.check_free_space()?;
         self.file(number)?.extend(bytes);
         // Keep the earliest unsynced offset, because a disk that ignores syncs may lose several writes.
         let earlier = self.unsynced.filter(|(file, _)| *file == number);

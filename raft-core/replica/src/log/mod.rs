@@ -46,11 +46,11 @@
 mod batch;
 mod disk_log;
 mod error;
+mod extents;
 mod fields;
 mod frame;
 mod memory;
 mod outline;
-mod places;
 mod recovery;
 mod segments;
 #[cfg(test)]

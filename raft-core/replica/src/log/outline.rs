@@ -94,10 +94,10 @@ pub(crate) struct Outline<T> {
 
 impl<T> Outline<T> {
     /// The empty log of an initial member or, with `None`, of a joining node.
-    pub(crate) fn new(founders: Option<Membership>) -> Self {
+    pub(crate) fn new(initial_members: Option<Membership>) -> Self {
         Outline {
             base: LogPosition::default(),
-            members: founders,
+            members: initial_members,
             entries: Runs::after(LogIndex(0)),
         }
     }

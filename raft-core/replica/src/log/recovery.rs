@@ -6,14 +6,14 @@
 use raft_core::{LogIndex, LogPosition, Membership, NodeId, Term};
 
 use super::error::OpenError;
+use super::extents::{Extent, Extents};
 use super::fields::{Fields, entries_in};
-use super::frame::{Damage, End, kind};
+use super::frame::{Cursor, Damage, kind};
 use super::outline::{Outline, Runs};
-use super::places::{Place, Places};
 use super::segments::Segments;
 use crate::encoding::decode;
 
-const NONSENSE: &str = "a record is invalid";
+const INVALID_RECORD: &str = "a record is invalid";
 
 /// Reads the segments of a log in order. `T` is the type of a command.
 pub(super) struct Recovery<'a, T> {
@@ -26,9 +26,9 @@ pub(super) struct Recovery<'a, T> {
     /// `None` until a frame establishes the index at which the entries end.
     entries: Option<Runs<T>>,
     segments: Segments,
-    places: Places,
+    extents: Extents,
     /// Where the readable part of the current segment ends, if it has one.
-    end: Option<End>,
+    end: Option<Cursor>,
     /// The length of the current segment.
     length: u64,
     /// Why the tail of the current segment is unreadable, and whether it may be a torn write.
@@ -43,9 +43,9 @@ pub(super) struct Recovery<'a, T> {
 pub(super) struct Recovered<T> {
     pub(super) log: Outline<T>,
     pub(super) segments: Segments,
-    pub(super) places: Places,
+    pub(super) extents: Extents,
     /// The end of the last segment.
-    pub(super) end: End,
+    pub(super) end: Cursor,
     pub(super) repairs: Repairs,
 }
 
@@ -84,7 +84,7 @@ impl<'a, T> Recovery<'a, T> {
             base: None,
             entries: None,
             segments: Segments::default(),
-            places: Places::default(),
+            extents: Extents::default(),
             end: None,
             length: 0,
             broken: None,
@@ -106,13 +106,14 @@ impl<'a, T> Recovery<'a, T> {
         self.segments.damaged(damage.segment);
         self.base = None;
         self.entries = None;
-        self.places = Places::default();
+        self.extents = Extents::default();
         self.skipped = Some(damage);
     }
 
     /// Reads the next segment.
     pub(super) fn read(&mut self, number: u64, segment: &[u8]) -> Result<(), Damage> {
-        let first = End::first(segment).and_then(|begin| Some((begin, begin.read(segment).ok()?)));
+        let first =
+            Cursor::first(segment).and_then(|begin| Some((begin, begin.read(segment).ok()?)));
         if let Some((begin, _)) = first {
             self.follow(number, begin)?;
         }
@@ -129,7 +130,7 @@ impl<'a, T> Recovery<'a, T> {
             }
             None => {
                 self.skip(self.damage(0, "the file has no valid segment header"));
-                End::after_damaged_beginning(segment)
+                Cursor::after_damaged_beginning(segment)
             }
         };
         self.end = second.map(|at| self.read_frames(at, segment)).transpose()?;
@@ -137,7 +138,7 @@ impl<'a, T> Recovery<'a, T> {
     }
 
     /// Checks that the next segment continues the checksum chain of the current one.
-    fn follow(&mut self, number: u64, begin: End) -> Result<(), Damage> {
+    fn follow(&mut self, number: u64, begin: Cursor) -> Result<(), Damage> {
         let Some(end) = self.end.filter(|end| end.last != begin.last) else {
             return Ok(());
         };
@@ -158,8 +159,12 @@ impl<'a, T> Recovery<'a, T> {
     }
 
     fn check_names(&self, record: &[u8]) -> Result<(), &'static str> {
-        let mut fields = Fields(record.strip_prefix(&[kind::SEGMENT]).ok_or(NONSENSE)?);
-        let (segment, node) = fields.number().zip(fields.number()).ok_or(NONSENSE)?;
+        let mut fields = Fields(
+            record
+                .strip_prefix(&[kind::SEGMENT])
+                .ok_or(INVALID_RECORD)?,
+        );
+        let (segment, node) = fields.number().zip(fields.number()).ok_or(INVALID_RECORD)?;
         if fields.0 != self.cluster.as_bytes() || node != self.node.0 {
             return Err("the log belongs to another node or cluster");
         }
@@ -170,14 +175,14 @@ impl<'a, T> Recovery<'a, T> {
     }
 
     /// Reads the frames from `end` on, and returns the position after the last intact one.
-    fn read_frames(&mut self, mut end: End, segment: &[u8]) -> Result<End, Damage> {
+    fn read_frames(&mut self, mut end: Cursor, segment: &[u8]) -> Result<Cursor, Damage> {
         while end.length < self.length {
             match end.read(segment) {
                 Ok((record, next)) => {
                     self.take(record)
-                        .ok_or_else(|| self.damage(end.length, NONSENSE))?;
+                        .ok_or_else(|| self.damage(end.length, INVALID_RECORD))?;
                     if let Some((after, _)) = entries_in(record) {
-                        self.places.wrote(Place {
+                        self.extents.wrote(Extent {
                             after,
                             segment: self.segments.last(),
                             begin: end,
@@ -186,7 +191,7 @@ impl<'a, T> Recovery<'a, T> {
                     }
                     // A crash can prevent the end frame from being written, so the next segment is chained to the frame before it.
                     let last = if self.continues { end.last } else { next.last };
-                    end = End { last, ..next };
+                    end = Cursor { last, ..next };
                 }
                 Err(broken) => {
                     let damage = self.damage(end.length, broken.reason);
@@ -221,7 +226,7 @@ impl<'a, T> Recovery<'a, T> {
                 if kind == kind::INSTALLED {
                     self.entries = Some(Runs::after(index));
                     self.segments.installed();
-                    self.places = Places::default();
+                    self.extents = Extents::default();
                 } else if let Some(entries) = &mut self.entries {
                     entries.delete(index);
                 }
@@ -252,7 +257,7 @@ impl<'a, T> Recovery<'a, T> {
                 .into());
         }
         let mut base = None;
-        let log = match self.take_whole() {
+        let log = match self.take_complete() {
             Some(log) => log,
             None => {
                 // The first frames of segment 1 were created atomically with the file, so a tear there is really corruption.
@@ -262,7 +267,7 @@ impl<'a, T> Recovery<'a, T> {
                 base = snapshot();
                 self.skipped = Some(damage.clone());
                 base.clone()
-                    .and_then(|(position, members)| self.take_behind(position, members))
+                    .and_then(|(position, members)| self.take_after_snapshot(position, members))
                     .ok_or(damage)?
             }
         };
@@ -275,14 +280,14 @@ impl<'a, T> Recovery<'a, T> {
         Ok(Recovered {
             log,
             segments: self.segments,
-            places: self.places,
+            extents: self.extents,
             end,
             repairs: Repairs { cut, skipped, base },
         })
     }
 
     /// Returns the log if it has all entries after its base.
-    fn take_whole(&mut self) -> Option<Outline<T>> {
+    fn take_complete(&mut self) -> Option<Outline<T>> {
         let (base, members) = self.base.clone()?;
         if self.skipped.is_none() {
             // If compaction has deleted all entries, only the base remains.
@@ -300,7 +305,11 @@ impl<'a, T> Recovery<'a, T> {
     }
 
     /// Returns the log rebased on a snapshot, if no entry after the snapshot is missing.
-    fn take_behind(&mut self, base: LogPosition, members: Membership) -> Option<Outline<T>> {
+    fn take_after_snapshot(
+        &mut self,
+        base: LogPosition,
+        members: Membership,
+    ) -> Option<Outline<T>> {
         let mut entries = self.entries.take_if(|it| it.after <= base.index)?;
         match entries.continue_after(base) {
             true => entries.delete(base.index),

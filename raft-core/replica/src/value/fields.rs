@@ -18,15 +18,15 @@ use super::{Written, fingerprint_in};
 use crate::encoding::{encode, encode_to};
 
 /// Encoded replacement values that no real command is expected to contain.
-const ODD_NUMBER: &[u8] = b"\xcb\x41\x23\x45\x67\x89\xab\xcd\xef";
-const ODD_TEXT: &[u8] = b"\xa3\0?\0";
+const SENTINEL_NUMBER: &[u8] = b"\xcb\x41\x23\x45\x67\x89\xab\xcd\xef";
+const SENTINEL_TEXT: &[u8] = b"\xa3\0?\0";
 
 /// How many occurrences of an empty field are tested. Each test decodes the whole command.
-const TRIALS: usize = 16;
+const MAX_TRIALS_PER_FIELD: usize = 16;
 
 /// A MessagePack scalar, or the header of a list or map.
 struct Token<'a> {
-    place: Range<usize>,
+    range: Range<usize>,
     /// The number of lists and maps around it.
     depth: usize,
     is_key: bool,
@@ -85,7 +85,7 @@ fn tokens(bytes: &[u8]) -> impl Iterator<Item = Token<'_>> {
             .get(..length.try_into().ok()?)?;
         at += 1 + width + content.len();
         Some(Token {
-            place: start..at,
+            range: start..at,
             depth,
             is_key,
             is_empty: number == 0,
@@ -104,7 +104,7 @@ fn value_at(bytes: &[u8], start: usize) -> Range<usize> {
     let next = tokens(&bytes[start..])
         .filter(|token| token.depth == 0)
         .nth(1);
-    start..next.map_or(bytes.len(), |next| start + next.place.start)
+    start..next.map_or(bytes.len(), |next| start + next.range.start)
 }
 
 fn is_empty_at(bytes: &[u8], start: usize) -> bool {
@@ -112,8 +112,8 @@ fn is_empty_at(bytes: &[u8], start: usize) -> bool {
     first.is_some_and(|token| token.is_empty)
 }
 
-fn replaced(bytes: &[u8], place: Range<usize>, by: &[u8]) -> Vec<u8> {
-    [&bytes[..place.start], by, &bytes[place.end..]].concat()
+fn replaced(bytes: &[u8], range: Range<usize>, by: &[u8]) -> Vec<u8> {
+    [&bytes[..range.start], by, &bytes[range.end..]].concat()
 }
 
 /// A writer that accepts only these bytes, which compares an encoding without allocating it.
@@ -142,13 +142,13 @@ pub(super) fn is_written_as(value: &impl Serialize, bytes: &[u8]) -> bool {
 
 /// Returns the name of a field or variant, at `depth` or deeper, that is in `bytes` but was ignored when they were decoded as `read`.
 ///
-/// An empty field is reported only if it is listed in `meant`. Any other empty field has its default value, so the sender would decode the
-/// same command without it.
+/// An empty field is reported only if it is listed in `significant`. Any other empty field has its default value, so the sender would
+/// decode the same command without it.
 pub(crate) fn ignored_part<T: Serialize + DeserializeOwned>(
     bytes: &[u8],
     read: &T,
     depth: usize,
-    meant: &[String],
+    significant: &[String],
 ) -> Option<String> {
     if is_written_as(read, bytes) {
         return None;
@@ -157,7 +157,7 @@ pub(crate) fn ignored_part<T: Serialize + DeserializeOwned>(
     // For each string, count its occurrences in the original and in the new encoding.
     let mut counts = BTreeMap::<_, [usize; 2]>::new();
     for (side, bytes) in [bytes, &again].into_iter().enumerate() {
-        for token in names(bytes, depth, meant) {
+        for token in names(bytes, depth, significant) {
             counts.entry((token.text, token.is_key)).or_default()[side] += 1;
         }
     }
@@ -166,14 +166,14 @@ pub(crate) fn ignored_part<T: Serialize + DeserializeOwned>(
         return None;
     }
     let whole = fingerprint_in::<T>(bytes)?;
-    for token in names(bytes, depth, meant) {
+    for token in names(bytes, depth, significant) {
         let name = (token.text, token.is_key);
         let Some([_, written]) = counts.get(&name) else {
             continue;
         };
         let trial = match token.is_key {
-            true => replaced(bytes, value_at(bytes, token.place.end), ODD_NUMBER),
-            false => replaced(bytes, token.place, ODD_TEXT),
+            true => replaced(bytes, value_at(bytes, token.range.end), SENTINEL_NUMBER),
+            false => replaced(bytes, token.range, SENTINEL_TEXT),
         };
         if fingerprint_in::<T>(&trial) == Some(whole) {
             return Some(String::from_utf8_lossy(token.text?).into_owned());
@@ -187,23 +187,29 @@ pub(crate) fn ignored_part<T: Serialize + DeserializeOwned>(
 }
 
 /// The strings that may be the name of a significant field or variant.
-fn names<'a>(bytes: &'a [u8], depth: usize, meant: &[String]) -> impl Iterator<Item = Token<'a>> {
+fn names<'a>(
+    bytes: &'a [u8],
+    depth: usize,
+    significant: &[String],
+) -> impl Iterator<Item = Token<'a>> {
     let texts = tokens(bytes)
         .filter(move |token| token.depth >= depth && token.text.is_some() && !token.is_empty);
     texts.filter(move |token| {
-        let is_meant = |name: &String| token.text == Some(name.as_bytes());
-        !token.is_key || !is_empty_at(bytes, token.place.end) || meant.iter().any(is_meant)
+        let is_significant = |name: &String| token.text == Some(name.as_bytes());
+        !token.is_key
+            || !is_empty_at(bytes, token.range.end)
+            || significant.iter().any(is_significant)
     })
 }
 
 /// The fields of a session's commands whose default is not empty. For these, even zero, false or `None` carries information.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct MeantFields {
+pub(crate) struct SignificantFields {
     tried: BTreeSet<Field>,
     pub(crate) names: BTreeSet<&'static str>,
 }
 
-impl MeantFields {
+impl SignificantFields {
     /// Tests each empty field that has not been seen before, by decoding the command without it and checking whether the result changes.
     pub(crate) fn learn<C: Serialize + DeserializeOwned>(&mut self, command: &Written) {
         let bytes = &command.bytes;
@@ -212,10 +218,10 @@ impl MeantFields {
                 continue;
             }
             let keys = tokens(bytes).filter(|key| key.is_key && key.text == Some(name.as_bytes()));
-            let empty = keys.filter(|key| is_empty_at(bytes, key.place.end));
+            let empty = keys.filter(|key| is_empty_at(bytes, key.range.end));
             let without =
-                |key: Token<'_>| fingerprint_in::<C>(&replaced(bytes, key.place, ODD_TEXT));
-            let mut trials = empty.take(TRIALS).filter_map(without);
+                |key: Token<'_>| fingerprint_in::<C>(&replaced(bytes, key.range, SENTINEL_TEXT));
+            let mut trials = empty.take(MAX_TRIALS_PER_FIELD).filter_map(without);
             if trials.any(|read| read != command.fingerprint) {
                 self.names.insert(name);
             }

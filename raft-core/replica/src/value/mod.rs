@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 use crate::encoding::{decode, encode_to};
 use crate::error::Refusal;
 
-pub(crate) use fields::{MeantFields, depth, ignored_part};
+pub(crate) use fields::{SignificantFields, depth, ignored_part};
 pub(crate) use fingerprint::ByteCounts;
 use fingerprint::Fingerprint;
 use tree::Tree;
@@ -26,13 +26,13 @@ use walk::{Field, Walk, WalkError};
 
 /// The maximum nesting depth of lists, maps, structs and variants in a command. Serde is recursive, so deeper values could overflow the
 /// stack.
-pub(crate) const COMMAND_DEPTH: usize = 256;
+pub(crate) const MAX_COMMAND_DEPTH: usize = 256;
 
 /// The maximum nesting depth in a state.
-const STATE_DEPTH: usize = 2_048;
+const MAX_STATE_DEPTH: usize = 2_048;
 
 /// The first byte of a [`Tree`]. No MessagePack value begins with it.
-const TREE: u8 = 0xc1;
+const TREE_MARKER: u8 = 0xc1;
 
 /// A command in the plain form that has been verified to deserialize to an equal value.
 #[derive(Clone, Debug)]
@@ -47,7 +47,7 @@ pub(crate) struct Written {
 pub(crate) fn write_command<C: Serialize + DeserializeOwned>(
     command: &C,
 ) -> Result<Written, Refusal> {
-    let mut walk = Walk::new(COMMAND_DEPTH);
+    let mut walk = Walk::new(MAX_COMMAND_DEPTH);
     let fingerprint = walk.fold(command).map_err(|error| match error {
         WalkError::TooDeep(limit) => Refusal::TooDeep { limit },
         WalkError::Other(_) => Refusal::NotWritable,
@@ -55,7 +55,7 @@ pub(crate) fn write_command<C: Serialize + DeserializeOwned>(
     let mut bytes = Vec::with_capacity(128);
     encode_to(&mut bytes, command).map_err(|_| Refusal::NotWritable)?;
     let read: C = rmp_serde::from_slice(&bytes).map_err(|_| Refusal::NotReadable)?;
-    if Walk::new(STATE_DEPTH).fold(&read).ok() != Some(fingerprint) {
+    if Walk::new(MAX_STATE_DEPTH).fold(&read).ok() != Some(fingerprint) {
         return Err(Refusal::NotReadable);
     }
     Ok(Written {
@@ -69,12 +69,12 @@ pub(crate) fn write_command<C: Serialize + DeserializeOwned>(
 /// Decodes the bytes and returns the value's fingerprint, or `None` if they do not decode.
 fn fingerprint_in<T: Serialize + DeserializeOwned>(plain: &[u8]) -> Option<Fingerprint> {
     let value: T = rmp_serde::from_slice(plain).ok()?;
-    Walk::new(STATE_DEPTH).fold(&value).ok()
+    Walk::new(MAX_STATE_DEPTH).fold(&value).ok()
 }
 
 /// A hash that is the same for equal states, in every binary and release.
 pub(crate) fn fingerprint(state: &impl Serialize) -> io::Result<u64> {
-    let mut walk = Walk::new(STATE_DEPTH);
+    let mut walk = Walk::new(MAX_STATE_DEPTH);
     walk.keeps_order = true;
     Ok(walk.fold::<Fingerprint>(state)?.0)
 }
@@ -84,14 +84,14 @@ pub(crate) fn write<T: Serialize + DeserializeOwned>(
     mut to: &mut dyn Write,
     value: &T,
 ) -> io::Result<()> {
-    let mut walk = Walk::new(STATE_DEPTH);
+    let mut walk = Walk::new(MAX_STATE_DEPTH);
     let fingerprint: Fingerprint = walk.fold(value)?;
     // Skip the round trip where possible, because it needs two more copies of the state in memory.
-    if !walk.is_doubtful {
+    if !walk.needs_round_trip {
         return encode_to(&mut to, value);
     }
     let reads_back = |bytes: &[u8]| {
-        let read: Fingerprint = Walk::new(STATE_DEPTH).fold(&read::<T>(bytes)?)?;
+        let read: Fingerprint = Walk::new(MAX_STATE_DEPTH).fold(&read::<T>(bytes)?)?;
         match read == fingerprint {
             true => Ok(()),
             false => Err(invalid("the decoded value differs")),
@@ -102,7 +102,7 @@ pub(crate) fn write<T: Serialize + DeserializeOwned>(
     if reads_back(&bytes).is_err() {
         // Inside a tagged enum or a flattened struct, serde expects the human-readable form of a value.
         walk.is_human_readable = true;
-        bytes = vec![TREE];
+        bytes = vec![TREE_MARKER];
         encode_to(&mut bytes, &walk.fold::<Tree>(value)?)?;
         reads_back(&bytes).map_err(not_read_back)?;
     }
@@ -113,12 +113,12 @@ pub(crate) fn write<T: Serialize + DeserializeOwned>(
 pub(crate) fn read<T: DeserializeOwned>(mut from: impl Read) -> io::Result<T> {
     let mut first = [0];
     from.read_exact(&mut first).map_err(invalid)?;
-    if first != [TREE] {
+    if first != [TREE_MARKER] {
         return decode(first.chain(from));
     }
     let mut reader = rmp_serde::Deserializer::new(from);
     // A tree stores a map as a list of pairs, which takes two levels.
-    reader.set_max_depth(2 * STATE_DEPTH + 2);
+    reader.set_max_depth(2 * MAX_STATE_DEPTH + 2);
     let tree: Tree = serde::Deserialize::deserialize(&mut reader).map_err(invalid)?;
     T::deserialize(tree).map_err(invalid)
 }

@@ -59,7 +59,7 @@ impl ser::Error for WalkError {
 }
 
 /// The depth beyond which the plain form may exceed the decoder's recursion limit.
-const DOUBTFUL_DEPTH: usize = 1_000;
+const ROUND_TRIP_DEPTH: usize = 1_000;
 
 /// The options of a traversal, and what it has found.
 #[derive(Default)]
@@ -68,7 +68,7 @@ pub(super) struct Walk {
     /// Whether a `Vec` is a [`Group::List`].
     pub(super) keeps_order: bool,
     /// Whether the plain form might lose some part of the value, so that a round trip must verify it.
-    pub(super) is_doubtful: bool,
+    pub(super) needs_round_trip: bool,
     /// The fields that were zero, false, `None` or empty at least once.
     pub(super) empty_fields: Vec<Field>,
     limit: usize,
@@ -99,7 +99,7 @@ impl Walk {
         self.calls += 1;
         let folded = value.serialize(Part(self, PhantomData));
         self.calls -= 1;
-        self.is_doubtful |= self.has_two_forms.get() || self.groups > DOUBTFUL_DEPTH;
+        self.needs_round_trip |= self.has_two_forms.get() || self.groups > ROUND_TRIP_DEPTH;
         folded
     }
 }
@@ -160,12 +160,12 @@ impl<'a, F: Fold> Serializer for Part<'a, F> {
     }
 
     fn serialize_i128(self, value: i128) -> Result<F, WalkError> {
-        self.0.is_doubtful = true;
+        self.0.needs_round_trip = true;
         self.leaf(Leaf::Signed(value))
     }
 
     fn serialize_u128(self, value: u128) -> Result<F, WalkError> {
-        self.0.is_doubtful = true;
+        self.0.needs_round_trip = true;
         self.leaf(Leaf::Unsigned(value))
     }
 
@@ -179,7 +179,7 @@ impl<'a, F: Fold> Serializer for Part<'a, F> {
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<F, WalkError> {
         let inner: F = self.0.fold(value)?;
-        self.0.is_doubtful |= self.0.was_nil;
+        self.0.needs_round_trip |= self.0.was_nil;
         Ok(inner.some())
     }
 
@@ -189,7 +189,7 @@ impl<'a, F: Fold> Serializer for Part<'a, F> {
 
     fn serialize_unit_struct(self, _: Name) -> Result<F, WalkError> {
         // Its plain form is an empty list, which an untagged enum does not accept as a unit struct.
-        self.0.is_doubtful = true;
+        self.0.needs_round_trip = true;
         self.leaf(Leaf::Unit)
     }
 

@@ -30,7 +30,7 @@ pub(super) struct Member<S: Storage> {
 }
 
 impl<S: Storage> Member<S> {
-    pub(super) fn found(id: u64, state: S) -> Self {
+    pub(super) fn bootstrap(id: u64, state: S) -> Self {
         let mut replica = Replica::open(state).unwrap();
         replica.found().unwrap();
         let caller = Caller::new(NodeId(id), &replica, id << 32, PATIENCE, START);
@@ -63,7 +63,7 @@ impl<S: Storage> Member<S> {
 }
 
 fn opened() -> Member<Notes> {
-    let mut member = Member::found(1, Notes::default());
+    let mut member = Member::bootstrap(1, Notes::default());
     member.settle(START);
     member
 }
@@ -119,7 +119,7 @@ fn commands_in_any_order_fill_a_window_and_then_share_a_request() {
 }
 
 #[test]
-fn the_wait_doubles_with_each_repeat_up_to_a_limit() {
+fn the_timeout_doubles_with_each_retry_up_to_a_limit() {
     let mut member = opened();
     assert_eq!(member.caller.deadline(), None);
     member.caller.submit(note(0, 1), START).unwrap();
@@ -140,7 +140,7 @@ fn a_full_disk_refuses_commands_for_a_second_or_until_the_leader_changes() {
 }
 
 #[test]
-fn a_full_disk_releases_the_answers_that_have_arrived() {
+fn a_full_disk_releases_the_results_that_have_arrived() {
     let mut member = opened();
     let size = |member: &Member<Notes>| {
         let mut image = Vec::new();
@@ -206,7 +206,7 @@ fn a_command_after_a_long_pause_gets_a_new_session() {
 
 #[test]
 fn an_idle_member_raises_the_version_though_its_requests_are_lost() {
-    let mut member = Member::found(1, New::default());
+    let mut member = Member::bootstrap(1, New::default());
     assert_eq!(member.requests(START).len(), 1);
     member.settle(PATIENCE);
     assert_eq!(member.replica.version(), 1, "member 2 has never started");
@@ -223,8 +223,8 @@ fn opening<S: StateMachine>(id: u64) -> Vec<u8> {
 }
 
 #[test]
-fn the_latest_program_of_each_member_counts() {
-    let mut member = Member::found(1, New::default());
+fn the_version_of_the_latest_binary_of_each_member_is_used() {
+    let mut member = Member::bootstrap(1, New::default());
     // Member 2 is downgraded again.
     member.commit(&opening::<New>(2)).unwrap();
     member.commit(&opening::<Old>(2)).unwrap();
@@ -239,9 +239,9 @@ fn the_latest_program_of_each_member_counts() {
 }
 
 #[test]
-fn the_first_entry_stops_a_founder_with_another_state_and_both_name_the_other() {
-    let mut first = Member::found(1, List(vec![1, 2]));
-    let mut second = Member::found(2, List(vec![2, 1]));
+fn an_initial_member_with_a_different_state_stops_and_both_sides_report_it() {
+    let mut first = Member::bootstrap(1, List(vec![1, 2]));
+    let mut second = Member::bootstrap(2, List(vec![2, 1]));
     let openings = [&mut first, &mut second].map(|it| it.caller.request(START).unwrap());
     let member = NodeId(1);
     assert_eq!(
@@ -258,7 +258,7 @@ fn the_first_entry_stops_a_founder_with_another_state_and_both_name_the_other() 
 }
 
 #[test]
-fn only_a_command_that_reads_back_to_the_same_bytes_is_spared_the_check_of_the_leader() {
+fn the_leader_skips_its_check_only_for_commands_that_round_trip_exactly() {
     use raft_replica::member::Input;
 
     /// It deserializes in a different order, as a `HashSet` may.
@@ -279,7 +279,7 @@ fn only_a_command_that_reads_back_to_the_same_bytes_is_spared_the_check_of_the_l
         fn apply(&mut self, _: Set, _: &At) {}
     }
 
-    let mut member = Member::found(1, Set::default());
+    let mut member = Member::bootstrap(1, Set::default());
     member.settle(START);
     let mut input = |items| {
         let command = Prepared::new(&Set(items)).unwrap().in_any_order();

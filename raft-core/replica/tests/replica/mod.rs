@@ -113,7 +113,7 @@ fn a_command_runs_once_however_often_and_late_it_is_proposed() {
 }
 
 #[test]
-fn a_repeated_command_gets_its_first_answer() {
+fn a_retried_command_gets_its_first_result() {
     let mut log = Log::<List>::new();
     let [mut a, mut b] = [1, 2].map(|nonce| log.session(nonce));
     let [of_a, of_b] = [&mut a, &mut b].map(|session| session.submit(5));
@@ -128,7 +128,7 @@ fn a_repeated_command_gets_its_first_answer() {
 }
 
 #[test]
-fn who_gives_up_learns_whether_the_command_may_have_run() {
+fn a_client_that_gives_up_learns_whether_the_command_may_have_run() {
     let mut log = Log::<List>::new();
     let mut session = log.session(1);
     let proposed = session.submit(1);
@@ -189,26 +189,26 @@ fn an_idle_session_is_forgotten_and_its_commands_never_run_later() {
 }
 
 #[test]
-fn the_time_goes_on_from_leader_to_leader_at_the_pace_of_their_clocks() {
+fn cluster_time_continues_across_leaders_at_the_rate_of_their_clocks() {
     let ms = Duration::from_millis;
     // The first leader's entries need 10 ms to commit, and it proposes one each 4 ms.
     let mut clock = Clock::new(ms(70_000));
-    let mut stamps = Vec::new();
+    let mut times = Vec::new();
     for turn in 0..=100_usize {
-        let applied = turn.checked_sub(3).map_or(ms(500), |it| stamps[it]);
-        stamps.push(clock.time(applied, ms(70_000 + 4 * turn as u64)));
+        let applied = turn.checked_sub(3).map_or(ms(500), |it| times[it]);
+        times.push(clock.time(applied, ms(70_000 + 4 * turn as u64)));
     }
-    assert_eq!(stamps[100], ms(500 + 400));
+    assert_eq!(times[100], ms(500 + 400));
     // After a gap without a leader, the successor has a different clock and has not applied the last entries yet.
     let mut clock = Clock::new(ms(3));
-    assert_eq!(clock.time(stamps[98], ms(5)), stamps[98] + ms(0));
-    assert_eq!(clock.time(stamps[100], ms(6)), stamps[100]);
-    assert_eq!(clock.time(stamps[100], ms(16)), stamps[100] + ms(10));
-    assert_eq!(clock.time(stamps[100], ms(2)), stamps[100] + ms(10));
+    assert_eq!(clock.time(times[98], ms(5)), times[98] + ms(0));
+    assert_eq!(clock.time(times[100], ms(6)), times[100]);
+    assert_eq!(clock.time(times[100], ms(16)), times[100] + ms(10));
+    assert_eq!(clock.time(times[100], ms(2)), times[100] + ms(10));
 }
 
 #[test]
-fn an_image_continues_like_the_replica_itself_also_with_the_sessions() {
+fn a_restored_image_behaves_like_the_original_including_its_sessions() {
     let mut log = Log::<List>::new();
     let mut session = log.session(1);
     for number in 0..30_000 {
@@ -278,7 +278,7 @@ fn a_panic_stops_the_replica_and_returns_the_command() {
 }
 
 #[test]
-fn an_entry_of_something_else_stops_the_replica() {
+fn an_unreadable_entry_stops_the_replica() {
     let mut replica = Replica::open(List::default()).unwrap();
     let error = replica.apply(position(3), b"?").unwrap_err();
     assert!(error.to_string().starts_with("entry 3 is not readable"));

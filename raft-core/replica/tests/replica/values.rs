@@ -69,19 +69,19 @@ fn through_image<T: Value>(value: T) -> std::io::Result<()> {
     let mut log = log_of(vec![value]);
     log.session(1);
     let entry = at(0).entry(&request_of::<T>(Vec::new()));
-    let answered = log.replica.apply(position(2), &entry);
+    let outcomes = log.replica.apply(position(2), &entry);
     assert!(log.replica.save().is_ok());
     let mut image = Vec::new();
     log.replica.image().unwrap()(&mut image)?;
     let mut restored = log_of(Vec::new()).replica;
     restored.restore(&*image).unwrap();
     assert_eq!(restored.state(), log.replica.state());
-    assert_eq!(restored.apply(position(3), &entry), answered);
+    assert_eq!(restored.apply(position(3), &entry), outcomes);
     Ok(())
 }
 
 #[test]
-fn states_and_answers_read_back_equal() {
+fn states_and_results_read_back_equal() {
     through_image(Tagged::With { value: IP }).unwrap();
     let shapes = vec![
         nested(2),
@@ -251,8 +251,8 @@ fn unused_added_and_renamed_fields_stop_no_member() {
 
 #[test]
 fn older_releases_read_new_requests_and_their_entries_keep_their_meaning() {
-    let mut founder = super::caller::Member::found(1, List(vec![1]));
-    let opening = founder.caller.request(Duration::ZERO).unwrap();
+    let mut initial_member = super::caller::Member::bootstrap(1, List(vec![1]));
+    let opening = initial_member.caller.request(Duration::ZERO).unwrap();
     rmp_serde::from_slice::<OldRequest<i64>>(&opening).unwrap();
     let command = vec![take(2, true)];
     let old: OldRequest<Vec<TakeMany>> =
@@ -265,7 +265,7 @@ fn older_releases_read_new_requests_and_their_entries_keep_their_meaning() {
 }
 
 #[test]
-fn equal_founding_states_have_one_fingerprint_in_every_release() {
+fn equal_initial_states_have_one_fingerprint_in_every_release() {
     fn of<T: Value>(value: T) -> u64 {
         Stack(vec![value]).fingerprint().unwrap().unwrap()
     }

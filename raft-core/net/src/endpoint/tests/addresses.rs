@@ -48,7 +48,7 @@ fn hears(node: &Node, time: Duration, now: Duration) -> bool {
 }
 
 #[test]
-fn streams_may_come_from_any_source_which_gets_no_answer() {
+fn streams_may_come_from_any_source_but_responses_go_to_the_configured_address() {
     let mut pair = Pair::new(&settings(A, &[B]), &settings(B, &[A]));
     pair.pass(T * 3 / 2);
     // The NAT mapping changes before the TLS handshake, and again during the connection.
@@ -65,7 +65,7 @@ fn streams_may_come_from_any_source_which_gets_no_answer() {
 }
 
 #[test]
-fn a_flood_of_first_packets_keeps_no_peer_out() {
+fn a_flood_of_initial_packets_does_not_lock_out_a_peer() {
     let mut pair = Pair::connected();
     let (_, first) = pair
         .a
@@ -108,7 +108,7 @@ fn the_other_family_takes_over_when_one_fails() {
 }
 
 #[test]
-fn a_release_that_takes_streams_from_one_address_gets_them_from_there() {
+fn an_old_release_gets_streams_from_the_address_that_it_sends_to() {
     let mut pair = at(&[v6(1), v4(1)], &[v6(2), v4(2)]);
     pair.b.names = Some(vec![v4(1)]);
     pair.b.admits = Box::new(|datagram, source| !is_quic(datagram) || source == v4(1));
@@ -117,7 +117,7 @@ fn a_release_that_takes_streams_from_one_address_gets_them_from_there() {
     pair.pass(T / 2);
     pair.is_cut = false;
     pair.send(super::HEARTBEAT);
-    assert_eq!(pair.room(Channel::Ordered), 0);
+    assert_eq!(pair.request_credit(Channel::Ordered), 0);
     pair.send(Packet::Hello("hello".into()));
     pair.assert_carries(b"followed");
 }
@@ -170,18 +170,18 @@ fn lookups_slow_down_to_one_in_two_seconds_and_few_hang() {
 }
 
 #[test]
-fn a_twin_never_takes_the_link_of_a_living_peer() {
+fn a_clone_never_takes_over_the_link_of_a_live_peer() {
     // This holds even if the name also resolves to the clone's address.
     for names in [vec![v4(1)], vec![v4(9), v4(1)]] {
         let mut pair = at(&[v4(1)], &[v4(2)]);
         pair.assert_carries(b"before");
-        let mut twin = Node::start(pair.now, &named(A, B));
-        twin.move_to(&[v4(9)]);
-        twin.names = Some(vec![v4(2)]);
+        let mut clone_node = Node::start(pair.now, &named(A, B));
+        clone_node.move_to(&[v4(9)]);
+        clone_node.names = Some(vec![v4(2)]);
         pair.b.names = Some(names);
         for _ in 0..40 {
-            twin.endpoint.send(pair.now, B, super::HEARTBEAT);
-            twin.turn(pair.now, &mut pair.b, false);
+            clone_node.endpoint.send(pair.now, B, super::HEARTBEAT);
+            clone_node.turn(pair.now, &mut pair.b, false);
             pair.pass(T / 2);
             assert!(hears(&pair.a, T * 3, pair.now));
         }

@@ -26,7 +26,7 @@ fn verdicts(pair: &mut Pair, seconds: u64) -> Vec<Option<Cause>> {
 }
 
 #[test]
-fn the_obstacle_is_named_in_either_direction_until_it_is_gone() {
+fn a_path_blocked_in_either_direction_is_reported_until_it_recovers() {
     for cause in [Cause::SmallMtu, Cause::NoStream] {
         for (is_connected, is_outward) in
             [(false, false), (false, true), (true, false), (true, true)]
@@ -52,7 +52,7 @@ fn the_obstacle_is_named_in_either_direction_until_it_is_gone() {
 }
 
 #[test]
-fn no_alarm_comes_from_a_peer_that_is_idle_slow_old_or_down_or_from_losses_or_a_pause() {
+fn idle_slow_old_or_dead_peers_losses_and_pauses_raise_no_false_alarm() {
     let changes: [fn(&mut Pair); 6] = [
         |_| {},
         |pair| {

@@ -8,7 +8,7 @@ use raft_replica::member::LinkEvent;
 
 use super::pair::{A, B, Node, Pair, T, address, keyring, settings};
 
-fn strangers() -> Pair {
+fn unknown_caller() -> Pair {
     let mut pair = Pair::new(&settings(A, &[B]), &settings(B, &[]));
     pair.a.endpoint.set_address(Some(&address(A).to_string()));
     pair
@@ -35,9 +35,9 @@ fn name_caller(pair: &mut Pair, address: SocketAddr, is_former: bool) {
 }
 
 #[test]
-fn an_unanswered_node_calls_until_it_is_heard() {
+fn a_node_calls_a_silent_peer_until_it_responds() {
     for is_former in [false, true] {
-        let mut pair = strangers();
+        let mut pair = unknown_caller();
         pair.pass(T * 4);
         assert_eq!(calls_of(&pair.a), 0);
         pair.pass(T * 5);
@@ -53,8 +53,8 @@ fn an_unanswered_node_calls_until_it_is_heard() {
 }
 
 #[test]
-fn a_recorded_call_gets_one_shorter_answer_and_keeps_no_caller_out() {
-    let (mut pair, old, source) = (strangers(), address(NodeId(8)), address(NodeId(9)));
+fn a_replayed_call_gets_one_shorter_response_and_does_not_block_the_caller() {
+    let (mut pair, old, source) = (unknown_caller(), address(NodeId(8)), address(NodeId(9)));
     let recording = call(&mut pair.a, old);
     pair.is_cut = true;
     pair.b.endpoint.set_address(Some(&address(B).to_string()));
@@ -76,7 +76,7 @@ fn a_recorded_call_gets_one_shorter_answer_and_keeps_no_caller_out() {
 }
 
 #[test]
-fn a_call_moves_no_configured_peer() {
+fn a_call_does_not_change_the_address_of_a_configured_peer() {
     let mut pair = Pair::new(&settings(A, &[B]), &settings(B, &[A]));
     let call = call(&mut pair.a, address(NodeId(8)));
     pair.b.receive(T * 20, &call, address(A));
@@ -84,8 +84,8 @@ fn a_call_moves_no_configured_peer() {
 }
 
 #[test]
-fn a_call_needs_the_key_the_founders_and_the_address_of_one_host() {
-    let mut pair = strangers();
+fn a_call_needs_the_key_the_same_initial_members_and_a_unicast_address() {
+    let mut pair = unknown_caller();
     let (mut thief, mut foreign) = (settings(A, &[B]), settings(A, &[B]));
     thief.keys = Some(keyring(&[2]));
     foreign.identity = Identity::new("test", A, Membership::new(&[A]).unwrap());
@@ -110,11 +110,11 @@ fn a_call_needs_the_key_the_founders_and_the_address_of_one_host() {
 
 /// A release that does not support calls passes them to QUIC.
 #[test]
-fn a_node_that_knows_no_calls_counts_them_without_warning_or_answer() {
+fn a_release_without_calls_drops_them_without_a_warning_or_response() {
     let mut pair = Pair::connected();
     pair.pass(T / 2);
     let (call, old) = (call(&mut pair.a, address(A)), &mut pair.b.endpoint);
-    assert!(crate::streams::Streams::is_theirs(&call));
+    assert!(crate::streams::Streams::has_quic_bit(&call));
     old.channels
         .receive(pair.now, &call, address(A), &mut old.datagrams);
     let mut sent = Vec::new();

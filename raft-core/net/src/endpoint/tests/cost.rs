@@ -25,7 +25,7 @@ fn eight_frames_share_an_acknowledgment() {
 }
 
 #[test]
-fn nonces_need_no_draw_of_the_host_and_differ_between_copies_of_a_process() {
+fn nonces_have_their_own_generator_and_differ_between_clones() {
     let (settings, mut nonces) = (settings(A, &[B]), BTreeSet::new());
     for content in ["one copy", "the other copy"] {
         let mut counter = Counter(0);

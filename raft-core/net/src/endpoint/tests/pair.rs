@@ -78,7 +78,7 @@ pub(super) struct Node {
 }
 
 pub(super) fn is_quic(datagram: &[u8]) -> bool {
-    crate::streams::Streams::is_theirs(datagram) && !crate::Transport::is_disguised(datagram)
+    crate::streams::Streams::has_quic_bit(datagram) && !crate::Transport::is_disguised(datagram)
 }
 
 impl Node {
@@ -185,7 +185,7 @@ impl Pair {
 
     pub(super) fn connected() -> Pair {
         let mut pair = Pair::new(&settings(A, &[B]), &settings(B, &[A]));
-        assert_ne!(pair.room(Channel::Ordered), 0);
+        assert_ne!(pair.request_credit(Channel::Ordered), 0);
         pair
     }
 
@@ -199,17 +199,17 @@ impl Pair {
     }
 
     /// Requests send credit and waits for it. Returns 0 if none is granted within three election timeouts.
-    pub(super) fn room(&mut self, channel: Channel) -> usize {
+    pub(super) fn request_credit(&mut self, channel: Channel) -> usize {
         self.a
             .endpoint
             .obey(self.now, LinkOrder::Connect(B, channel));
         let end = self.now + T * 3;
         while self.now < end {
             self.pass(STEP);
-            if let Some(&LinkEvent::Room(granted, room)) = self.a.events.last() {
+            if let Some(&LinkEvent::Room(granted, credit)) = self.a.events.last() {
                 self.a.events.pop();
                 assert_eq!(granted, channel);
-                return room;
+                return credit;
             }
         }
         0
@@ -225,7 +225,7 @@ impl Pair {
 
     #[track_caller]
     pub(super) fn assert_carries(&mut self, frame: &[u8]) {
-        assert_ne!(self.room(Channel::Ordered), 0);
+        assert_ne!(self.request_credit(Channel::Ordered), 0);
         self.write(frame);
         self.pass(T);
         assert_eq!(self.b.frames().last(), Some(&frame));

@@ -55,7 +55,7 @@ quickcheck! {
 /// A new leader replaces the entries 3 to 5 by two others, and a snapshot follows. If a restart skipped the writes that the snapshot covers,
 /// the old entry 5 would be the last one again, and could win an election.
 #[test]
-fn replaced_entries_do_not_come_back_behind_a_snapshot() {
+fn overwritten_entries_do_not_reappear_after_a_snapshot() {
     let steps = [
         write(0, 1, &["1", "2", "3", "4", "5"]),
         write(3, 1, &["3'", "4'"]),

@@ -48,7 +48,7 @@ fn a_crash_at_any_time_loses_nothing_that_was_acknowledged() {
 
 /// A full disk must not leave a partial frame, which would hide all later ones. The same change succeeds once there is free space.
 #[test]
-fn a_change_waits_for_room() {
+fn a_change_succeeds_once_there_is_free_space() {
     let steps = all_steps();
     let mut waited = 0;
     for full in 0..40 {

@@ -6,26 +6,26 @@ use bytes::Bytes;
 use raft_core::{Entry, LogIndex};
 
 use super::fields::entries_in;
-use super::frame::End;
+use super::frame::Cursor;
 
 /// Consecutive frames share an extent up to this many bytes, which keeps the index small.
-const SHARED: u64 = 64 << 10;
+const MAX_SHARED_LEN: u64 = 64 << 10;
 
 /// The extents in ascending order. An extent supersedes earlier ones from its first entry on.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Places(VecDeque<Place>);
+pub(super) struct Extents(VecDeque<Extent>);
 
 /// A run of consecutive frames in one segment.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Place {
+pub(super) struct Extent {
     /// The index that precedes the first entry.
     pub(super) after: LogIndex,
     pub(super) segment: u64,
-    pub(super) begin: End,
+    pub(super) begin: Cursor,
     pub(super) end: u64,
 }
 
-impl Place {
+impl Extent {
     /// Decodes the entries from the bytes of this extent. Returns `None` if they are corrupt.
     pub(super) fn read(&self, bytes: &Bytes) -> Option<Vec<Entry<Bytes>>> {
         let mut at = self.begin;
@@ -45,12 +45,14 @@ impl Place {
     }
 }
 
-impl Places {
-    pub(super) fn wrote(&mut self, new: Place) {
+impl Extents {
+    pub(super) fn wrote(&mut self, new: Extent) {
         self.0
-            .truncate(self.0.partition_point(|place| place.after < new.after));
+            .truncate(self.0.partition_point(|extent| extent.after < new.after));
         match self.0.back_mut() {
-            Some(last) if last.segment == new.segment && new.end - last.begin.length <= SHARED => {
+            Some(last)
+                if last.segment == new.segment && new.end - last.begin.length <= MAX_SHARED_LEN =>
+            {
                 last.end = new.end
             }
             _ => self.0.push_back(new),
@@ -59,12 +61,12 @@ impl Places {
 
     pub(super) fn segment_removed(&mut self, number: u64) {
         self.0
-            .drain(..self.0.partition_point(|place| place.segment <= number));
+            .drain(..self.0.partition_point(|extent| extent.segment <= number));
     }
 
     /// The extent that holds an entry, and the last index in it that no later extent has overwritten.
-    pub(super) fn find(&self, index: LogIndex) -> Option<(Place, LogIndex)> {
-        let next = self.0.partition_point(|place| place.after < index);
+    pub(super) fn find(&self, index: LogIndex) -> Option<(Extent, LogIndex)> {
+        let next = self.0.partition_point(|extent| extent.after < index);
         let last = self
             .0
             .get(next)

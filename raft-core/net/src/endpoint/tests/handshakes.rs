@@ -12,7 +12,7 @@ fn bytes(length: usize) -> bytes::Bytes {
 }
 
 /// Sends a packet from `a`, and returns its datagrams.
-fn sealed(pair: &mut Pair, packet: &Packet) -> Vec<Vec<u8>> {
+fn datagrams_of(pair: &mut Pair, packet: &Packet) -> Vec<Vec<u8>> {
     let mut sent = Vec::new();
     pair.send(packet.clone());
     pair.a.endpoint.flush_datagrams(&mut sent);
@@ -20,13 +20,16 @@ fn sealed(pair: &mut Pair, packet: &Packet) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn both_arrive_up_to_their_limits_and_only_while_they_are_fresh() {
+fn handshakes_and_messages_arrive_only_within_their_size_limits_and_while_fresh() {
     let mut pair = Pair::connected();
-    let stamped = [0, 128, 129].map(|length| (Packet::Datagram(bytes(length)), length <= 128));
-    let hellos =
+    let messages = [0, 128, 129].map(|length| (Packet::Datagram(bytes(length)), length <= 128));
+    let handshakes =
         [0, 420, 421, 4096, 4097].map(|length| (Packet::Hello(bytes(length)), length <= 4096));
-    for (packet, fits) in stamped.into_iter().chain(hellos) {
-        let (datagrams, expected) = (sealed(&mut pair, &packet), fits.then(|| packet.clone()));
+    for (packet, fits) in messages.into_iter().chain(handshakes) {
+        let (datagrams, expected) = (
+            datagrams_of(&mut pair, &packet),
+            fits.then(|| packet.clone()),
+        );
         assert_eq!(Packet::from_bytes(packet.to_bytes()), expected);
         for expected in [expected, None] {
             for datagram in datagrams.iter().rev() {
@@ -40,19 +43,19 @@ fn both_arrive_up_to_their_limits_and_only_while_they_are_fresh() {
 }
 
 #[test]
-fn a_repeated_hello_fills_its_gaps_and_another_hello_does_not() {
+fn only_a_retransmission_of_the_same_handshake_fills_in_lost_fragments() {
     let mut pair = Pair::connected();
     let [one, other] = [500, 501].map(|length| Packet::Hello(bytes(length)));
-    for (hello, piece) in [(&other, 1), (&one, 0), (&one, 0), (&one, 1)] {
+    for (handshake, piece) in [(&other, 1), (&one, 0), (&one, 0), (&one, 1)] {
         assert_eq!(pair.b.packets, []);
-        let datagram = sealed(&mut pair, hello).remove(piece);
+        let datagram = datagrams_of(&mut pair, handshake).remove(piece);
         pair.b.receive(pair.now, &datagram, address(A));
     }
     assert_eq!(pair.b.packets, [one]);
 }
 
 #[test]
-fn a_release_without_hellos_takes_them_for_quic_and_still_gets_challenges() {
+fn a_release_without_handshakes_mistakes_them_for_quic_and_still_gets_challenges() {
     let mut pair = Pair::connected();
     pair.a.sent.clear();
     for _ in 0..12 {
@@ -60,7 +63,7 @@ fn a_release_without_hellos_takes_them_for_quic_and_still_gets_challenges() {
         pair.pass(T / 2);
     }
     let sent = || pair.a.sent.iter().map(|(_, datagram)| datagram);
-    let is_quic = |it: &&Vec<u8>| crate::streams::Streams::is_theirs(it);
+    let is_quic = |it: &&Vec<u8>| crate::streams::Streams::has_quic_bit(it);
     assert_eq!(
         sent()
             .filter(is_quic)
@@ -72,7 +75,7 @@ fn a_release_without_hellos_takes_them_for_quic_and_still_gets_challenges() {
 }
 
 #[test]
-fn nodes_that_know_no_founders_reach_each_other_and_a_founder() {
+fn nodes_that_do_not_know_the_initial_members_can_reach_any_peer() {
     let blank = |id, peer| {
         let mut settings = settings(id, &[peer]);
         settings.identity = Identity::new("test", id, Membership::new(&[]).unwrap());

@@ -17,19 +17,19 @@ use crate::outcome::{Outcome, SessionId};
 use crate::{StateMachine, value};
 
 /// How long an idle session is kept, in the cluster's time.
-const REMEMBERED: Duration = Duration::from_secs(3_600);
+const SESSION_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// The maximum number of sessions. Beyond it, a new session evicts the least recently used one.
-const SESSIONS: usize = 10_000;
+const MAX_SESSIONS: usize = 10_000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Agreed<A> {
+pub(crate) struct Progress<A> {
     pub(crate) applied: LogPosition,
     pub(crate) time: Duration,
     pub(crate) version: u32,
     /// The highest version that each member supports.
     pub(crate) known: BTreeMap<NodeId, u32>,
-    pub(crate) sessions: BTreeMap<SessionId, Answers<A>>,
+    pub(crate) sessions: BTreeMap<SessionId, SessionState<A>>,
     /// The fingerprint of the cluster's initial state. Images from older releases have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) founded: Option<u64>,
@@ -45,7 +45,7 @@ pub(crate) struct Agreed<A> {
 
 /// One session, with the cached results that its client may still ask for.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Answers<A> {
+pub(crate) struct SessionState<A> {
     /// The time of the latest request.
     used: Duration,
     /// The client has received the results of all commands numbered below this. `u64::MAX` marks a closed session.
@@ -60,9 +60,9 @@ pub(crate) struct Answers<A> {
     member: Option<NodeId>,
 }
 
-impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
+impl<A: Serialize + for<'a> Deserialize<'a>> Progress<A> {
     pub(crate) fn new() -> Self {
-        Agreed {
+        Progress {
             applied: LogPosition::default(),
             time: Duration::ZERO,
             version: 1,
@@ -83,7 +83,7 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
         Ok(progress)
     }
 
-    /// Serializes the metadata, and verifies that [`Agreed::read`] can parse the result.
+    /// Serializes the metadata, and verifies that [`Progress::read`] can parse the result.
     pub(crate) fn write(&self) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         value::write(&mut bytes, self)?;
@@ -93,14 +93,14 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
 
     /// Records a request of a session, and drops the results numbered below `answered`, which the client has acknowledged. Returns `None`
     /// if the session is unknown, expired or closed.
-    pub(crate) fn answers_of(
+    pub(crate) fn touch_session(
         &mut self,
         session: SessionId,
         answered: u64,
-    ) -> Option<&mut Answers<A>> {
+    ) -> Option<&mut SessionState<A>> {
         let now = self.time;
         let known = self.sessions.get_mut(&session)?;
-        if now - known.used > REMEMBERED {
+        if now - known.used > SESSION_TIMEOUT {
             return None;
         }
         known.used = now;
@@ -112,9 +112,9 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
     }
 
     pub(crate) fn open_session(&mut self, nonce: u64, member: Option<NodeId>) -> Outcome<A> {
-        self.forget_sessions();
+        self.evict_sessions();
         let session = SessionId(self.applied.index);
-        let answers = Answers {
+        let answers = SessionState {
             used: self.time,
             answered: 0,
             answers: Numbered::new(),
@@ -130,7 +130,7 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
     }
 
     /// Reconstructs the outcomes that a client may have missed because its member installed a snapshot instead of applying the entries.
-    pub(crate) fn recall(&self, session: Option<SessionId>, nonce: u64) -> Vec<Outcome<A>>
+    pub(crate) fn missed_outcomes(&self, session: Option<SessionId>, nonce: u64) -> Vec<Outcome<A>>
     where
         A: Clone,
     {
@@ -175,13 +175,13 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Agreed<A> {
     fn drop_idle_sessions(&mut self) {
         let now = self.time;
         self.sessions
-            .retain(|_, session| now - session.used <= REMEMBERED);
+            .retain(|_, session| now - session.used <= SESSION_TIMEOUT);
     }
 
     /// Frees a slot for a new session. The choice depends only on the log, so all members evict the same sessions.
-    fn forget_sessions(&mut self) {
+    fn evict_sessions(&mut self) {
         self.drop_idle_sessions();
-        if self.sessions.len() >= SESSIONS {
+        if self.sessions.len() >= MAX_SESSIONS {
             let sessions = self.sessions.iter();
             let idle = sessions.min_by_key(|(id, session)| (session.used, **id));
             if let Some(id) = idle.map(|(id, _)| *id) {
@@ -196,16 +196,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_goes_when_it_is_ended_or_idle_for_an_hour() {
-        let mut agreed = Agreed::<()>::new();
-        let session = SessionId(agreed.applied.index);
-        agreed.open_session(7, None);
-        assert!(agreed.answers_of(session, 1).is_some());
-        assert!(agreed.answers_of(session, u64::MAX).is_none());
-        assert!(agreed.answers_of(session, 1).is_none());
-        agreed.advance(REMEMBERED);
-        assert_eq!(agreed.sessions.len(), 1);
-        agreed.advance(REMEMBERED + Duration::from_secs(60));
-        assert!(agreed.sessions.is_empty());
+    fn a_session_expires_when_it_is_closed_or_idle_for_an_hour() {
+        let mut progress = Progress::<()>::new();
+        let session = SessionId(progress.applied.index);
+        progress.open_session(7, None);
+        assert!(progress.touch_session(session, 1).is_some());
+        assert!(progress.touch_session(session, u64::MAX).is_none());
+        assert!(progress.touch_session(session, 1).is_none());
+        progress.advance(SESSION_TIMEOUT);
+        assert_eq!(progress.sessions.len(), 1);
+        progress.advance(SESSION_TIMEOUT + Duration::from_secs(60));
+        assert!(progress.sessions.is_empty());
     }
 }
