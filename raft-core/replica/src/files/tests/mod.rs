@@ -11,7 +11,7 @@
 //! | Several writes are under way at a crash | exec, `the_log_is_synced_after_each_write` |
 //! | What a killed process wrote is acknowledged, and lost with the power | `what_a_killed_process_wrote_is_synced_before_it_is_read` |
 //! | A marker is rewritten in place | replica, `a_crash_at_any_time_loses_nothing_that_was_acknowledged`: its files refuse it |
-//! | Replaced entries come back behind a snapshot | replica, `replaced_entries_do_not_come_back_behind_a_snapshot` |
+//! | Replaced entries come back behind a snapshot | replica, `overwritten_entries_do_not_reappear_after_a_snapshot` |
 //! | The log rests on a snapshot that has no directory entry | exec, `the_name_of_a_snapshot_is_synced_before_the_node_hears_of_it`; `a_log_without_its_snapshot_is_refused` |
 //! | The log is cut exactly where a segment ends | replica, `a_log_is_cut_at_the_end_of_a_segment` |
 //! | The node goes on after a failed write | `nothing_is_written_after_an_error`, `a_full_disk_leaves_no_half_frame` |
