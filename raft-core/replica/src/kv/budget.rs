@@ -1,33 +1,34 @@
-//! The cost of a command. It is counted instead of timed, so all members refuse the same commands.
+//! Limits the cost of a command. The cost is counted rather than timed, so that every member rejects the same commands.
 //!
-//! A step of work is the comparison of one byte with a pattern. The costs are rules of the log: a change needs a new version.
+//! One step is the work of comparing one byte with a pattern. The costs decide what a log entry does, so changing one requires a new store
+//! version.
 
 use super::bytes::Bytes;
 use super::limits::{ANSWER, above};
 use super::reply::Reply;
 
-/// The steps of a command that cannot pause, such as a transaction.
+/// The step limit for a command that cannot pause, such as a transaction.
 pub(crate) const WORK: u64 = 50_000_000;
 
-/// The steps after which a command that can pause lets other clients run.
+/// The number of steps after which a command that can pause yields to other clients.
 pub(crate) const SLICE: u64 = 100_000;
 
-/// The steps for a look at one key or change.
+/// The cost in steps of visiting one key or change.
 pub(crate) const VISIT: u64 = 32;
 
 pub(crate) const TOO_MUCH_WORK: Reply = Reply::error(
     "ERR the command is above the limit `work`: use SCAN, a simpler pattern or a shorter transaction",
 );
 
-/// The room and the work that are left for a command.
+/// Tracks a command's reply size and work against their limits.
 #[derive(Debug)]
 pub(crate) struct Budget {
-    /// The bytes that the answer may still take.
+    /// How many more bytes the reply may contain.
     pub(crate) room: usize,
     pub(crate) steps: u64,
-    /// None for entries of version 1, which had no such limit.
+    /// `None` for entries of store version 1, which has no work limit.
     most_steps: Option<u64>,
-    /// The first limit that the command has reached.
+    /// The error for the first limit that the command exceeded.
     pub(crate) refusal: Option<Reply>,
 }
 
@@ -51,7 +52,7 @@ impl Budget {
         self.most_steps.is_some()
     }
 
-    /// Notes that a limit was reached, and returns its error.
+    /// Records that a limit was exceeded, and returns `error`.
     pub(crate) fn refuse(&mut self, error: Reply) -> Reply {
         self.refusal.get_or_insert_with(|| error.clone());
         error
@@ -65,14 +66,14 @@ impl Budget {
         }
     }
 
-    /// Takes room for a value in an answer, and its frame.
+    /// Charges a value and its framing to the reply size, and returns the value as a reply.
     pub(crate) fn answer(&mut self, value: &Bytes) -> Result<Reply, Reply> {
         let rest = self.room.checked_sub(value.len() + 16);
         self.room = rest.ok_or_else(|| self.refuse(too_large()))?;
         Ok(Reply::Bytes(value.clone()))
     }
 
-    /// Runs the steps of a transaction, until one of them reaches a limit.
+    /// Runs the commands of a transaction, and stops at the first one that exceeds a limit.
     pub(crate) fn all<T>(
         &mut self,
         steps: impl IntoIterator<Item = T>,
@@ -99,7 +100,7 @@ pub(crate) fn too_large() -> Reply {
     above("answer", ANSWER, "the answer")
 }
 
-/// The answer to a transaction that has reached a limit.
+/// The reply to a transaction that exceeded a limit.
 pub(crate) fn discarded(cause: &Reply) -> Reply {
     match cause {
         Reply::Error(cause) => {

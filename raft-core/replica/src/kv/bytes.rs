@@ -1,4 +1,4 @@
-//! Bytes that are shared instead of copied: by the state, its images and the answers on their way to clients.
+//! Keys and values. The state, its snapshots and unsent replies share these bytes instead of copying them.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -10,22 +10,22 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::map::Ranked;
 
-/// So many bytes fit into the room of a pointer to them.
+/// The longest string that is stored inline, in the space that a pointer to it would otherwise occupy.
 const INLINE: usize = 22;
 
-/// Bytes of a client, such as a value. A clone allocates nothing.
+/// An immutable byte string, such as a value. Cloning it does not allocate.
 #[derive(Clone)]
 pub struct Bytes(Held);
 
 #[derive(Clone)]
 enum Held {
-    /// With their length. Many keys, counters and tokens need no allocation, and cost no cache miss of their own.
+    /// The length and the bytes. Short keys, counters and tokens need no allocation, and cause no additional cache miss.
     Inline(u8, [u8; INLINE]),
     Shared(Arc<[u8]>),
 }
 
 impl Bytes {
-    /// This clone's part of the memory.
+    /// This clone's share of the memory, in bytes.
     pub(crate) fn share(&self) -> usize {
         match &self.0 {
             Held::Inline(..) => self.len(),
@@ -33,7 +33,7 @@ impl Bytes {
         }
     }
 
-    /// Takes other bytes, in the same memory if it fits and no clone uses it. That leaves no hole in the heap.
+    /// Replaces the content. Reuses the allocation if it has the same length and no clone refers to it, which avoids heap fragmentation.
     pub(crate) fn overwrite(&mut self, new: Bytes) {
         if let Held::Shared(old) = &mut self.0
             && old.len() == new.len()
@@ -139,10 +139,10 @@ impl<'de> Deserialize<'de> for Bytes {
     }
 }
 
-/// The name of a value.
+/// A key in the store.
 ///
-/// Keys are ordered by a hash. So a number is enough for a client to go on with `SCAN` after any key, and most comparisons of keys
-/// read no memory beyond the map's.
+/// Keys are ordered by their hash. A single number can therefore serve as the cursor from which `SCAN` resumes, and most comparisons do not
+/// have to follow a pointer to the name.
 #[derive(Clone, PartialEq, Eq, Deserialize)]
 #[serde(from = "Bytes")]
 pub struct Key {
@@ -151,13 +151,13 @@ pub struct Key {
 }
 
 impl Key {
-    /// The least key with this hash.
+    /// The smallest key with this hash.
     pub(crate) fn first(hash: u64) -> Self {
         let name = Bytes::default();
         Key { hash, name }
     }
 
-    /// Below 2^53, because some clients read a cursor as a floating-point number.
+    /// The hash is below 2^53, because some clients parse a cursor as a floating-point number.
     pub(crate) fn hash(&self) -> u64 {
         self.hash
     }
@@ -169,11 +169,11 @@ impl Key {
 
 impl From<Bytes> for Key {
     fn from(name: Bytes) -> Self {
-        // FNV-1a. All members must have the same order, so this function never changes.
+        // FNV-1a. All members must order keys the same way, so this function must never change.
         let hash = name.iter().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
             (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
         });
-        // Similar names now differ in all bits.
+        // Mix the bits, so that similar names get unrelated hashes.
         let hash = (hash ^ (hash >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         Key {
             hash: hash >> 11,
@@ -204,7 +204,7 @@ impl Ranked for Key {
     }
 }
 
-/// A key with the time at which it is due.
+/// An expiry time and its key.
 impl Ranked for (u64, Key) {
     fn least() -> Self {
         (0, Key::least())

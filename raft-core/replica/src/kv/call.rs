@@ -1,4 +1,4 @@
-//! The arguments of a command as keys, numbers and times.
+//! Interprets the arguments of a command as keys, numbers and times.
 
 use std::time::Duration;
 
@@ -8,16 +8,16 @@ use super::now::Members;
 use super::reply::Reply;
 use super::request::{Arguments, integer};
 
-/// A command with the time at which it arrived.
+/// A command, and the context that is needed to parse it.
 pub(crate) struct Call<'a> {
     pub(crate) arguments: &'a Arguments,
-    /// Since 1970.
+    /// The time at which the command arrived, since the Unix epoch.
     pub(crate) unix: Duration,
     pub(crate) members: Option<&'a Members>,
     pub(crate) scripts: &'a dyn Evaluate,
 }
 
-/// Turns the call of a script into commands with the same effect.
+/// Translates a script call into commands with the same effect.
 pub(crate) trait Evaluate {
     /// `EVAL script number-of-keys key... argument...`
     fn by_text(&self, call: &Call) -> Parsed<Write>;
@@ -36,7 +36,7 @@ impl Call<'_> {
         self.word(0).to_ascii_lowercase()
     }
 
-    /// An option, in upper case.
+    /// The argument at `position` in upper case, for matching options.
     pub(crate) fn word(&self, place: usize) -> String {
         String::from_utf8_lossy(self.arguments.at(place)).to_ascii_uppercase()
     }
@@ -57,7 +57,7 @@ impl Call<'_> {
         integer(self.arguments.at(place)).ok_or(Reply::NO_INTEGER)
     }
 
-    /// The time at `place`. `unit` is one of `EX`, `PX`, `EXAT` and `PXAT`.
+    /// Parses the argument at `position` as a positive expiry time. `unit` is one of `EX`, `PX`, `EXAT` and `PXAT`.
     pub(crate) fn time(&self, place: usize, unit: &str) -> Parsed<Expiry> {
         let expiry = self.any_time(place, unit)?;
         if self.integer(place)? <= 0 {
@@ -66,7 +66,7 @@ impl Call<'_> {
         Ok(expiry)
     }
 
-    /// The time at `place`, also one in the past.
+    /// Like [`Call::time`], but also accepts zero and negative times.
     pub(crate) fn any_time(&self, place: usize, unit: &str) -> Parsed<Expiry> {
         self.expiry(self.integer(place)?, unit)
     }

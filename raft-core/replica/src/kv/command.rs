@@ -1,42 +1,44 @@
-//! What enters the log, and what only reads the state.
+//! Parsed commands: writes, which go into the log, and reads.
 //!
-//! These types are in the log and in images of sessions, so they follow the rules in "When types change" of the crate's
-//! documentation. One letter names each part, because every member writes it to its disk.
+//! These types are stored in the log and in snapshots of client sessions, so they follow the rules under "When types change" in the crate
+//! documentation. The serialized names are single letters, because every member writes them to disk with each entry.
 
 use serde::{Deserialize, Serialize};
 
 use super::bytes::{Bytes, Key};
 use super::reply::Reply;
 
-/// Commands of one client that share a log entry. An empty one removes keys whose time has come.
+/// A batch of client commands that share one log entry. An empty batch only removes expired keys.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Command {
-    /// The limits of the member that proposed it. So the members agree on its effect if their limits differ.
+    /// The memory and value limits of the member that proposed the entry. Storing them in the entry makes all members agree on its effect,
+    /// even if they are configured with different limits.
     #[serde(rename = "m")]
     pub(crate) memory: u64,
     #[serde(rename = "v")]
     pub(crate) value: u64,
     #[serde(rename = "w")]
     pub(crate) writes: Vec<Write>,
-    /// About, and only until it is proposed.
+    /// The approximate size in memory. It is not serialized, so it is only valid until the command is proposed.
     #[serde(skip)]
     pub(crate) size: usize,
 }
 
 impl Command {
-    /// Adds the command of another client of this member. Its answers follow.
+    /// Appends the command of another client of this member. Its replies follow those of the existing commands.
     pub fn append(&mut self, mut other: Command) {
         (self.memory, self.value) = (other.memory, other.value);
         self.writes.append(&mut other.writes);
         self.size += other.size;
     }
 
-    /// How many answers it gets, unless they are so large that the last ones are missing.
+    /// The number of replies that this command produces. If the replies are very large, the last commands do not run and their replies are
+    /// missing.
     pub fn answers(&self) -> usize {
         self.writes.len()
     }
 
-    /// The memory that it takes, in bytes.
+    /// The approximate size in memory, in bytes.
     pub fn size(&self) -> usize {
         self.size
     }
@@ -46,13 +48,13 @@ impl Command {
     }
 }
 
-/// A change of the state. Its answer is that of the Redis command in the comment.
+/// An operation that goes into the log. Each variant replies like the Redis command that its comment names.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Write {
     /// `SET`
     #[serde(rename = "S")]
     Set(Set),
-    /// `MSET`, or all or none with a condition: `MSETNX`, and the locks of some libraries.
+    /// `MSET`. With a condition it sets all keys or none, which implements `MSETNX` and the locks of some libraries.
     #[serde(rename = "M")]
     SetMany {
         #[serde(rename = "p")]
@@ -61,7 +63,7 @@ pub(crate) enum Write {
         expiry: Expiry,
         #[serde(rename = "i", default, skip_serializing_if = "is_default")]
         when: When,
-        /// Whether the answer is the number of keys instead of 1.
+        /// Whether a successful conditional write replies with the number of keys instead of 1.
         #[serde(rename = "c", default, skip_serializing_if = "is_default")]
         counts: bool,
     },
@@ -95,7 +97,7 @@ pub(crate) enum Write {
         #[serde(rename = "v")]
         value: Bytes,
     },
-    /// `PEXPIRE` and `PERSIST`, or `GETEX`, which answers with the value.
+    /// `PEXPIRE` and `PERSIST`. With `get` it is `GETEX`, which replies with the value.
     #[serde(rename = "E")]
     Expire {
         #[serde(rename = "k")]
@@ -112,18 +114,18 @@ pub(crate) enum Write {
     /// `FLUSHALL`
     #[serde(rename = "F")]
     Flush,
-    /// `EXEC` with a command that changes the state.
+    /// `EXEC` with at least one write.
     #[serde(rename = "T")]
     Transaction {
         #[serde(rename = "w", default, skip_serializing_if = "is_default")]
         watched: Vec<(Key, Version)>,
         #[serde(rename = "s")]
         steps: Vec<Write>,
-        /// If the steps stand for a lock script: its answers. Only the connection needs them.
+        /// If the steps implement a lock script, the script's return values. Only the connection needs them, so they are not stored.
         #[serde(skip)]
         script: Option<Box<Returns>>,
     },
-    /// `RAFT ONCE`: a repeat gets the first answer.
+    /// `RAFT ONCE`: a retry with the same id gets the original reply instead of running again.
     #[serde(rename = "O")]
     Once {
         #[serde(rename = "n")]
@@ -142,7 +144,7 @@ pub(crate) enum Write {
     /// `RAFT RAISE`
     #[serde(rename = "U")]
     Raise(u64),
-    /// A read in a transaction, or between two changes.
+    /// A read inside a transaction, or between two writes of a pipeline.
     #[serde(rename = "R")]
     Read(Read),
 }
@@ -157,12 +159,13 @@ pub(crate) struct Set {
     pub(crate) expiry: Expiry,
     #[serde(rename = "i", default, skip_serializing_if = "is_default")]
     pub(crate) when: When,
-    /// Whether the answer is the old value.
+    /// Whether to reply with the old value.
     #[serde(rename = "g", default, skip_serializing_if = "is_default")]
     pub(crate) get: bool,
 }
 
-/// The answers of a lock script if the lock is missing, foreign, held, and held without an expiry.
+/// What a lock script returns if the lock is missing, held by another client, held by the caller, and held by the caller without an expiry,
+/// in that order.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Returns(pub(crate) [Reply; 4]);
 
@@ -172,24 +175,24 @@ pub(crate) enum Expiry {
     #[default]
     #[serde(rename = "N")]
     Never,
-    /// As before.
+    /// Keeps the current expiry.
     #[serde(rename = "K")]
     Keep,
     #[serde(rename = "I")]
     In {
-        /// In this many milliseconds of the cluster's time, from the log entry on.
+        /// Milliseconds of cluster time, counted from the time of the log entry.
         #[serde(rename = "m")]
         millis: u64,
-        /// The same as milliseconds since 1970, for clients that ask for it.
+        /// The same instant as Unix time in milliseconds, for `EXPIRETIME` and similar commands.
         #[serde(rename = "u")]
         unix: u64,
     },
-    /// This many milliseconds later than before.
+    /// Extends the current expiry by this many milliseconds.
     #[serde(rename = "L")]
     Later(u64),
 }
 
-/// The value that a key must have.
+/// A condition on the current value of a key.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) enum When {
     #[default]
@@ -209,7 +212,7 @@ pub(crate) enum When {
     Differs(Bytes),
 }
 
-/// The expiry that a key must have before it gets another one.
+/// A condition on the current expiry of a key, which must hold for the expiry to be changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Only {
     #[default]
@@ -232,17 +235,17 @@ pub(crate) enum Only {
     WithLater,
 }
 
-/// Tells whether a key has changed since a client looked.
+/// The version of a key, which `EXEC` compares to detect a change since `WATCH`.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Version {
     #[serde(rename = "e")]
     pub(crate) exists: bool,
-    /// The last entry that changed the key. For a missing one, an entry since which it was not created.
+    /// The last entry that changed the key. For a missing key, an entry after which the key has not been created.
     #[serde(rename = "i")]
     pub(crate) index: u64,
 }
 
-/// Looks at the state. Its answer is that of the Redis command in the comment.
+/// A read-only operation. Each variant replies like the Redis command that its comment names.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Read {
     /// `GET`
@@ -286,7 +289,7 @@ pub(crate) enum Read {
     /// `DBSIZE`
     #[serde(rename = "N")]
     Size,
-    /// `INFO`, for the named sections or all.
+    /// `INFO` with the given sections, or all sections if the list is empty.
     #[serde(rename = "I")]
     Info(Vec<String>),
     /// `RAFT INDEX`: the last entry that changed the key.
@@ -301,7 +304,7 @@ pub(crate) enum Read {
 }
 
 impl Write {
-    /// The version that all members must know.
+    /// The store version that all members must support before this write is proposed.
     pub(crate) fn needs(&self) -> u32 {
         match self {
             Write::Raise(_) => 2,
@@ -310,7 +313,8 @@ impl Write {
         }
     }
 
-    /// Whether it at most deletes keys. `RAFT ONCE` keeps an answer, and `PUBLISH` a message.
+    /// Whether this write can only delete data, and so is allowed on a full disk. `RAFT ONCE` and `PUBLISH` do not qualify, because they
+    /// store a reply or a message.
     pub(crate) fn shrinks(&self) -> bool {
         match self {
             Write::Delete { .. } | Write::Take { .. } | Write::Flush | Write::Read(_) => true,
@@ -322,7 +326,8 @@ impl Write {
         }
     }
 
-    /// The bytes of the values that it sets. A lock script names its token once, and sets it for each key.
+    /// The total size of the values that multi-key writes set. It can exceed the size of the request, because a lock script sends its token
+    /// once and sets it for every key.
     pub(crate) fn values(&self) -> usize {
         match self {
             Write::SetMany { pairs, .. } => pairs.iter().map(|(_, value)| value.len()).sum(),
@@ -334,8 +339,8 @@ impl Write {
 }
 
 impl Read {
-    /// Whether it stays out of the log when it stands between two writes: all members would do its search, or its answer differs
-    /// between members.
+    /// Whether this read must stay out of the log even between two writes, either because every member would repeat an expensive search, or
+    /// because its reply differs between members.
     pub(crate) fn is_local(&self) -> bool {
         match self {
             Read::Scan { .. } | Read::Keys(_) | Read::Info(_) => true,

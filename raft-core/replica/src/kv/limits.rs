@@ -1,27 +1,30 @@
-//! What a client may ask for. A command above a limit is refused before it enters the log.
+//! Limits on client requests. A command that exceeds a size limit is rejected before it goes into the log.
 
 use std::fmt;
 
 use super::reply::Reply;
 
-/// The largest answer to a command, or to commands that share a log entry. It is the same everywhere, because the members keep answers
-/// until they have arrived.
+/// The maximum size of the reply to a command, or to the commands of one log entry. It is not configurable, because every member stores a
+/// reply until the client's member has received it.
 pub(crate) const ANSWER: usize = 16 * 1024 * 1024;
 
-/// The limits for clients. Members may have different ones.
+/// The limits for clients. They may differ between members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The bytes of a key. 1 KiB.
+    /// The maximum size of a key, in bytes. The default is 1 KiB.
     pub key: usize,
-    /// The bytes of a value, and of any other argument. 1 MiB.
+    /// The maximum size of a value or any other argument, in bytes. The default is 1 MiB.
     pub value: usize,
-    /// The bytes of a command with its arguments, or of a transaction. 4 MiB.
+    /// The maximum size of a command with its arguments, or of a transaction, in bytes. The default is 4 MiB.
     pub request: usize,
-    /// The bytes of commands that wait for earlier ones of the same client. Further commands stay unparsed. 64 KiB.
+    /// How many bytes of commands may wait behind earlier commands of the same client. Further input is not parsed until they complete. The
+    /// default is 64 KiB.
     pub pipeline: usize,
-    /// The memory for all keys and values. 1 GiB. The answers of `RAFT ONCE` may take another quarter of it.
+    /// The memory for all keys and values, in bytes. The stored replies of `RAFT ONCE` may use a quarter of this in addition. The default
+    /// is 1 GiB.
     pub memory: u64,
-    /// The memory for the commands and answers of all clients of a member. Above it, the client with the most is disconnected. 256 MiB.
+    /// The memory for the commands and replies of all clients of a member, in bytes. When it is exceeded, the client that uses the most is
+    /// disconnected. The default is 256 MiB.
     pub clients: usize,
 }
 
@@ -38,12 +41,12 @@ impl Default for Limits {
     }
 }
 
-/// The memory for the answers of `RAFT ONCE`, beside that for keys and values.
+/// The memory for the stored replies of `RAFT ONCE`, in addition to the `memory` for keys and values.
 pub(crate) fn once_memory(memory: u64) -> u64 {
     memory / 4
 }
 
-/// Names the limit.
+/// The error for exceeding a limit. It names the limit and its value.
 pub(crate) fn above(limit: &str, most: impl fmt::Display, what: &str) -> Reply {
     Reply::Error(format!("ERR {what} is above the limit `{limit}`, {most} bytes").into())
 }

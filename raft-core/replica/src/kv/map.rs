@@ -1,6 +1,6 @@
-//! An ordered map of which a clone costs nothing, so that nobody waits for an image.
+//! An ordered map that is cloned in constant time, so that taking a snapshot does not block commands.
 //!
-//! It is a B+ tree. A clone shares all nodes, and a change copies only the shared nodes on its way down.
+//! It is a copy-on-write B+ tree. A clone shares all nodes, and an update copies only the shared nodes on its path from the root.
 
 mod items;
 #[cfg(test)]
@@ -11,10 +11,10 @@ use std::sync::Arc;
 pub(crate) use items::Ranked;
 use items::{FULL, Items};
 
-/// How many keys are looked up side by side. A processor waits for about so many lines of memory at a time.
+/// How many keys are looked up together. A CPU can have about this many cache misses outstanding.
 pub(crate) const ABREAST: usize = 16;
 
-/// A smaller node is merged with its neighbour, if both fit into one.
+/// A node with fewer items is merged with its neighbour, if both fit into one node.
 const SPARSE: usize = FULL / 4;
 
 #[derive(Clone, Debug)]
@@ -26,7 +26,7 @@ pub(crate) struct Map<K, V> {
 #[derive(Clone, Debug)]
 enum Node<K, V> {
     Leaf(Arc<Items<K, V>>),
-    /// No key in a child is less than its own one here.
+    /// Each child is stored with a lower bound for its keys.
     Branch(Arc<Items<K, Node<K, V>>>),
 }
 
@@ -57,7 +57,7 @@ impl<K: Ranked, V: Clone> Map<K, V> {
         }
     }
 
-    /// The stored key and its value. Copies the shared nodes on the way, also for a missing key.
+    /// Returns the stored key and its value. Copies the shared nodes on the path, even if the key is missing.
     pub(crate) fn get_mut(&mut self, key: &K) -> Option<(&K, &mut V)> {
         let mut node = &mut self.root;
         loop {
@@ -74,7 +74,8 @@ impl<K: Ranked, V: Clone> Map<K, V> {
         }
     }
 
-    /// An entry with each of the first ranks, or one near it. The searches descend side by side, so their cache misses overlap.
+    /// For each of the first [`LOOKUP_BATCH`] ranks, finds an entry with that rank or a nearby one. The searches descend in lockstep, so
+    /// that their cache misses overlap.
     pub(crate) fn near(&self, ranks: &[u64]) -> [Option<&(K, V)>; ABREAST] {
         let (mut nodes, mut found) = ([&self.root; ABREAST], [None; ABREAST]);
         let mut is_done = ranks.is_empty();
@@ -106,7 +107,7 @@ impl<K: Ranked, V: Clone> Map<K, V> {
     }
 
     pub(crate) fn remove(&mut self, key: &K) -> Option<V> {
-        // Without this a key that is missing would copy shared nodes.
+        // Check first, so that removing a missing key does not copy shared nodes.
         self.get(key)?;
         let old = self.root.remove(key);
         while let Node::Branch(children) = &self.root
@@ -118,7 +119,7 @@ impl<K: Ranked, V: Clone> Map<K, V> {
         old
     }
 
-    /// Frees about `count` entries of a map that nobody reads any more, and returns the rest of `count`.
+    /// Frees about `count` entries of a map that is no longer read. Returns the unused part of `count`.
     pub(crate) fn free(&mut self, mut count: usize) -> usize {
         while count > 0 && self.len > 0 {
             count = count.saturating_sub(self.len.min(FULL));
@@ -129,8 +130,8 @@ impl<K: Ranked, V: Clone> Map<K, V> {
         count
     }
 
-    /// Visits the entries in their order, a leaf at a time, and lets go of each leaf at once. So the clone for an image keeps
-    /// only the old values that it has yet to write.
+    /// Visits the entries in order, and releases each leaf right after visiting it. The clone for a snapshot therefore retains only the old
+    /// values that it has not written yet.
     pub(crate) fn consume<E>(
         self,
         mut visit: impl FnMut(&[(K, V)]) -> Result<(), E>,
@@ -153,7 +154,7 @@ impl<K: Ranked, V: Clone> Map<K, V> {
         iter
     }
 
-    /// Begins at the first key that is not less than `key`.
+    /// Iterates from the first key that is not less than `key`.
     pub(crate) fn from(&self, key: &K) -> Iter<'_, K, V> {
         let mut iter = Iter::default();
         iter.descend(&self.root, Some(key));
@@ -162,7 +163,7 @@ impl<K: Ranked, V: Clone> Map<K, V> {
 }
 
 impl<K: Ranked, V: Clone> Node<K, V> {
-    /// Also returns the right half if the node was full.
+    /// Returns the old value, and the new right sibling if the node was split.
     fn insert(&mut self, key: K, value: V) -> (Option<V>, Option<Self>) {
         match self {
             Node::Leaf(entries) => match (entries.search(&key), Arc::make_mut(entries)) {
@@ -183,7 +184,7 @@ impl<K: Ranked, V: Clone> Node<K, V> {
         }
     }
 
-    /// A node that is not empty, as its parent holds it.
+    /// Pairs a non-empty node with its first key, as its parent stores it.
     fn with_key(self) -> (K, Self) {
         let key = match &self {
             Node::Leaf(entries) => &entries[0].0,
@@ -210,12 +211,12 @@ impl<K: Ranked, V: Clone> Node<K, V> {
         }
     }
 
-    /// Drops the last leaf below this node. Returns whether the rest can be dropped at once.
+    /// Drops the last leaf below this node. Returns whether dropping the remainder is cheap.
     fn free_leaf(&mut self) -> bool {
         let Node::Branch(children) = self else {
             return true;
         };
-        // Otherwise a clone owns the children, too.
+        // If a clone shares the children, dropping them only decrements a reference count.
         let Some(children) = Arc::get_mut(children) else {
             return true;
         };
@@ -235,7 +236,7 @@ impl<K: Ranked, V: Clone> Node<K, V> {
     }
 }
 
-/// Moves the child behind `left` into `left`, if there is room.
+/// Merges the child after `left` into `left`, if both fit into one node.
 fn merge<K: Ranked, V: Clone>(children: &mut Items<K, Node<K, V>>, left: usize) {
     if children[left].1.len() + children[left + 1].1.len() > FULL {
         return;
@@ -251,9 +252,9 @@ fn merge<K: Ranked, V: Clone>(children: &mut Items<K, Node<K, V>>, left: usize) 
     }
 }
 
-/// Iterates over the entries in their order.
+/// Iterates over the entries in key order.
 pub(crate) struct Iter<'a, K, V> {
-    /// The children that follow, from the root down.
+    /// The unvisited children at each level, from the root down.
     branches: Vec<std::slice::Iter<'a, (K, Node<K, V>)>>,
     entries: std::slice::Iter<'a, (K, V)>,
 }

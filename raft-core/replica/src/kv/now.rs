@@ -1,33 +1,33 @@
-//! The times and the members that a driver tells a connection.
+//! The current time and member addresses, which a driver passes to a connection.
 
 use std::time::Duration;
 
 use super::reply::Reply;
 
-/// What the driver knows at this time.
+/// The context in which a connection is served.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Now<'a> {
-    /// The time since 1970. Clients ask for it.
+    /// The time since the Unix epoch, for commands such as `TIME` and `EXPIREAT`.
     pub unix: Duration,
-    /// The cluster's time: that of the last entry ([`Replica::time`](crate::Replica::time)) and what has passed since it was applied.
+    /// The cluster time: the time of the last entry ([`Replica::time`](crate::Replica::time)), plus the time elapsed since it was applied.
     pub cluster: Duration,
-    /// The members, for clients that look for the leader.
+    /// The members, for clients that discover the leader with `SENTINEL`.
     pub members: Option<&'a Members>,
 }
 
-/// The members as clients reach them.
+/// The addresses at which clients reach the members.
 #[derive(Clone, Debug, Default)]
 pub struct Members {
-    /// The name of the cluster. Clients ask for it.
+    /// The name of the cluster, which `SENTINEL` clients use as the master name.
     pub cluster: String,
     /// The host and the port of the store on each member.
     pub addresses: Vec<(String, u16)>,
-    /// The place of the leader in this list. Any member takes any command, but the leader answers first.
+    /// The index of the leader in `addresses`. Every member accepts every command, but the leader has the lowest latency.
     pub leader: usize,
 }
 
 impl Members {
-    /// A member as `SENTINEL` describes it.
+    /// Describes a member in the format of `SENTINEL`.
     pub(super) fn describe(&self, name: &str, place: usize, flags: &str) -> Reply {
         let (host, port) = self.addresses.get(place).cloned().unwrap_or_default();
         let others = self.addresses.len().saturating_sub(1).to_string();
@@ -37,7 +37,7 @@ impl Members {
             ("ip", &host),
             ("port", &port.to_string()),
             ("flags", flags),
-            // Each member takes writes, so none of them is a mere copy.
+            // Every member accepts writes, so none is reported as a replica.
             ("num-slaves", "0"),
             ("num-other-sentinels", &others),
             ("quorum", &quorum),

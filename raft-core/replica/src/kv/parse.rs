@@ -1,4 +1,4 @@
-//! From the arguments of a command to what it does.
+//! Parses the arguments of each command into a [`Write`] or a [`Read`].
 
 use super::call::{Call, Parsed};
 use super::command::{Expiry, Only, Read, Set, When, Write};
@@ -275,7 +275,7 @@ pub(crate) fn info(call: &Call) -> Parsed<Read> {
             named[place] = Some(SECTIONS[place]);
         }
     }
-    // No section at all would select every one.
+    // An empty list would select every section, so unknown names must leave a placeholder.
     let unknown = (call.len() > 1).then_some("");
     let sections = named.into_iter().flatten().chain(unknown);
     Ok(Read::Info(sections.map(String::from).collect()))
@@ -305,7 +305,7 @@ pub(crate) fn scan(call: &Call) -> Parsed<Read> {
     Ok(Read::Scan {
         cursor,
         count: count as u64,
-        // There are no other types, and no key matches an empty class.
+        // All values are strings. For any other type, use an empty character class, which matches no key.
         pattern: if has_strings { pattern } else { "[]".into() },
     })
 }

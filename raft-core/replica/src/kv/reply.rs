@@ -1,4 +1,4 @@
-//! Answers, and how they look on the wire in both versions of the protocol.
+//! Replies, and their encoding in RESP2 and RESP3.
 
 use std::borrow::Cow;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::bytes::Bytes;
 
-/// An answer to a client.
+/// A reply to a client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Reply {
@@ -16,7 +16,7 @@ pub enum Reply {
     /// The transaction did not run, because a watched key has changed.
     #[serde(rename = "A")]
     Aborted,
-    /// A word of the protocol, such as `OK`.
+    /// A simple string, such as `OK`.
     #[serde(rename = "S")]
     Status(Cow<'static, str>),
     /// A number.
@@ -25,27 +25,27 @@ pub enum Reply {
     /// A value.
     #[serde(rename = "B")]
     Bytes(Bytes),
-    /// Text for people.
+    /// Human-readable text.
     #[serde(rename = "T")]
     Text(String),
-    /// Several answers.
+    /// An array of replies.
     #[serde(rename = "L")]
     Array(Vec<Reply>),
-    /// Pairs of a name and an answer.
+    /// Pairs of a name and a value.
     #[serde(rename = "M")]
     Map(Vec<(Reply, Reply)>),
-    /// A message that is no answer.
+    /// An out-of-band message, such as one for a subscriber.
     #[serde(rename = "P")]
     Push(Vec<Reply>),
-    /// Several answers to one command.
+    /// Several consecutive replies to one command.
     #[serde(rename = "C")]
     Several(Vec<Reply>),
-    /// The command did nothing. The text begins with a code, such as `ERR`.
+    /// An error. The text starts with a code, such as `ERR`. The command had no effect, unless the text says that it may have run.
     #[serde(rename = "E")]
     Error(Cow<'static, str>),
 }
 
-/// An error instead of an answer. The command did nothing.
+/// An error reply. The command had no effect.
 pub(crate) type Refused = Reply;
 
 impl Reply {
@@ -69,7 +69,7 @@ impl Reply {
         value.map_or(Reply::Nil, Reply::Bytes)
     }
 
-    /// Its length on the wire, roughly.
+    /// The approximate encoded size, in bytes.
     pub(crate) fn size(&self) -> usize {
         let content = match self {
             Reply::Nil | Reply::Aborted | Reply::Integer(_) => 0,
@@ -84,7 +84,8 @@ impl Reply {
         content + 16
     }
 
-    /// Adds the answer to `output`. `version` is that of the protocol, 2 or 3. A request is an array of bytes, too.
+    /// Appends the encoded reply to `output`. `version` is the RESP version, 2 or 3. This can also encode a request, which is an array of
+    /// [`Reply::Bytes`].
     pub fn write(&self, version: u8, output: &mut Vec<u8>) {
         let is_new = version >= 3;
         match self {
@@ -120,7 +121,7 @@ impl Reply {
     }
 }
 
-/// `write!` takes several times as long.
+/// Formats the digits directly, because `write!` is several times slower.
 fn write_number(output: &mut Vec<u8>, kind: u8, number: i64) {
     output.push(kind);
     if number < 0 {
@@ -143,7 +144,7 @@ pub(crate) fn write_bytes(output: &mut Vec<u8>, kind: u8, prefix: &str, bytes: &
     output.extend(b"\r\n");
 }
 
-/// An error may quote its command, and a line break would end it too early.
+/// Replaces line breaks with spaces. An error may quote client input, and a line break would terminate the reply early.
 fn write_line(output: &mut Vec<u8>, kind: u8, text: &str) {
     output.push(kind);
     let is_break = |byte| matches!(byte, b'\r' | b'\n');

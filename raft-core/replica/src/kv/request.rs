@@ -1,21 +1,21 @@
-//! From the bytes of a client to its requests.
+//! An incremental parser for RESP requests.
 //!
-//! A request is an array of byte strings, or a line with words. Nothing in it is nested.
+//! A request is either an array of bulk strings or an inline command, which is a line of words. Requests are never nested.
 
 use std::borrow::Cow;
 
 use super::limits::Limits;
 
-/// The longest line. Clients use short ones, and people type them.
+/// The maximum length of a line. Libraries send only short lines, and inline commands are typed by hand.
 const LINE: usize = 64 * 1024;
 
-/// The longest byte string that Redis takes.
+/// The longest bulk string that Redis accepts.
 const LONGEST: i64 = 512 * 1024 * 1024;
 
-/// The name of no command is longer.
+/// An upper bound for the length of a command name.
 const NAME: usize = 16;
 
-/// The memory that a parser keeps for the next request, in bytes.
+/// The largest buffer that a parser keeps for the next request, in bytes.
 const REUSED: usize = 768;
 
 /// The arguments of a request. The first one is the command.
@@ -31,7 +31,7 @@ impl Arguments {
         self.ends.len()
     }
 
-    /// The argument at this place, or nothing.
+    /// The argument at `position`, or an empty slice if there is none.
     #[inline]
     pub(crate) fn at(&self, place: usize) -> &[u8] {
         let end_of = |place| self.ends.get(place).map(|end| *end as usize);
@@ -43,7 +43,7 @@ impl Arguments {
         (0..self.len()).map(|place| self.at(place))
     }
 
-    /// Those from this place on, as a command of their own.
+    /// The arguments from `position` on, as a separate command.
     pub(crate) fn from(&self, place: usize) -> Arguments {
         let mut arguments = Arguments::default();
         for argument in self.iter().skip(place) {
@@ -53,12 +53,12 @@ impl Arguments {
         arguments
     }
 
-    /// The memory that they take.
+    /// The size in memory, in bytes.
     pub(crate) fn size(&self) -> usize {
         self.bytes.len() + 4 * self.ends.len()
     }
 
-    /// The memory that they take as a command, in which each one is allocated. The size of a step covers the first few.
+    /// The size in memory after parsing, when each argument has its own allocation. The fixed size of a step covers the first few.
     pub(crate) fn parsed_size(&self) -> usize {
         self.size() + 96 * self.len().saturating_sub(8)
     }
@@ -75,24 +75,24 @@ impl Arguments {
     }
 }
 
-/// What arrived from a client.
+/// The result of parsing one request.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Request {
     Command(Arguments),
-    /// A request above the limit. Only the beginning of its name was kept, and the next one can follow.
+    /// A request that exceeds the size limit. Only the start of its name was kept. Parsing can continue with the next request.
     TooLarge(Vec<u8>),
-    /// These bytes are not the protocol. The connection ends after this error.
+    /// A protocol error. The connection closes after reporting it.
     Broken(String),
 }
 
-/// Reads each byte once.
+/// An incremental parser that reads each byte only once.
 #[derive(Debug, Default)]
 pub(crate) struct Parser {
     expected: Expected,
-    /// The beginning of a line.
+    /// An incomplete line.
     line: Vec<u8>,
     arguments: Arguments,
-    /// How many arguments are missing.
+    /// How many arguments have yet to arrive.
     missing: i64,
     is_too_large: bool,
 }
@@ -102,19 +102,19 @@ enum Expected {
     #[default]
     Request,
     Length,
-    /// This many bytes of an argument, with the line break after it.
+    /// This many more bytes of an argument, including the line break after it.
     Bytes(usize),
 }
 
 type Broken = String;
 
 impl Parser {
-    /// The memory of the request that has not arrived whole.
+    /// The memory held for the incomplete request, in bytes.
     pub(crate) fn memory(&self) -> usize {
         self.line.capacity() + self.arguments.bytes.capacity() + 4 * self.arguments.ends.capacity()
     }
 
-    /// Takes back the arguments of the latest request, so that the next one allocates nothing.
+    /// Recycles the buffers of the last request, so that the next one does not allocate.
     pub(crate) fn reuse(&mut self, mut arguments: Arguments) {
         if arguments.bytes.capacity() + 4 * arguments.ends.capacity() <= REUSED {
             arguments.bytes.clear();
@@ -123,7 +123,7 @@ impl Parser {
         }
     }
 
-    /// Takes bytes from `input` until a request is complete. None if `input` ends before.
+    /// Consumes `input` until a request is complete. Returns `None` if more input is needed.
     pub(crate) fn next(
         &mut self,
         input: &mut &[u8],
@@ -159,7 +159,7 @@ impl Parser {
         }
     }
 
-    /// Returns whether the request is complete. None if more bytes must arrive.
+    /// Returns whether the request is complete, or `None` if more input is needed.
     fn take_bytes(
         &mut self,
         missing: usize,
@@ -191,7 +191,7 @@ impl Parser {
         Some(Ok(self.missing == 0))
     }
 
-    /// None if the line does not end in `input`.
+    /// Returns `None` if `input` does not contain the end of the line.
     fn take_line<'a>(&mut self, input: &mut &'a [u8]) -> Option<Result<Cow<'a, [u8]>, Broken>> {
         let end = input.iter().position(|byte| *byte == b'\n');
         let (line, rest) = input.split_at(end.map_or(input.len(), |end| end + 1));
@@ -250,7 +250,7 @@ impl Parser {
     }
 }
 
-/// Reads a number as Redis does: without a plus, spaces or leading zeros.
+/// Parses an integer as Redis does, rejecting a plus sign, spaces and leading zeros.
 #[inline]
 pub(crate) fn integer(text: &[u8]) -> Option<i64> {
     let (sign, digits) = match text {
@@ -265,7 +265,7 @@ pub(crate) fn integer(text: &[u8]) -> Option<i64> {
     })
 }
 
-/// Splits a line into words, some of them in quotes. None if the quotes do not match.
+/// Splits an inline command into words, which may be quoted. Returns `None` if the quotes are unbalanced.
 fn split(line: &[u8]) -> Option<Arguments> {
     let mut words = Arguments::default();
     let mut rest = line;
@@ -302,7 +302,7 @@ fn split(line: &[u8]) -> Option<Arguments> {
     }
 }
 
-/// Reads what follows a backslash, and returns what is after it.
+/// Decodes the escape sequence after a backslash into `word`, and returns the remaining text.
 fn unescape<'a>(text: &'a [u8], word: &mut Vec<u8>) -> Option<&'a [u8]> {
     let digit = |at: usize| {
         text.get(at)

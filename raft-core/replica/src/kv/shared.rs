@@ -19,13 +19,13 @@ use super::store::{Garbage, Store, micros};
 /// How many keys one call of [`Shared::tidy`] frees.
 const FREED_AT_ONCE: usize = 5_000;
 
-/// How many copies of the keys may wait to be freed. A further one is freed at once.
+/// How many discarded views of the keys may wait to be freed incrementally. Any further view is freed immediately.
 const COPIES: usize = 16;
 
-/// The clock, the counters and the scripts of one member: see [`Connection::sharing`](super::Connection::sharing).
+/// The clock, counters and script cache that a member's connections share. See [`Connection::sharing`](super::Connection::sharing).
 #[derive(Debug, Default)]
 pub struct Shared {
-    /// In microseconds, plus one. 0 if the driver does not tell it.
+    /// The uptime in microseconds plus one, or 0 if the driver does not set it.
     uptime: AtomicU64,
     pub(crate) counters: Counters,
     load: Mutex<Load>,
@@ -33,18 +33,18 @@ pub struct Shared {
     garbage: Mutex<Vec<Garbage>>,
 }
 
-/// The figures of `INFO` that only the service knows.
+/// The statistics for `INFO` that the service maintains.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Load {
-    /// The limit of connections.
+    /// The connection limit.
     pub(crate) most_connections: usize,
-    /// The connections that were refused at that limit.
+    /// The number of connections that were rejected at that limit.
     pub(crate) rejected: u64,
     /// The memory of all clients.
     pub(crate) memory: usize,
-    /// The clients that were disconnected at the limit `clients`.
+    /// The number of clients that were disconnected at the `clients` limit.
     pub(crate) evicted: u64,
-    /// The [version](crate::Replica::version) that all members know.
+    /// The [version](crate::Replica::version) that all members support.
     pub(crate) version: u32,
 }
 
@@ -70,7 +70,7 @@ impl Counter {
         self.0.fetch_add(count as u64, Relaxed);
     }
 
-    /// Counts a client that has entered a state or left it.
+    /// Updates a gauge when a client enters or leaves a state.
     pub(crate) fn change(&self, was_in: bool, is_in: bool) {
         match (was_in, is_in) {
             (false, true) => self.add(1),
@@ -85,28 +85,28 @@ impl Counter {
 }
 
 impl Shared {
-    /// Tells the time since the server started, by a monotonic clock, before a connection is served. Without it, timeouts run by
-    /// [`Now::cluster`], which a new leader sets back.
+    /// Sets the time since the server started, measured on a monotonic clock. Call it before serving a connection. Otherwise timeouts use
+    /// [`Now::cluster`], which can move backwards when the leader changes.
     pub fn set_uptime(&self, uptime: Duration) {
         self.uptime.store(micros(uptime) + 1, Relaxed);
     }
 
-    /// Tells the figures for `INFO`.
+    /// Sets the statistics for `INFO`.
     pub(crate) fn set_load(&self, load: Load) {
         *lock(&self.load) = load;
     }
 
-    /// Whether the service has told that some member knows only version 1.
+    /// Whether the service has reported that some member supports only store version 1.
     pub(crate) fn is_old(&self) -> bool {
         lock(&self.load).version == 1
     }
 
-    /// The scripts that were refused since the last call, for the log. Of a flood, only the first few.
+    /// Returns the scripts that were rejected since the last call, for logging. If there were many, only the first few are kept.
     pub fn take_refused_scripts(&self) -> Vec<RefusedScript> {
         std::mem::take(&mut self.scripts().unreported)
     }
 
-    /// Frees a part of the old values that finished scans have left. Call it every few milliseconds.
+    /// Frees some of the old values that finished scans have left behind. Call it every few milliseconds.
     pub fn tidy(&self) {
         Garbage::free(&mut lock(&self.garbage), FREED_AT_ONCE);
     }
@@ -126,13 +126,13 @@ impl Shared {
         lock(&self.scripts)
     }
 
-    /// The time for timeouts.
+    /// The current time on the clock that timeouts use.
     pub(crate) fn time(&self, now: &Now) -> Duration {
         let uptime = self.uptime.load(Relaxed).checked_sub(1);
         uptime.map_or(now.cluster, Duration::from_micros)
     }
 
-    /// This member's own fields of `INFO`, with their sections.
+    /// The member-local fields of `INFO`, as section, name and value.
     pub(crate) fn info(
         &self,
         store: &Store,
@@ -169,7 +169,7 @@ impl Shared {
             ("Stats", "rejected_connections", load.rejected),
             ("Stats", "evicted_clients", load.evicted),
             ("Stats", "expired_keys", store.changes().expired),
-            // A full store refuses writes instead.
+            // A full store rejects writes instead of evicting keys.
             ("Stats", "evicted_keys", 0),
             ("Stats", "keyspace_hits", counters.hits.get()),
             ("Stats", "keyspace_misses", counters.misses.get()),

@@ -1,4 +1,4 @@
-//! All commands.
+//! The table of supported commands.
 
 use super::call::{Call, Parsed};
 use super::command::{Read, Write};
@@ -7,20 +7,20 @@ use super::reply::Reply;
 use super::request::Arguments;
 use super::store::LAST_TERM;
 
-/// A command as clients know it.
+/// The name, arity and key positions of a command, and how it is run.
 #[derive(Debug)]
 pub(crate) struct Spec {
     pub(crate) name: &'static str,
     code: u128,
-    /// The number of arguments with the name. A negative one is the least number.
+    /// The number of arguments, including the name. As in Redis, `-n` means at least `n`.
     pub(crate) arity: i8,
-    /// The places of the first and the last key, and the step between them. A negative place counts from the end.
+    /// The positions of the first and last key, and the step between keys. A negative position counts from the end.
     pub(crate) keys: (i8, i8, i8),
     pub(crate) kind: Kind,
 }
 
 impl Spec {
-    /// Whether the command belongs to a database.
+    /// Whether the command operates on the selected database.
     pub(crate) fn uses_keys(&self) -> bool {
         match self.kind {
             Kind::Own(own) => matches!(own, Own::Watch | Own::Follow),
@@ -36,18 +36,18 @@ impl Spec {
     }
 }
 
-/// Who carries out a command.
+/// Where a command runs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Kind {
-    /// All members.
+    /// On every member, through the log.
     Write(fn(&Call) -> Result<Write, Reply>),
-    /// This member, with its state.
+    /// On this member's state.
     Read(fn(&Call) -> Result<Read, Reply>),
-    /// The connection.
+    /// In the connection.
     Own(Own),
 }
 
-/// The commands that a connection answers.
+/// The commands that a connection handles itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Own {
     Auth,
@@ -122,7 +122,7 @@ const fn own(name: &'static str, arity: i8, keys: (i8, i8, i8), own: Own) -> Spe
     }
 }
 
-/// In the order of their names.
+/// Sorted by name, for binary search.
 pub(crate) static COMMANDS: &[Spec] = &[
     write("append", 3, ONE, parse::append),
     own("auth", -2, NONE, Own::Auth),
@@ -192,7 +192,7 @@ pub(crate) static COMMANDS: &[Spec] = &[
     own("xread", -4, NONE, Own::Follow),
 ];
 
-/// Finds a command by its name in any case.
+/// Finds a command by name, ignoring case.
 pub(crate) fn find(name: &[u8]) -> Option<&'static Spec> {
     let at = COMMANDS
         .binary_search_by_key(&code(name), |spec| spec.code)
@@ -200,7 +200,7 @@ pub(crate) fn find(name: &[u8]) -> Option<&'static Spec> {
     Some(&COMMANDS[at]).filter(|spec| spec.name.len() == name.len())
 }
 
-/// The first letters of a name in lower case, as a number with the same order.
+/// Packs the first 16 letters of a name, in lower case, into a number that sorts like the name.
 const fn code(name: &[u8]) -> u128 {
     let (mut code, mut at) = (0, 0);
     while at < name.len() && at < 16 {
@@ -210,7 +210,7 @@ const fn code(name: &[u8]) -> u128 {
     code
 }
 
-/// Commands of Redis that programs often use and this store lacks, with what does their work.
+/// Common Redis commands that this store does not support, and what to use instead.
 static MISSING: &[(&[&str], &str)] = &[
     (
         &["eval_ro", "evalsha_ro", "fcall", "function"],
@@ -253,7 +253,7 @@ static MISSING: &[(&[&str], &str)] = &[
     ),
 ];
 
-/// What to use instead of an unknown command.
+/// A hint for the error about an unknown command.
 pub(crate) fn instead_of(name: &[u8]) -> String {
     let name = String::from_utf8_lossy(name).to_ascii_lowercase();
     let mut missing = MISSING.iter();
@@ -285,7 +285,7 @@ fn distance(from: &str, to: &str) -> usize {
 
 type ParseWrite = fn(&Call) -> Parsed<Write>;
 
-/// The command in `RAFT ONCE id command`.
+/// Extracts the inner command of `RAFT ONCE id command`.
 pub(crate) fn once(arguments: &Arguments) -> Parsed<(ParseWrite, Arguments)> {
     let spec = find(arguments.at(3)).filter(|spec| spec.name != "raft");
     match spec.map(|spec| spec.kind) {

@@ -1,4 +1,4 @@
-//! The bytes from a client and to it.
+//! The input and output buffers of a connection.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -6,33 +6,33 @@ use std::time::Duration;
 use crate::kv::bytes::Bytes;
 use crate::kv::reply::{Reply, write_bytes};
 
-/// When so many bytes wait to be sent, the next commands wait, too.
+/// When this many bytes are unsent, further commands wait until the client has read some.
 const UNSENT: usize = 64 * 1024;
 
-/// The same for messages. It is less, because one message may go to all clients at once.
+/// The same limit for pub/sub messages. It is lower, because one message may go to all clients at once.
 const UNSENT_MESSAGES: usize = 8 * 1024;
 
-/// The output buffer of a client that does nothing.
+/// The capacity to which the output buffer of an idle client shrinks.
 const IDLE: usize = 1024;
 
-/// Input is kept in chunks, so that a long pipeline is never moved, and is parsed in parts.
+/// Input is stored in chunks of this size, so that a long pipeline is never moved in memory and is parsed incrementally.
 const CHUNK: usize = 64 * 1024;
 
-/// A client that takes no output for so long may want to send its whole pipeline first.
+/// A client that reads no output for this long may be trying to send its whole pipeline first.
 const STALLED: Duration = Duration::from_millis(50);
 
-/// After this time it is certain enough to end a connection whose input has no room.
+/// After this long, a client that reads no output and whose input cannot be buffered is considered deadlocked.
 const STUCK: Duration = Duration::from_secs(5);
 
-/// The next step of a driver for a client that takes no output, and has sent more: see [`Connection::stall`](super::Connection::stall).
+/// What a driver should do about a client that sends input but reads no output. See [`Connection::stall`](super::Connection::stall).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Stall {
-    /// Ask again in a few milliseconds.
+    /// Call `stall` again in a few milliseconds.
     Wait,
-    /// [Receive](super::Connection::receive) more, beyond the limit `pipeline`.
+    /// [Receive](super::Connection::receive) more input, although that exceeds the `pipeline` limit.
     Receive,
-    /// Close the socket: each side would wait for the other for ever.
+    /// Close the socket, because client and server would wait for each other forever.
     Close,
 }
 
@@ -58,7 +58,7 @@ impl Input {
         self.chunks.pop_front().unwrap_or_default()
     }
 
-    /// Takes back a chunk of which the first bytes are used.
+    /// Returns a chunk to the queue, without its first `used` bytes.
     pub(super) fn give_back(&mut self, mut chunk: Vec<u8>, used: usize) {
         self.len -= used;
         if used < chunk.len() {
@@ -78,9 +78,9 @@ impl Input {
 #[derive(Debug, Default)]
 pub(super) struct Output {
     bytes: Vec<u8>,
-    /// How many of the bytes are sent.
+    /// How many of `bytes` have been sent.
     sent: usize,
-    /// The rest of a large message, which all its subscribers share, and how much of the first piece was copied.
+    /// The remainder of a large message, shared with its other subscribers. `copied` bytes of the first piece are already in `bytes`.
     pieces: VecDeque<Bytes>,
     copied: usize,
     stalled_since: Option<Duration>,
@@ -109,7 +109,7 @@ impl Output {
         self.pieces.push_back(piece.into());
     }
 
-    /// Adds a value unless the output is full, or the value is so long that a limit may apply.
+    /// Writes a value and returns true, unless the output is full or the value is long enough that a limit may apply.
     pub(super) fn write_short(&mut self, value: &[u8]) -> bool {
         let fits = !self.is_full() && value.len() < UNSENT;
         if fits {
@@ -121,13 +121,13 @@ impl Output {
 
     fn reserve(&mut self, mut room: usize) {
         if self.bytes.len() + room > self.bytes.capacity().max(IDLE) {
-            // The answers to a pipeline would move at each doubling.
+            // Grow in one step. Repeated doubling would copy the replies to a pipeline several times.
             room = room.max(UNSENT_MESSAGES.saturating_sub(self.bytes.len()));
         }
         self.bytes.reserve(room);
     }
 
-    /// Adds a message for a subscriber.
+    /// Writes a pub/sub message.
     pub(super) fn push(&mut self, parts: &[&Bytes], version: u8) {
         if parts.iter().map(|part| part.len()).sum::<usize>() < UNSENT_MESSAGES {
             let parts = parts.iter().map(|&part| Reply::Bytes(part.clone()));
@@ -173,7 +173,7 @@ impl Output {
         }
     }
 
-    /// The socket takes nothing at this time. `room` is the memory that further input may take.
+    /// Decides what to do while the socket accepts no output. `free_memory` is how much further input may be buffered.
     pub(super) fn stall(&mut self, time: Duration, room: usize) -> Stall {
         let waited = time.saturating_sub(*self.stalled_since.get_or_insert(time));
         match room >= CHUNK {

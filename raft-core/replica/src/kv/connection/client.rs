@@ -1,4 +1,4 @@
-//! Everything that a client has said about itself, and the commands that change it.
+//! Per-client state, such as authentication and the open transaction, and the commands that change it.
 
 use std::sync::Arc;
 
@@ -22,12 +22,12 @@ use super::transaction::{Queue, Watched};
 const TOO_OLD: Reply =
     Reply::error("ERR RAFT RAISE needs store_version 2: start or upgrade all members");
 
-/// What all connections of a member share.
+/// The settings for all connections of a member.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
     /// The limits for each client.
     pub limits: Limits,
-    /// The password of the user `default`. Without one everybody may do everything.
+    /// The password of the user `default`. Without a password, every client may run every command.
     pub password: Option<String>,
 }
 
@@ -35,16 +35,16 @@ pub struct Settings {
 pub(super) struct Client {
     id: u64,
     settings: Arc<Settings>,
-    /// The connection ends after the answers to its commands so far.
+    /// The connection closes after the pending replies have been sent.
     pub(super) is_closing: bool,
     pub(super) is_trusted: bool,
-    /// The version of the protocol, 2 or 3.
+    /// The RESP version, 2 or 3.
     pub(super) version: u8,
     name: Bytes,
     pub(super) watched: Watched,
-    /// False after a refused `SELECT`.
+    /// False after a rejected `SELECT`.
     pub(super) has_database: bool,
-    /// The commands since `MULTI`.
+    /// The commands queued since `MULTI`.
     pub(super) queue: Option<Queue>,
     pub(super) subscriptions: Subscriptions,
     pub(super) copy: Option<Copy>,
@@ -88,7 +88,7 @@ impl Client {
         queue.execute(watched, call, |spec, call| self.parse(spec, call, shared))
     }
 
-    /// Refuses a command before it runs. Then the transaction around it does not run, either.
+    /// Rejects a command before it runs. This also aborts the enclosing transaction.
     pub(super) fn reject(&mut self, error: Reply) -> Step {
         if let Some(queue) = &mut self.queue {
             queue.is_broken = true;
@@ -96,7 +96,8 @@ impl Client {
         Step::done(error)
     }
 
-    /// Many clients go on after an error. Their next commands must not run as if the refused one had never been sent.
+    /// Remembers a rejected `SELECT` or `WATCH`. Many clients continue after an error, and their next commands must not run in the wrong
+    /// database or without the guard that they asked for.
     pub(super) fn miss(&mut self, command: &[u8]) {
         self.has_database &= !command.eq_ignore_ascii_case(b"select");
         self.watched.is_broken |= command.eq_ignore_ascii_case(b"watch");
@@ -106,7 +107,7 @@ impl Client {
         let work = match spec.kind {
             Kind::Write(parse) => parse(call).map(|write| match write {
                 Write::Read(read) => Work::Read(read),
-                // The refusal of its proposal would also hit the commands of other clients.
+                // Reject it here. A rejected proposal would also fail the commands of other clients in the same batch.
                 Write::Raise(_) if shared.is_old() => Work::Done(TOO_OLD),
                 write => Work::Write(write),
             }),
@@ -130,7 +131,7 @@ impl Client {
                 None => Reply::error("ERR DISCARD without MULTI"),
             },
             Own::Echo => Reply::Bytes(call.bytes(1)),
-            // The caller runs them.
+            // The caller handles these.
             Own::Exec | Own::Follow | Own::Subscribe => Reply::Nil,
             Own::Hello => self.greet(call).unwrap_or_else(|error| error),
             Own::Multi if self.queue.is_some() => Reply::error("ERR MULTI calls can not be nested"),
@@ -161,7 +162,7 @@ impl Client {
             ]),
             Own::Sentinel => sentinel::answer(call),
             Own::Script => script(call, &mut shared.scripts()),
-            // Any other database was refused before.
+            // Any database other than 0 has already been rejected.
             Own::Select => {
                 self.has_database = true;
                 Reply::OK
@@ -281,7 +282,7 @@ impl Client {
             (b"getname", 2) if self.name.is_empty() => Reply::Nil,
             (b"getname", 2) => Reply::Bytes(self.name.clone()),
             (b"setname", 3) => self.set_name(arguments.at(2)).unwrap_or_else(|error| error),
-            // Clients name their library and its version.
+            // Clients report the name and version of their library.
             (b"setinfo", 4) => Reply::OK,
             (b"info", 2) | (b"list", _) => {
                 let (id, version) = (self.id, self.version);
@@ -295,7 +296,7 @@ impl Client {
     }
 }
 
-/// Compares in a time that tells nothing about the password but its length.
+/// Compares in constant time, so that timing reveals nothing about the password except its length.
 fn is_same(expected: &[u8], given: &[u8]) -> bool {
     let pairs = expected.iter().zip(given);
     let difference = pairs.fold(0, |difference, (a, b)| difference | (a ^ b));

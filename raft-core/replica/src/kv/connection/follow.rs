@@ -11,33 +11,33 @@ use crate::kv::reply::Reply;
 use crate::kv::request::integer;
 use crate::kv::store::{Change, Event, Place, Store};
 
-/// The name of the stream of changes, before the beginning of the keys.
+/// The prefix of a stream name. The rest of the name is the prefix of the keys to follow.
 const CHANGES: &[u8] = b"changes:";
 
-/// The most bytes of a change in an answer, beside its key.
+/// An upper bound for the size of one change in a reply, excluding its key.
 const CHANGE: usize = 96;
 
-/// `XREAD`
+/// An `XREAD` in progress.
 #[derive(Debug)]
 pub(super) struct Follow {
-    /// The streams, and the last change that the client knows of each. None for the latest one.
+    /// Each stream, with the last change that the client has seen. `None` stands for `$`, the latest change.
     streams: Vec<(Bytes, Option<Place>)>,
     count: usize,
     block: Option<Duration>,
-    /// The time at which the client gives up, once it waits.
+    /// When the command times out. Set when it first runs.
     pub(super) until: Option<Duration>,
     pass: Option<Box<Pass>>,
 }
 
-/// One look at all streams, which may pause.
+/// One pass over all streams. It can pause to let other clients run.
 #[derive(Debug, Default)]
 struct Pass {
-    /// The last change that it looks at.
+    /// The last change that this pass includes.
     last: Place,
-    /// The next stream, and its changes so far.
+    /// The index of the current stream. `changes` holds what has been found in it so far.
     stream: usize,
     changes: Vec<(Place, Change)>,
-    /// The earlier streams that have changes.
+    /// The finished streams that have changes.
     found: Vec<(Bytes, Vec<(Place, Change)>)>,
     size: usize,
 }
@@ -96,7 +96,8 @@ impl Follow {
         self.pass.as_ref().map_or(0, |pass| pass.size)
     }
 
-    /// Pending if it pauses, or waits for a change. With `BLOCK` the client asks again anyway, so the answer ends at `share` bytes.
+    /// Continues the command. Returns `Pending` if it pauses or waits for a change. A client that uses `BLOCK` calls again anyway, so its
+    /// reply is cut off at `share` bytes.
     pub(super) fn go_on(
         &mut self,
         store: &Store,
@@ -208,7 +209,7 @@ fn answer(found: Vec<(Bytes, Vec<(Place, Change)>)>, version: u8) -> Reply {
     }
 }
 
-/// Reads the id of a change. None for `$`.
+/// Parses the id of a change. Returns `None` for `$`.
 fn place_in(id: &[u8]) -> Parsed<Option<Place>> {
     if id == b"$" {
         return Ok(None);

@@ -1,4 +1,7 @@
-//! The connection of a client, without its socket.
+//! The protocol state of one client connection, without I/O.
+//!
+//! Requests are parsed into a queue of steps. Writes at the front of the queue are proposed as one log entry, and reads are served from the
+//! local state once it is up to date. Replies always leave in the order of their requests.
 
 mod buffers;
 mod client;
@@ -34,22 +37,22 @@ use steps::{Steps, Work, refusal};
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Next {
-    /// Wait until this member has applied everything that was committed by now. Then call [`Connection::read`].
+    /// Wait until this member has applied every entry that is committed at this moment, then call [`Connection::read`].
     Read,
-    /// Call [`Connection::peek`] with the state of this member as it is. Long work takes many of these: serve other clients between them.
+    /// Call [`Connection::peek`] with this member's current state. A long command needs many such calls, so serve other clients in between.
     Peek,
     /// Propose the command. Then call [`Connection::answer`].
     Propose(Command),
-    /// Send the [output](Connection::output), receive, or finish what was asked for.
+    /// Send the [output](Connection::output), receive more input, or complete the pending read or proposal.
     Wait,
     /// Close the socket.
     Close,
 }
 
-/// The connection of a client, without its socket. Its commands run in their order.
+/// The protocol state of one client connection, without I/O. Commands run in the order in which they were sent.
 ///
-/// A driver gives it what it [receives](Connection::receive), does what is [next](Connection::next), and sends the
-/// [output](Connection::output). Nothing here waits, so one thread can serve many connections.
+/// A driver passes in the bytes that it [receives](Connection::receive), performs the action that [`next`](Connection::next) returns, and
+/// sends the [output](Connection::output). No method blocks, so one thread can serve many connections.
 #[derive(Debug)]
 pub struct Connection {
     requests: Requests,
@@ -57,28 +60,28 @@ pub struct Connection {
     steps: Steps,
     task: Task,
     shared: Arc<Shared>,
-    /// Whether the counters have it as blocked, and as a subscriber.
+    /// How this connection is currently counted in `INFO`.
     counted: (bool, bool),
-    /// Entries were applied since a client that follows changes was told.
+    /// Entries have been applied that this client, which follows changes, has not yet been checked against.
     has_changes: bool,
 }
 
-/// What the driver is doing.
+/// The operation that the driver has been asked to perform.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Task {
     Nothing,
     Read,
-    /// It has proposed this many steps.
+    /// A proposal that covers this many steps.
     Propose(usize),
 }
 
 impl Connection {
-    /// A new connection. Its `id` differs from those of other connections.
+    /// Creates a connection. `id` must be unique among the connections.
     pub fn new(id: u64, settings: Arc<Settings>) -> Self {
         Connection::sharing(id, settings, Arc::default())
     }
 
-    /// A new connection that shares its loaded scripts and the counters of `INFO` with the others of its member.
+    /// Creates a connection that shares loaded scripts and `INFO` counters with the member's other connections.
     pub fn sharing(id: u64, settings: Arc<Settings>, shared: Arc<Shared>) -> Self {
         shared.counters.connections.add(1);
         shared.counters.connected.add(1);
@@ -93,31 +96,31 @@ impl Connection {
         }
     }
 
-    /// The memory that the client takes now, in bytes.
+    /// The memory that this connection currently uses, in bytes.
     pub fn memory(&self) -> usize {
         self.requests.memory() + self.client.memory() + self.steps.memory()
     }
 
-    /// Drops what the client has left behind. Call it every few seconds.
+    /// Frees unused buffers and abandoned scans. Call it every few seconds.
     pub fn clean(&mut self, now: &Now) {
         self.client
             .copy
             .take_if(|copy| !copy.is_needed(self.shared.time(now)));
         self.steps.clean();
-        // No driver can tidy a state that it does not share.
+        // If the state is not shared, the driver has no handle on which to call `tidy`.
         if Arc::strong_count(&self.shared) == 1 {
             self.shared.tidy();
         }
     }
 
-    /// Whether there is room for more bytes. If not, leave them in the socket: a greedy client then waits, and costs no memory.
-    /// [`stall`](Connection::stall) has the exception.
+    /// Whether the connection accepts more input. If not, leave the bytes in the socket, so that a fast sender is slowed down instead of
+    /// using memory. See [`stall`](Connection::stall) for the exception.
     pub fn wants_input(&self) -> bool {
         self.requests.input.len < self.client.limits().pipeline && !self.client.is_closing
     }
 
-    /// Many libraries send a whole pipeline before they read an answer. So ask this when the socket takes no output and has input.
-    /// `used` is the [memory](Connection::memory) of all clients.
+    /// Call this when the socket has input but accepts no output. Many libraries send a whole pipeline before they read any reply, so
+    /// backpressure alone would deadlock them. `used` is the total [memory](Connection::memory) of all clients.
     pub fn stall(&mut self, used: usize, now: &Now) -> Stall {
         let room = match self.client.is_trusted {
             true => self.client.limits().clients.saturating_sub(used),
@@ -126,7 +129,7 @@ impl Connection {
         self.steps.output.stall(self.shared.time(now), room)
     }
 
-    /// Takes bytes from the client.
+    /// Accepts bytes received from the client.
     pub fn receive(&mut self, bytes: &[u8]) {
         self.shared.counters.received.add(bytes.len());
         if !self.client.is_closing && !bytes.is_empty() {
@@ -134,20 +137,20 @@ impl Connection {
         }
     }
 
-    /// The next bytes for the client. More may follow when they are sent.
+    /// The next bytes to send to the client. More may follow once these have been sent.
     pub fn output(&self) -> &[u8] {
         self.steps.output.unsent()
     }
 
-    /// The socket has taken the first `count` bytes of the output.
+    /// Reports that the first `count` bytes of the output have been written to the socket.
     pub fn sent(&mut self, count: usize) {
         self.shared.counters.sent.add(count);
         self.steps.output.sent(count);
     }
 
-    /// What to do for this connection. Repeat it until it returns [`Next::Wait`], after each call of another method.
+    /// Returns the next action for the driver. After calling any other method, call this until it returns [`Next::Wait`].
     ///
-    /// It returns [`Next::Read`] and [`Next::Propose`] once. The client's later commands wait until they are done.
+    /// Each [`Next::Read`] and [`Next::Propose`] is returned only once. The client's later commands wait until it has been completed.
     pub fn next(&mut self, now: &Now) -> Next {
         if self.task != Task::Nothing {
             return Next::Wait;
@@ -190,7 +193,7 @@ impl Connection {
         }
     }
 
-    /// Takes the answer to the command of [`Next::Propose`].
+    /// Delivers the result of the command from [`Next::Propose`].
     pub fn answer(&mut self, answer: Result<Vec<Reply>, CommandError>) {
         if let Task::Propose(count) = self.task {
             self.task = Task::Nothing;
@@ -198,14 +201,14 @@ impl Connection {
         }
     }
 
-    /// Reads the state for [`Next::Read`].
+    /// Completes a [`Next::Read`] by reading from `store`.
     pub fn read(&mut self, store: &Store, now: &Now) {
         if self.task != Task::Read {
             return;
         }
         self.task = Task::Nothing;
         let mut steps = 0;
-        // If the client does not take the answers, the rest is read later.
+        // If the client does not read its replies, the remaining commands are served by a later read.
         while self.steps.first().is_some() && !self.steps.output.is_full() && steps < SLICE {
             if !self.steps.answer_gets(store) && !self.read_first(store, now, &mut steps) {
                 break;
@@ -213,7 +216,7 @@ impl Connection {
         }
     }
 
-    /// Returns whether the first command has got its answer.
+    /// Returns whether the first command has completed.
     fn read_first(&mut self, store: &Store, now: &Now, steps: &mut u64) -> bool {
         let Some(work) = self.steps.first_mut() else {
             return false;
@@ -227,7 +230,7 @@ impl Connection {
         true
     }
 
-    /// Tells the client that [`Next::Read`] failed, because there was no leader in time.
+    /// Fails a [`Next::Read`], for example because no leader was found in time. The client receives an error.
     pub fn refuse(&mut self, error: &CommandError) {
         if self.task == Task::Read {
             self.task = Task::Nothing;
@@ -242,24 +245,24 @@ impl Connection {
         self.steps.fail_first(error);
     }
 
-    /// Whether the client waits for changes. Then tell it of [changes](Connection::changed).
+    /// Whether the client is waiting for changes. If so, call [`changed`](Connection::changed) when entries are applied.
     pub fn follows(&self) -> bool {
         self.client.subscriptions.len() > 0 || self.waits_until().is_some()
     }
 
-    /// The time at which the client stops waiting for a change. Ask for what is [next](Connection::next) then.
+    /// When the client's wait for a change times out. Call [`next`](Connection::next) at that time.
     ///
-    /// It is the [uptime](crate::kv::Shared::set_uptime) if the driver tells one, and otherwise the cluster's time.
+    /// The time is an [uptime](crate::kv::Shared::set_uptime) if the driver sets one, and otherwise cluster time.
     pub fn waits_until(&self) -> Option<Duration> {
         self.steps.waits_until()
     }
 
-    /// This member has applied entries.
+    /// Reports that this member has applied entries.
     pub fn changed(&mut self) {
         self.has_changes = self.follows();
     }
 
-    /// Looks at the state for [`Next::Peek`].
+    /// Completes a [`Next::Peek`] by reading from `store`.
     pub fn peek(&mut self, store: &Store, now: &Now) {
         let client = &mut self.client;
         match client
@@ -274,7 +277,8 @@ impl Connection {
         }
     }
 
-    /// Whether the client waits for changes or is about to, and so would take a member without [contact](crate::kv::Contact) for a quiet one.
+    /// Whether the client is waiting for changes, or is about to. Such a client would mistake a member that has lost
+    /// [contact](crate::kv::Contact) with the cluster for an idle cluster.
     pub fn needs_contact(&self) -> bool {
         self.follows()
             || matches!(
@@ -283,9 +287,10 @@ impl Connection {
             )
     }
 
-    /// This member no longer learns of changes. A waiting `XREAD` gets an error. A subscriber gets one, too, and its connection ends.
+    /// Reports that this member no longer receives changes. A blocked `XREAD` fails with an error. A subscriber also gets an error, and its
+    /// connection is closed.
     ///
-    /// Returns whether the client is affected. Then drop the read or the proposal that it waits for.
+    /// Returns whether the client is affected. If so, drop its pending read or proposal.
     pub fn cut_off(&mut self, reason: Refusal) -> bool {
         if !self.needs_contact() {
             return false;
@@ -300,7 +305,7 @@ impl Connection {
         true
     }
 
-    /// Ends the connection of a subscriber. Many libraries ignore an error, and all notice this.
+    /// Closes the connection of a subscriber. Many libraries ignore an error reply, but all of them notice a closed connection.
     fn end(&mut self, error: Reply) {
         while self.steps.first().is_some() {
             self.fail_first(error.clone());

@@ -1,4 +1,4 @@
-//! The commands that depend neither on the state nor on their client.
+//! Commands that depend on neither the store nor the client's state: `CONFIG`, `SCRIPT` and `COMMAND`.
 
 use crate::kv::budget::{Budget, too_large};
 use crate::kv::call::Call;
@@ -8,14 +8,14 @@ use crate::kv::scripts::Scripts;
 use crate::kv::store::matches;
 use crate::kv::table::{COMMANDS, Kind, Spec, find};
 
-/// The most bytes of a `CONFIG GET`. Each pattern is compared with each option.
+/// The maximum size of a `CONFIG GET`, in bytes. It bounds the work, because every pattern is matched against every option.
 const CONFIG_PATTERNS: usize = 8 * 1024;
 
 /// `CONFIG`
 pub(super) fn configuration(call: &Call, limits: &Limits) -> Reply {
     match (call.word(1).as_str(), call.word(2).as_str()) {
         ("GET", _) => {}
-        // All events are on, and some frameworks do not begin without this.
+        // All events are always enabled, and some frameworks refuse to start if this command fails.
         ("SET", "NOTIFY-KEYSPACE-EVENTS") => return Reply::OK,
         ("SET", _) => {
             return Reply::error(
@@ -87,7 +87,7 @@ pub(super) fn commands(call: &Call) -> Reply {
                     .collect(),
             )
         }
-        // Redis' own client shows them as hints while one types.
+        // `redis-cli` requests these to show hints while the user types.
         b"docs" => Reply::Map(Vec::new()),
         _ => call.unknown_subcommand(),
     }
@@ -108,7 +108,7 @@ fn description(spec: &Spec) -> Reply {
         number(first),
         number(last),
         number(step),
-        // Categories for access rules, hints, more about keys, and subcommands.
+        // ACL categories, tips, key specifications and subcommands.
         Reply::Array(Vec::new()),
         Reply::Array(Vec::new()),
         Reply::Array(Vec::new()),

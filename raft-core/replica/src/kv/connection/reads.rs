@@ -1,4 +1,4 @@
-//! Commands that look at the state of this member. Long ones pause, so that other clients get their turn.
+//! Runs commands that read this member's state. Long commands pause, so that they do not starve other clients.
 
 use std::sync::Arc;
 use std::task::Poll;
@@ -15,7 +15,7 @@ use super::client::Client;
 use super::scan::Search;
 use super::steps::Work;
 
-/// Pending for a write, and for a command that pauses or waits. Its work is added to `steps`.
+/// Returns `Pending` for a write, and for a command that pauses or blocks. Adds the work done to `steps`.
 pub(super) fn read(
     work: &mut Work,
     client: &mut Client,
@@ -51,7 +51,7 @@ pub(super) fn read(
         Work::Scan(scan) => scan.read(&mut client.copy, store, shared, shared.time(now)),
         Work::Search(search) => return search.go_on(),
         Work::Follow(follow) => {
-            // One change may wake all clients, and their answers must fit together.
+            // One change may wake every client, and all their replies must fit into memory together.
             let share = limits.clients / 4 / shared.counters.connected.get().max(1) as usize;
             return follow.go_on(store, shared.time(now), share.min(ANSWER), client.version);
         }

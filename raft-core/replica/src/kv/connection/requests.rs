@@ -1,4 +1,4 @@
-//! From the bytes of a client to steps.
+//! Parses and validates a client's input, and turns it into steps.
 
 use crate::kv::bytes::Bytes;
 use crate::kv::call::Call;
@@ -19,7 +19,7 @@ use super::steps::{Step, Steps, Work};
 pub(super) struct Requests {
     pub(super) input: Input,
     parser: Parser,
-    /// A command that changes the connection. It waits until all earlier ones have their answers.
+    /// A `HELLO` or `RESET`. It can change the protocol version, so it waits until all earlier commands have been replied to.
     held: Option<Arguments>,
 }
 
@@ -33,7 +33,7 @@ impl Requests {
         !client.is_closing && !must_wait && steps.takes_more(client.limits())
     }
 
-    /// Takes requests until a chunk of the input ends, or enough commands wait.
+    /// Parses requests until the end of one input chunk, or until the queue of steps is full.
     pub(super) fn take(
         &mut self,
         client: &mut Client,
@@ -93,14 +93,14 @@ impl Requests {
     }
 }
 
-/// A web page makes a browser send this, to reach stores that only this host should reach.
+/// Detects an HTTP request. A malicious web page can make a browser send one to a store that is only reachable from the browser's host.
 fn is_http(name: &[u8]) -> bool {
     name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:")
 }
 
 fn refuse(client: &mut Client, arguments: &Arguments, error: Reply) -> Step {
     let name = arguments.at(0);
-    // Database 0 is the present one, and a `WATCH` without keys guards nothing.
+    // `SELECT 0` would not have changed the database, and a `WATCH` without keys would have guarded nothing.
     let is_harmless =
         arguments.len() == 1 || (name.eq_ignore_ascii_case(b"select") && arguments.at(1) == b"0");
     if !is_harmless {
@@ -143,7 +143,7 @@ fn step(
     Step::new(work, arguments.parsed_size())
 }
 
-/// Looks for the errors that do not depend on what the command does.
+/// Performs the checks that are common to all commands, such as arity, authentication and size limits.
 fn check(client: &Client, arguments: &Arguments) -> Result<&'static Spec, Reply> {
     let spec = find(arguments.at(0)).ok_or_else(|| unknown(arguments))?;
     let (length, arity) = (arguments.len(), spec.arity);

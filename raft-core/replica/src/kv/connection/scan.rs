@@ -1,4 +1,4 @@
-//! `RAFT SCAN` and `KEYS`: all keys as they are at one log entry, although they are read in parts.
+//! `RAFT SCAN` and `KEYS`. Both read the keys in parts, from a copy-on-write view of the state at a single log entry.
 
 use std::sync::Arc;
 use std::task::Poll;
@@ -14,15 +14,15 @@ use crate::kv::shared::Shared;
 use crate::kv::store::{Keys, Store};
 use crate::kv::table::Spec;
 
-/// A copy that nobody has used for so long is dropped, because it keeps old values in memory.
+/// A view that is unused for this long is dropped, because it keeps old values in memory.
 const KEPT: Duration = Duration::from_secs(60);
 
-/// The state that a scan goes through.
+/// The point-in-time view of the keys that a scan iterates over.
 #[derive(Debug)]
 pub(super) struct Copy {
     keys: Keys,
     shared: Arc<Shared>,
-    /// The time of the latest part.
+    /// When the last part was read.
     used: Duration,
 }
 
@@ -46,7 +46,7 @@ impl Drop for Copy {
     }
 }
 
-/// `KEYS`, once it has begun.
+/// A `KEYS` command in progress.
 #[derive(Debug)]
 pub(super) struct Search {
     copy: Copy,
@@ -63,7 +63,7 @@ impl Search {
             pattern,
             cursor: 0,
             found: Vec::new(),
-            // No client waits for it, but it must not keep its copy for hours.
+            // The search pauses and so delays no other client. The limit only keeps it from holding its view for hours.
             budget: Budget::new(Some(100 * WORK)),
         }
     }
@@ -116,7 +116,7 @@ impl Scan {
         })
     }
 
-    /// The first part makes `copy`, and the last one drops it.
+    /// Reads one part. The first part creates `copy`, and the last part drops it.
     pub(super) fn read(
         &self,
         copy: &mut Option<Copy>,

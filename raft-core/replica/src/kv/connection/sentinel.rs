@@ -1,4 +1,4 @@
-//! `SENTINEL`: clients that know one member find the leader, and another member when theirs is gone.
+//! `SENTINEL`, which lets a client that knows one member find the leader, and fail over to another member.
 
 use crate::kv::call::Call;
 use crate::kv::reply::Reply;

@@ -1,4 +1,4 @@
-//! The commands of a client that wait for their answers, and the answers that wait for its socket.
+//! The queue of a client's pending commands, and its unsent replies.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,14 +17,15 @@ use super::buffers::Output;
 use super::follow::Follow;
 use super::scan::{Scan, Search};
 
-/// The commands that share a log entry with the largest request must still fit into it, whatever the limit `pipeline` is.
+/// The maximum size of the commands that are batched ahead of another request. Together with the largest request they must fit into one log
+/// entry, whatever the `pipeline` limit is.
 const SHARED_ENTRY: usize = 512 * 1024;
 
-/// A command whose answer is not in the output yet.
+/// A command whose reply has not been written to the output yet.
 #[derive(Debug)]
 pub(super) struct Step {
     pub(super) work: Work,
-    /// Answers of the connection within a transaction, and their places.
+    /// For a transaction, the replies that the connection produced itself, with their positions in the reply to `EXEC`.
     pub(super) own: Vec<(usize, Reply)>,
     pub(super) size: usize,
 }
@@ -77,14 +78,14 @@ impl Step {
     }
 }
 
-/// Answers leave in the order of their commands.
+/// The pending commands of a client. Replies are written in the order of their commands.
 #[derive(Debug)]
 pub(super) struct Steps {
     waiting: VecDeque<Step>,
-    /// The memory of the waiting steps.
+    /// The memory of the pending steps, in bytes.
     size: usize,
     pub(super) output: Output,
-    /// The version of the protocol in which answers are written.
+    /// The RESP version in which replies are written.
     pub(super) version: u8,
     shared: Arc<Shared>,
 }
@@ -115,7 +116,7 @@ impl Steps {
         }
     }
 
-    /// Answers some `GET`s if they come first, without a clone of their values. Returns whether it has answered any.
+    /// A fast path that replies to `GET`s at the front of the queue without cloning their values. Returns whether it replied to any.
     pub(super) fn answer_gets(&mut self, store: &Store) -> bool {
         let keys = self.waiting.iter().map_while(|step| match &step.work {
             Work::Read(Read::Get(key)) => Some(key),
@@ -150,7 +151,7 @@ impl Steps {
         self.waiting.front().map(|step| &step.work)
     }
 
-    /// Whether the first command has paused, and can go on at once.
+    /// Whether the first command has paused and can resume immediately.
     pub(super) fn has_paused(&self) -> bool {
         match self.first() {
             Some(Work::Search(_)) => true,
@@ -159,7 +160,7 @@ impl Steps {
         }
     }
 
-    /// When the first command stops waiting for a change.
+    /// When the first command's wait for a change times out.
     pub(super) fn waits_until(&self) -> Option<Duration> {
         match self.first()? {
             Work::Follow(follow) => follow.until,
@@ -171,8 +172,8 @@ impl Steps {
         let is_last = self.waiting.back().is_some_and(|step| match &step.work {
             Work::Done(_) | Work::Write(_) => false,
             Work::Read(read) => read.is_local(),
-            // `EXEC` needs the versions of the watched keys, and some commands are not allowed beside subscriptions. None of these enters
-            // the log, so no write may share an entry with them.
+            // Later commands must wait for these: `EXEC` needs the versions of the watched keys, and some commands are not allowed during a
+            // subscription. None of these goes into the log, so they cannot be batched with a later write.
             _ => true,
         });
         !is_last && self.size < limits.pipeline.min(SHARED_ENTRY) && !self.output.is_full()
@@ -194,9 +195,8 @@ impl Steps {
         self.waiting.push_back(step);
     }
 
-    /// The commands up to the last write share a log entry. A read between two writes is among them, because its answer depends on its
-    /// place. No other read enters the log.
-    /// Also returns the number of its steps.
+    /// Builds one log entry from all commands up to the last write, and returns it with the number of steps that it covers. A read between
+    /// two writes is included, because it must see the first write but not the second. No other read goes into the log.
     pub(super) fn command(&self, limits: &Limits) -> (Command, usize) {
         let last = self.waiting.iter().rposition(Step::is_write);
         let count = last.map_or(0, |last| last + 1);
@@ -217,7 +217,7 @@ impl Steps {
         (command, count)
     }
 
-    /// Takes the answer to the command of the first `count` steps.
+    /// Delivers the result of the entry that covered the first `count` steps.
     pub(super) fn answer(&mut self, count: usize, answer: Result<Vec<Reply>, CommandError>) {
         if matches!(answer, Err(CommandError::Refused(Refusal::Full))) && self.refuse_growth(count)
         {
@@ -230,14 +230,15 @@ impl Steps {
                 (Some(Work::Done(reply)), _) => self.finish_first(reply.clone()),
                 (_, Ok(answers)) => match answers.next() {
                     Some(answer) => self.finish_first(answer),
-                    // The entry was too costly to run this one. It is proposed again.
+                    // The entry reached its cost limit before this command ran, so the command is proposed again.
                     None => return,
                 },
             }
         }
     }
 
-    /// Refuses the first steps as far as they need room, so that the deletions and reads among them still run. Returns whether any did.
+    /// Rejects those of the first `count` steps that need disk space, so that the deletes and reads among them can still run. Returns
+    /// whether it rejected any.
     fn refuse_growth(&mut self, count: usize) -> bool {
         let mut has_refused = false;
         for step in self.waiting.iter_mut().take(count) {

@@ -1,4 +1,4 @@
-//! Channels with messages, and with the events of keys.
+//! Pub/sub channels and keyspace notifications.
 
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -12,20 +12,21 @@ use crate::kv::store::{Change, Event, Kept, Place, Store, matches};
 
 use super::buffers::Output;
 
-/// The memory of a subscription beside its name, and about its length in an answer.
+/// The memory of a subscription, excluding its name. It also approximates the subscription's size in a reply.
 const SUBSCRIPTION: usize = 80;
 
-/// The channels of a client.
+/// The subscriptions of one client.
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
     channels: BTreeSet<Bytes>,
     patterns: BTreeSet<Bytes>,
     pub(super) memory: usize,
-    /// False if no name ever could match the events of keys. They are then skipped quickly.
+    /// False if no subscription so far could match a keyspace notification. Key changes are then skipped cheaply.
     wants_events: bool,
-    /// The last change that the client knows.
+    /// The last change that has been fully delivered.
     seen: Place,
-    /// One change may match many patterns. These tell how many of its messages are done, and the last pattern that has seen the next.
+    /// Delivery can pause within one change, because it may match many patterns. `done` counts the change's finished messages, and
+    /// `pattern` is the last pattern that the next message has been matched against.
     done: usize,
     pattern: Option<Bytes>,
 }
@@ -44,7 +45,7 @@ impl Subscriptions {
 
     /// `SUBSCRIBE` and `PSUBSCRIBE`
     pub(super) fn add(&mut self, names: Vec<Bytes>, are_patterns: bool, store: &Store) -> Reply {
-        // `UNSUBSCRIBE` names all of them in one answer.
+        // `UNSUBSCRIBE` lists all subscriptions in one reply, so they must fit the reply limit.
         if self.memory + names.iter().map(|name| size(name)).sum::<usize>() > ANSWER {
             return too_many();
         }
@@ -102,7 +103,7 @@ impl Subscriptions {
         Reply::Several(answers.collect())
     }
 
-    /// Sends a part of the new messages. Returns whether all are sent, or the error that ends the connection.
+    /// Writes some of the new messages to `output`. Returns whether all have been written, or an error that closes the connection.
     pub(super) fn send(
         &mut self,
         store: &Store,
@@ -146,7 +147,7 @@ impl Subscriptions {
         Ok(true)
     }
 
-    /// The channel and the text of the next message about a change.
+    /// The channel and payload of the next message for a change.
     fn next_message(&self, change: Kept) -> Option<(Bytes, Bytes)> {
         if !self.wants_events && !matches!(change.event(), Event::Message(_)) {
             return None;

@@ -14,7 +14,7 @@ use crate::kv::table::Spec;
 
 use super::steps::{Step, Work};
 
-/// The bytes of a watched key in a log entry, beside its name.
+/// The size of a watched key in a log entry, excluding its name.
 const WATCHED: usize = 16;
 
 /// The commands between `MULTI` and `EXEC`.
@@ -22,7 +22,7 @@ const WATCHED: usize = 16;
 pub(super) struct Queue {
     commands: Vec<(&'static Spec, Arguments)>,
     pub(super) size: usize,
-    /// A command was refused, so none of them will run.
+    /// A command was rejected, so none of them will run.
     pub(super) is_broken: bool,
 }
 
@@ -31,7 +31,7 @@ pub(super) struct Queue {
 pub(super) struct Watched {
     keys: BTreeMap<Key, Version>,
     size: usize,
-    /// A `WATCH` was refused. Its transaction may be in the pipeline already, and must not run unguarded.
+    /// A `WATCH` was rejected. Its transaction may already be in the pipeline, and must not run unguarded.
     pub(super) is_broken: bool,
 }
 
@@ -61,7 +61,7 @@ impl Watched {
 }
 
 impl Queue {
-    /// Returns the answer to the command. `most` is the limit of the whole transaction.
+    /// Queues a command and returns its reply. `max_size` limits the whole transaction.
     pub(super) fn add(&mut self, spec: &'static Spec, arguments: Arguments, most: usize) -> Reply {
         self.size += arguments.size() + size_of::<Arguments>();
         if self.size > most {
@@ -94,7 +94,7 @@ impl Queue {
         for (place, (spec, arguments)) in self.commands.iter().enumerate() {
             size += arguments.parsed_size() + size_of::<Write>();
             match parse(spec, &Call { arguments, ..*call }) {
-                // The other commands may depend on a lock.
+                // Abort the whole transaction, because its other commands may rely on the lock that the script checks.
                 Work::Done(error) if spec.name.starts_with("eval") => {
                     return Err(discarded(&error));
                 }

@@ -2,31 +2,31 @@
 
 use std::ops::Deref;
 
-/// The largest number of items in a node. Larger nodes are searched faster, and copied more slowly.
+/// The maximum number of items in a node. Larger nodes make searches faster and copies slower.
 pub(super) const FULL: usize = 32;
 
-/// The ranks in one line of the cache.
+/// The number of ranks in one cache line.
 const LINE: usize = 8;
 
-/// A node grows by so many items at a time. Doubling would leave a third of the memory unused.
+/// A node grows by this many items at a time. Doubling would leave a third of the memory unused.
 const GROWTH: usize = 4;
 
-/// A key whose order mostly follows from a number.
+/// A key that is ordered primarily by a number, its rank.
 pub(crate) trait Ranked: Ord + Clone {
-    /// No key is less.
+    /// The smallest key.
     fn least() -> Self;
 
-    /// A greater key never has a lesser rank.
+    /// The rank, which must not decrease as keys increase.
     fn rank(&self) -> u64;
 }
 
-/// Items in the order of their keys. The ranks lie side by side, so a search reads no item but the right one.
+/// Items sorted by key. Their ranks are stored in a separate array, so a search reads only the items with a matching rank.
 #[derive(Clone, Debug)]
-// The list comes first, in the same line of the cache as the count of an `Arc`.
+// The list comes first, so that it shares a cache line with the reference count of the `Arc`.
 #[repr(C)]
 pub(super) struct Items<K, T> {
     list: Vec<(K, T)>,
-    /// Filled up with the greatest number.
+    /// Unused slots hold `u64::MAX`.
     ranks: [u64; FULL],
 }
 
@@ -53,7 +53,7 @@ impl<K: Ranked, T> Items<K, T> {
         Items { list, ranks }
     }
 
-    /// The number of lesser ranks. Unlike the steps of a binary search, its reads do not wait for each other.
+    /// Counts the ranks that are less than `rank`. Unlike in a binary search, most loads do not depend on each other.
     #[inline(always)]
     pub(super) fn below(&self, rank: u64) -> usize {
         let mut line = 0;
@@ -67,7 +67,7 @@ impl<K: Ranked, T> Items<K, T> {
         count
     }
 
-    /// The place of a key, or the place where it belongs.
+    /// The position of a key, or the position at which it would be inserted.
     #[inline]
     pub(super) fn search(&self, key: &K) -> Result<usize, usize> {
         let rank = key.rank();
@@ -82,7 +82,7 @@ impl<K: Ranked, T> Items<K, T> {
         }
     }
 
-    /// The place of the last key that is not greater.
+    /// The position of the last key that is not greater than `key`.
     #[inline]
     pub(super) fn floor(&self, key: &K) -> usize {
         self.search(key).unwrap_or_else(|at| at.saturating_sub(1))
@@ -97,10 +97,10 @@ impl<K: Ranked, T> Items<K, T> {
         (key, value)
     }
 
-    /// Returns the right half if the node was full.
+    /// Returns the new right sibling if the node was split.
     pub(super) fn insert(&mut self, at: usize, item: (K, T)) -> Option<Self> {
         if self.len() == FULL {
-            // Keys that arrive in their order leave full nodes behind.
+            // Splitting at the end keeps nodes full when keys are inserted in ascending order.
             let middle = if at == FULL { FULL } else { FULL / 2 };
             let mut right = Items::new(self.list.split_off(middle));
             self.ranks[middle..].fill(u64::MAX);
@@ -124,7 +124,7 @@ impl<K: Ranked, T> Items<K, T> {
         self.list.remove(at).1
     }
 
-    /// Adds greater items, for which there is room.
+    /// Appends items with greater keys. They must fit into this node.
     pub(super) fn append(&mut self, right: Self) {
         self.ranks[self.list.len()..][..right.len()].copy_from_slice(&right.ranks[..right.len()]);
         self.list.reserve_exact(right.len());

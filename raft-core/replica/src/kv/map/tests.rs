@@ -5,7 +5,7 @@ use quickcheck::{Gen, QuickCheck};
 
 use super::{FULL, Map, Ranked};
 
-/// Several keys share each rank, and many the greatest.
+/// Several keys share each rank, and many share the maximum rank.
 impl Ranked for u16 {
     fn least() -> u16 {
         0
@@ -31,7 +31,7 @@ fn a_consumed_map_lets_go_of_the_entries_that_were_visited() {
     assert_eq!((visited, seen), (Ok(()), 5_000));
 }
 
-/// Changes a map and a `BTreeMap` alike. An insertion of 0 takes a clone instead, which later changes must not reach.
+/// Applies the same changes to a `Map` and a `BTreeMap`. Inserting 0 takes a clone instead, which later changes must not affect.
 fn agrees(changes: Vec<(bool, u16, u8)>) -> bool {
     let (mut map, mut model) = (Map::<u16, _>::default(), BTreeMap::new());
     let mut clones = Vec::new();
@@ -60,7 +60,7 @@ fn agrees(changes: Vec<(bool, u16, u8)>) -> bool {
 
 #[test]
 fn a_map_and_its_clones_behave_like_ordered_maps() {
-    // Few keys are removed and replaced often, many make a tree of several levels.
+    // A small key range exercises removal and replacement. A large one builds a tree with several levels.
     let few: fn(_) -> bool = |mut changes: Vec<(bool, u16, u8)>| {
         changes.iter_mut().for_each(|(_, key, _)| *key %= 50);
         agrees(changes)
@@ -73,7 +73,7 @@ fn a_map_and_its_clones_behave_like_ordered_maps() {
     check(10_000, 20, agrees);
 }
 
-/// A map is freed in pieces, and its clones keep what they have.
+/// A map is freed incrementally, without affecting its clones.
 #[test]
 fn a_map_frees_its_entries_in_pieces() {
     let value = Arc::new(());

@@ -1,5 +1,5 @@
-//! Scripts that are known by their SHA-1, so `EVALSHA` works without loading them. Those of redlock loop over several keys, and are
-//! known in no other way.
+//! Lock scripts that are identified by their SHA-1, so `EVALSHA` works without loading them. The scripts of redlock loop over several keys,
+//! which the recogniser does not support, so this table is the only way to accept them.
 
 use crate::kv::call::{Call, Parsed};
 use crate::kv::command::{Expiry, Only, When, Write};
@@ -7,16 +7,16 @@ use crate::kv::reply::Reply;
 
 #[derive(Clone, Copy)]
 pub(super) enum Script {
-    /// Takes several locks or none.
+    /// Acquires all of several locks, or none.
     Take,
-    /// Sets the time for which locks are held.
+    /// Sets the expiry of held locks.
     Extend,
-    /// Sets or prolongs the time for which one lock is held.
+    /// Sets or extends the expiry of one held lock.
     Prolong,
     Release,
 }
 
-/// The libraries are redis and valkey of PyPI (3.5 to 8.2), and redlock of npm (4 and 5).
+/// The scripts of the PyPI packages redis and valkey (3.5 to 8.2), and of the npm package redlock (4 and 5).
 static SCRIPTS: &[(&[u8], Script)] = &[
     // redis and valkey
     (b"c3f8721cbb97f72bc19e972846bd7aaf91901658", Script::Release),

@@ -1,5 +1,7 @@
-//! A lock script compares a key with a token, and then deletes or extends it. So a table describes it: one effect, and an answer
-//! for each state of the lock.
+//! Translates a lock script into ordinary commands.
+//!
+//! A lock script compares a key with a token, and then deletes the key or extends its expiry. A table can therefore describe the script
+//! completely: one effect, and one return value for each state of the lock.
 
 use crate::kv::bytes::Key;
 use crate::kv::call::{Call, Parsed};
@@ -18,7 +20,7 @@ pub(super) struct Lock {
     token: Input,
     positive: Option<Input>,
     table: Table,
-    /// The table that holds instead if an input has a certain text.
+    /// The table that applies instead if the given input equals the given text.
     switched: Option<(Input, String, Table)>,
 }
 
@@ -77,7 +79,7 @@ impl Lock {
         })
     }
 
-    /// Commands that members of every version know. The first two find the state of the lock for [`translate`].
+    /// Builds a transaction from commands that every store version supports. The first two report the state of the lock to [`translate`].
     pub(super) fn write(&self, call: &Call) -> Parsed<Write> {
         let key: Key = call.key(place(self.key, call)?);
         let value = call.bytes(place(self.token, call)?);
@@ -97,7 +99,7 @@ impl Lock {
             only,
             get,
         };
-        // No expiry is earlier than itself, so this only compares.
+        // An expiry is never earlier than itself, so this changes nothing and only compares the token.
         let is_held = expire(Expiry::Keep, Only::Earlier, true);
         let change = match table.effect {
             Effect::Delete => Write::Delete {
@@ -135,7 +137,7 @@ impl Lock {
     }
 }
 
-/// The place of an input among the arguments of `EVAL`.
+/// The position of an input among the arguments of `EVAL`.
 fn place(input: Input, call: &Call) -> Parsed<usize> {
     let keys = usize::try_from(call.integer(2)?);
     let keys = keys.map_err(|_| Reply::error("ERR Number of keys can't be negative"))?;
@@ -156,7 +158,7 @@ fn millis(Time(factor, input): Time, least: i64, call: &Call) -> Parsed<i64> {
     millis.ok_or_else(|| call.invalid_time())
 }
 
-/// Replaces the answers of the commands that stand for scripts by the answers of the scripts.
+/// Replaces the replies of the commands that implement a script with the script's return value.
 pub(crate) fn translate(write: &Write, answer: &mut Reply) {
     match (write, &mut *answer) {
         (Write::Once { write, .. }, _) => translate(write, answer),

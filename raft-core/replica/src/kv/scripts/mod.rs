@@ -1,4 +1,7 @@
-//! The scripts of lock libraries. No script runs: a member recognises it, and proposes commands with the same effect.
+//! Support for the Lua scripts of lock libraries.
+//!
+//! The store does not run Lua. The member that receives a script recognises it as a lock script, and proposes ordinary commands with the
+//! same effect. Any other script is rejected.
 
 mod known;
 mod lock;
@@ -14,22 +17,22 @@ use super::reply::Reply;
 use lock::Lock;
 pub(crate) use lock::translate;
 
-/// The longest script, in bytes.
+/// The maximum length of a script, in bytes.
 const LONGEST: usize = 8 * 1024;
 
-/// How many scripts a member remembers. Libraries load one again after `NOSCRIPT`.
+/// How many scripts a member caches. Libraries reload an evicted script when they get `NOSCRIPT`.
 const REMEMBERED: usize = 1_000;
 
-/// How many refused scripts wait for the log.
+/// How many rejected scripts may wait to be logged.
 const UNREPORTED: usize = 8;
 
-/// A script that is no lock script.
+/// A script that was rejected because it is not a recognised lock script.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RefusedScript {
-    /// The name of the script. Its text may hold secrets.
+    /// The SHA-1 of the script. Its text is omitted, because it may contain secrets.
     pub sha1: String,
-    /// The part that was not recognised.
+    /// Why the script was not recognised.
     pub reason: String,
 }
 
@@ -57,7 +60,7 @@ impl Scripts {
         self.by_age.clear();
     }
 
-    /// Returns the name of the script.
+    /// Recognises and caches a script, and returns its SHA-1.
     pub(crate) fn load(&mut self, text: &[u8]) -> Parsed<String> {
         let sha1 = sha1_smol::Sha1::from(text).digest().to_string();
         if self.has(sha1.as_bytes()) {

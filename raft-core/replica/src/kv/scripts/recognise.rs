@@ -1,13 +1,15 @@
-//! Follows the branches of a script for one situation. The grammar has conditions, local names and a few calls. It has no loops,
-//! tables or functions, so each token is read once.
+//! Evaluates a script symbolically for one state of the lock.
+//!
+//! The supported subset of Lua has conditions, local variables and a few calls. It has no loops, tables or functions, so each token is read
+//! only once.
 
 use super::tokens::Token;
 use super::value::{Input, Recognised, Situation, Value};
 
-/// How deep blocks and expressions may nest, and how many local names there may be.
+/// The maximum nesting depth of blocks and expressions, and the maximum number of local variables.
 const DEEPEST: usize = 32;
 
-/// The operators, from the weakest to the strongest.
+/// The binary operators, from the lowest precedence to the highest.
 const OPERATORS: [&[&str]; 5] = [
     &["or"],
     &["and"],
@@ -20,7 +22,7 @@ const COMMANDS: [&str; 11] = [
     "get", "exists", "ttl", "pttl", "del", "unlink", "expire", "pexpire", "set", "setex", "psetex",
 ];
 
-/// Returns the result of the script. Its effect is then in `situation`.
+/// Returns the result of the script, and records its effect in `situation`.
 pub(super) fn follow<'a>(
     tokens: &'a [Token<'a>],
     situation: &mut Situation,
@@ -39,7 +41,7 @@ pub(super) fn follow<'a>(
     }
 }
 
-/// In its methods, `runs` is false within a branch that the situation does not take.
+/// A recursive-descent evaluator. The `runs` parameter of its methods is false inside a branch that is parsed but not taken.
 struct Reader<'a, 's, 'r> {
     tokens: &'a [Token<'a>],
     situation: &'s mut Situation<'r>,
@@ -152,7 +154,7 @@ impl<'a> Reader<'a, '_, '_> {
         self.expect("end")
     }
 
-    /// An expression with the operators from `level` on.
+    /// Evaluates an expression whose operators have precedence `level` or higher.
     fn expression(&mut self, level: usize, runs: bool) -> Recognised<Value<'a>> {
         let Some(signs) = OPERATORS.get(level) else {
             self.descend()?;
@@ -262,7 +264,7 @@ impl<'a> Reader<'a, '_, '_> {
     }
 }
 
-/// An input is false if the caller has left it out, which no situation covers.
+/// The truth value of a condition. Testing an input is rejected: it is false only if the caller omits it, which no situation models.
 fn truth(value: Value, runs: bool) -> Recognised<bool> {
     match value {
         Value::Input(_) | Value::Scaled(..) if runs => Err("it has optional arguments".into()),

@@ -1,4 +1,4 @@
-//! The tokens of a script, without its spacing, quotes and comments.
+//! The tokenizer for scripts. It drops whitespace, quotes and comments.
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Token<'a> {
@@ -8,12 +8,12 @@ pub(super) enum Token<'a> {
     Number(i64),
 }
 
-/// The longer ones come first.
+/// Longer operators come first, so that `==` is not read as two `=`.
 const SIGNS: [&str; 17] = [
     "==", "~=", "<=", ">=", "<", ">", "=", "(", ")", "[", "]", ",", ".", ";", "+", "-", "*",
 ];
 
-/// None if the script has a token that no lock needs.
+/// Returns `None` if the script contains a token that lock scripts do not need.
 pub(super) fn tokens(script: &[u8]) -> Option<Vec<Token<'_>>> {
     let mut rest = std::str::from_utf8(script)
         .ok()?
@@ -52,7 +52,7 @@ pub(super) fn tokens(script: &[u8]) -> Option<Vec<Token<'_>>> {
     }
 }
 
-/// If `text` begins with a bracket such as `[[` or `[=[`: the bracket that closes it.
+/// If `text` starts with a long bracket such as `[[` or `[=[`, returns the matching closing bracket.
 fn long_bracket(text: &str) -> Option<String> {
     let inner = text.strip_prefix('[')?;
     let rest = inner.trim_start_matches('=');

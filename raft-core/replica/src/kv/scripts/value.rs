@@ -1,11 +1,11 @@
-//! The meaning of a script's expressions in one situation, without knowing its keys and arguments.
+//! Symbolic values: what a script's expressions evaluate to for one state of the lock, while its keys and arguments are unknown.
 
 use crate::kv::reply::Reply;
 
-/// The error is the reason why a script is refused.
+/// The error is the reason for rejecting the script.
 pub(super) type Recognised<T> = Result<T, String>;
 
-/// The state of a lock, as far as a lock script can tell.
+/// The states of a lock that a lock script can distinguish.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum State {
     Missing,
@@ -34,9 +34,9 @@ pub(super) enum Value<'a> {
     Scaled(Input, i64),
     /// The value of the lock.
     Stored,
-    /// The time that the lock has left, in units of so many milliseconds.
+    /// The lock's remaining time to live, in units of this many milliseconds.
     Left(i64),
-    /// The milliseconds that are left, plus an input.
+    /// The remaining time to live in milliseconds, plus an input.
     Prolonged(Input),
 }
 
@@ -49,18 +49,18 @@ pub(super) enum Effect {
     Renew(Time),
 }
 
-/// Milliseconds: a number, times an input if there is one.
+/// A duration in milliseconds: a constant, multiplied by an input if there is one.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Time(pub(super) i64, pub(super) Option<Input>);
 
-/// The use that a script makes of its inputs. It is the same in all situations.
+/// What a script uses its inputs for. This must be the same in all situations.
 #[derive(Debug, Default)]
 pub(super) struct Roles {
     pub(super) key: Option<Input>,
     pub(super) token: Option<Input>,
-    /// An input that selects a branch if it has this text.
+    /// An input that selects a branch when it equals this text.
     pub(super) switch: Option<(Input, String)>,
-    /// An input that the script compares with 0. A call is refused unless it is greater.
+    /// An input that the script compares with 0. A call is rejected unless the input is positive.
     pub(super) positive: Option<Input>,
 }
 
@@ -81,7 +81,7 @@ impl Value<'_> {
             Value::Nil | Value::Bool(false) => Reply::Nil,
             Value::Bool(true) => Reply::Integer(1),
             Value::Number(number) => Reply::Integer(number),
-            // The limits of answers do not count these.
+            // Constants do not count towards the reply size limit, so they must be short.
             Value::Text(text) | Value::Status(text) | Value::Error(text) if text.len() > 128 => {
                 return Err("it returns a long text".into());
             }

@@ -1,4 +1,5 @@
-//! Commands of several clients share a request, and so do their reads. Each alone would cost almost as much as all of them.
+//! Batches the commands of several clients into one proposal, and their reads into one linearizable read. A batch costs little more than a
+//! single command.
 
 use std::collections::VecDeque;
 use std::mem::take;
@@ -8,33 +9,33 @@ use super::host::{Answer, Host};
 use crate::Refusal;
 use crate::kv::command::Command;
 
-/// How long a command waits for a leader. An election takes about a second.
+/// How long a command or read waits for a leader. An election takes about a second.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// While a request is under way, commands gather for the next one, but no longer than this.
+/// The longest time for which commands are held back for the next batch while a proposal is in flight.
 const GATHER: Duration = Duration::from_millis(10);
 
-/// The size at which a request takes no further command, and waits for no other request, in bytes.
+/// A batch of this many bytes accepts no further commands, and is proposed without waiting for earlier batches.
 const FULL: usize = 256 << 10;
 
-/// From this many busy clients on, they form two groups. The members then replicate for one while the sockets of the other are served.
+/// This many busy clients or more are split into two groups, so that one group's batch is replicated while the other's sockets are served.
 const MANY: usize = 16;
 
-/// The least size of such a group, in bytes. The syncs and packets for a smaller one cost more time than the overlap saves.
+/// The minimum size of a group's batch, in bytes. For a smaller one, the additional syncs and packets cost more than the overlap saves.
 const GROUP: usize = 16 << 10;
 
-/// The commands that clients wait for.
+/// The writes that clients are waiting for.
 pub(super) struct Writes<H: Host> {
     gathered: VecDeque<(usize, Command)>,
     size: usize,
     under_way: Vec<Batch<H>>,
-    /// The most clients that have lately waited at a time.
+    /// The recent peak number of waiting clients.
     busy: usize,
 }
 
 struct Batch<H: Host> {
     proposal: H::Proposal,
-    /// The clients unless they have gone, and how many answers each of them gets.
+    /// Each client, or `None` if it has disconnected, and its number of replies.
     clients: Vec<(Option<usize>, usize)>,
     since: Duration,
 }
@@ -54,7 +55,7 @@ impl<H: Host> Writes<H> {
         self.gathered.push_back((client, command));
     }
 
-    /// Whether there are many busy clients, and at least one in `parts` has gathered.
+    /// Whether there are enough busy clients to form groups, and at least `1 / parts` of them have a queued command.
     pub(super) fn has_group(&self, parts: usize) -> bool {
         self.busy >= MANY && self.size >= GROUP && self.gathered.len() >= self.busy / parts
     }
@@ -83,7 +84,7 @@ impl<H: Host> Writes<H> {
                 size <= FULL
             });
             let count = fitting.count().max(1);
-            // A full cluster takes deletions only if nothing else is among them.
+            // Deletes are batched separately, because a cluster with full disks accepts an entry only if it contains nothing else.
             let [mut deletions, mut others] = <[(Vec<_>, Command); 2]>::default();
             for (client, command) in self.gathered.drain(..count) {
                 let (clients, shared) = if command.shrinks() {
@@ -107,7 +108,7 @@ impl<H: Host> Writes<H> {
         }
     }
 
-    /// The answers that have arrived, and errors for clients that have waited for too long.
+    /// Returns the results that have arrived, and errors for the clients that have timed out.
     pub(super) fn answers(&mut self, host: &mut H, now: Duration) -> Vec<(usize, Answer)> {
         let mut answers = Vec::new();
         for mut batch in take(&mut self.under_way) {
@@ -126,12 +127,12 @@ impl<H: Host> Writes<H> {
                 answers.extend(client.map(|client| (client, own)));
             }
         }
-        // If the answers are large, the last ones are missing. Those clients come first next time.
+        // If the replies are large, the last commands of a batch do not run. Reverse the order so that those clients go first next time.
         answers.reverse();
         answers
     }
 
-    /// The client has gone. Its command is not repeated, unless others share the request.
+    /// Removes a disconnected client. Its command is not retried, unless it shares a batch with other clients.
     pub(super) fn forget(&mut self, host: &mut H, client: usize) {
         self.gathered.retain(|(it, _)| *it != client);
         self.size = self.gathered.iter().map(|(_, it)| it.size()).sum();
@@ -145,10 +146,11 @@ impl<H: Host> Writes<H> {
     }
 }
 
-/// The reads that clients wait for. No client joins a read that has begun, which might miss a write.
+/// The reads that clients are waiting for. A client never joins a read that has already started, because it could miss a write that was
+/// acknowledged in between.
 pub(super) struct Reads<H: Host> {
     gathered: Vec<usize>,
-    /// Each with its clients and its deadline.
+    /// The reads that have started, oldest first.
     under_way: VecDeque<(H::Read, Vec<usize>, Duration)>,
 }
 
@@ -181,7 +183,7 @@ impl<H: Host> Reads<H> {
         }
     }
 
-    /// The clients of the oldest read, if it has ended.
+    /// Returns the clients and the outcome of the oldest read, if it has completed or timed out.
     pub(super) fn ended(
         &mut self,
         host: &mut H,
@@ -195,7 +197,7 @@ impl<H: Host> Reads<H> {
 
     pub(super) fn forget(&mut self, client: usize) {
         self.gathered.retain(|it| *it != client);
-        // The oldest read stays, because the host wakes the service for that one.
+        // Keep a read even without clients: the host wakes the service only for the oldest one.
         for (_, clients, _) in &mut self.under_way {
             clients.retain(|it| *it != client);
         }

@@ -1,4 +1,4 @@
-//! A client: its socket, and the command or the read that it waits for.
+//! Moves bytes between one client's socket and its [`Connection`].
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::IpAddr;
@@ -10,10 +10,10 @@ use crate::kv::connection::{Connection, Next, Stall};
 use crate::kv::now::Now;
 use crate::{CommandError, Refusal};
 
-/// How long a client is served before it is the turn of the others.
+/// How long one client is served before the others get a turn.
 const TURN: Duration = Duration::from_millis(1);
 
-/// The times during one turn of the service.
+/// The clock and context for one turn of the service.
 pub(super) struct Serving<'a> {
     pub(super) clock: &'a dyn Fn() -> Duration,
     pub(super) now: Now<'a>,
@@ -21,38 +21,38 @@ pub(super) struct Serving<'a> {
 
 pub(super) struct Client<S> {
     socket: S,
-    /// Whether there may be bytes in the socket.
+    /// Whether the socket may have unread bytes.
     has_input: bool,
-    /// The client sends nothing more.
+    /// The client has shut down its sending side.
     has_ended: bool,
-    /// All that it has sent is read.
+    /// Everything that the client sent has been read.
     is_drained: bool,
-    /// It takes no output, and may have sent more.
+    /// The client is not reading its output, and may have sent more input.
     is_stalled: bool,
-    /// It is in the queue of clients that have work.
+    /// The client is in the service's queue of clients with more work.
     pub(super) is_queued: bool,
     pub(super) connection: Connection,
-    /// It waits for a proposal or a read.
+    /// The client is waiting for a proposal or a read.
     is_waiting: bool,
-    /// The outcome of its read, until it is served.
+    /// The outcome of its read, kept until the client is next served.
     caught_up: Option<Result<(), Refusal>>,
-    /// Its memory when it was served last.
+    /// Its memory use when it was last served.
     pub(super) memory: usize,
-    /// The address of this member that the client has reached, if it listens on all of them.
+    /// The local address that the client connected to, if this member listens on all addresses.
     reached: Option<IpAddr>,
 }
 
 pub(super) enum Served {
-    /// It waits for its client, or for an answer.
+    /// The client is waiting for its socket, or for an earlier proposal or read.
     Waits,
-    /// It goes on after the others.
+    /// The client has more work, and continues after the others.
     HasMore,
-    /// It waits for the [answer](Client::answer) to this command.
+    /// The client needs this command to be proposed, and waits for the [result](Client::answer).
     Proposes(Command),
-    /// It waits until the member has [caught up](Client::caught_up).
+    /// The client waits until the member has [caught up](Client::caught_up).
     Reads,
     Closed,
-    /// Its pipeline is above the limit `clients`.
+    /// The client reads no replies, and buffering more of its pipeline would exceed the `clients` limit.
     Stuck,
 }
 
@@ -78,7 +78,8 @@ impl<S: Read + Write> Client<S> {
         self.has_input |= has_input || self.has_ended;
     }
 
-    /// Does everything that is possible now. `buffer` is for bytes from the socket. `others` is the memory of the other clients.
+    /// Serves the client until it must wait or its time slice ends. `buffer` is scratch space for reading from the socket. `others` is the
+    /// memory of all other clients.
     pub(super) fn serve(
         &mut self,
         host: &impl Host,
@@ -124,7 +125,7 @@ impl<S: Read + Write> Client<S> {
         if let Some(outcome) = self.caught_up.take() {
             self.read(host, outcome, now);
         }
-        // The lease is judged by a time after the request has arrived.
+        // Read the clock in each iteration: the lease must be checked at a time after the request arrived, or the read could be stale.
         while let time = clock()
             && time < end
         {
@@ -148,7 +149,7 @@ impl<S: Read + Write> Client<S> {
                         }
                     }
                     if had_output {
-                        // There is room for more answers now, or nothing is left but to close.
+                        // Sending has freed space for more replies, or the connection is ready to close.
                         continue;
                     }
                     if !self.has_input || !self.connection.wants_input() {
@@ -170,7 +171,7 @@ impl<S: Read + Write> Client<S> {
         Ok(Served::HasMore)
     }
 
-    /// For a client that takes no output.
+    /// Reads beyond the `pipeline` limit for a client that is not reading its output.
     fn read_ahead(&mut self, now: &Now, buffer: &mut [u8], others: usize) -> io::Result<Served> {
         self.is_stalled = self.has_input && !self.is_drained;
         if !self.is_stalled {
@@ -196,7 +197,8 @@ impl<S: Read + Write> Client<S> {
         Ok(Served::HasMore)
     }
 
-    /// If the client waits for a change or a time: when it needs a turn at the latest. The connection counts from `started`.
+    /// If the client waits for a change or a timeout, returns the latest time at which it must be served. `started` is the origin of the
+    /// connection's uptime.
     pub(super) fn watches_until(&self, started: Duration) -> Option<Duration> {
         match self.connection.waits_until() {
             _ if self.is_stalled => Some(Duration::ZERO),
@@ -207,30 +209,30 @@ impl<S: Read + Write> Client<S> {
 
     fn wait(&mut self, served: Served) -> Served {
         self.is_waiting = true;
-        // An answer to an earlier command may wait. If the client is gone, its command is abandoned in time.
+        // Flush the replies to earlier commands. An error can be ignored: if the client is gone, its command is abandoned later.
         let _ = self.send();
         served
     }
 
-    /// Returns whether it has waited for a proposal or a read.
+    /// Cancels the wait. Returns whether the client was waiting for a proposal or a read.
     pub(super) fn end_wait(&mut self) -> bool {
         std::mem::take(&mut self.is_waiting)
     }
 
-    /// Drops the remains of its commands, and returns its memory.
+    /// Frees unused buffers, and returns the client's memory use.
     pub(super) fn clean(&mut self, now: &Now) -> usize {
         self.connection.clean(now);
         self.memory = self.connection.memory();
         self.memory
     }
 
-    /// Takes the answer to its proposal.
+    /// Delivers the result of the client's proposal.
     pub(super) fn answer(&mut self, answer: Answer) {
         self.is_waiting = false;
         self.connection.answer(answer);
     }
 
-    /// Takes the outcome of its read.
+    /// Delivers the outcome of the client's read.
     pub(super) fn caught_up(&mut self, outcome: Result<(), Refusal>) {
         (self.is_waiting, self.caught_up) = (false, Some(outcome));
     }
@@ -244,14 +246,14 @@ impl<S: Read + Write> Client<S> {
 
     fn receive(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.socket.read(buffer)?;
-        // Less than there was room for is all that there was. Its end is announced, too.
+        // A short read means that the socket is empty. The end of the stream has its own readiness event, after which reading continues.
         self.has_input = length == buffer.len() || self.has_ended;
         self.connection
             .receive(buffer.get(..length).unwrap_or_default());
         Ok(length)
     }
 
-    /// Whether all output is sent.
+    /// Writes output to the socket. Returns whether all of it was sent.
     fn send(&mut self) -> io::Result<bool> {
         while !self.connection.output().is_empty() {
             match self.socket.write(self.connection.output()) {

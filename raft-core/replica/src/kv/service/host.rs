@@ -1,4 +1,4 @@
-//! The member on which a service runs.
+//! The interface between a service and the member that it runs on.
 
 use std::time::Duration;
 
@@ -12,54 +12,56 @@ use crate::{CommandError, Prepared, Refusal, Ticket};
 
 pub(super) type Answer = Result<Vec<Reply>, CommandError>;
 
-/// The member on which a [`Service`](super::Service) runs. [`Inline`] is one.
+/// The member that a [`Service`](super::Service) runs on. [`Inline`] implements this trait.
 ///
-/// No method waits. After one has returned `None`, the service needs a [turn](super::Service::turn) once there is a result.
+/// No method blocks. After a method has returned `None`, give the service a [turn](super::Service::turn) as soon as the result is
+/// available.
 pub trait Host {
-    /// A command on its way.
+    /// A handle for a proposed command.
     type Proposal;
-    /// A linearizable read on its way. It may be dropped.
+    /// A handle for a linearizable read in progress. It may be dropped at any time.
     type Read;
 
-    /// Whether the member runs on the thread of the service. That thread then must not sleep after a new proposal or read.
+    /// Whether the member runs on the service's thread. If so, that thread must not sleep after starting a proposal or read.
     const SHARES_THREAD: bool = false;
 
-    /// Proposes a command, [in any order](Prepared::in_any_order): each client has only one under way.
+    /// Proposes a command. Proposals may be applied [in any order](Prepared::in_any_order), because each client has only one in flight.
     fn propose(&mut self, command: Command, now: Duration) -> Self::Proposal;
 
-    /// Takes the answer if it has arrived. The first call follows in the turn of the proposal.
+    /// Returns the result if it has arrived. The service first calls this in the same turn as `propose`.
     fn answer(&mut self, proposal: &mut Self::Proposal) -> Option<Answer>;
 
-    /// Ends the wait for a command, which is not repeated any more.
+    /// Stops waiting for a command and retrying it. Returns its result if that has arrived.
     ///
     /// # Errors
     ///
-    /// Whether the command may have run, unless its answer has arrived.
+    /// If there is no result yet, the error says whether the command may have been applied.
     fn abandon(&mut self, proposal: Self::Proposal) -> Answer;
 
-    /// Whether a lease shows that the state includes everything that was committed.
+    /// Whether a lease guarantees that the local state includes every committed entry.
     fn is_latest(&self, now: Duration) -> bool;
 
-    /// Begins a read.
+    /// Starts a linearizable read.
     fn begin_read(&mut self, now: Duration) -> Self::Read;
 
-    /// `Ok` once the state includes every command that was answered before the read began.
+    /// Returns `Ok` once the state includes every command that was acknowledged before the read started.
     fn caught_up(&mut self, read: &mut Self::Read) -> Option<Result<(), Refusal>>;
 
-    /// The last applied entry, if it is after `seen`.
+    /// Returns the index of the last applied entry, if it is greater than `seen`.
     fn changed(&mut self, seen: LogIndex) -> Option<LogIndex>;
 
-    /// Looks at the state as it is.
+    /// Calls `look` with the current local state, which may be stale.
     ///
     /// # Errors
     ///
     /// The state machine has panicked.
     fn peek<T>(&self, look: impl FnOnce(&Store) -> T) -> Result<T, Refusal>;
 
-    /// The cluster's time, at least that of the last entry. While it stays the same, the service continues it by its own clock.
+    /// The cluster time, which is at least the time of the last entry. While the value does not change, the service extrapolates it with
+    /// its own clock.
     fn time(&self) -> Duration;
 
-    /// The [version](crate::Replica::version) that all members know.
+    /// The [version](crate::Replica::version) that all members support.
     fn version(&self) -> u32;
 }
 

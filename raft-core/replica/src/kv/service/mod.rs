@@ -1,4 +1,4 @@
-//! All clients of one member: their turns, their memory and their timeouts.
+//! Serves all clients of one member: schedules them fairly, batches their commands, and enforces memory limits and timeouts.
 
 mod batches;
 mod client;
@@ -26,40 +26,40 @@ use watchers::Watchers;
 /// How much is read from a socket at a time, in bytes.
 const CHUNK: usize = 16 << 10;
 
-/// How often the remains of clients are dropped, and the contact of watchers is checked.
+/// How often unused client buffers are freed, and contact with the cluster is checked for clients that wait for changes.
 const SWEEP: Duration = Duration::from_secs(1);
 
-/// How long the clients with long work are served before the driver looks at the sockets again.
+/// How long queued clients are served before the driver polls the sockets again.
 const ROUND: Duration = Duration::from_millis(2);
 
-/// Serves the store of one member to clients of Redis, and waits for none of them.
+/// Serves one member's store to Redis clients, without blocking on any of them.
 ///
-/// A driver [accepts](Service::accept) sockets, tells when they are [ready](Service::ready), and gives the service its
-/// [turns](Service::turn). A socket `S` must return [`WouldBlock`](std::io::ErrorKind::WouldBlock) instead of waiting, and a pair of
-/// buffers will do. The service drops it to close it.
+/// A driver passes in the sockets that it [accepts](Service::accept), reports when they are [ready](Service::ready), and calls
+/// [`turn`](Service::turn) to serve them. A socket `S` must return [`WouldBlock`](std::io::ErrorKind::WouldBlock) instead of blocking. It
+/// can be as simple as a pair of buffers. The service closes a socket by dropping it.
 pub struct Service<H: Host, S> {
     settings: Arc<Settings>,
     shared: Arc<Shared>,
     members: Option<Arc<Members>>,
     load: Load,
     clients: BTreeMap<usize, Client<S>>,
-    /// The clients whose sockets have news.
+    /// The clients whose sockets have become ready.
     ready: Vec<usize>,
-    /// The clients that have more work, in the order of their turns.
+    /// The clients that have more work, in round-robin order.
     queue: VecDeque<usize>,
     writes: Writes<H>,
     reads: Reads<H>,
     watchers: Watchers<H>,
     started: Duration,
     next_sweep: Duration,
-    /// The host's latest time of the cluster, and since when it is known.
+    /// The last cluster time that the host reported, and the local time at which it first did.
     cluster_time: (Duration, Duration),
-    /// For bytes from any client.
+    /// Scratch space for reading from any socket.
     buffer: Vec<u8>,
 }
 
 impl<H: Host, S: Read + Write> Service<H, S> {
-    /// A service for at most so many `connections`. `now` is always the time of the member's monotonic clock.
+    /// Creates a service for at most `connections` clients. In all methods, `now` is the time on the member's monotonic clock.
     pub fn new(settings: Settings, connections: usize, now: Duration) -> Self {
         Service {
             settings: Arc::new(settings),
@@ -82,7 +82,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         }
     }
 
-    /// Tells the members for `SENTINEL`, this one first.
+    /// Sets the members that `SENTINEL` reports. This member must be listed first.
     pub fn set_members(&mut self, members: Members) {
         self.members = Some(Arc::new(members));
     }
@@ -94,8 +94,8 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         }
     }
 
-    /// Takes a client, or refuses it at the limit. No earlier client had its `id`. If this member listens on all its addresses,
-    /// `reached` is the one that the client has used.
+    /// Adds a client, or rejects it if the connection limit is reached. `id` must not have been used before. If this member listens on all
+    /// addresses, `reached` is the local address that the client connected to.
     pub fn accept(&mut self, id: usize, mut socket: S, reached: Option<IpAddr>) {
         let most = self.load.most_connections;
         if self.clients.len() >= most {
@@ -104,7 +104,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
             let error = format!(
                 "-ERR {most} clients are connected to this member, the limit `connections`\r\n"
             );
-            // If there is no room even for this, the end of the connection says enough.
+            // If even this write fails, closing the connection is enough of a signal.
             let _ = socket.write_all(error.as_bytes());
             return;
         }
@@ -115,7 +115,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         self.ready.push(id);
     }
 
-    /// A socket has new room or new input, or its client has ended the input.
+    /// Reports that a socket has become writable or readable, or that its client has shut down the sending side.
     pub fn ready(&mut self, id: usize, has_input: bool, has_ended: bool) {
         if let Some(client) = self.clients.get_mut(&id) {
             client.notice(has_input, has_ended);
@@ -123,10 +123,11 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         }
     }
 
-    /// Serves the clients. Returns how long the next turn can wait, unless a socket or the host has news. `unix` is the time since 1970.
+    /// Serves the clients. Returns how long the driver may sleep before the next turn, unless a socket becomes ready or the host has a
+    /// result. `unix` is the time since the Unix epoch.
     ///
-    /// With [`Inline`](crate::member::Inline), take a turn at each [`Output::Wait`](crate::member::Output::Wait), and sleep for the
-    /// shorter of the two times. Leave its answers to the service.
+    /// With [`Inline`](crate::member::Inline), call this at each [`Output::Wait`](crate::member::Output::Wait), and sleep for the shorter
+    /// of the two durations. Do not take results from the member yourself, because the service collects them.
     pub fn turn(&mut self, host: &mut H, now: &dyn Fn() -> Duration, unix: Duration) -> Duration {
         let (began, members) = (now(), self.members.clone());
         let cluster = self.cluster_time(host.time(), began);
@@ -138,7 +139,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
                 members: members.as_deref(),
             },
         };
-        // The version never falls, and asking for it may wait for the state machine.
+        // The version never decreases, and querying it may block on the state machine, so stop once it is the latest.
         if self.load.version < <Store as crate::StateMachine>::VERSION {
             self.load.version = host.version();
         }
@@ -188,7 +189,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
             .fold(self.next_sweep, Duration::min)
     }
 
-    /// Gives the host the commands and reads that have gathered, and the clients the results. Returns whether the host has new work.
+    /// Submits the queued commands and reads to the host, and delivers results to the clients. Returns whether the host has new work.
     fn exchange(&mut self, host: &mut H, turn: &Serving) -> bool {
         let now = (turn.clock)();
         let deadlines = [self.reads.deadline(), self.writes.deadline()];
@@ -197,7 +198,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         self.writes.propose(host, now);
         let mut answers = self.writes.answers(host, now);
         if !answers.is_empty() && self.writes.has_group(4) {
-            // The members work on these commands while the answers are written.
+            // Propose first, so that these commands are replicated while the replies are written.
             self.writes.propose(host, now);
             answers.extend(self.writes.answers(host, now));
             has_asked = true;
@@ -289,7 +290,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         }
     }
 
-    /// Queues the watchers if there are changes, or if they have waited for long enough.
+    /// Queues the clients that wait for changes, if entries were applied or their timeout has passed.
     fn look(&mut self, host: &mut H, now: Duration) {
         let Some((ids, has_changed)) = self.watchers.look(host, now) else {
             return;
@@ -303,7 +304,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
                 client.connection.changed();
             }
             if let Some(until) = client.watches_until(self.started) {
-                // A client in the queue must hear of further changes, too.
+                // Register it again, because a queued client must also be notified of further changes.
                 self.watchers.add(id, until);
                 if has_changed || until <= now {
                     self.enqueue(id);

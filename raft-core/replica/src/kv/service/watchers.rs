@@ -1,4 +1,4 @@
-//! The clients that wait for changes or for a time, and whether their member still learns of changes.
+//! Tracks the clients that wait for changes or a timeout, and checks that this member still receives changes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,18 +9,18 @@ use super::host::Host;
 use crate::Refusal;
 use crate::kv::contact::Contact;
 
-/// The shortest time between two looks at the watchers, so that the changes of many entries share a packet.
+/// The minimum interval between two checks of the watchers, so that the changes of many entries share one packet.
 const LOOK: Duration = Duration::from_millis(10);
 
 pub(super) struct Watchers<H: Host> {
     clients: BTreeSet<usize>,
-    /// The last entry of which they were told.
+    /// The last entry that the clients were notified of.
     told: LogIndex,
-    /// When the next look is needed, and when it is allowed.
+    /// When the next check is needed. It does not happen before `allowed`.
     needed: Option<Duration>,
     allowed: Duration,
     contact: Contact,
-    /// The read that tells whether this member has contact.
+    /// The read that tests whether this member has contact with the cluster.
     probe: Option<H::Read>,
 }
 
@@ -36,7 +36,7 @@ impl<H: Host> Watchers<H> {
         }
     }
 
-    /// Until the next look, the client waits for a change, or for `until`.
+    /// Registers a client that waits for a change, or until `until`. The registration lasts until the next check.
     pub(super) fn add(&mut self, client: usize, until: Duration) {
         self.clients.insert(client);
         self.look_at(until);
@@ -60,7 +60,7 @@ impl<H: Host> Watchers<H> {
         Some(self.needed?.max(self.allowed))
     }
 
-    /// If a look is due: takes the clients, and tells whether entries were applied.
+    /// If a check is due, removes and returns all clients, and whether entries have been applied.
     pub(super) fn look(&mut self, host: &mut H, now: Duration) -> Option<(BTreeSet<usize>, bool)> {
         self.deadline(host).filter(|due| *due <= now)?;
         (self.needed, self.allowed) = (None, now + LOOK);
@@ -69,7 +69,7 @@ impl<H: Host> Watchers<H> {
         Some((std::mem::take(&mut self.clients), applied.is_some()))
     }
 
-    /// Why this member learns of no changes. Call it once a second while a client needs to know.
+    /// Returns the reason if this member no longer receives changes. Call it once a second while a client waits for changes.
     pub(super) fn lost_contact(&mut self, host: &mut H, now: Duration) -> Option<Refusal> {
         if let Some(outcome) = self.probe.as_mut().and_then(|probe| host.caught_up(probe)) {
             self.probe = None;

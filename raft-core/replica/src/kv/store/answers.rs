@@ -1,4 +1,4 @@
-//! The answers to `RAFT ONCE`, for clients that send a command again.
+//! The stored replies of `RAFT ONCE`, which make it safe for a client to retry a command.
 
 use serde::ser::SerializeSeq;
 use serde::{Serialize, Serializer};
@@ -9,10 +9,10 @@ use crate::kv::reply::Reply;
 
 use super::keys::{ENTRY, REMOVED_AT_ONCE};
 
-/// How long an answer is kept, in microseconds of the cluster's time.
+/// How long a reply is kept, in microseconds of cluster time.
 const KEPT: u64 = 10 * 60 * 1_000_000;
 
-/// The answers by the names of their commands. A clone is cheap.
+/// The stored replies by request id. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Answers {
     kept: Map<Key, (u64, Reply)>,
@@ -39,7 +39,8 @@ impl Answers {
         self.kept.insert(id, (due, answer));
     }
 
-    /// Answers must go in an idle cluster too, because they may fill its disks. Those of a second share an entry.
+    /// When to propose an entry that expires replies. They must also expire in an idle cluster, because they may fill its disks. The time
+    /// is rounded up to a whole second, so that one entry expires many replies.
     pub(super) fn next_expiry(&self) -> Option<u64> {
         let ((due, _), ()) = self.by_time.iter().next()?;
         Some(due.next_multiple_of(1_000_000))

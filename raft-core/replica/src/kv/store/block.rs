@@ -1,31 +1,31 @@
-//! Changes that are shared with clones, and forgotten, together.
+//! A compact block of changes. Clones of the store share whole blocks, and old changes are discarded a block at a time.
 //!
-//! A busy member keeps half a million changes. So most take only four bytes beside their key, and no allocation.
+//! A busy member keeps half a million changes, so a typical change uses only four bytes in addition to its key, and no allocation.
 
 use super::change::{Change, Event, Place};
 
-/// The changes and bytes at which a block is full.
+/// A block is full when it reaches either of these limits.
 const CHANGES: usize = 256;
 const BYTES: usize = 64 * 1024;
 
-/// A longer key is shared instead of copied. The copies of a block stay below 64 KiB.
+/// A longer key is shared instead of copied. This keeps the copied keys of a block below 64 KiB, so that offsets fit into a `u16`.
 const COPIED: usize = 128;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Block {
     marks: Vec<Mark>,
     keys: Vec<u8>,
-    /// For each run of consecutive places: the first place, and the position of its mark.
+    /// For each run of consecutive ids, the first id and the position of its mark.
     runs: Vec<(Place, u8)>,
-    /// A message or a change of a long key is here whole. The others share one for each event, which has no key.
+    /// Messages and changes of long keys are stored here in full. All other changes share one keyless element per kind of event.
     patterns: Vec<Change>,
     /// The bytes of keys and messages.
     pub(super) size: usize,
-    /// The cluster's time of the last change.
+    /// The cluster time of the last change.
     pub(super) time: u64,
 }
 
-/// A change, as positions in the lists of its block.
+/// A change, encoded as indexes into the lists of its block.
 #[derive(Clone, Copy, Debug)]
 struct Mark {
     key_end: u16,
@@ -33,7 +33,7 @@ struct Mark {
     pattern: u8,
 }
 
-/// A change in a block.
+/// A borrowed view of a change in a block.
 #[derive(Clone, Copy)]
 pub(crate) struct Kept<'a> {
     pub(crate) place: Place,
@@ -102,7 +102,7 @@ impl Block {
             .map_or(Place::default(), |at| self.place(at))
     }
 
-    /// How many changes are not after this place.
+    /// Counts the changes up to and including `id`.
     pub(super) fn count_through(&self, place: Place) -> usize {
         let (mut low, mut high) = (0, self.len());
         while low < high {

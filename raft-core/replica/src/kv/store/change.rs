@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::kv::bytes::Bytes;
 
-/// The place of a change: its log entry, and its number in there. Clients know it as the id in a stream.
+/// The id of a change: the index of its log entry, and its sequence number within that entry. Clients see it as a stream id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Place(pub(crate) u64, pub(crate) u64);
 
@@ -16,7 +16,7 @@ impl fmt::Display for Place {
     }
 }
 
-/// What happened to a key, by the names of Redis.
+/// What happened to a key. The events correspond to Redis keyspace notifications.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Event {
     #[serde(rename = "S")]

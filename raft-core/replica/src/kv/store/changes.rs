@@ -1,4 +1,4 @@
-//! The latest changes, for clients that follow them.
+//! The recent history of changes, for `XREAD` and subscribers.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,33 +10,33 @@ use crate::kv::bytes::Bytes;
 use super::block::{Block, Kept};
 use super::change::{Change, Event, Place};
 
-/// How many changes an image has, and how many bytes of them. A client that lags further reads all keys again.
+/// How many changes a snapshot contains at most, and their maximum size. A client that lags further must read all keys again.
 const KEPT: usize = 10_000;
 const KEPT_BYTES: usize = 16 * 1024 * 1024;
 
-/// One command can make more changes than that. So a member also keeps those of the last seconds, in microseconds, while they fit
-/// into this memory. No entry depends on them.
+/// A single command can produce more changes than a snapshot contains. So a member also keeps all changes of this many microseconds, as
+/// long as they fit into [`RECENT_MEMORY`]. This may differ between members, because no log entry depends on these changes.
 const RECENT: u64 = 3_000_000;
 const RECENT_MEMORY: usize = 64 * 1024 * 1024;
 
-/// The most memory of a change beside its key and its message.
+/// An upper bound for the memory of a change, excluding its key and message.
 const CHANGE: usize = 80;
 
-/// The latest changes. A clone is cheap.
+/// The recent changes. Cloning is cheap.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "Saved", into = "Saved")]
 pub(crate) struct Changes {
-    /// None of them is empty.
+    /// No block is empty.
     blocks: VecDeque<Arc<Block>>,
     count: usize,
     size: usize,
     time: u64,
     /// How many keys have expired since the state was loaded.
     pub(crate) expired: u64,
-    /// Whether an image leaves out the changes before a flush, so that a flush frees a full disk.
+    /// Whether a snapshot omits the changes before a flush, so that `FLUSHALL` frees space on a full disk.
     pub(super) ends_at_flush: bool,
     last: Place,
-    /// The last one that is no longer kept.
+    /// The id of the last change that has been discarded.
     forgotten: Place,
 }
 
@@ -65,10 +65,10 @@ impl Changes {
         }
     }
 
-    /// A command begins at this time. Forgets old changes.
+    /// Discards old changes. Called before the entry at `index` is applied at `time`.
     pub(super) fn advance(&mut self, index: u64, time: u64) {
         if index < self.last.0 {
-            // The state has founded another cluster, whose log began anew.
+            // This state was used to bootstrap a new cluster, whose log indexes start over.
             *self = Changes::default();
         }
         self.time = time;
@@ -84,7 +84,7 @@ impl Changes {
         }
     }
 
-    /// Takes back the changes of a transaction.
+    /// Removes the changes after `last`, to roll back a transaction.
     pub(super) fn undo_after(&mut self, last: Place) {
         while self.blocks.back().is_some_and(|it| it.last() > last)
             && let Some(block) = self.blocks.pop_back()
@@ -101,12 +101,13 @@ impl Changes {
         self.last = last;
     }
 
-    /// The place of the last change.
+    /// The id of the last change.
     pub(crate) fn last(&self) -> Place {
         self.last
     }
 
-    /// The changes after a place. None if some of them are no longer kept, or if the place belongs to a store that was lost.
+    /// The changes after `id`. Returns `None` if some of them have been discarded, or if `id` is in the future, which means that it came
+    /// from a cluster that was lost.
     pub(crate) fn after(&self, place: Place) -> Option<impl Iterator<Item = Kept<'_>>> {
         let seen = self.blocks.partition_point(|block| block.last() <= place);
         let changes = self
@@ -119,7 +120,7 @@ impl Changes {
     }
 }
 
-/// Changes in an image.
+/// The form in which a snapshot stores changes.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Saved {

@@ -1,4 +1,4 @@
-//! The keys with their latest changes, and the commands that change both.
+//! The keys and their history of changes, and the write operations that update both.
 
 use crate::kv::budget::Budget;
 use crate::kv::bytes::{Bytes, Key};
@@ -11,13 +11,13 @@ use super::change::{Event, Place};
 use super::changes::Changes;
 use super::keys::{ENTRY, Entry, Garbage, Keys, NEVER, REMOVED_AT_ONCE};
 
-/// How many bytes are copied in one step of work.
+/// Copying this many bytes costs one step of work.
 const COPIED: usize = 16;
 
-/// More keys than the largest command can add.
+/// An upper bound for the number of keys that one command can add.
 const FREED_AT_MOST: usize = 400_000;
 
-/// Where and when a write runs, and the limits of the member that proposed it.
+/// The context in which a log entry is applied: its index, fencing token and time, and the limits of the member that proposed it.
 #[derive(Clone, Copy)]
 pub(super) struct Applying {
     pub(super) index: u64,
@@ -25,9 +25,9 @@ pub(super) struct Applying {
     pub(super) now: u64,
     pub(super) memory: u64,
     pub(super) value: u64,
-    /// The memory beside the keys that counts towards the limit.
+    /// Memory other than that of the keys that counts towards the limit.
     pub(super) taken: u64,
-    /// Whether the entry has the rules of version 1.
+    /// Whether the entry follows the rules of store version 1.
     pub(super) is_old: bool,
 }
 
@@ -35,13 +35,13 @@ pub(super) struct Applying {
 pub(super) struct Data {
     pub(super) keys: Keys,
     pub(super) changes: Changes,
-    /// The keys that `FLUSHALL` has removed, and that still take memory.
+    /// The keys that `FLUSHALL` has removed, but that have not been freed yet.
     flushed: Vec<Garbage>,
-    /// The memory of the keys that the present command has written.
+    /// The memory of the keys that the current entry has written.
     written: usize,
 }
 
-/// The data before a transaction.
+/// The state before a transaction, for rolling it back.
 pub(super) struct Before {
     keys: Keys,
     last: Place,
@@ -58,7 +58,8 @@ impl Data {
         }
     }
 
-    /// An entry begins. Only its time makes a key expire, so all members agree on that, and no reader looks at a clock.
+    /// Expires keys before an entry is applied. Only the time in an entry makes a key expire, never a local clock, so all members agree on
+    /// which keys exist.
     pub(super) fn begin(&mut self, turn: &Applying) {
         if !turn.is_old {
             self.keys.advance(turn.now.saturating_add(1));
@@ -73,9 +74,9 @@ impl Data {
         }
     }
 
-    /// An entry has run.
+    /// Frees some flushed keys after an entry has been applied.
     pub(super) fn end(&mut self) {
-        // Garbage must go at least as fast as new keys come, and its leaves may be half empty.
+        // Free garbage at least as fast as new keys are written. The factor 2 allows for leaves that are half empty.
         let written = std::mem::take(&mut self.written) / ENTRY as usize;
         Garbage::free(
             &mut self.flushed,
@@ -109,7 +110,7 @@ impl Data {
         self.changes.add(index, Event::Flushed, &Bytes::default());
     }
 
-    /// At the limit only writes that make the state larger are refused.
+    /// Enforces the memory limit. At the limit, only writes that would grow the state are rejected.
     pub(super) fn check_memory<'a>(
         &self,
         new: impl IntoIterator<Item = (&'a Key, &'a Bytes), IntoIter: Clone>,
@@ -124,7 +125,7 @@ impl Data {
         }
         let mut new: Vec<_> = new.collect();
         if !turn.is_old {
-            // A key that is named twice frees its old value once, and keeps the last one.
+            // A key that is listed twice frees its old value only once, and keeps the last new value.
             new.reverse();
             new.sort_by_key(|(key, _)| *key);
             new.dedup_by_key(|(key, _)| *key);
@@ -300,7 +301,7 @@ impl Data {
         };
         let has_one = before != NEVER;
         let changes = match only {
-            // To remove what is not there is no change.
+            // Removing the expiry from a key that has none is not a change.
             Only::Always => has_one || after != NEVER,
             Only::Without => !has_one,
             Only::With => has_one,
@@ -334,7 +335,8 @@ impl Data {
     }
 }
 
-/// The time that is so much later. The log's time is exact to a microsecond, and no key may expire early.
+/// The time `millis` after `begin`, in microseconds. Entry times are truncated to microseconds, so one is added to keep a key from expiring
+/// early.
 fn due(begin: u64, millis: u64) -> u64 {
     let rounding = u64::from(millis > 0);
     let micros = millis.saturating_mul(1_000).saturating_add(rounding);

@@ -1,4 +1,5 @@
-//! The state as bytes. Entries are written, checked and read one by one, so none of that needs a second copy of them.
+//! The snapshot format of the store. Keys are written, verified and read one at a time, so that no step needs a second copy of the state in
+//! memory.
 
 use std::cell::Cell;
 use std::fmt;
@@ -19,7 +20,7 @@ use super::data::Data;
 use super::keys::{Entry, Keys, MISSING, NEVER};
 use super::tokens::Tokens;
 
-/// An entry in an image. It names its parts, so that a newer program can add some.
+/// A key and its value in a snapshot. The fields are serialized by name, so that a later version can add more.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Saved<B> {
     #[serde(rename = "k")]
@@ -39,7 +40,7 @@ pub(super) struct Image<A, E> {
     #[serde(default)]
     answers: A,
     entries: E,
-    /// Neither this nor the tokens are in version 1.
+    /// This field and `tokens` are absent in store version 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     horizon: Option<u64>,
     #[serde(default, skip_serializing_if = "Tokens::is_unused")]
@@ -50,7 +51,7 @@ pub(super) type Loaded = Image<List<Answers>, List<Keys>>;
 pub(super) type Checked = Image<List<Dropped<Answers>>, List<Dropped<Keys>>>;
 
 impl Image<Answers, Unwritten> {
-    /// An image that can be written once.
+    /// Captures the state. The result can be serialized only once.
     pub(super) fn new(data: &Data, answers: &Answers, tokens: Tokens) -> Self {
         let created = data.keys.created.iter().copied().enumerate();
         Image {
@@ -77,16 +78,16 @@ impl Loaded {
     }
 }
 
-/// Keys that are dropped while they are written.
+/// Keys that are released as they are serialized.
 pub(super) struct Unwritten(Cell<Keys>);
 
 impl Serialize for Unwritten {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut keys = self.0.take();
-        // Its length must be known, or the format keeps all entries first.
+        // Without a known length, the serializer would buffer all entries first.
         let mut list = serializer.serialize_seq(Some(keys.entries.len()))?;
         std::mem::take(&mut keys.entries).consume(|leaf| {
-            // In a loop this short, the processor fetches all values at the same time.
+            // Touch all values in a tight loop, so that the CPU loads them in parallel.
             for (_, entry) in leaf {
                 black_box((entry.value.first().copied(), entry.value.last().copied()));
             }
@@ -103,7 +104,7 @@ impl Serialize for Unwritten {
     }
 }
 
-/// A part of the state that an image holds as a list.
+/// A part of the state that a snapshot stores as a list.
 pub(super) trait Collect: Default {
     type Item: DeserializeOwned;
 
@@ -128,7 +129,7 @@ impl Collect for Answers {
     }
 }
 
-/// Reads the items of `C`, and keeps none.
+/// Deserializes the items of `C` and discards them, to verify a snapshot without loading it.
 #[derive(Default)]
 pub(super) struct Dropped<C>(PhantomData<C>);
 

@@ -1,4 +1,4 @@
-//! What `INFO` tells about the state.
+//! The reply to `INFO`.
 
 use std::fmt::Write;
 
@@ -6,7 +6,7 @@ use crate::kv::reply::Reply;
 
 use super::keys::Keys;
 
-/// The version of Redis whose commands behave alike. Clients choose their commands by it.
+/// The Redis version that the store reports. Clients use it to decide which commands are available.
 pub(crate) const REDIS_VERSION: &str = "7.0.15";
 
 /// The words that select sections.
@@ -23,8 +23,8 @@ pub(crate) const SECTIONS: [&str; 10] = [
     "KEYSPACE",
 ];
 
-/// The named sections, or all. `local` has the section, name and value of the fields that differ between members. The other
-/// fields may be the answer to an entry, so they never change.
+/// Formats the given sections, or all if there are none. `local` holds the section, name and value of each member-local field. The other
+/// fields can be part of the result of a log entry, so their format must never change.
 pub(super) fn info(
     keys: &Keys,
     once: u64,
@@ -39,7 +39,7 @@ pub(super) fn info(
         ),
         ("Clients", String::new()),
         ("Memory", format!("used_memory:{memory}\r\n")),
-        // Clients wait until a server has loaded its data. A member that has not does not answer.
+        // Clients wait until this is 0. A member that is still loading does not reply at all.
         ("Persistence", "loading:0\r\n".into()),
         ("Stats", String::new()),
         (

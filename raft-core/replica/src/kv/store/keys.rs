@@ -7,30 +7,31 @@ use crate::kv::bytes::{Bytes, Key};
 use crate::kv::command::Version;
 use crate::kv::map::{ABREAST, Map};
 
-/// How many keys a command removes at most before it runs, because they have expired or were flushed. So no command waits for a million
-/// of them.
+/// The maximum number of expired or flushed keys that are removed per entry, so that no command waits for a million removals.
 pub(super) const REMOVED_AT_ONCE: usize = 1_000;
 
-/// The memory of a key beside its name and its value.
+/// The memory overhead of a key, in addition to its name and value.
 pub(super) const ENTRY: u64 = 170;
 
-/// The expiry of keys without one.
+/// The expiry time of a key that does not expire.
 pub(super) const NEVER: u64 = u64::MAX;
 
-/// The keys that are missing share this many numbers: see [`Version`].
+/// Missing keys are hashed into this many buckets, each of which has one [`Version`].
 pub(super) const MISSING: usize = 1024;
 
-/// All keys. A clone is cheap.
+/// All keys. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub(crate) struct Keys {
-    /// Includes the keys that are overdue.
+    /// Includes overdue keys. See `horizon`.
     pub(super) entries: Map<Key, Entry>,
-    /// The keys that expire, by the cluster's time in microseconds. The values are milliseconds since 1970, for clients that ask for them.
+    /// The keys that expire, ordered by cluster time in microseconds. Each value is the expiry as Unix time in milliseconds, for
+    /// `EXPIRETIME` and similar commands.
     pub(super) expiring: Map<(u64, Key), u64>,
     pub(super) memory: u64,
-    /// For missing keys: the last log entry that created one of those that share the number.
+    /// For each bucket, the last log entry that created a key in it. This lets `WATCH` detect that a missing key was created and deleted
+    /// again.
     pub(super) created: Arc<Vec<u64>>,
-    /// Keys that were due before this time are overdue: no command sees them, though they are not removed yet. 0 in version 1.
+    /// Keys that expired before this time are overdue: they are hidden from commands, but not removed yet. Always 0 in store version 1.
     pub(super) horizon: u64,
     overdue: usize,
 }
@@ -38,9 +39,9 @@ pub(crate) struct Keys {
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     pub(super) value: Bytes,
-    /// The cluster's time in microseconds at which the entry expires, or [`NEVER`].
+    /// When the key expires, in microseconds of cluster time, or [`NEVER`].
     pub(super) due: u64,
-    /// The token of the last log entry that changed it.
+    /// The fencing token of the last log entry that changed the key.
     pub(super) index: u64,
 }
 
@@ -50,12 +51,12 @@ impl Entry {
     }
 }
 
-/// Keys that nobody reads any more. They are freed in parts, because a million of them take a second.
+/// Keys that are no longer read. They are freed incrementally, because freeing a million keys takes a second.
 #[derive(Clone, Debug)]
 pub(crate) struct Garbage(Map<Key, Entry>, Map<(u64, Key), u64>);
 
 impl Garbage {
-    /// Frees about so many keys of a heap.
+    /// Frees about `count` keys from `heap`.
     pub(crate) fn free(heap: &mut Vec<Garbage>, mut count: usize) {
         while count > 0
             && let Some(Garbage(entries, expiring)) = heap.last_mut()
@@ -86,7 +87,7 @@ impl Keys {
         self.entries.get(key).filter(|entry| self.is_live(entry))
     }
 
-    /// Brings the keys of the next commands into the processor's cache. Each command alone would wait for three misses in a row.
+    /// Loads the keys of the next commands into the CPU cache. Otherwise each command would wait for three consecutive cache misses.
     pub(super) fn prefetch<'a>(
         &self,
         keys: impl Iterator<Item = &'a Key>,
@@ -106,7 +107,7 @@ impl Keys {
         near
     }
 
-    /// The values of the first [`ABREAST`] keys, which are looked up side by side.
+    /// The values of the first [`LOOKUP_BATCH`] keys, which are looked up together.
     pub(crate) fn values<'a>(
         &self,
         keys: impl Iterator<Item = &'a Key> + Clone,
@@ -140,7 +141,7 @@ impl Keys {
         self.entries.get(key).map_or(0, |entry| entry.memory(key))
     }
 
-    /// Hides the keys that were due before `horizon`.
+    /// Hides the keys that expired before `horizon`.
     pub(super) fn advance(&mut self, horizon: u64) {
         let live = self.expiring.from(&(self.horizon, Key::first(0)));
         self.overdue += live.take_while(|((due, _), _)| *due < horizon).count();
@@ -165,13 +166,13 @@ impl Keys {
         Some(entry)
     }
 
-    /// Adds or replaces an entry. `unix` is the time at which it expires.
+    /// Adds or replaces an entry. `unix` is its expiry as Unix time in milliseconds.
     pub(super) fn put(&mut self, key: Key, entry: Entry, unix: u64) {
         self.memory += entry.memory(&key);
         self.overdue += usize::from(!self.is_live(&entry));
         let found = self.entries.get_mut(&key);
         if entry.due != NEVER {
-            // Both maps share the memory of a long name.
+            // Use the stored key, so that both maps share the allocation of a long name.
             let name = found.as_ref().map_or(&key, |(stored, _)| stored);
             self.expiring.insert((entry.due, name.clone()), unix);
         }
@@ -189,7 +190,7 @@ impl Keys {
         old.value.overwrite(entry.value);
     }
 
-    /// When a key expires, in milliseconds since 1970. 0 if it does not.
+    /// When a key expires, as Unix time in milliseconds, or 0 if it does not expire.
     pub(super) fn unix_expiry(&self, key: &Key, entry: &Entry) -> u64 {
         let unix = self.expiring.get(&(entry.due, key.clone()));
         unix.copied().unwrap_or(0)
@@ -214,7 +215,7 @@ impl Keys {
     }
 }
 
-/// The number of a missing key.
+/// The bucket of a key in [`Keys::created`].
 fn place_of(key: &Key) -> usize {
     key.hash() as usize % MISSING
 }

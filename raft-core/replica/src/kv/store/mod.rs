@@ -1,12 +1,13 @@
-//! The state: keys with their values, in memory.
+//! The state machine: keys and their values, held in memory.
 //!
-//! An entry keeps the meaning that it had when it was committed, so the rules of version 1 stay. From version 2 on:
+//! Replaying a log entry must always have the effect that it had when it was committed, so entries of store version 1 are still applied by
+//! the rules of that version. From version 2 on:
 //!
-//! - a transaction that reaches a limit is undone;
+//! - a transaction that exceeds a limit is rolled back;
 //! - the work of a command is limited;
-//! - no command sees a key whose time has passed, even if it is not removed yet;
-//! - the answers of `RAFT ONCE` have a limit of their own;
-//! - a key that `MSET` names twice counts once towards the memory;
+//! - no command sees an expired key, even if it has not been removed yet;
+//! - the stored replies of `RAFT ONCE` have their own memory limit;
+//! - a key that `MSET` lists twice counts only once towards the memory limit;
 //! - fencing tokens rise with the term after a recovery or a restore.
 
 mod answers;
@@ -49,17 +50,17 @@ use super::budget::Budget;
 use super::command::{Command, Read};
 use super::reply::Reply;
 
-/// While keys expire, the log has an entry at least this often, in microseconds. A new leader knows the time of the last entry only, so
-/// keys expire later by this, and by the way of an entry that got lost.
+/// While any key has an expiry, the leader appends an entry at least this often, in microseconds. A new leader resumes cluster time from
+/// the last entry, so a failover delays expiry by up to this interval, plus the transit time of an entry that was lost.
 const STAMPED: u64 = 250_000;
 
-/// The key/value store that every member keeps. A clone is cheap.
+/// The key/value state machine that every member replicates. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub struct Store {
     data: Data,
     answers: Answers,
     tokens: Tokens,
-    /// The cluster's time at the last entry, in microseconds.
+    /// The cluster time of the last entry, in microseconds.
     time: u64,
 }
 
@@ -155,8 +156,8 @@ impl<'de> Deserialize<'de> for Store {
 }
 
 impl Store {
-    /// The cluster's time at which the leader proposes [`Command::default`], if nobody proposes anything else: a key expires, or the log
-    /// must tell the next leader how much time has passed. A [member](crate::member) does that by itself.
+    /// The cluster time at which the leader should propose [`Command::default`] if nothing else is proposed, either to expire a key or to
+    /// record the elapsed time for the next leader. A [member](crate::member) does this automatically.
     pub fn next_expiry(&self) -> Option<Duration> {
         let ((due, _), _) = self.keys().expiring.iter().next()?;
         Some(Duration::from_micros(*due.min(&(self.time + STAMPED))))
@@ -170,17 +171,17 @@ impl Store {
         &self.data.changes
     }
 
-    /// The memory of the keys, and that of the answers of `RAFT ONCE`.
+    /// The memory of the keys, and that of the stored replies of `RAFT ONCE`.
     pub(crate) fn memory(&self) -> (u64, u64) {
         (self.keys().memory, self.answers.memory())
     }
 
-    /// A term at which a new cluster would begin with tokens as high as those of this one.
+    /// The term at which a new cluster would issue fencing tokens as high as this cluster's.
     pub(crate) fn fencing_term(&self) -> u64 {
         self.tokens.covering_term(self.changes().last().0)
     }
 
-    /// Reads as of `now`, in microseconds of the cluster's time.
+    /// Runs a read at time `now`, in microseconds of cluster time.
     pub(crate) fn read(&self, read: &Read, now: u64, budget: &mut Budget) -> Reply {
         let reader = Reader {
             keys: self.keys(),

@@ -1,10 +1,10 @@
-//! Patterns for keys, such as `user:[0-9]*`.
+//! Glob patterns for keys and channels, such as `user:[0-9]*`.
 
 use crate::kv::budget::{Budget, TOO_MUCH_WORK};
 use crate::kv::reply::Refused;
 
-/// Whether a pattern matches a text. The work can grow with the product of their lengths, so it is limited: enough for any pattern
-/// and text of a kilobyte each.
+/// Whether `pattern` matches `text`. The work can grow with the product of their lengths, so it is limited. The limit is sufficient for any
+/// pattern and text of a kilobyte each.
 pub(crate) fn matches(pattern: &[u8], text: &[u8], budget: &mut Budget) -> Result<bool, Refused> {
     let most = match budget.is_limited() {
         true => 2_000_000 + 16 * text.len() as u64,
@@ -16,10 +16,10 @@ pub(crate) fn matches(pattern: &[u8], text: &[u8], budget: &mut Budget) -> Resul
     is_match.ok_or_else(|| budget.refuse(TOO_MUCH_WORK))
 }
 
-/// None after `most` steps.
+/// Returns `None` if the comparison needs more than `max_steps`.
 fn compare(pattern: &[u8], text: &[u8], steps: &mut u64, most: u64) -> Option<bool> {
     let (mut pattern, mut text) = (pattern, text);
-    // After the last star, and the text that it has not taken yet.
+    // The backtracking point: the pattern after the last `*`, and the text that this `*` has not consumed.
     let mut retry: Option<(&[u8], &[u8])> = None;
     while *steps < most {
         *steps += 1;
@@ -38,7 +38,7 @@ fn compare(pattern: &[u8], text: &[u8], steps: &mut u64, most: u64) -> Option<bo
             (pattern, text) = (rest, behind);
             continue;
         }
-        // The star takes one more byte.
+        // Backtrack, and let the `*` consume one more byte.
         let Some((rest, [_, left @ ..])) = retry else {
             return Some(false);
         };
@@ -59,7 +59,7 @@ fn match_one<'a>(pattern: &'a [u8], byte: u8, steps: &mut u64) -> Option<&'a [u8
     }
 }
 
-/// Matches the bytes and ranges between brackets. A missing bracket at the end does not matter.
+/// Matches a character class, whose opening bracket has been consumed. The closing bracket may be missing.
 fn match_class<'a>(class: &'a [u8], byte: u8, steps: &mut u64) -> Option<&'a [u8]> {
     let (is_negated, mut class) = match class.strip_prefix(b"^") {
         Some(rest) => (true, rest),

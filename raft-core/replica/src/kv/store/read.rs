@@ -1,4 +1,4 @@
-//! Commands that only look at the state.
+//! Runs read-only commands.
 
 use std::convert::Infallible;
 
@@ -12,23 +12,23 @@ use super::info::info;
 use super::keys::{Entry, Keys, NEVER};
 use super::pattern::matches;
 
-/// How many keys a `SCAN` looks at, whatever its client asks for. Others wait for it.
+/// The maximum number of keys that one `SCAN` visits, whatever its `COUNT`, because other clients wait while it runs.
 const SCANNED_AT_ONCE: u64 = 10_000;
 
-/// How many bytes of keys and values a `RAFT SCAN` answers at least, unless it looks at too many keys.
+/// A `RAFT SCAN` returns at least this many bytes of keys and values, unless it reaches [`MAX_SCANNED_KEYS`] or the last key first.
 const PART: usize = 256 * 1024;
 
 /// The parts of the state that a read sees.
 pub(super) struct Reader<'a> {
     pub(super) keys: &'a Keys,
-    /// The last change.
+    /// The id of the last change.
     pub(super) last: Place,
-    /// The memory of the answers of `RAFT ONCE`.
+    /// The memory of the stored replies of `RAFT ONCE`.
     pub(super) once: u64,
 }
 
 impl Reader<'_> {
-    /// Reads as of `now`, in microseconds of the cluster's time.
+    /// Runs a read at time `now`, in microseconds of cluster time.
     pub(super) fn read(&self, read: &Read, now: u64, budget: &mut Budget) -> Reply {
         match read {
             Read::Get(key) => self.value(key, budget).unwrap_or_else(|refused| refused),
@@ -126,7 +126,7 @@ impl Reader<'_> {
 }
 
 impl Keys {
-    /// Adds the names that match to `found`, until it has seen `count` keys or worked for `steps`. Returns the next cursor.
+    /// Adds matching keys to `found`, until it has visited `count` keys or used `steps` steps. Returns the next cursor.
     pub(crate) fn search(
         &self,
         cursor: u64,
@@ -146,7 +146,7 @@ impl Keys {
         })
     }
 
-    /// The next keys that begin with `prefix`, each with its value and its expiry as `PEXPIRETIME` has it, and the next cursor.
+    /// Returns the next cursor, and the next keys that start with `prefix`, each followed by its value and its `PEXPIRETIME`.
     pub(crate) fn part(&self, cursor: u64, prefix: &[u8]) -> (u64, Vec<Reply>) {
         let (mut seen, mut size, mut found) = (0, 0, Vec::new());
         let Ok(next) = self.scan_until::<Infallible>(cursor, |key, entry| {
@@ -165,7 +165,7 @@ impl Keys {
         (next, found)
     }
 
-    /// Gives keys to `take` until it has enough. Returns the cursor for the next ones, or 0 at the end.
+    /// Passes keys to `take` until it returns true. Returns the next cursor, or 0 at the end.
     fn scan_until<E>(
         &self,
         cursor: u64,
@@ -173,7 +173,7 @@ impl Keys {
     ) -> Result<u64, E> {
         let (mut has_enough, mut last) = (false, None);
         for (key, entry) in self.entries.from(&Key::first(cursor)) {
-            // The next scan begins after all keys with this hash.
+            // A cursor is a hash, so a scan can only stop between keys with different hashes.
             if has_enough && last != Some(key.hash()) {
                 return Ok(key.hash());
             }

@@ -1,4 +1,4 @@
-//! The commands of one entry: their limits, transactions, and `RAFT ONCE`.
+//! Applies the commands of one log entry, including limits, transactions and `RAFT ONCE`.
 
 use crate::kv::budget::{Budget, SLICE, WORK, too_large};
 use crate::kv::bytes::{Bytes, Key};
@@ -12,15 +12,15 @@ use super::change::Event;
 use super::data::Applying;
 use super::keys::ENTRY;
 
-/// The members keep the answers to an entry until they have arrived. So when they have this size, the entry's other commands do not run,
-/// and their client proposes them again.
+/// Every member stores the replies to an entry until they have been delivered. So once the replies reach this size, the entry's remaining
+/// commands are skipped, and their clients propose them again.
 const ANSWERS: usize = 1024 * 1024;
 
-/// The same for the steps of work, so that the entries of other clients get their turn.
+/// The corresponding limit for steps of work, so that one entry does not delay those of other clients.
 const STEPS: u64 = 10 * SLICE;
 
 impl Store {
-    /// Returns the answers of the commands that have run.
+    /// Returns the replies of the commands that ran.
     pub(super) fn run(&mut self, writes: Vec<Write>, turn: &Applying) -> Vec<Reply> {
         let mut answers = Vec::with_capacity(writes.len());
         let (mut size, mut steps) = (0, 0);
@@ -81,7 +81,7 @@ impl Store {
             Write::Publish { channel, message } => {
                 let event = Event::Message(message);
                 data.changes.add(turn.index, event, &channel);
-                // Nobody counts the subscribers of all members.
+                // The reply should be the number of receivers, but subscribers are not counted across members.
                 Ok(Reply::Integer(0))
             }
             Write::Raise(term) => Ok(Reply::Integer(self.tokens.raise(term) as i64)),
@@ -97,7 +97,7 @@ impl Store {
         reply
     }
 
-    /// In version 1, the answers of `RAFT ONCE` take room from the keys.
+    /// In store version 1, the stored replies of `RAFT ONCE` count towards the memory limit of the keys.
     fn with_taken(&self, turn: &Applying) -> Applying {
         let taken = if turn.is_old {
             self.answers.memory()
@@ -107,7 +107,7 @@ impl Store {
         Applying { taken, ..*turn }
     }
 
-    /// Runs all steps, or undoes them if one reaches a limit.
+    /// Runs all steps, or rolls them back if one exceeds a limit.
     fn transact(&mut self, steps: Vec<Write>, turn: &Applying, budget: &mut Budget) -> Reply {
         if turn.is_old {
             let run = |step| match budget.room {
@@ -125,7 +125,7 @@ impl Store {
         })
     }
 
-    /// An error is not kept: the command did nothing, so a repeat may run.
+    /// Runs `RAFT ONCE`. An error reply is not stored: the command had no effect, so a retry may run it.
     fn once(&mut self, id: Key, write: Write, turn: &Applying, budget: &mut Budget) -> Reply {
         if let Some(answer) = self.answers.get(&id) {
             budget.room = budget.room.saturating_sub(answer.size());

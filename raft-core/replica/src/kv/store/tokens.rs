@@ -1,7 +1,8 @@
-//! Fencing tokens: the index of an entry, plus an offset that a recovery or a restore raises.
+//! Fencing tokens, which must keep increasing even after a disaster recovery or a restore from backup has lost log entries.
 //!
-//! Both raise the term to the milliseconds since 1970, and tokens follow it to the microseconds. A cluster takes longer than that
-//! for an election and for an entry, so the lost cluster has reached neither number.
+//! A token is the index of an entry plus an offset. A recovery or restore raises the term to the Unix time in milliseconds, and the offset
+//! then raises the tokens to the Unix time in microseconds. An election takes longer than a millisecond and an entry longer than a
+//! microsecond, so the lost cluster cannot have reached either number.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,21 +10,22 @@ use crate::fencing::LEAP;
 
 const TOKENS_PER_TERM: u64 = 1_000;
 
-/// Tokens follow no higher term, and so stay below 2^53: some clients read them as floating-point numbers. It is the year 2255.
+/// The highest term that raises the tokens, which corresponds to the year 2255. It keeps tokens below 2^53, because some clients parse them
+/// as floating-point numbers.
 pub(crate) const LAST_TERM: u64 = 9_000_000_000_000;
 
-/// All zero in version 1.
+/// The state from which fencing tokens are computed. All fields are zero in store version 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Tokens {
     offset: u64,
     /// The term of the last entry.
     term: u64,
-    /// The highest term that `RAFT RAISE` has asked for.
+    /// The highest term that `RAFT RAISE` has requested.
     least_term: u64,
 }
 
 impl Tokens {
-    /// An entry begins.
+    /// Updates the offset before an entry is applied.
     pub(super) fn advance(&mut self, term: u64, index: u64) {
         if term.saturating_sub(self.term) >= LEAP {
             self.offset = self.offset.saturating_add(LEAP);
@@ -39,7 +41,7 @@ impl Tokens {
         index.saturating_add(self.offset)
     }
 
-    /// Asks the members for a term, and returns the present one.
+    /// Requests that the members raise their term to at least `term`. Returns the current term.
     pub(super) fn raise(&mut self, term: u64) -> u64 {
         self.least_term = self.least_term.max(term.min(LAST_TERM));
         self.term
