@@ -1,4 +1,4 @@
-//! A checker of histories: see [`linearizable`].
+//! A linearizability checker. See [`linearizable`].
 
 use core::fmt;
 use core::hash::{Hash, Hasher};
@@ -10,20 +10,21 @@ use crate::time::Time;
 /// An operation of a client on a shared object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Operation<I, O> {
-    /// What the client asked for.
+    /// The request.
     pub input: I,
-    /// When it asked.
+    /// When the request was sent.
     pub called: Time,
-    /// What it was told, and when. Without an answer the operation may have run at any time since, or not at all.
+    /// The response, and when it arrived. Without a response, the operation may have taken effect at any later time, or not at all.
     pub answer: Option<(O, Time)>,
 }
 
-/// Checks that a history is linearizable: there is an order of the operations that explains all answers, in which each operation runs
-/// between its call and its answer.
+/// Checks that a history is linearizable: that some order of the operations explains all responses, and has each operation take effect
+/// between its call and its response.
 ///
-/// `step` runs an operation on a state, and returns the next state, or None if the answer would be another one. The operations may
-/// have any order. The check is fast if it is about the one in which they ran, such as that of their answers. Check independent
-/// objects, such as the keys of a store, one by one: the time grows with the number of operations that run at once.
+/// `step` applies an operation to a state. It returns the next state, or `None` if the operation would have had a different response. The
+/// operations may be listed in any order, but the check is fastest if that is close to the order in which they took effect, such as the
+/// order of their responses. Check independent objects, such as the keys of a store, separately, because the time grows with the number of
+/// concurrent operations.
 ///
 /// ```
 /// use raft_driver_sim::{Operation, Time, linearizable};
@@ -60,7 +61,7 @@ pub fn linearizable<S: Clone + Hash, I, O>(
         .collect();
     by_answer.sort_unstable();
 
-    // The search of Wing and Gong. Each place has a state, and the operations that were tried from there.
+    // Wing and Gong's depth-first search. Each stack frame holds a state, and tracks which operations have been tried from it.
     let mut done = vec![false; operations.len()];
     let mut places = vec![Place {
         state: initial,
@@ -70,7 +71,7 @@ pub fn linearizable<S: Clone + Hash, I, O>(
         answers: 0,
         next: 0,
     }];
-    // Lowe's improvement: the same operations lead to the same state only once.
+    // Lowe's optimization: explore each combination of completed operations and state only once.
     let mut seen = HashSet::new();
     let mut furthest = (0, 0);
     while let Some(place) = places.last_mut() {
@@ -80,7 +81,7 @@ pub fn linearizable<S: Clone + Hash, I, O>(
             return Ok(());
         };
         furthest = furthest.max((place.answers, *first));
-        // Whatever was called before the earliest answer may run next.
+        // Any operation that was called before the earliest unexplained response may take effect next.
         place.start += done[place.start..].iter().take_while(|done| **done).count();
         let mut untried = place.next.max(place.start)..operations.len();
         let can_run = |index: &usize| !done[*index] && operations[*index].called <= *due;
@@ -115,16 +116,16 @@ pub fn linearizable<S: Clone + Hash, I, O>(
     })
 }
 
-/// A place in the search.
+/// A stack frame of the search.
 struct Place<S> {
     state: S,
     /// The operation that led here.
     ran: Option<usize>,
-    /// The hash of the set of operations that ran.
+    /// The hash of the set of completed operations.
     set: u64,
-    /// All operations before this one ran.
+    /// All operations before this index are completed.
     start: usize,
-    /// How many of the earliest answers are explained.
+    /// How many of the earliest responses are explained.
     answers: usize,
     /// The next operation to try.
     next: usize,
@@ -136,10 +137,10 @@ fn hash(value: &impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// No order of the operations explains all answers.
+/// No order of the operations explains all responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NotLinearizable {
-    /// The index of the first operation whose answer has no explanation.
+    /// The index of the first operation whose response cannot be explained.
     pub operation: usize,
 }
 

@@ -1,4 +1,4 @@
-//! Tests the state machine of a user under faults: see [`check`].
+//! Tests a user's state machine under faults. See [`check`].
 
 use core::fmt;
 use core::ops::Range;
@@ -18,22 +18,22 @@ use crate::world::Observer;
 
 /// The time between two commands.
 const TURN: Duration = Duration::from_millis(75);
-/// How many turns have commands and faults, and how many more the last answers may take.
+/// How many turns have commands and faults. The last results must arrive within `QUIET_TURNS` more.
 const TURNS: u32 = 200;
 const QUIET_TURNS: u32 = 2_000;
 /// The time in which all members save the last command, so that their final states are compared.
 const LAST_SAVE: Duration = Duration::from_secs(3);
 
-/// Runs a state machine on [simulated clusters](crate::cluster) of real members, one for each seed, while nodes crash, disks lose
-/// writes and the network loses, repeats and reorders messages. It checks that
+/// Runs a state machine on [simulated clusters](crate::cluster) of real members, one cluster per seed, while nodes crash, disks lose writes
+/// and the network drops, duplicates and reorders messages. It checks that
 ///
 /// - the state is the same on all nodes after the same entry, byte for byte;
-/// - each command reads back equal, and so does an image of the state with its answers;
-/// - each command runs once and gets one answer, however often it is repeated;
-/// - the history is linearizable: a command that began after another was answered runs after it.
+/// - each command is unchanged by serializing and deserializing it, and so is an image of the state with its stored results;
+/// - each command is applied once and gets one result, however often it is retried;
+/// - the history is linearizable: a command that began after another was acknowledged is applied after it.
 ///
-/// `command` makes a random command. A state machine that breaks these rules usually reads a clock, a random generator or the order
-/// of a `HashMap`:
+/// `command` generates a random command. A state machine that violates these invariants usually depends on a clock, a random number
+/// generator or the iteration order of a `HashMap`:
 ///
 /// ```
 /// use std::collections::HashMap;
@@ -81,14 +81,14 @@ pub fn check<S: Storage + Clone>(
     check_by(Comparison::Image, open, command, seeds)
 }
 
-/// [`check`] for a state machine that keeps itself on disk.
+/// Like [`check`], for a state machine that stores its state on disk.
 ///
-/// `D` is the disk of a node, such as a temporary directory. Each run begins with empty ones. `open` starts the state machine from its disk,
-/// also after a crash. Nodes save at any entry and crash at any other, so a crash may come between any two steps. The state must then be the
-/// one that was [saved](Storage::save) last.
+/// `D` is the disk of a node, such as a temporary directory. Each run starts with empty disks. `open` opens the state machine from its
+/// disk, both initially and after a crash. Nodes save and crash at random entries, so a crash may occur between any two steps. The state
+/// must then be the one that was last [saved](Storage::save).
 ///
-/// States are compared by their [fingerprint](Storage::fingerprint), whenever they are saved or restored: the files of equal databases
-/// often differ. The default fingerprint ignores the order of bytes, so supply an exact one.
+/// Whenever states are saved or restored, they are compared by their [fingerprint](Storage::fingerprint), because the files of equal
+/// databases often differ. The default fingerprint ignores the order of bytes, so supply an exact one.
 ///
 /// # Errors
 ///
@@ -101,7 +101,7 @@ pub fn check_on_disk<D: Default, S: Storage>(
     check_by(Comparison::Fingerprint, open, command, seeds)
 }
 
-/// What makes two states equal.
+/// How states are compared.
 #[derive(Clone, Copy)]
 enum Comparison {
     Image,
@@ -157,12 +157,12 @@ fn check_by<D: Default, S: Storage>(
     Ok(())
 }
 
-/// A run in which a state machine broke a rule.
+/// A run in which a state machine violated an invariant.
 #[derive(Clone)]
 pub struct CheckFailure {
     /// The seed of the run.
     pub seed: u64,
-    /// The broken rule.
+    /// Which invariant was violated, and how.
     pub explanation: String,
     /// Everything that happened, for a [timeline](crate::timeline).
     pub recording: Box<Recording>,
@@ -174,7 +174,7 @@ impl fmt::Display for CheckFailure {
     }
 }
 
-/// For `unwrap`: the text, because the recording has megabytes.
+/// Prints only the message, because `unwrap` would otherwise print megabytes of recording.
 impl fmt::Debug for CheckFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
@@ -264,7 +264,7 @@ fn drive<S: Storage>(
         } else if history.waiting.is_empty() {
             return cluster.run_for(LAST_SAVE).map_err(|it| it.explanation);
         }
-        // Callers die with their process.
+        // Clients die with their process.
         history
             .waiting
             .retain(|(node, _), _| cluster.view(*node).is_some());
@@ -296,11 +296,11 @@ fn disturb(hosts: &mut Hosts<'_>, node: NodeId, random: &mut Random) {
 
 #[derive(Default)]
 struct History {
-    /// The answers of all commands, in the order in which they ran.
+    /// The result of every applied command.
     answers: Vec<Vec<u8>>,
     /// The place of each command of a session in that order.
     places: BTreeMap<(SessionId, u64), usize>,
-    /// How many commands had run when each unanswered one began.
+    /// For each pending command, how many commands had been applied when it began.
     waiting: BTreeMap<(NodeId, Ticket), usize>,
 }
 

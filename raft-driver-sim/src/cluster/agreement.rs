@@ -1,7 +1,7 @@
 //! Checks that all members agree on what is committed.
 //!
 //! Comparing state machines is not enough. Entries without a command never reach them, so two members can have equal states and still
-//! disagree about who votes, or about which disk a node id stands for. Such a difference may do harm only much later.
+//! disagree about who votes, or about which disk belongs to a node id. Such a difference may cause harm only much later.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,13 +17,13 @@ pub(super) struct Agreement {
     terms: BTreeMap<LogIndex, Term>,
     /// Digests of the membership, the addresses and the incarnations.
     records: BTreeMap<LogIndex, u64>,
-    /// The disks that have been checked, and for each node the last entry that was compared.
+    /// The ids of the disks that have been checked. `compared` holds each node's disk id and the last entry that was compared.
     disks: BTreeSet<u64>,
     compared: BTreeMap<NodeId, (u64, LogIndex)>,
 }
 
 impl Agreement {
-    /// Compares a new process from its first entry on. A prepared disk brings entries that no leader of this run has committed.
+    /// Restarts the comparison for a new process. A disk that a test has prepared may hold entries that no leader of this run committed.
     pub(super) fn started(&mut self, node: NodeId, member: &Member) {
         self.compared.remove(&node);
         if self.disks.insert(member.disk().unwrap_or_default()) {

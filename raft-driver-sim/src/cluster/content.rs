@@ -1,4 +1,4 @@
-//! The bytes of a simulated file, in the cache and on stable storage.
+//! The content of a simulated file, both in the page cache and on stable storage.
 
 use std::ops::Range;
 
@@ -10,10 +10,10 @@ pub(super) struct Content {
     pub(super) users: usize,
     cached: Vec<u8>,
     stable: Vec<u8>,
-    /// A sync cuts the file to this length, and then writes this part of the cache.
+    /// The next sync truncates the stable content to this length, and then writes the `dirty` range of the cache.
     cut: Option<usize>,
     dirty: Range<usize>,
-    /// Where the latest write began, and the latest one that was synced. Writes of zeros do not count.
+    /// The offset of the last write. `last_synced_write` is that of the last synced one. Writes of only zeros are ignored.
     last_write: usize,
     last_synced_write: usize,
     /// The offset and the mask of a flipped bit.
@@ -57,12 +57,12 @@ impl Content {
         self.last_synced_write = self.last_write;
     }
 
-    /// As on Linux, the cache keeps the bytes, and no later sync writes them.
+    /// Models a failed `fsync` on Linux: the cache keeps the bytes, but no later sync writes them.
     pub(super) fn fail_sync(&mut self) {
         (self.dirty, self.last_write) = (0..0, 0);
     }
 
-    /// How much of the stable bytes still belongs to the file.
+    /// The length of the stable content that has not been truncated.
     fn stored(&self) -> usize {
         self.stable.len().min(self.cut.unwrap_or(usize::MAX))
     }
@@ -74,7 +74,7 @@ impl Content {
         self.cached = read;
     }
 
-    /// With a generator, a part of the unsynced changes survives.
+    /// Loses the unsynced changes. If `random` is given, a random part of them survives.
     pub(super) fn cut_power(&mut self, random: Option<&mut Random>) {
         if let Some(random) = random {
             if self.cut.is_some() && random.below(2) == 0 {
@@ -88,7 +88,8 @@ impl Content {
         (self.cut, self.dirty, self.last_write) = (None, 0..0, self.last_synced_write);
     }
 
-    /// The file grows by any part, and sectors arrive in any order. The others keep their old bytes, or have zeros.
+    /// Simulates a torn write. The file grows by a random part of its new length, and a random subset of the dirty sectors reaches the
+    /// disk. The other sectors keep their old bytes, or are zero.
     fn tear(&mut self, random: &mut Random) {
         let (old, mut length) = (self.stable.len(), self.cached.len().max(self.stable.len()));
         if random.below(2) == 0 {
@@ -108,7 +109,7 @@ impl Content {
         }
     }
 
-    /// Returns whether it has flipped a bit.
+    /// Flips a random bit of the stable content, if possible. Returns whether it did.
     pub(super) fn flip(&mut self, spares_last_write: bool, random: &mut Random) -> bool {
         let mut end = self.stored();
         if !self.dirty.is_empty() {

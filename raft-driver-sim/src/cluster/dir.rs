@@ -1,4 +1,5 @@
-//! A state directory in memory, which tells apart the cache and the stable storage.
+//! An in-memory data directory that distinguishes the page cache from stable storage, so that a power cut loses exactly what was not
+//! synced.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -10,11 +11,11 @@ use raft_replica::files::{Dir, File};
 use super::content::Content;
 use crate::random::Random;
 
-/// The simulated disk of a member. A clone is the same disk.
+/// The simulated disk of a member. Clones refer to the same disk.
 #[derive(Clone, Debug)]
 pub struct SimDir(Arc<Mutex<Volume>>);
 
-/// The number of the content that each name has.
+/// Maps each file name to the number of its content, which acts as an inode number.
 type Names = BTreeMap<String, u64>;
 
 #[derive(Clone, Debug)]
@@ -25,18 +26,18 @@ struct Volume {
     stable_names: Names,
     unsynced: Vec<Renaming>,
     capacity: u64,
-    /// The bytes that are left, while another program takes all space that becomes free.
+    /// While another process is filling the disk, the free space that it leaves. It also takes any space that is freed.
     spare: Option<u64>,
-    /// How many calls have changed or synced something.
+    /// How many calls have modified or synced something.
     calls: u64,
     failing_call: Option<u64>,
-    /// The process is dead from this call on.
+    /// The process is dead from this call on, so later calls have no effect.
     fatal_call: Option<u64>,
     has_refused: bool,
     random: Random,
 }
 
-/// An atomic change of names.
+/// An atomic change to the directory: a create, remove or rename.
 #[derive(Clone, Debug)]
 struct Renaming {
     removed: Option<String>,
@@ -56,7 +57,7 @@ impl Renaming {
     }
 }
 
-/// The folder of a file, and its name there.
+/// Splits a path into its folder and file name.
 fn split(name: &str) -> (&str, &str) {
     name.rsplit_once('/').unwrap_or(("", name))
 }
@@ -143,7 +144,7 @@ impl Volume {
         }
     }
 
-    /// Frees the contents that not even a power cut brings back.
+    /// Frees the contents that are unreachable even after a power cut.
     fn sweep(&mut self) {
         let added = self
             .unsynced
@@ -156,7 +157,7 @@ impl Volume {
 }
 
 impl SimDir {
-    /// An empty disk without a limit.
+    /// Creates an empty disk with unlimited capacity.
     pub fn new(random: Random) -> Self {
         SimDir(Arc::new(Mutex::new(Volume {
             contents: BTreeMap::new(),
@@ -174,7 +175,7 @@ impl SimDir {
         })))
     }
 
-    /// Another disk of the same size, with what a power cut would leave of this one. It has no faults but flipped bits.
+    /// Copies what a power cut would leave of this disk to a new one of the same size. The copy inherits flipped bits, but no other faults.
     pub(super) fn copy(&self) -> SimDir {
         let mut volume = self.volume().clone();
         for (number, content) in &mut volume.contents {
@@ -196,8 +197,8 @@ impl SimDir {
         Box::new(Handle(self.clone(), number))
     }
 
-    /// The bytes of all files, also of removed ones that are still open. Files in `aside/` take no room, as if an operator had
-    /// taken them away.
+    /// The total size of all files, including removed ones that are still open. Files in `aside/` are not counted, as if an operator had
+    /// moved them elsewhere.
     pub fn used(&self) -> u64 {
         self.volume().used()
     }
@@ -219,25 +220,25 @@ impl SimDir {
         self.volume().capacity = bytes;
     }
 
-    /// Another program takes all but `spare` bytes, and all space that becomes free.
+    /// Simulates another process that takes all but `spare` bytes of the free space, and any space that is freed later.
     pub fn fill(&self, spare: u64) {
         self.volume().spare = Some(spare);
     }
 
-    /// After this many calls that change or sync something, one call fails.
+    /// Makes one call fail, after this many further calls that modify or sync something.
     pub fn fail_after(&self, calls: u64) {
         let mut volume = self.volume();
         volume.failing_call = Some(volume.calls + calls);
     }
 
-    /// Ends [`fill`](Self::fill) and [`fail_after`](Self::fail_after).
+    /// Cancels [`fill`](Self::fill) and [`fail_after`](Self::fail_after).
     pub fn end_faults(&self) {
         let mut volume = self.volume();
         (volume.spare, volume.failing_call) = (None, None);
     }
 
-    /// Flips a bit in a file whose name begins with `prefix`, and returns the name. The last write to a segment of the log is spared,
-    /// because damage there cannot be told from a torn write.
+    /// Flips a bit in a file whose name begins with `prefix`, and returns the name. The last write to a log segment is never chosen,
+    /// because corruption there is indistinguishable from a torn write.
     pub fn flip_bit(&self, prefix: &str) -> Option<String> {
         let files = self.files(prefix);
         let volume = &mut *self.volume();
@@ -253,7 +254,7 @@ impl SimDir {
         self.volume().contents.values().any(Content::is_damaged)
     }
 
-    /// Flips those bits back. A snapshot that was set aside returns, if a crash has left no other in its place.
+    /// Restores the flipped bits. A corrupt snapshot that was set aside is moved back, unless another one has taken its name.
     pub fn undo_damage(&self) {
         self.volume().restore_snapshots();
         self.volume()
@@ -262,10 +263,10 @@ impl SimDir {
             .for_each(Content::undo_damage);
     }
 
-    /// Loses the contents and names that were not synced: all of them, or a drawn part.
+    /// Loses the unsynced changes to contents and names: all of them if `loses_all` is set, and otherwise a random part.
     pub fn cut_power(&self, loses_all: bool) {
         let volume = &mut *self.volume();
-        // A file system makes a removal durable before it gives the blocks to another file.
+        // A file system makes a removal durable before it reuses the blocks for another file.
         let is_stable = |number: &u64| volume.stable_names.values().any(|it| it == number);
         let removed = volume
             .contents
@@ -292,19 +293,19 @@ impl SimDir {
         volume.sweep();
     }
 
-    /// After this many calls, no further one has an effect. Returns the number of calls so far.
+    /// Simulates the death of the process after this many further calls. Returns the number of calls so far.
     pub(super) fn die_after(&self, calls: Option<u64>) -> u64 {
         let mut volume = self.volume();
         volume.fatal_call = calls.map(|calls| volume.calls + calls);
         volume.calls
     }
 
-    /// How many calls have changed or synced something.
+    /// How many calls have modified or synced something.
     pub(super) fn calls(&self) -> u64 {
         self.volume().calls
     }
 
-    /// Whether an injected fault has failed a call since the last question.
+    /// Returns whether an injected fault has made a call fail, and resets that flag.
     pub(super) fn take_refusal(&self) -> bool {
         std::mem::take(&mut self.volume().has_refused)
     }
@@ -357,7 +358,7 @@ impl Dir for SimDir {
     fn sync(&self, folder: &str) -> io::Result<()> {
         let volume = &mut *self.volume();
         volume.begin_call()?;
-        // A move between folders takes the earlier changes of its names along.
+        // Syncing a move between folders also makes the earlier changes to both of its names durable.
         let mut due: Vec<Renaming> = Vec::new();
         for place in (0..volume.unsynced.len()).rev() {
             let is_due = |name: &String| {
@@ -407,7 +408,7 @@ impl File for Handle {
         let length = volume.content(self.1).bytes().len() as u64;
         let room = volume.free().saturating_add(length).saturating_sub(offset);
         if count > room {
-            // A disk that the member has filled itself is no excuse for a stop.
+            // Only an injected fault excuses a member for stopping. Filling the disk by itself does not.
             volume.has_refused |= volume.spare.is_some();
             (count, result) = (room, Err(ErrorKind::StorageFull.into()));
         }

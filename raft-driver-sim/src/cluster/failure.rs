@@ -1,60 +1,60 @@
-//! The promises that a cluster can break.
+//! The invariants that the simulator checks, and the error for a violation.
 
 use core::fmt;
 
 use crate::time::Time;
 
-/// A promise of a cluster. `docs/campaign.md` states the limits.
+/// An invariant of a cluster. `docs/campaign.md` gives the time and size bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Promise {
     /// No term has two leaders, and no two members hold a lease at once.
     OneLeader,
-    /// A member that restarts has its term, its vote and the entries that it has acknowledged. Only a leader commits entries.
+    /// A restarted member still has its term, its vote and the entries that it acknowledged. Only a leader commits entries.
     Durable,
     /// All members have the same state, members and incarnations after the same entry.
     EqualStates,
-    /// A command runs once at most, and never after it was refused.
+    /// A command is applied at most once, and never if it was rejected.
     ExactlyOnce,
-    /// A command or a read sees all commands that ran before it began.
+    /// A command or read observes every command that was applied before it started.
     Linearizable,
-    /// A member does not panic or spin. It starts and keeps running, unless its disk has a fault.
+    /// A member neither panics nor loops forever. It starts and keeps running, unless its disk has a fault.
     Runs,
     /// A connected majority elects a leader.
     Elects,
-    /// A connected majority answers commands and reads.
+    /// A connected majority responds to commands and reads.
     Answers,
     /// A reachable member catches up.
     CatchesUp,
-    /// A change of members ends.
+    /// A membership change completes.
     ChangesMembers,
     /// A removed member learns that it was removed.
     LearnsRemoval,
     /// There is no election without a fault.
     KeepsLeader,
-    /// A member does not fetch snapshots over and over.
+    /// A member does not receive snapshots repeatedly.
     FewSnapshots,
     /// A member's memory is bounded.
     BoundedMemory,
     /// A member's files are bounded.
     BoundedDisk,
-    /// The files shrink with the state.
+    /// Disk use shrinks when the state does.
     FreesSpace,
-    /// A key of the store never expires early. It is late by at most the time without a leader, and half a second for each new one.
+    /// A key in the store never expires early. It expires late by at most the time without a leader, plus half a second per new leader.
     Expires,
-    /// A cluster that heals is founded, and gets all its voters back. No intact disk loses its place without a rival.
+    /// A self-healing cluster bootstraps, and regains all its voters. An intact disk is replaced only if a second disk uses its node id.
     Heals,
 }
 
-/// A broken promise.
+/// A violated invariant.
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Failure {
-    /// The promise.
+    /// The invariant.
     pub promise: Promise,
-    /// How it was broken.
+    /// How it was violated.
     pub explanation: String,
-    /// When it was broken.
+    /// When it was violated.
     pub time: Time,
     /// The seed of the run.
     pub seed: u64,

@@ -1,4 +1,4 @@
-//! The faults of machines and links. Those of files are methods of the [disk](Hosts::disk).
+//! Injects faults into machines and links. File faults are methods of the [disk](Hosts::disk).
 
 use core::ops::RangeInclusive;
 use core::time::Duration;
@@ -14,7 +14,7 @@ use crate::settings::Conditions;
 use crate::world::{ClockRate, Observation, ObservedFault};
 
 impl Hosts<'_> {
-    /// Ends the process of a node now. A power cut also hits a machine without a process.
+    /// Crashes the process of a node immediately. A power cut also affects a machine whose process is not running.
     pub fn crash(&mut self, node: NodeId, crash: Crash) {
         if self.view(node).is_some() {
             self.transport.stop(&mut self.wires, node.0 as usize);
@@ -31,36 +31,36 @@ impl Hosts<'_> {
         }
     }
 
-    /// Ends the process of a node later.
+    /// Schedules a crash of a node's process.
     pub fn crash_at(&mut self, node: NodeId, moment: Moment, crash: Crash) {
         self.host_mut(node).doom = Some((moment, crash));
     }
 
-    /// Ends the process of a node, and gives its machine an empty disk. Returns the former one.
+    /// Kills the process of a node, and gives its machine an empty disk. Returns the previous disk.
     pub fn wipe(&mut self, node: NodeId) -> SimDir {
         let empty = self.host_mut(node).new_dir();
         self.swap_disk(node, empty)
     }
 
-    /// The same with any disk.
+    /// Kills the process of a node, and gives its machine `disk`. Returns the previous disk.
     pub fn swap_disk(&mut self, node: NodeId, disk: SimDir) -> SimDir {
         self.crash(node, Crash::Kill);
         std::mem::replace(&mut self.host_mut(node).dir, disk)
     }
 
-    /// From now on it is no failure if a node stops by itself, or has forgotten its promises so far.
+    /// Allows a node to exit by itself from now on, and to forget the votes and acknowledgements that it has sent so far.
     pub fn excuse(&mut self, node: NodeId) {
         self.host_mut(node).may_stop = true;
         self.safety.forget(self.host(node).disk);
     }
 
-    /// Ends the checks of a promise, for a run outside its conditions.
+    /// Stops checking an invariant, for a run that deliberately violates its assumptions.
     pub fn waive(&mut self, promise: Promise) {
         self.waived.push(promise);
     }
 
-    /// Gives one of the [last machines](super::Setup::twins) an empty disk, and the number and settings of a node. All nodes hear both.
-    /// They answer the first, until they are [routed](Self::route) elsewhere.
+    /// Turns one of the [reserved machines](super::Setup::twins) into a twin of `node`: it gets an empty disk, and the same node id and
+    /// settings. All nodes receive packets from both, but send to the original until they are [routed](Self::route) to the twin.
     pub fn make_twin(&mut self, machine: NodeId, node: NodeId) {
         self.wipe(machine);
         self.host_mut(machine).settings = self.host(node).settings.clone();
@@ -68,7 +68,7 @@ impl Hosts<'_> {
         self.names.routes.retain(|_, target| *target != machine);
     }
 
-    /// Lets a sender find this machine under its number.
+    /// Routes the packets that `sender` addresses to the node id of `machine` to that machine.
     pub fn route(&mut self, sender: NodeId, machine: NodeId) {
         let number = self.names.number(machine);
         let before = self
@@ -81,12 +81,12 @@ impl Hosts<'_> {
         }
     }
 
-    /// Loses all hellos to and from a node. To the others it then looks like a release that has none.
+    /// Drops all handshakes to and from a node, so that it looks like an older release that does not send them.
     pub fn set_drops_hellos(&mut self, node: NodeId, drops: bool) {
         self.host_mut(node).drops_hellos = drops;
     }
 
-    /// Suspends a process, or lets it go on. Its clock runs meanwhile.
+    /// Suspends or resumes a process. Its clock keeps running.
     pub fn set_paused(&mut self, node: NodeId, is_paused: bool) {
         let host = self.host_mut(node);
         if host.view.is_some() && std::mem::replace(&mut host.is_paused, is_paused) != is_paused {
@@ -100,7 +100,7 @@ impl Hosts<'_> {
         }
     }
 
-    /// Lets a clock drift. Leases allow for 1 %.
+    /// Makes a clock drift. Leases tolerate a drift of 1 %.
     pub fn set_clock_rate(&mut self, node: NodeId, rate: ClockRate) {
         let now = self.now();
         self.host_mut(node).clock.set_rate(rate, now);
@@ -108,12 +108,12 @@ impl Hosts<'_> {
         self.wires.wake(node.0 as usize);
     }
 
-    /// Lets the jobs of a lane hang, or go on.
+    /// Stalls or resumes the jobs of a lane.
     pub fn set_stalled(&mut self, node: NodeId, lane: Lane, is_stalled: bool) {
         self.host_mut(node).stalled[lane as usize] = is_stalled;
     }
 
-    /// Lets all jobs on the files of a node hang, until it is [healed](Self::heal).
+    /// Stalls all disk jobs of a node, until [`heal`](Self::heal) is called.
     pub fn stall_disk(&mut self, node: NodeId) {
         self.host_mut(node).stalled = LANES.map(|lane| lane != Lane::Apply);
     }
@@ -123,7 +123,7 @@ impl Hosts<'_> {
         self.host_mut(node).durations[lane as usize] = time;
     }
 
-    /// Cuts a link in one direction, or mends it.
+    /// Cuts or restores a link in one direction.
     pub fn set_cut(&mut self, from: NodeId, to: NodeId, is_cut: bool) {
         let (a, b) = (from.0 as usize, to.0 as usize);
         if a != b && self.wires.network.is_cut(a, b) != is_cut {
@@ -137,7 +137,7 @@ impl Hosts<'_> {
         }
     }
 
-    /// Cuts the links between these nodes and the rest, and mends all others.
+    /// Cuts the links between these nodes and the rest, and restores all other links.
     pub fn partition(&mut self, side: &[NodeId]) {
         for from in self.node_ids() {
             for to in self.node_ids() {
@@ -146,13 +146,13 @@ impl Hosts<'_> {
         }
     }
 
-    /// Breaks the connection between two nodes. They may connect again at once.
+    /// Breaks the connection between two nodes. They may reconnect immediately.
     pub fn disconnect(&mut self, a: NodeId, b: NodeId) {
         self.transport
             .disconnect(&mut self.wires, a.0 as usize, b.0 as usize);
     }
 
-    /// Sets the bytes a second of all links to and from a node.
+    /// Sets the bandwidth of all links to and from a node, in bytes per second.
     pub fn set_bandwidth(&mut self, node: NodeId, bandwidth: u64) {
         self.wires.bandwidths[node.0 as usize].fill(bandwidth);
         for sender in &mut self.wires.bandwidths {
@@ -160,12 +160,12 @@ impl Hosts<'_> {
         }
     }
 
-    /// Sets the network for the responses of the core, and for all other packets.
+    /// Sets the network conditions: `responses` for Raft responses, and `requests` for all other packets.
     pub fn set_conditions(&mut self, requests: Conditions, responses: Conditions) {
         (self.wires.network.requests, self.wires.network.responses) = (requests, responses);
     }
 
-    /// Ends the faults of a machine and mends its links. It starts no process, and leaves bandwidths, clocks and flipped bits.
+    /// Clears the faults of a machine and restores its links. It does not start the process, or reset bandwidths, clocks and flipped bits.
     pub fn heal(&mut self, node: NodeId) {
         self.set_paused(node, false);
         let durations = LANES.map(|_| self.setup.jobs.clone());

@@ -25,11 +25,11 @@ pub(super) const LANES: [Lane; 5] = [
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Crash {
-    /// The machine goes on, and keeps its cache.
+    /// Only the process dies. The machine keeps its page cache.
     Kill,
-    /// All contents and names that were not synced are lost.
+    /// All unsynced changes to file contents and names are lost.
     PowerCut,
-    /// A drawn part of them is lost.
+    /// A random part of the unsynced changes is lost.
     TornPowerCut,
 }
 
@@ -37,27 +37,27 @@ pub enum Crash {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Moment {
-    /// In the next job of this lane that writes: after this many changes and syncs, or at its end.
+    /// During the next job of this lane that writes: after this many writes and syncs, or at the end of the job if it makes fewer.
     InJob(Lane, u64),
-    /// The same in its next start.
+    /// During the next start, after this many writes and syncs.
     InStart(u64),
-    /// After it has sent this many packets, and one more.
+    /// Right after sending a packet, when this many others have been sent first.
     AfterSends(u64),
 }
 
-/// The counters of a node, over all its starts.
+/// The counters of a node, accumulated over all its restarts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Counts {
     /// Attempts to start.
     pub starts: u32,
-    /// Sent packets, other than the responses of the core.
+    /// Sent packets, excluding Raft responses.
     pub requests: u64,
     /// The bytes of all sent packets.
     pub bytes: u64,
-    /// Received pieces of snapshots and of long frames.
+    /// Received chunks of snapshots and of long frames.
     pub pieces: u64,
-    /// Snapshots that were received to their end.
+    /// Snapshots that were received completely.
     pub snapshots: u64,
 }
 
@@ -89,16 +89,16 @@ pub(super) struct Host {
     pub(super) doom: Option<(Moment, Crash)>,
     /// The latest view, while the process exists.
     pub(super) view: Option<View>,
-    /// The nodes whose addresses the member has told its transport.
+    /// The nodes whose addresses the member has passed to its transport.
     pub(super) peers: Vec<NodeId>,
-    /// Why the last process stopped by itself, or did not start.
+    /// Why the last process exited by itself, or failed to start.
     pub(super) error: Option<String>,
     pub(super) is_paused: bool,
     /// The disk id of the latest process.
     pub(super) disk: u64,
     pub(super) may_stop: bool,
     pub(super) drops_hellos: bool,
-    /// Whether the member has stopped, and only its jobs go on.
+    /// Whether the member has stopped, and is only waiting for its jobs to finish.
     pub(super) is_stopping: bool,
     pub(super) wake: Time,
     pub(super) stalled: [bool; LANES.len()],
@@ -153,7 +153,7 @@ impl Host {
         Duration::from_nanos(self.clock.read(now).as_nanos())
     }
 
-    /// When a job ends or the member's wait is over.
+    /// When the next job finishes or the member's timer fires.
     pub(super) fn due(&self) -> Time {
         if !self.runs() {
             return NEVER;
@@ -183,7 +183,7 @@ impl Host {
         self.ends[lane] = now + Duration::from_nanos(duration);
     }
 
-    /// Takes a job whose time is over. It has all its effects now.
+    /// Removes a job whose duration has elapsed. The caller runs it, so all its effects happen at this instant.
     pub(super) fn pop_job(&mut self, now: Time) -> Option<Job> {
         let lane = (0..LANES.len()).find(|it| self.ends[*it] <= now && !self.stalled[*it])?;
         self.ends[lane] = NEVER;

@@ -1,4 +1,4 @@
-//! Carries out the outputs of members. Nothing here depends on the state machine, so it is compiled once.
+//! The simulated driver: performs the outputs of members. It does not depend on the state machine's type, so it is compiled only once.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ use crate::random::{Random, Stream};
 use crate::time::Time;
 use crate::world::{Network, Observation, ObservedFault, Observer};
 
-/// More outputs than these, at one moment, are an endless loop.
+/// More outputs than this without any time passing count as an infinite loop.
 const MAX_OUTPUTS: u32 = 1_000_000;
 
 /// The machines and the network of a [`Cluster`](super::Cluster), with their faults.
@@ -97,7 +97,7 @@ impl<'a> Hosts<'a> {
         })
     }
 
-    /// The true time.
+    /// The simulated time, unaffected by clock drift.
     pub fn now(&self) -> Time {
         self.wires.now
     }
@@ -117,7 +117,7 @@ impl<'a> Hosts<'a> {
         self.host(node).view.as_ref()
     }
 
-    /// The winner of the latest election, if it still leads.
+    /// The winner of the latest election, if it is still the leader.
     pub fn leader(&self) -> Option<NodeId> {
         let (_, leader) = self.leaders().last_key_value()?;
         self.view(*leader)?.tenure.map(|_| *leader)
@@ -128,7 +128,7 @@ impl<'a> Hosts<'a> {
         self.safety.leaders()
     }
 
-    /// With the real transport: a digest of the times, ends and sizes of all datagrams so far.
+    /// With the real transport, a digest of the times, addresses and sizes of all datagrams so far.
     pub fn wire_digest(&self) -> Option<u64> {
         self.transport.digest()
     }
@@ -143,7 +143,7 @@ impl<'a> Hosts<'a> {
         self.host(node).counts
     }
 
-    /// Why a node has stopped by itself, or has not started.
+    /// Why a node has exited by itself, or has failed to start.
     pub fn error(&self, node: NodeId) -> Option<&str> {
         self.host(node).error.as_deref()
     }
@@ -158,7 +158,7 @@ impl<'a> Hosts<'a> {
         self.replies.remove(&token)
     }
 
-    /// A failure at this moment of this run.
+    /// Creates a failure with the current time and this run's seed.
     pub fn broken(&self, promise: Promise, explanation: String) -> Failure {
         Failure {
             promise,
@@ -189,7 +189,7 @@ impl<'a> Hosts<'a> {
         }
     }
 
-    /// Lets time pass until a node needs a turn, perhaps after a job.
+    /// Advances time until a node needs a turn. Returns the node, and the job to run first if one has finished.
     pub(super) fn next_turn(&mut self, until: Time) -> Option<(NodeId, Option<Job>)> {
         loop {
             while self.wires.woken != 0 {
@@ -218,7 +218,7 @@ impl<'a> Hosts<'a> {
         }
     }
 
-    /// Runs a job of a lane, or a start. Returns whether the process has survived it.
+    /// Runs a job of `lane`, or a start if `lane` is `None`, and injects any scheduled crash. Returns whether the process survived.
     pub(super) fn survives(
         &mut self,
         node: NodeId,
@@ -242,7 +242,7 @@ impl<'a> Hosts<'a> {
         survives
     }
 
-    /// The generator for a new process.
+    /// Counts a start, and returns the random number generator for the new process.
     pub(super) fn begin_start(&mut self, node: NodeId) -> Random {
         let host = self.host_mut(node);
         host.dir.take_refusal();
@@ -271,7 +271,7 @@ impl<'a> Hosts<'a> {
         }
     }
 
-    /// A member does not start, or stops by itself.
+    /// Records that a member failed to start or exited by itself. This is a failure unless a fault explains it.
     pub(super) fn gave_up(&mut self, node: NodeId, error: String) {
         if !self.disk(node).take_refusal()
             && !self.disk(node).is_damaged()
@@ -299,7 +299,7 @@ impl<'a> Hosts<'a> {
         self.fail(Promise::EqualStates, explanation);
     }
 
-    /// Gives a member its inputs and carries out its outputs, until it waits.
+    /// Delivers a member's inputs and performs its outputs, until it waits.
     pub(super) fn turn(&mut self, node: NodeId, process: &mut dyn Process) {
         let (index, now) = (node.0 as usize, self.local_time(node));
         self.deliver(index, process);

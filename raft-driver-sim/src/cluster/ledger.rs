@@ -1,4 +1,4 @@
-//! A state machine for testing the member: it numbers its commands, and has any size.
+//! A state machine for testing members. It numbers its commands, which makes linearizability easy to check, and can grow to any size.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use super::members::{Cluster, hash};
 use super::setup::Setup;
 use crate::world::Observer;
 
-/// Values under keys, and a count and a hash of all commands so far.
+/// A map of values, with a count and a hash of all applied commands.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ledger {
     count: u64,
@@ -29,11 +29,11 @@ enum Effect {
     Clear,
 }
 
-/// The answer of a [`Ledger`].
+/// The result of a [`Ledger`] command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receipt {
     pub(super) id: u64,
-    /// How many commands have run, with this one.
+    /// How many commands have been applied, including this one.
     pub count: u64,
 }
 
@@ -43,7 +43,7 @@ impl Write {
         Write(0, Effect::Put(key, "v".repeat(bytes)))
     }
 
-    /// Takes this much room in the log, and stores nothing.
+    /// Occupies this many bytes in the log, but stores nothing.
     pub fn pad(bytes: usize) -> Write {
         Write(0, Effect::Pad("p".repeat(bytes)))
     }
@@ -55,11 +55,11 @@ impl Write {
 }
 
 impl Ledger {
-    /// A cluster of empty ledgers, which are compared without images.
+    /// Creates a cluster of empty ledgers. Their states are compared by a cheap digest instead of by serializing them.
     ///
     /// # Errors
     ///
-    /// No cluster can have this setup.
+    /// The setup is invalid.
     pub fn cluster(setup: &Setup, seed: u64) -> Result<Cluster<'static, Ledger>, ConfigError> {
         Ledger::observed(setup, seed, None)
     }
@@ -78,7 +78,7 @@ impl Ledger {
         self.chain ^ self.bytes() as u64
     }
 
-    /// How many commands have run.
+    /// How many commands have been applied.
     pub fn count(&self) -> u64 {
         self.count
     }

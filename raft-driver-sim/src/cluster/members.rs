@@ -1,4 +1,4 @@
-//! The part of a cluster that knows the state machine.
+//! The part of a simulated cluster that is generic over the state machine.
 
 use core::ops::{Deref, DerefMut};
 use core::time::Duration;
@@ -20,9 +20,10 @@ use crate::world::Observer;
 
 type Digest<'a, S> = Box<dyn FnMut(&Replica<S>) -> Result<u64, String> + 'a>;
 
-/// Members with the state machine `S`. The [module](super) has an example. The faults are methods of its [`Hosts`].
+/// A simulated cluster whose members run the state machine `S`. The [module documentation](super) has an example. Faults are injected with
+/// the methods of [`Hosts`], to which it dereferences.
 ///
-/// Methods that let time pass return the first broken promise as their error.
+/// Methods that advance time return the first violated invariant as their error.
 pub struct Cluster<'a, S: Storage> {
     hosts: Hosts<'a>,
     members: Vec<Option<Inline<S>>>,
@@ -68,11 +69,11 @@ pub(crate) fn hash(value: &impl Hash) -> u64 {
 }
 
 impl<'a, S: Storage> Cluster<'a, S> {
-    /// Starts the founders. `open` makes the state machine for each start of a node.
+    /// Starts the initial members. `open` creates the state machine each time a node starts.
     ///
     /// # Errors
     ///
-    /// No cluster can have this setup.
+    /// The setup is invalid.
     pub fn new(
         setup: &Setup,
         seed: u64,
@@ -92,17 +93,17 @@ impl<'a, S: Storage> Cluster<'a, S> {
         Ok(cluster)
     }
 
-    /// Compares the states by this number, in place of the hash of a whole image. Call it before time passes.
+    /// Compares states by this digest instead of by the hash of a whole image. Call it before advancing time.
     pub fn compare_by(&mut self, digest: impl FnMut(&Replica<S>) -> Result<u64, String> + 'a) {
         self.digest = Box::new(digest);
     }
 
-    /// Starts a node from its disk, unless it is up. A refused start leaves an [error](Hosts::error).
+    /// Starts a node from its disk, unless it is already running. If the start fails, see [`error`](Hosts::error).
     pub fn start(&mut self, node: NodeId) {
         if self.view(node).is_some() {
             return;
         }
-        // A dead process holds no file open, and this disk may have been in another machine.
+        // Drop dead processes first. They must not hold files open, and this disk may have been moved from another machine.
         for id in self.node_ids().filter(|id| self.hosts.view(*id).is_none()) {
             self.members[id.0 as usize] = None;
         }
@@ -143,7 +144,7 @@ impl<'a, S: Storage> Cluster<'a, S> {
         self.view(node).and(self.members[node.0 as usize].as_ref())
     }
 
-    /// The same for giving it inputs, unless it is suspended. It gets a turn before time passes.
+    /// Mutable access to a member, unless it is down or suspended. The member gets a turn before time advances.
     pub fn member_mut(&mut self, node: NodeId) -> Option<&mut Inline<S>> {
         self.hosts.wires.wake(node.0 as usize);
         self.members[node.0 as usize]
@@ -151,7 +152,7 @@ impl<'a, S: Storage> Cluster<'a, S> {
             .filter(|_| self.hosts.host(node).runs())
     }
 
-    /// Gives the next member its turn, and returns it. `None` when the time has reached `until`.
+    /// Runs the next member's turn, and returns its node id. Returns `None` when the time has reached `until`.
     pub fn step(&mut self, until: Time) -> Result<Option<NodeId>, Failure> {
         self.outcomes.clear();
         let (node, mut job) = self
@@ -183,12 +184,12 @@ impl<'a, S: Storage> Cluster<'a, S> {
         &self.outcomes
     }
 
-    /// Lets time pass.
+    /// Runs the cluster for `duration`.
     pub fn run_for(&mut self, duration: Duration) -> Result<(), Failure> {
         self.run_until(duration, |_| false).map(drop)
     }
 
-    /// Lets time pass until a condition holds, and returns whether it does.
+    /// Runs the cluster until a condition holds, for at most `within`. Returns whether it holds.
     pub fn run_until(
         &mut self,
         within: Duration,
@@ -210,7 +211,7 @@ impl<'a, S: Storage> Cluster<'a, S> {
             .ok_or_else(|| self.broken(Promise::Elects, format!("no leader within {within:?}")))
     }
 
-    /// Gives a member a command, without waiting. A node that is down or suspended refuses it.
+    /// Proposes a command on a node, without waiting for the result. A node that is down or suspended rejects it.
     pub fn propose(&mut self, node: NodeId, command: &S::Command) -> Result<Ticket, Refusal> {
         let now = self.local_time(node);
         self.member_mut(node)
@@ -218,7 +219,7 @@ impl<'a, S: Storage> Cluster<'a, S> {
             .propose(command, now)
     }
 
-    /// Takes the next answer that a member has.
+    /// Takes the next command result from a member.
     pub fn next_answer(
         &mut self,
         node: NodeId,
@@ -227,7 +228,8 @@ impl<'a, S: Storage> Cluster<'a, S> {
         self.members[node.0 as usize].as_mut()?.next_answer()
     }
 
-    /// Runs a command through a member, or abandons it when the time is over. It drops the answers to earlier commands there.
+    /// Proposes a command on a node and waits for its result, or abandons it after `within`. Results of earlier commands on that node are
+    /// discarded.
     pub fn call(
         &mut self,
         node: NodeId,
@@ -272,7 +274,7 @@ impl<'a, S: Storage> Cluster<'a, S> {
         })
     }
 
-    /// Gives a member an operator's request. The token finds the [reply](Hosts::reply).
+    /// Sends an operator's request to a member. Use the token to look up the [reply](Hosts::reply).
     pub fn admin(&mut self, node: NodeId, request: Admin) -> Token {
         self.last_token.0 += 1;
         let token = self.last_token;
@@ -282,7 +284,7 @@ impl<'a, S: Storage> Cluster<'a, S> {
         token
     }
 
-    /// Repeats a change of members at a node until it is done. [Start](Self::start) a new member first.
+    /// Retries a membership change at a node until it completes. [Start](Self::start) a new member before adding it.
     pub fn change_members(
         &mut self,
         node: NodeId,

@@ -1,8 +1,9 @@
-//! Whole [members](raft_replica::member) on simulated machines: the code that a real driver runs, with the real bytes of its files.
+//! Complete [members](raft_replica::member) on simulated machines. They run the same code as under a real driver, and write the same bytes
+//! to their files.
 //!
-//! Each job runs after a drawn delay, so seeds reach the races between lanes. Packets travel only between members that know each
-//! other's address. Every step checks the [promises](Promise) `OneLeader`, `Durable`, `EqualStates` and `Runs`. The [`swarm`]
-//! and the [`search`] check more.
+//! Each job runs after a random delay, so different seeds explore the races between lanes. Packets travel only between members that know
+//! each other's address. Every step checks the [invariants](Promise) `OneLeader`, `Durable`, `EqualStates` and `Runs`. The [`swarm`] and
+//! the [`search`] check more.
 //!
 //! ```
 //! use std::time::Duration;

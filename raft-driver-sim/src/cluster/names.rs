@@ -1,4 +1,4 @@
-//! Which machine answers to a number. Each has its own, unless it is a twin of another one.
+//! Maps between machines and node ids. They are the same, except that a twin runs under the node id of another machine.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +9,9 @@ use super::transport::address;
 
 #[derive(Default)]
 pub(super) struct Names {
-    /// The number under which each twin runs.
+    /// The node id under which each twin runs.
     pub(super) twins: BTreeMap<NodeId, NodeId>,
-    /// Where a sender's packets for a number go. Everybody hears both machines of that number.
+    /// For a sender and a node id, the machine that receives the packets. Every node receives from both machines with that id.
     pub(super) routes: BTreeMap<(NodeId, NodeId), NodeId>,
 }
 
@@ -27,7 +27,7 @@ impl Names {
             .unwrap_or(number)
     }
 
-    /// A member's order, for a transport that knows only machines. It knows all that `may_be_twins`.
+    /// Translates a member's link order from node ids to machines. All of `may_be_twins` are added as peers, so their packets arrive.
     pub(super) fn order(
         &self,
         sender: NodeId,

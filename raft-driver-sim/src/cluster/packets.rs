@@ -1,4 +1,4 @@
-//! A model of a transport: lossy datagrams, and ordered channels that fill and break.
+//! A fast model of the transport: lossy datagrams, and ordered channels with flow control whose connections can break.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -10,15 +10,15 @@ use super::setup::Setup;
 use super::transport::{Agenda, Transport, Wires, address};
 use crate::time::Time;
 
-/// After this silence a connection breaks, as in the real transport.
+/// A connection breaks after being silent for this long, as in the real transport.
 const IDLE: Duration = Duration::from_secs(10);
-/// How many datagrams wait for a suspended process.
+/// How many datagrams are buffered for a suspended process.
 const SOCKET: usize = 256;
 const CHANNELS: [Channel; 2] = [Channel::Ordered, Channel::Bulk];
 
 pub(super) struct Packets {
     ends: Vec<End>,
-    /// By sender and receiver.
+    /// Indexed by sender and receiver.
     links: Vec<Vec<Link>>,
     agenda: Agenda<(usize, usize, Event)>,
     window: usize,
@@ -26,14 +26,14 @@ pub(super) struct Packets {
     slice: Duration,
 }
 
-/// The transport of one process. The sets have a bit for each node.
+/// The transport of one process. `known`, `former` and `heard` are bit sets of nodes.
 #[derive(Default)]
 struct End {
     is_up: bool,
     known: u64,
     former: u64,
     heard: u64,
-    /// Datagrams and news.
+    /// Datagrams and link events.
     inputs: VecDeque<Input>,
     /// The packets of each channel, with their senders.
     unread: [VecDeque<(usize, Packet)>; 2],
@@ -42,9 +42,9 @@ struct End {
 /// One direction of a connection.
 #[derive(Default)]
 struct Link {
-    /// Whether the sender believes in the connection.
+    /// Whether the sender considers the connection open.
     is_open: bool,
-    /// Events of earlier connections are void.
+    /// Counts connections, so that the events of earlier ones can be ignored.
     epoch: u64,
     streams: [Stream; 2],
     turn: usize,
@@ -57,7 +57,7 @@ struct Link {
 #[derive(Default)]
 struct Stream {
     unsent: VecDeque<Packet>,
-    /// How much of the first packet has left.
+    /// How many bytes of the first packet have been sent.
     offset: usize,
     /// The bytes that the receiver has not read.
     held: usize,
@@ -65,9 +65,9 @@ struct Stream {
 }
 
 enum Event {
-    /// Without a packet, an attempt to connect.
+    /// `None` is a connection attempt.
     Datagram(Option<Packet>),
-    /// Without a packet, a part of a frame.
+    /// Stream data for a connection epoch. `None` is an incomplete part of a frame.
     Slice(u64, Option<Packet>),
     Timer(u64),
 }
@@ -110,7 +110,7 @@ impl Packets {
         }
     }
 
-    /// A former member must call first.
+    /// A node contacts a former member only after it has received something from it.
     fn may_call(&self, from: usize, to: usize) -> bool {
         let end = &self.ends[from];
         (end.known & (!end.former | end.heard)) >> to & 1 == 1
@@ -138,13 +138,13 @@ impl Packets {
         }
     }
 
-    /// One end learns that its connection is gone.
+    /// Closes the connection at `from`, and notifies its member.
     fn give_up(&mut self, wires: &mut Wires, from: usize, to: usize) {
         self.close(from, to);
         self.tell(wires, from, to, LinkEvent::Broken);
     }
 
-    /// Lets the other end find out that a connection is closed.
+    /// Sets a timer so that `from` notices that its peer has closed the connection.
     fn orphan(&mut self, wires: &Wires, from: usize, to: usize) {
         if self.links[from][to].is_open {
             self.set_timer(from, to, wires.now + self.slice / 8);
@@ -158,7 +158,7 @@ impl Packets {
         }
     }
 
-    /// Returns whether bytes can travel now.
+    /// Connects if necessary. Returns whether data can be sent.
     fn connect(&mut self, wires: &mut Wires, from: usize, to: usize) -> bool {
         let calls = self.may_call(from, to) && !wires.network.is_cut(from, to);
         if !calls || !self.may_call(to, from) || wires.network.is_cut(to, from) {
@@ -195,7 +195,7 @@ impl Packets {
         true
     }
 
-    /// Sends as much as the link takes now.
+    /// Sends as much as the link's bandwidth currently allows.
     fn flow(&mut self, wires: &mut Wires, from: usize, to: usize) {
         if !self.connect(wires, from, to) {
             return;

@@ -1,15 +1,15 @@
-//! The checks that hold under all faults, for any state machine.
+//! Safety checks that must hold under all faults, for any state machine.
 
 use std::collections::BTreeMap;
 
 use raft_core::{AppendResult, LogIndex, Message, NodeId, State, Term};
 use raft_replica::member::View;
 
-/// Everything that members have told their hosts and peers.
+/// What members have published to their drivers or sent to their peers, and so must never forget.
 #[derive(Default)]
 pub(super) struct Safety {
     leaders: BTreeMap<Term, NodeId>,
-    /// By disk.
+    /// The latest term and vote, by disk id.
     votes: BTreeMap<u64, (Term, Option<NodeId>)>,
     /// The last entry that each disk has acknowledged, and the term of that leader.
     acknowledged: BTreeMap<u64, (Term, LogIndex)>,
@@ -70,7 +70,7 @@ impl Safety {
                 "node {node} has forgotten term {told} or its vote in it"
             ));
         }
-        // Only the leader of a later term may cut the log.
+        // Only the leader of a later term may truncate the log.
         match self
             .acknowledged
             .get(&disk)
@@ -83,7 +83,7 @@ impl Safety {
         }
     }
 
-    /// Whether all states after this entry had this digest.
+    /// Records the digest of the state after an entry. Returns whether it equals all earlier digests for that entry.
     pub(super) fn agrees(&mut self, index: LogIndex, digest: u64) -> bool {
         *self.digests.entry(index).or_insert(digest) == digest
     }

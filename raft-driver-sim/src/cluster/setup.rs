@@ -1,4 +1,4 @@
-//! A cluster before its seed.
+//! The configuration of a simulated cluster.
 
 use core::ops::RangeInclusive;
 use core::time::Duration;
@@ -14,25 +14,26 @@ use crate::timeline::{Header, header_of};
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Setup {
-    /// How many nodes found the cluster. Default: 3.
+    /// The number of initial members, which bootstrap the cluster. Default: 3.
     pub founders: usize,
-    /// How many further machines there are. A node on them joins when it is started. Default: 2.
+    /// The number of additional machines. A node on one of them joins the cluster when it is started. Default: 2.
     pub spares: usize,
-    /// How many machines after those may become [twins](super::Hosts::make_twin). Not with the real transport. Default: 0.
+    /// The number of further machines that are reserved for [twins](super::Hosts::make_twin). The real transport does not support them.
+    /// Default: 0.
     pub twins: usize,
-    /// Whether all nodes start with [`Start::Auto`]. Default: no.
+    /// Whether all nodes start with [`Start::Auto`], which enables self-healing. Default: false.
     pub heals: bool,
     /// The timing of all members.
     pub options: Options,
     /// The limits of all members.
     pub limits: Limits,
-    /// The network. On an ordered channel, a loss is a delay.
+    /// The network conditions. On an ordered channel, a lost packet becomes a delay.
     pub network: Conditions,
-    /// The bytes a second of each link, in each direction. Default: 1 Gbit/s.
+    /// The bandwidth of each link in each direction, in bytes per second. Default: 1 Gbit/s.
     pub bandwidth: u64,
-    /// How many unread bytes fill an ordered channel. Default: 1 MiB.
+    /// The flow control window of an ordered channel, in bytes. Default: 1 MiB.
     pub window: usize,
-    /// Whether members use the real transport, whose windows are fixed, in place of a model. Default: no.
+    /// Whether members use the real transport instead of a model. The real one ignores `window`. Default: false.
     #[cfg(feature = "wire")]
     pub wire: bool,
     /// The duration of a job. Default: 0.1 to 2 ms.
@@ -63,7 +64,7 @@ impl Setup {
         self.founders + self.spares + self.twins
     }
 
-    /// The settings for the first start of a node. Its peers are the founders.
+    /// The settings for the first start of a node. Its peers are the initial members.
     pub(super) fn settings(&self, id: NodeId) -> Result<Settings, ConfigError> {
         let founders = 0..self.founders as u64;
         let start = if self.heals {
@@ -85,7 +86,7 @@ impl Setup {
     ///
     /// # Panics
     ///
-    /// If no member can have these options.
+    /// If the options are invalid.
     pub fn header(&self, seed: u64) -> Header {
         let (nodes, options) = (self.nodes(), self.options);
         header_of(

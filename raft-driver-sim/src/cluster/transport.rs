@@ -19,11 +19,11 @@ pub fn address(node: NodeId) -> String {
 pub(super) trait Transport {
     /// A process has started.
     fn start(&mut self, wires: &mut Wires, node: usize, member: &Member);
-    /// A process has ended without a word.
+    /// A process has exited without closing its connections.
     fn stop(&mut self, wires: &mut Wires, node: usize);
     fn send(&mut self, wires: &mut Wires, from: usize, to: usize, packet: Packet);
     fn order(&mut self, wires: &mut Wires, node: usize, order: LinkOrder);
-    /// The next input that the member takes. Each turn of a member ends with a call that returns `None`.
+    /// The next input that the member can accept. Each turn of a member ends with a call that returns `None`.
     fn receive(&mut self, wires: &mut Wires, node: usize, member: &Member) -> Option<Input>;
     /// Breaks the connection between two nodes, as a fault.
     fn disconnect(&mut self, wires: &mut Wires, a: usize, b: usize);
@@ -41,7 +41,7 @@ pub(super) trait Transport {
 pub(super) struct Wires {
     pub(super) now: Time,
     pub(super) network: Network,
-    /// In bytes a second, by sender and receiver.
+    /// In bytes per second, indexed by sender and receiver.
     pub(super) bandwidths: Vec<Vec<u64>>,
     /// A bit for each node that needs a turn.
     pub(super) woken: u64,
@@ -59,7 +59,7 @@ impl Wires {
     }
 }
 
-/// Future events. Those of the same nanosecond happen in the order of scheduling.
+/// A queue of future events. Events at the same nanosecond happen in the order in which they were scheduled.
 pub(crate) struct Agenda<E> {
     heap: BinaryHeap<Reverse<(Time, u64, usize)>>,
     scheduled: u64,

@@ -1,7 +1,7 @@
 //! The real transport: an [`Endpoint`] for each process, on simulated links.
 //!
-//! The bytes of QUIC differ from run to run, but their sizes and times do not. So no fault looks into a datagram. The members
-//! have no key file, because the seal would take much of the time of a run.
+//! The content of QUIC datagrams differs from run to run, but their sizes and times do not. To stay deterministic, no fault depends on the
+//! content. The members have no cluster key, because encrypting and authenticating with it would dominate the run time.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -18,19 +18,19 @@ use super::transport::{Agenda, Transport, Wires, address};
 use crate::random::{Random, Stream};
 use crate::time::Time;
 
-/// How many datagrams wait for a suspended process.
+/// How many datagrams are buffered for a suspended process.
 const SOCKET: usize = 512;
 /// The headers of IP and UDP, in bytes.
 const HEADERS: usize = 28;
-/// The shortest wait of a process for a timer.
+/// The resolution of a process's timers.
 const TICK: Duration = Duration::from_micros(100);
 
 pub(super) struct Endpoints {
     ends: Vec<Option<End>>,
     addresses: Vec<SocketAddr>,
-    /// By sender and receiver.
+    /// Indexed by sender and receiver.
     lines: Vec<Vec<Line>>,
-    /// Datagrams under way, with sender and receiver.
+    /// Datagrams in flight, with their sender and receiver.
     agenda: Agenda<(usize, usize, Vec<u8>)>,
     /// A link drops a datagram that would wait for longer than this, as a router does.
     max_wait: Duration,
@@ -41,7 +41,7 @@ pub(super) struct Endpoints {
 struct End {
     endpoint: Endpoint,
     socket: VecDeque<(SocketAddr, Vec<u8>)>,
-    /// `None`: a flush is due in the next turn.
+    /// When the endpoint's timer fires. `None` means that it must be flushed in the next turn.
     timer: Option<Time>,
 }
 
@@ -85,7 +85,7 @@ impl Endpoints {
             let (copies, usual) = wires.network.datagram_copies(from, to);
             for delay in copies.into_iter().flatten() {
                 let mut arrives = line.free_at + delay;
-                // Only stragglers are overtaken. No network shuffles each burst, and QUIC would take that for loss.
+                // Only stragglers are reordered. Real networks do not shuffle every burst, and QUIC would treat that as loss.
                 if delay <= usual {
                     arrives = arrives.max(line.last_arrival);
                     line.last_arrival = arrives;
@@ -128,7 +128,7 @@ impl Endpoints {
 
 impl Transport for Endpoints {
     fn start(&mut self, wires: &mut Wires, node: usize, member: &Member) {
-        // Only differences to the epoch count, so no result depends on this reading of the clock.
+        // Only durations since this instant are used, so reading the real clock does not make the run nondeterministic.
         let settings = Settings::of(member, self.addresses[node], Instant::now());
         let mut settings = settings.expect("the founders of the setup");
         settings.may_fragment = false;
@@ -166,7 +166,7 @@ impl Transport for Endpoints {
 
     fn receive(&mut self, wires: &mut Wires, node: usize, member: &Member) -> Option<Input> {
         loop {
-            // Simulated nodes have no host names, and ask for no reports.
+            // Other events can be ignored: simulated nodes have no host names to resolve, and request no reports.
             if let Event::Input(input) = self.next_event(wires, node, member)? {
                 return Some(input);
             }

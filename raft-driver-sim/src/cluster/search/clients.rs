@@ -1,7 +1,7 @@
 //! The commands and reads of a run, and the check of their history for any state machine.
 //!
-//! Commands are ordered by their first run on any node. The history is linearizable if each response belongs to a run of its own that
-//! came after the request, and each read sees every entry that any node had applied when the read began.
+//! Commands are ordered by when they were first applied on any node. The history is linearizable if each response matches a distinct
+//! command that was applied after the request, and each read sees every entry that any node had applied when the read began.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,15 +17,15 @@ type Broken = (Promise, String);
 #[derive(Default)]
 pub(super) struct Clients {
     by_node: BTreeMap<NodeId, Client>,
-    /// How many commands were submitted, and how many of them were refused afterwards.
+    /// How many commands were submitted. `refused` counts those that were rejected afterwards.
     pub(super) submitted: usize,
     refused: usize,
     /// The latest command, in the order of submission, that was acknowledged.
     pub(super) acknowledged: Option<usize>,
-    /// The commands that have run, and the place of each in that list.
+    /// The result of every applied command.
     runs: Vec<Run>,
     places: BTreeMap<(SessionId, u64), usize>,
-    /// Whether the state machine submits commands of its own, so that runs cannot be counted.
+    /// Whether the state machine submits commands of its own, in which case more commands are applied than clients submitted.
     has_alarms: bool,
     /// The last request that any node has applied.
     applied: LogIndex,
@@ -40,13 +40,13 @@ struct Run {
 #[derive(Default)]
 struct Client {
     commands: BTreeMap<Ticket, Command>,
-    /// Each with the entry that it must see.
+    /// Each read, with the entry that it must see.
     reads: VecDeque<(Token, LogIndex)>,
 }
 
 struct Command {
     number: usize,
-    /// How many commands had run when it was submitted.
+    /// How many commands had been applied when it was submitted.
     runs_before: usize,
 }
 
@@ -55,7 +55,7 @@ fn encode(result: &impl Serialize) -> Result<Vec<u8>, Broken> {
 }
 
 impl Clients {
-    /// Clients die with their process.
+    /// Drops the clients of a node, which die with its process.
     pub(super) fn forget(&mut self, node: NodeId) {
         self.by_node.remove(&node);
     }
@@ -190,7 +190,7 @@ impl Clients {
         Ok(())
     }
 
-    /// Of several runs with this result it takes the earliest, which leaves the most choice to later responses.
+    /// Matches a response to the earliest unmatched command with this result, which leaves the most choice for later responses.
     fn acknowledge(&mut self, command: &Command, result: &[u8]) -> Result<(), Broken> {
         let mut later = self.runs[command.runs_before..].iter_mut();
         let Some(run) = later.find(|it| !it.is_acknowledged && it.result == result) else {

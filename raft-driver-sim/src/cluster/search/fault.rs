@@ -1,4 +1,4 @@
-//! The faults that a search injects, and their text in a plan.
+//! The faults that a search injects, and their text form in a plan.
 
 use core::fmt;
 
@@ -33,17 +33,17 @@ impl FromIterator<NodeId> for Nodes {
     }
 }
 
-/// Two faults at one point are injected in this order. Those that hit a packet or a job come last, because an earlier fault decides
-/// which packets and jobs there are.
+/// Two faults at one point are injected in the order of these variants. Packet and job faults come last, because an earlier fault
+/// determines which packets and jobs exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fault {
     /// These machines lose all unsynced writes, and restart.
     PowerCut(Nodes),
     /// A machine restarts with an empty disk.
     Wipe(NodeId),
-    /// These machines are cut off from the rest until the scenario cannot go on without them.
+    /// These machines are cut off from the rest until the scenario cannot continue without them.
     Partition(Nodes),
-    /// The same for about the time of an election.
+    /// These machines are cut off from the rest for about the duration of an election.
     ShortPartition(Nodes),
     /// The power fails in the next job of a lane, after this many file operations. A part of the unsynced writes survives.
     TornJob(NodeId, Lane, u64),
@@ -82,7 +82,7 @@ impl Fault {
         }]
     }
 
-    /// Reads the text of [`Display`](fmt::Display), for a cluster with this many machines.
+    /// Parses the output of [`Display`](fmt::Display), for a cluster with this many machines.
     fn parse(text: &str, machines: u64) -> Option<Fault> {
         let node = |text: &str| text.parse().ok().filter(|id| *id < machines).map(NodeId);
         let nodes = |text: &str| text.split('+').map(node).collect::<Option<Nodes>>();

@@ -1,4 +1,4 @@
-//! A systematic search over whole members: every fault at every point of a small scenario.
+//! A systematic search over complete members: every fault at every point of a small scenario.
 //!
 //! A member has too many states to hash, so the search replays instead. It runs a scenario once without faults, and notes each *point*
 //! at which the state of a member changes. Then it runs the scenario again for every fault at every point. For a second fault it does
@@ -35,8 +35,8 @@ use scenarios::{SCENARIOS, Scenario};
 
 /// Runs a state machine through every scenario of the [search](crate::cluster::search), with every single fault at every point.
 ///
-/// It checks the same rules as [`check`](crate::check), and that reads are linearizable. That takes tens of thousands of short runs, so
-/// build it with optimizations, or choose a part with [`Search`].
+/// It checks the same invariants as [`check`](crate::check), and that reads are linearizable. That takes tens of thousands of short runs,
+/// so build it with optimizations, or select a subset with [`Search`].
 ///
 /// ```no_run
 /// use raft_replica::{At, StateMachine};
@@ -60,7 +60,7 @@ use scenarios::{SCENARIOS, Scenario};
 ///
 /// # Errors
 ///
-/// The first run that breaks a rule. Its text names the scenario and the plan for [`Search::replay`].
+/// The first run that violates an invariant. The message names the scenario and the plan for [`Search::replay`].
 pub fn check_every_fault<S: Storage + Clone>(
     initial: S,
     command: impl Fn(&mut Random) -> S::Command,
@@ -74,7 +74,7 @@ pub struct Search {
     scenario: &'static Scenario,
     seed: u64,
     kinds: Vec<&'static str>,
-    /// The faults that every run begins with, and how many are added to them at most.
+    /// The faults that every run starts with. Up to `faults` more are added.
     plan: Vec<Injection>,
     faults: usize,
     /// Faults are injected at the points whose numbers are multiples of this.
@@ -85,11 +85,11 @@ pub struct Search {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Coverage {
-    /// The points of the first run.
+    /// The number of points in the first run.
     pub points: u64,
-    /// All runs.
+    /// The total number of runs.
     pub runs: u64,
-    /// For each kind of fault, the runs in which it came last.
+    /// For each kind of fault, the number of runs in which it was the last fault.
     pub faults: BTreeMap<&'static str, u64>,
 }
 
@@ -106,7 +106,7 @@ impl Search {
     ///
     /// # Errors
     ///
-    /// There is no such scenario. The text lists those that exist.
+    /// There is no such scenario. The message lists the valid names.
     pub fn new(scenario: &str) -> Result<Search, String> {
         let found = Search::all().find(|it| it.scenario() == scenario);
         found.ok_or_else(|| {
@@ -145,7 +145,7 @@ impl Search {
         Search { stride, ..self }
     }
 
-    /// Draws other delays for packets and jobs, and other commands. Default: 1.
+    /// Sets the seed, which determines the commands and the delays of packets and jobs. Default: 1.
     #[must_use]
     pub fn seed(self, seed: u64) -> Search {
         Search { seed, ..self }
@@ -155,7 +155,7 @@ impl Search {
     ///
     /// # Errors
     ///
-    /// There is no such kind. The text lists those that exist.
+    /// There is no such kind. The message lists the valid names.
     pub fn only(self, kinds: &[impl AsRef<str>]) -> Result<Search, String> {
         let find = |name: &str| {
             KINDS.into_iter().find(|it| *it == name).ok_or_else(|| {
@@ -168,7 +168,7 @@ impl Search {
         Ok(Search { kinds, ..self })
     }
 
-    /// Makes only the run with this plan, which the text of a failure names.
+    /// Performs only the run with this plan, as printed in a failure message.
     ///
     /// # Errors
     ///
@@ -183,7 +183,7 @@ impl Search {
     ///
     /// # Errors
     ///
-    /// The first run that breaks an invariant. No run with fewer faults breaks one.
+    /// The first run that violates an invariant. No run with fewer faults violates one.
     pub fn run(&self) -> Result<Coverage, CheckFailure> {
         let command = |number, bytes| {
             let mut write = Write::put(0, bytes);
@@ -201,7 +201,7 @@ impl Search {
     ///
     /// # Errors
     ///
-    /// The first run that breaks an invariant. No run with fewer faults breaks one.
+    /// The first run that violates an invariant. No run with fewer faults violates one.
     pub fn run_with<S: Storage + Clone>(
         &self,
         initial: S,
@@ -215,7 +215,7 @@ impl Search {
         })
     }
 
-    /// Breadth first, so that a failure has as few faults as possible. A level holds only the plans that the next one extends.
+    /// Searches breadth first, so that a failure has as few faults as possible. A level holds only the plans that the next one extends.
     fn search<S: Storage>(&self, subject: &Subject<'_, S>) -> Result<Coverage, CheckFailure> {
         let play = |plan: &[Injection]| {
             let mut run = self.start(subject, plan, None);

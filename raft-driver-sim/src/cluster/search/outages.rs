@@ -1,7 +1,7 @@
-//! Conditions that last for a while, and when they end.
+//! Faults that last for a while, and the rules for ending them.
 //!
-//! A scenario's own outage and an injected one may together take the majority away. So every outage ends when the scenario has been
-//! stuck for a while, and only a scenario that is stuck without any outage is a failure.
+//! A scenario's own outage and an injected one may together affect a majority. So every outage ends when the scenario has been stuck for a
+//! while, and only a scenario that is stuck without any outage is a failure.
 
 use raft_core::NodeId;
 use raft_replica::member::Lane;
@@ -15,7 +15,7 @@ pub(super) enum Outage {
     /// The process is killed, and is not restarted.
     Down(NodeId),
     Paused(NodeId),
-    /// Another program has filled the disk.
+    /// Another process has filled the disk.
     Full(NodeId),
     /// These nodes are cut off from the rest.
     Split(Nodes),
@@ -58,7 +58,7 @@ impl Outages {
         first.is_some()
     }
 
-    /// Brings the machines in line with the list, after this outage has begun or ended.
+    /// Updates the machines to match the list, after this outage has begun or ended.
     fn apply(&self, hosts: &mut Hosts<'_>, outage: Outage) {
         let lasts = self.contains(outage);
         match outage {

@@ -25,7 +25,7 @@ pub(super) const TICK: Duration = T.checked_div(2).unwrap();
 const SHORT_PARTITION: Duration = T.saturating_mul(2);
 /// A delayed job or packet outlasts an election, and the time after which a member gives up on its disk.
 const DELAY: Duration = T.saturating_mul(3);
-/// How long a step may take without any outage. Healing waits for 10 T, and twice as long when it is repeated.
+/// How long a step may take without any outage. Self-healing waits for 10 T, and twice as long when it is repeated.
 const LIMIT: Duration = T.saturating_mul(100);
 
 /// Makes the command with this number. It should have about this size, if the state machine has such commands.
@@ -183,7 +183,7 @@ impl<'a, S: Storage> Run<'a, S> {
         }
     }
 
-    /// Whether a node is a voter by a committed entry, and is in touch with a leader.
+    /// Whether a committed entry makes this node a voter, and it is in contact with a leader.
     pub(super) fn votes(&self, node: NodeId) -> bool {
         self.cluster.member(node).is_some_and(|it| {
             let (member, state) = (it.member(), it.member().state());
@@ -236,7 +236,7 @@ impl<'a, S: Storage> Run<'a, S> {
         self.possible.extend(faults.iter().map(|it| (point, *it)));
     }
 
-    /// Lists the faults that hit a packet or a job after the latest point. Only now is it known which ones there were.
+    /// Lists the faults that could hit a packet or a job after the latest point. They are known only once the next point is reached.
     fn close_point(&mut self) {
         let mut faults = BTreeSet::new();
         for flow in self.cluster.traffic.used.take().into_iter().flatten() {

@@ -27,25 +27,25 @@ const D: NodeId = NodeId(3);
 pub(super) enum Step {
     /// Sends a command of about this size to a node, and waits for the response. If there is none, the leader gets another command.
     Write(NodeId, usize),
-    /// Sends a command of about this size, and waits only until the node has taken it.
+    /// Sends a command of about this size, and waits only until the node has accepted it.
     Submit(NodeId, usize),
-    /// Gives a node this many commands, each in an entry of its own, and abandons them.
+    /// Sends this many commands to a node, each in its own entry, and abandons them.
     Burst(NodeId, usize),
     /// Writes commands of this size until the leader has deleted an entry that was committed during this step.
     Compact(usize),
-    /// Moves the leadership to this node.
+    /// Transfers leadership to this node.
     Lead(NodeId),
     /// Starts a spare node, and makes it a voter.
     Add(NodeId),
     /// Removes a node, and then turns it off.
     Remove(NodeId),
-    /// Stops a node in good order. It stays [`Down`].
+    /// Shuts a node down gracefully. It stays [`Down`].
     Stop(NodeId),
     /// Restarts a node with an empty disk, as soon as the cluster can survive that.
     Wipe(NodeId),
     /// Takes a copy of a node's data directory.
     CopyDirectory(NodeId),
-    /// Stops a node, and puts that copy in the place of its data directory.
+    /// Stops a node, and replaces its data directory with that copy.
     RestoreCopy(NodeId),
     /// Limits the disk of a node to this many bytes, until the scenario ends.
     Shrink(NodeId, u64),
@@ -119,7 +119,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         ],
         ..RUNNING
     },
-    // With five nodes, a deposed leader can keep a follower that still believes in it.
+    // With five nodes, a deposed leader can keep a follower that still accepts it as the leader.
     Scenario {
         name: "paused-leader",
         nodes: (5, 0),

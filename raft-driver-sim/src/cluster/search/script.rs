@@ -1,7 +1,7 @@
 //! Carries out the steps of a scenario.
 //!
-//! A fault may hit at any moment, so no step assumes who leads or who is up. Each one looks at the cluster again after every change, and
-//! repeats its request as a client or an operator would.
+//! A fault may occur at any moment, so no step assumes which node is the leader or is running. Each step inspects the cluster again after
+//! every change, and retries its request as a client or an operator would.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -25,11 +25,11 @@ const MOMENT: Duration = Duration::from_micros(100);
 /// What a step still waits for. `None` if it is done.
 type Missing = Option<String>;
 
-/// How far the present step is.
+/// The progress of the current step.
 pub(super) struct Progress {
     began: Time,
     is_first_look: bool,
-    /// The number of the first command of the present write, and when it was submitted.
+    /// The number of the first command of the current write, and when the write was last submitted.
     write: Option<(usize, Time)>,
     /// The highest commit index when the step began.
     commit: LogIndex,
@@ -52,7 +52,7 @@ impl Progress {
 }
 
 impl Step {
-    /// How long the step waits before an outage ends for its sake.
+    /// How long the step may be stuck before an outage is ended to unblock it.
     pub(super) fn patience(self) -> Duration {
         match self {
             // Long enough to replace a silent disk while the outage lasts.
@@ -62,7 +62,7 @@ impl Step {
         }
     }
 
-    /// The invariant that is broken if the step never ends.
+    /// The invariant that is violated if the step never completes.
     pub(super) fn promise(self) -> Promise {
         match self {
             Step::Lead(_) => Promise::Elects,
@@ -118,7 +118,7 @@ impl<S: Storage> Run<'_, S> {
                 let ends = |until, other| until == Until::Step && other == outage;
                 self.outages.end_if(&mut self.cluster, ends);
                 self.restart_members();
-                // A leader that was paused has not looked at its clock yet.
+                // Read now, while a leader that was paused has not yet noticed that its lease has expired.
                 self.clients.read_everywhere(&mut self.cluster);
             }
             Step::Repair => self.repair(),
@@ -180,7 +180,7 @@ impl<S: Storage> Run<'_, S> {
                 self.submit(node, bytes);
             }
             Some((first, _)) if self.clients.acknowledged >= Some(first) => {
-                // Followers have not heard of this commit yet.
+                // Read now, while the followers do not yet know about this commit.
                 self.clients.read_everywhere(&mut self.cluster);
                 return None;
             }

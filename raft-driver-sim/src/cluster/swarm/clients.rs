@@ -1,7 +1,7 @@
 //! The commands and reads of clients on all members, and the check of their history.
 //!
-//! A ledger numbers its commands. So a history is linearizable if each command has one number, and each operation sees all commands
-//! that had run anywhere when it began.
+//! A ledger numbers its commands. So a history is linearizable if each command has exactly one number, and each operation sees all commands
+//! that had been applied anywhere when it began.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -15,14 +15,14 @@ use crate::cluster::{Cluster, Failure, Ledger, Promise, Receipt, Write};
 #[derive(Default)]
 pub(super) struct Clients {
     by_node: BTreeMap<NodeId, Client>,
-    /// By id.
+    /// Indexed by command id.
     commands: Vec<Command>,
-    /// How many commands have run.
+    /// How many commands have been applied.
     pub(super) count: u64,
-    /// How many more had run before a recovery that may have lost some.
+    /// How many more had been applied before a disaster recovery that may have lost some.
     pub(super) forgotten: u64,
     pub(super) reads: u64,
-    /// The members that have answered a command, and those that have served a read.
+    /// The members that have completed a command. `have_read` holds those that have served a read.
     pub(super) have_answered: BTreeSet<NodeId>,
     pub(super) have_read: BTreeSet<NodeId>,
 }
@@ -32,7 +32,7 @@ pub(super) struct Clients {
 struct Client {
     starts: u32,
     commands: BTreeMap<Ticket, u64>,
-    /// Each with the count at its beginning.
+    /// Each read, with the number of applied commands when it began.
     reads: VecDeque<(Token, u64)>,
 }
 
@@ -90,12 +90,12 @@ impl Clients {
             .extend(token.map(|token| (token, count)));
     }
 
-    /// Later operations need not see the commands so far.
+    /// Stops requiring later operations to see the commands so far.
     pub(super) fn accept_loss(&mut self) {
         self.forgotten += std::mem::take(&mut self.count);
     }
 
-    /// The clients of a member stop waiting for their commands.
+    /// Makes the clients of a member stop waiting for their commands.
     pub(super) fn abandon(
         &mut self,
         cluster: &mut Cluster<'_, Ledger>,
@@ -110,7 +110,7 @@ impl Clients {
         Ok(())
     }
 
-    /// Looks at a member after its turn.
+    /// Checks what a member has applied and returned in its turn.
     pub(super) fn hear(
         &mut self,
         cluster: &mut Cluster<'_, Ledger>,

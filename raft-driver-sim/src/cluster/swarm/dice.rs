@@ -1,4 +1,4 @@
-//! The choices of a run: from a seed, or from the input of a fuzzer.
+//! The source of a run's random choices: a seed, or the input of a fuzzer.
 
 use core::time::Duration;
 use std::collections::VecDeque;

@@ -47,7 +47,7 @@ impl<'r, 'a> Draw<'r, 'a> {
         let (heals, has_spares) = (self.run.plan.heals(), self.run.plan.spares > 0);
         for _ in 0..if self.is_brief { BRIEF_ROUNDS } else { ROUNDS } {
             self.fault_phase()?;
-            // Any other cluster would spend the rest of the run with one member.
+            // Without self-healing or spare machines, the cluster would spend the rest of the run with one member.
             if (heals || has_spares) && self.dice.one_in(12) {
                 self.recover()?;
             }
@@ -99,7 +99,8 @@ impl<'r, 'a> Draw<'r, 'a> {
         Ok(())
     }
 
-    /// A member's snapshot write hangs while it falls behind and installs the leader's snapshot. Single faults almost never line up so.
+    /// Stalls a member's snapshot write while it falls behind and installs the leader's snapshot. Independent faults almost never produce
+    /// this sequence.
     fn overtake_snapshot(&mut self) -> Result<(), Failure> {
         let (node, plan) = (self.dice.pick(&self.run.operator.voters), &self.run.plan);
         let between_snapshots = plan.limits().log_after(plan.state()).div_ceil(plan.rate());
@@ -190,7 +191,7 @@ impl<'r, 'a> Draw<'r, 'a> {
         if candidates.is_empty() {
             return Ok(());
         }
-        // Most senders reach the same of the two machines.
+        // Usually most senders reach the same one of the two machines.
         let odds = dice.pick(&[1, 4, 4]);
         let senders = run
             .cluster
@@ -209,7 +210,7 @@ impl<'r, 'a> Draw<'r, 'a> {
             ),
         };
         run.perform(Step::Loss(dice.pick(&candidates), loss))?;
-        // The next fault hits a bootstrap within its few round trips, or a healing close to its steps.
+        // Time the next fault to hit a bootstrap within its few round trips, or self-healing close to one of its steps.
         let (least, more) = dice.pick(&[(0, 1), (0, 20), (200, 60), (200, 400)]);
         let unit = run.plan.timeout() / 20;
         run.perform(Step::Wait(unit * least + dice.up_to(unit * more)))
@@ -251,7 +252,7 @@ impl<'r, 'a> Draw<'r, 'a> {
             self.run.perform(Step::Expect(Check::Change(node)))?;
         }
         if !self.run.minority.faulty.is_empty() && self.dice.one_in(2) {
-            // The members that have missed all this are needed at once.
+            // Choose another minority, so that the members that missed all of this are needed immediately.
             self.choose_minority(0)?;
         }
         for node in self.run.operator.removed.clone() {
@@ -266,7 +267,7 @@ impl<'r, 'a> Draw<'r, 'a> {
         Ok(())
     }
 
-    /// Ends all faults. After a pause of some election timeouts, other nodes get lasting ones.
+    /// Ends all faults. After `pause` election timeouts, injects lasting faults into a new minority.
     fn choose_minority(&mut self, pause: u32) -> Result<(), Failure> {
         let (dice, run) = (&mut self.dice, &mut *self.run);
         let former = run.minority.faulty.clone();

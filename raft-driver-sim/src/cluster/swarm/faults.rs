@@ -20,7 +20,7 @@ impl Run<'_> {
                 | Fault::OneWayCut(other)
                 | Fault::Disconnect(other)
                 | Fault::HandOver(_, Some(other)) => machines.contains(&other),
-                // A member that heals gives up a corrupt disk.
+                // A self-healing member discards a corrupt disk, so this counts as a disk loss.
                 Fault::SnapshotDamage | Fault::FileDamage(_) => {
                     !self.plan.heals() || self.may_lose_disk(node)
                 }

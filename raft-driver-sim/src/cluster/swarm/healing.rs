@@ -1,4 +1,4 @@
-//! Lost disks, twins and upgrades in a cluster that heals.
+//! Lost disks, twins and upgrades in a self-healing cluster.
 //!
 //! A *victim* is a node that may have lost its disk since the cluster was last complete. A *twin* is a second machine that runs under a
 //! victim's node id with another disk.
@@ -11,7 +11,7 @@ use super::run::Run;
 use super::step::Loss;
 use crate::cluster::{Crash, Failure, Moment, Promise, SimDir, Write, address};
 
-/// The time limit for healing, in election timeouts. The leader's wait doubles with each earlier healing.
+/// The time limit for self-healing, in election timeouts. The leader's wait doubles with each earlier disk replacement.
 const HEAL: u32 = 2_000;
 /// The cluster must stay complete for this many election timeouts, within which delayed packets arrive.
 const STAY_COMPLETE: u32 = 5;
@@ -111,7 +111,7 @@ impl Run<'_> {
         }
     }
 
-    /// Restarts a node that behaved like a release without handshakes, and lets it heal.
+    /// Restarts a node that behaved like a release without handshakes, and enables self-healing on it.
     pub(super) fn upgrade(&mut self, node: NodeId) {
         if self.cluster.host(node).drops_hellos {
             let was_up = self.cluster.view(node).is_some();
@@ -125,7 +125,7 @@ impl Run<'_> {
         }
     }
 
-    /// The ids of all machines but those for twins.
+    /// The ids of all machines except those reserved for twins.
     pub(super) fn node_ids(&self) -> impl Iterator<Item = NodeId> + use<> {
         self.cluster
             .node_ids()
@@ -172,7 +172,8 @@ impl Run<'_> {
         }
         self.victims.clear();
         if were_lists_short {
-            // A leader refuses a change by the list that it last heard, so no node may fall silent before it has sent the new one.
+            // A leader validates a change against the peer lists that it last received, so every node must send its new list before the
+            // next fault.
             self.pass(self.plan.timeout())?;
         }
         Ok(())
@@ -183,7 +184,7 @@ impl Run<'_> {
         let mut in_a_row = 0;
         for timeouts in 0..HEAL {
             if self.plan.disks != Disks::Ample && timeouts > 0 && timeouts % PATIENCE == 0 {
-                // While a client retries a write that fits on no disk, the leadership moves too often for any leader to heal.
+                // While a client retries a write that fits on no disk, leadership changes too often for any leader to replace a disk.
                 self.forget_commands()?;
                 if self.plan.disks == Disks::TooSmall {
                     self.make_space(timeouts > PATIENCE);

@@ -86,7 +86,7 @@ impl Run<'_> {
         })
     }
 
-    /// Clients stop waiting for the commands of the fault phase, whose retries have become rare.
+    /// Abandons the commands of the fault phase, because their retries have backed off too far for the time limits.
     pub(super) fn forget_commands(&mut self) -> Result<(), Failure> {
         for node in self.operator.members() {
             self.clients.abandon(&mut self.cluster, node)?;
@@ -192,7 +192,7 @@ impl Run<'_> {
         percent: u32,
         idle: Duration,
     ) -> Result<(), Failure> {
-        // Delayed packets and leadership transfers of the fault phase end meanwhile.
+        // Wait for the delayed packets and leadership transfers of the fault phase to finish.
         self.set_load(QUIET);
         self.pass(4 * self.plan.timeout())?;
         self.supervise()?;

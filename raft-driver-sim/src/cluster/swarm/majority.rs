@@ -15,7 +15,7 @@ const ELECT: u32 = 30;
 const AT_MOST: u32 = 600;
 /// A member measures its disk and repeats a failed write once a second.
 const HOUSEKEEPING: Duration = Duration::from_secs(3);
-/// How many snapshots a member may receive from one leader: an old one that was under way, a corrupt one, and an intact one.
+/// How many snapshots a member may receive from one leader: an old one that was in transit, a corrupt one, and an intact one.
 pub(super) const SNAPSHOTS: u64 = 3;
 
 #[derive(Default)]
@@ -111,7 +111,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Counts the snapshots, and restarts a member that a fault of the fault phase has stopped only now.
+    /// Checks the number of snapshot transfers, and restarts any member that has exited late because of a fault from the fault phase.
     pub(super) fn supervise(&mut self) -> Result<(), Failure> {
         let leaders = self.cluster.leaders().len();
         let before = match self.minority.received.take() {
@@ -137,7 +137,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Waits until nothing is `missing`. The limit does not count the time of elections, or in which a lagging member receives data.
+    /// Waits until `missing` returns `None`. Time spent in elections, or while a lagging member receives data, does not count towards the
+    /// limit.
     pub(super) fn wait(
         &mut self,
         promise: Promise,
@@ -185,8 +186,7 @@ impl Run<'_> {
     }
 }
 
-/// Whether a member has received a piece of something long, or has advanced and still lags behind where another was before.
-/// A place is a member's count of pieces, its last entry, and its last applied entry.
+/// Whether a member has received a chunk of a large transfer, or has advanced and still lags behind where another member was before.
 fn has_flowed(before: &[(u64, LogIndex, LogIndex)], after: &[(u64, LogIndex, LogIndex)]) -> bool {
     let end = before.iter().map(|it| it.1).max().unwrap_or_default();
     before

@@ -1,4 +1,4 @@
-//! Random clusters of whole members under random faults. `docs/campaign.md` describes the method and states the limits.
+//! Random clusters of complete members under random faults. `docs/campaign.md` describes the method and gives the bounds.
 //!
 //! A run alternates between a *fault phase*, in which any fault may happen, and a *recovery phase*, in which only a minority has faults
 //! and the others must make progress.
@@ -60,16 +60,16 @@ impl Swarm {
         Swarm::with_dice(seed, Dice::new(seed, None))
     }
 
-    /// For a fuzzer: each byte decides a choice of the cluster or of a fault. The run is [brief](Self::brief).
+    /// Creates a run for a fuzzer: each byte decides one choice about the cluster or a fault. The run is [brief](Self::brief).
     pub fn from_choices(choices: &[u8]) -> Self {
         Swarm::with_dice(0, Dice::new(0, Some(choices))).brief()
     }
 
-    /// The run that [`shrink`](Self::shrink) has described in this text.
+    /// Parses a run from the text that [`shrink`](Self::shrink) returned.
     ///
     /// # Errors
     ///
-    /// The text is not such a description. The error names the setting or the step that is wrong.
+    /// The text is not a valid run. The error names the invalid setting or step.
     pub fn from_script(text: &str) -> Result<Self, String> {
         Ok(Swarm {
             script: Script::parse(text)?,

@@ -14,7 +14,7 @@ use crate::cluster::{Failure, Promise, SimDir};
 
 /// How many election timeouts an old copy may run after its witness is back.
 const DETECT: u32 = 4;
-/// The member's marker for a disk that it gives up as an old copy.
+/// The member's marker for discarding its disk as an old copy.
 const REFUSED: &str = "OldCopyRefused";
 /// A part of the error of a member that finds its committed entries replaced.
 const DIVERGED: &str = "has lost writes that it had acknowledged";
@@ -69,7 +69,7 @@ impl Run<'_> {
         })
     }
 
-    /// Restarts a node from its copy. The witness is cut off for at most half an election timeout, and all other faults go on.
+    /// Restarts a node from its copy. The witness is cut off for at most half an election timeout, and all other faults continue.
     pub(super) fn restore_copy(&mut self, node: NodeId, delay: Duration) -> Result<(), Failure> {
         let (Some(witness), Some(saved)) =
             (self.witness(node), self.old_copies.saved.remove(&node))
@@ -99,7 +99,7 @@ impl Run<'_> {
                 self.old_copies.restored.insert(node, starts);
                 return Ok(());
             }
-            // An earlier fault may stop the witness only now.
+            // An earlier fault may have stopped the witness late.
             self.revive(witness);
         }
         let text = format!("node {node} runs on an old copy, although node {witness} knows better");

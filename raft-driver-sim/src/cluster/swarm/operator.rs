@@ -1,4 +1,4 @@
-//! An operator who changes the members, one at a time, and starts nodes.
+//! A simulated operator who starts nodes and changes the membership, one change at a time.
 
 use raft_core::NodeId;
 use raft_replica::member::{Admin, MemberChange, Reply, Start, Step, Token};
@@ -76,7 +76,7 @@ impl Operator {
         self.change.take()
     }
 
-    /// Looks at the latest reply, and repeats the request at this node.
+    /// Checks the latest reply, and retries the pending change at this node.
     pub(super) fn ask(&mut self, cluster: &mut Cluster<'_, Ledger>, node: NodeId) {
         if self.asked.and_then(|token| cluster.reply(token)) == Some(Reply::Step(Step::Done)) {
             self.voters = self.next_voters();

@@ -43,7 +43,7 @@ pub(super) struct Plan {
     backlog_in_logs: u64,
     uncommitted_in_logs: u64,
     window_in_packets: u64,
-    /// What a link carries in an election timeout.
+    /// The bytes that a link carries in an election timeout, relative to the log limit.
     link_in_logs: u64,
     values_per_log: u64,
     pub(super) keys: u64,
@@ -269,7 +269,7 @@ impl Plan {
         self.keys * (self.value() + 8)
     }
 
-    /// Whether the log between two snapshots evens out the bursts of the load, and heartbeats take little of a link.
+    /// Whether the log between two snapshots evens out the bursts of the load, and heartbeats use only a small part of a link.
     pub(super) fn has_even_load(&self) -> bool {
         self.disks == Disks::Ample && self.keys >= 32 && self.rate() >= 4_096
     }
@@ -296,7 +296,7 @@ impl Plan {
         2 * self.limits().log_after(snapshot) + self.queues()
     }
 
-    /// The same for its files. A third more covers the headers of small entries.
+    /// The bound on a member's disk use. An additional third covers the headers of small entries.
     pub(super) fn disk(&self, snapshot: u64, members: u64) -> u64 {
         let limits = self.limits();
         (limits.log_after(snapshot) * 7 / 2 + self.queues()) * 4 / 3

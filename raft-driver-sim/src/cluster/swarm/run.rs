@@ -165,7 +165,7 @@ impl<'a> Run<'a> {
         self.operator.start(&mut self.cluster, &mut self.dice, node);
     }
 
-    /// Starts a node. Corruption stays unless it prevents the start.
+    /// Starts a node. Corruption is repaired only if it prevents the start.
     pub(super) fn revive(&mut self, node: NodeId) {
         self.start(node);
         if self.cluster.view(node).is_none() {
@@ -179,7 +179,7 @@ impl<'a> Run<'a> {
         self.cluster.heal(node);
         self.cluster.set_bandwidth(node, self.plan.bandwidth());
         self.revive(node);
-        // A leader that was suspended has not looked at its clock yet.
+        // Read now, while a leader that was suspended has not yet noticed that its lease has expired.
         self.clients.read(&mut self.cluster, node);
         self.cluster.admin(node, Admin::SetPaused(false));
     }
@@ -237,7 +237,7 @@ impl<'a> Run<'a> {
         self.clients.read(&mut self.cluster, dice.pick(&members));
     }
 
-    /// More than the size of a snapshot without values. Each start opens a session.
+    /// An upper bound for the size of a snapshot without values. It grows with restarts, because each one opens a client session.
     pub(super) fn empty_snapshot(&self) -> u64 {
         let starts: u32 = self
             .cluster

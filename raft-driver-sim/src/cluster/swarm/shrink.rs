@@ -1,6 +1,6 @@
 //! Shortens a failing run: fewer steps, a simpler cluster, less waiting.
 //!
-//! Removing a step shifts all later timing, which can hide a race even though the step was irrelevant. So when no step can go, the
+//! Removing a step shifts all later timing, which can hide a race even though the step was irrelevant. So when no step can be removed, the
 //! search tries again with other seeds.
 
 use super::plan::Plan;

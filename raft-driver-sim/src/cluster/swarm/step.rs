@@ -16,7 +16,7 @@ pub(super) enum Step {
     Load(Load),
     Fault(Target, Fault),
     Network(Network),
-    /// A disk loss in a cluster that heals. Only a minority loses disks, until [`Step::RiskMajority`].
+    /// A disk loss in a self-healing cluster. Only a minority loses disks, until [`Step::RiskMajority`].
     Loss(NodeId, Loss),
     /// Takes a copy of a node's data directory.
     CopyDirectory(NodeId),
@@ -26,7 +26,7 @@ pub(super) enum Step {
     Upgrade(NodeId),
     /// The twin's disk replaces that of this node, and the twin is switched off.
     KeepTwin(NodeId),
-    /// From now on all voters but the first may lose their disks, so nothing is live until [`Step::Recover`].
+    /// From this step on, all voters but the first may lose their disks, so no progress is expected until [`Step::Recover`].
     RiskMajority,
     /// Ends the faults of one node, and starts it.
     Repair(NodeId),
@@ -83,7 +83,7 @@ pub(super) enum Fault {
     DiskStall,
     LaneStall(Lane),
     SlowLane(Lane),
-    /// Another program takes all but this many bytes.
+    /// Another process takes all but this many bytes of free space.
     DiskFull(u64),
     /// After this many file calls.
     DiskError(u64),
@@ -110,7 +110,7 @@ pub(super) enum Loss {
     DamageAndRestart(File),
     /// A second machine with an empty disk starts under the same node id. The senders in this bit set reach it.
     Twin(u64),
-    /// The same, but an existing twin keeps its disk.
+    /// Like `Twin`, but an existing twin keeps its disk.
     Reroute(u64),
     CrashInHealing(Crash, Lane, u64),
 }
@@ -132,7 +132,7 @@ pub(super) enum Lasting {
 pub(super) enum Transfer {
     /// An operator asks for it.
     Requested,
-    /// The leader's host steps down.
+    /// The application on the leader asks it to step down.
     Voluntary(Work),
 }
 

@@ -1,25 +1,25 @@
-//! The figures of a campaign.
+//! The statistics of a campaign.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-/// The size of a run, or of many.
+/// The statistics of one run, or the sum over many.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Totals {
     /// The simulated time.
     pub simulated: Duration,
-    /// The commands that have run.
+    /// The commands that were applied.
     pub commands: u64,
     /// The reads that were served.
     pub reads: u64,
     /// The elections that were won.
     pub leaderships: u64,
-    /// The snapshots that were sent to their end.
+    /// The snapshots that were transferred completely.
     pub snapshots: u64,
-    /// The finished changes of members.
+    /// The completed membership changes.
     pub changes: u64,
-    /// The voters that had another disk after a fault phase.
+    /// The voters whose disk had been replaced after a fault phase.
     pub healed: u64,
     /// The faults, by kind.
     pub faults: BTreeMap<String, u64>,
@@ -29,7 +29,7 @@ pub struct Totals {
 }
 
 impl Totals {
-    /// Adds those of another run.
+    /// Adds the statistics of another run.
     pub fn add(&mut self, other: Totals) {
         self.simulated += other.simulated;
         self.commands += other.commands;

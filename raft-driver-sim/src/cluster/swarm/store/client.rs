@@ -1,4 +1,4 @@
-//! A client of Redis that stays with one member.
+//! A simulated Redis client that always connects to the same member.
 
 use std::collections::VecDeque;
 
@@ -79,7 +79,7 @@ impl Client {
     }
 }
 
-/// The sockets take whole replies, and no value has a line break.
+/// Parses one reply. The simulated sockets never split a reply, and no value contains a line break.
 fn parse(lines: &mut core::str::Lines<'_>) -> Option<Reply> {
     Some(match lines.next()?.split_at_checked(1)? {
         ("-", error) if error.contains("may have run") => Reply::Unknown,

@@ -1,4 +1,4 @@
-//! The commands of the clients with their replies, and the checks of both.
+//! Records the clients' commands and replies, and checks that they are linearizable and that keys expire on time.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -10,10 +10,10 @@ use crate::{Operation, linearizable};
 /// How much later a key may expire for each new leader.
 const PER_LEADER: Duration = Duration::from_millis(500);
 
-/// The time for the entry that removes a key.
+/// The time allowed for committing the entry that removes a key.
 const COMMIT: Duration = Duration::from_millis(100);
 
-/// A moment, with the time for which the cluster has had a leader so far, and the number of leaders.
+/// A point in time, with how long the cluster has had a leader so far, and how many leaders it has had.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Age {
     pub(super) now: Time,
@@ -21,7 +21,7 @@ pub(super) struct Age {
     pub(super) leaders: u32,
 }
 
-/// Each but `Add` answers with the old value.
+/// An operation on a counter. All but `Add` reply with the old value.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Access {
     Get,
@@ -36,7 +36,7 @@ pub(super) enum Request {
     /// Sets a new key with an expiry.
     Lock(u64, Duration),
     IsLocked(u64),
-    /// Only the comparison of the members' states checks it.
+    /// A command that is checked only by comparing the members' states.
     Other(String),
 }
 
@@ -56,7 +56,7 @@ impl Request {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Reply {
-    /// A number, or none in any other success.
+    /// A successful reply, with its value if that is a number.
     Value(Option<u64>),
     Refused,
     Unknown,
@@ -71,7 +71,7 @@ struct Lock {
 #[derive(Default)]
 pub(super) struct History {
     counters: BTreeMap<u64, Vec<Operation<Access, Option<u64>>>>,
-    /// The locks that were granted, until a client finds them gone.
+    /// The locks that were granted, until a client sees that they have expired.
     locks: BTreeMap<u64, Lock>,
     pub(super) commands: u64,
     pub(super) reads: u64,

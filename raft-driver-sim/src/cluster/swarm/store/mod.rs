@@ -23,11 +23,11 @@ use client::Client;
 use history::{Access, Age, History, Request};
 use servers::Servers;
 
-/// How long faults happen, and within which time after the last one all clients have their replies.
+/// The duration of the fault phase. After it, all clients must have their replies within `RECOVERY_PHASE`.
 const FAULT_PHASE: Duration = Duration::from_secs(30);
 const RECOVERY_PHASE: Duration = Duration::from_secs(10);
 
-/// `#` stands for a digit.
+/// Templates for further commands. `#` stands for a random digit.
 const OTHERS: [&str; 15] = [
     "APPEND k# #",
     "DEL k# k#",
@@ -57,7 +57,7 @@ enum Fault {
     Isolation,
 }
 
-/// A run of a random cluster with the [store](raft_replica::kv), and clients of Redis on some of its members.
+/// A run of a random cluster that replicates the [store](raft_replica::kv), with Redis clients on some of its members.
 ///
 /// Their replies must be [linearizable](Promise::Linearizable), and keys must [expire](Promise::Expires) in time.
 #[derive(Clone, Copy, Debug)]
@@ -71,7 +71,7 @@ impl StoreSwarm {
         StoreSwarm { seed }
     }
 
-    /// Runs to the end, or to the first broken promise.
+    /// Runs to the end, or to the first violated invariant.
     pub fn run(&self, observer: Option<&mut dyn Observer>) -> (Totals, Result<(), Failure>) {
         let mut run = Run::new(self.seed, observer.map(|it| it as _));
         let result = run.play();
@@ -109,7 +109,7 @@ struct Run<'a> {
     clients: Vec<Client>,
     history: History,
     dice: Dice,
-    /// If not, clients only take a lock and look at it, so none of their entries tells the time.
+    /// If false, clients only acquire a lock and poll it, so no writes advance the cluster time.
     is_busy: bool,
     isolated: Option<NodeId>,
     age: Age,
@@ -193,7 +193,7 @@ impl<'a> Run<'a> {
         self.await_replies()?;
         let checked = self.history.check_counters();
         checked.map_err(|text| self.cluster.broken(Promise::Linearizable, text))?;
-        // Only now, because the checks do not expect it.
+        // Flush only after the checks, because their model does not include it.
         self.send(0, Request::Other("FLUSHALL".to_owned()));
         self.await_replies()
     }
@@ -208,7 +208,7 @@ impl<'a> Run<'a> {
                 ));
             }
             self.pass(RECOVERY_PHASE / 20)?;
-            // A shutdown may have ended meanwhile.
+            // A node may have finished shutting down in the meantime.
             self.heal();
         }
         Ok(())
@@ -246,11 +246,11 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Lets the clients send requests for a drawn time.
+    /// Lets the clients send requests for a random duration.
     fn work(&mut self, at_most: Duration) -> Result<(), Failure> {
         let end = self.age.now + self.dice.up_to(at_most);
         while self.age.now < end {
-            // In bursts, so that clients share requests and reads, and race with each other.
+            // Send in bursts, so that clients share batches and reads, and race with each other.
             let pause = Duration::from_millis(self.dice.pick(&[0, 0, 1, 5, 15, 300]));
             self.pass(pause)?;
             let client = self.dice.below(self.clients.len() as u64) as usize;
@@ -282,7 +282,7 @@ impl<'a> Run<'a> {
                 .map(|line| Request::Other(line.to_owned()))
                 .collect();
         }
-        // The keys change, because each command without a reply makes the check of its key slower.
+        // Move on to new keys over time, because each command without a reply slows down the linearizability check of its key.
         let first = self.age.now.since(Time::default()).as_secs() / 2;
         let pipeline = (0..dice.pick(&[1, 1, 2])).map(|_| {
             let swap = Access::Swap(dice.below(1 << 30));

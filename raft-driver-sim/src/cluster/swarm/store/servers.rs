@@ -53,14 +53,14 @@ impl Write for Socket {
 
 struct Server {
     service: Service<Inline<Store>, Socket>,
-    /// The start of its node to which it belongs.
+    /// Which start of its node this server belongs to.
     start: u32,
     due: Time,
-    /// Its turn has woken the member, whose next step therefore is no news.
+    /// Its last turn woke the member, so the member's next step must not wake it in return. That would loop forever.
     has_woken: bool,
 }
 
-/// A node has a service from its first client on, until its process ends.
+/// The running services. A node has one from its first client connection until its process exits.
 #[derive(Default)]
 pub(super) struct Servers {
     running: BTreeMap<NodeId, Server>,
@@ -96,7 +96,7 @@ impl Servers {
         }
     }
 
-    /// Lets a member take a step, and then the services that have news.
+    /// Runs one step of the cluster, and then a turn of each service that is due or whose member has just run.
     pub(super) fn step(
         &mut self,
         cluster: &mut Cluster<'_, Store>,
@@ -116,7 +116,7 @@ impl Servers {
             if (has_news || server.due <= now)
                 && let Some(member) = cluster.member_mut(node)
             {
-                // The hosts disagree about the time of day by minutes.
+                // The wall clocks of the machines differ by minutes.
                 let unix = Duration::from_secs(1_700_000_000) + local;
                 server.due = now + server.service.turn(member, &|| local, unix);
                 server.has_woken = true;
