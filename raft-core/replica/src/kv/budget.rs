@@ -4,17 +4,17 @@
 //! version.
 
 use super::bytes::Bytes;
-use super::limits::{ANSWER, above};
+use super::limits::{MAX_REPLY_BYTES, limit_exceeded};
 use super::reply::Reply;
 
 /// The step limit for a command that cannot pause, such as a transaction.
-pub(crate) const WORK: u64 = 50_000_000;
+pub(crate) const MAX_STEPS: u64 = 50_000_000;
 
 /// The number of steps after which a command that can pause yields to other clients.
-pub(crate) const SLICE: u64 = 100_000;
+pub(crate) const STEPS_PER_SLICE: u64 = 100_000;
 
 /// The cost in steps of visiting one key or change.
-pub(crate) const VISIT: u64 = 32;
+pub(crate) const VISIT_STEPS: u64 = 32;
 
 pub(crate) const TOO_MUCH_WORK: Reply = Reply::error(
     "ERR the command is above the limit `work`: use SCAN, a simpler pattern or a shorter transaction",
@@ -24,32 +24,32 @@ pub(crate) const TOO_MUCH_WORK: Reply = Reply::error(
 #[derive(Debug)]
 pub(crate) struct Budget {
     /// How many more bytes the reply may contain.
-    pub(crate) room: usize,
+    pub(crate) reply_space: usize,
     pub(crate) steps: u64,
     /// `None` for entries of store version 1, which has no work limit.
-    most_steps: Option<u64>,
+    max_steps: Option<u64>,
     /// The error for the first limit that the command exceeded.
     pub(crate) refusal: Option<Reply>,
 }
 
 impl Default for Budget {
     fn default() -> Self {
-        Budget::new(Some(WORK))
+        Budget::new(Some(MAX_STEPS))
     }
 }
 
 impl Budget {
-    pub(crate) fn new(most_steps: Option<u64>) -> Self {
+    pub(crate) fn new(max_steps: Option<u64>) -> Self {
         Budget {
-            room: ANSWER,
+            reply_space: MAX_REPLY_BYTES,
             steps: 0,
-            most_steps,
+            max_steps,
             refusal: None,
         }
     }
 
     pub(crate) fn is_limited(&self) -> bool {
-        self.most_steps.is_some()
+        self.max_steps.is_some()
     }
 
     /// Records that a limit was exceeded, and returns `error`.
@@ -60,16 +60,16 @@ impl Budget {
 
     pub(crate) fn work(&mut self, steps: u64) -> Result<(), Reply> {
         self.steps += steps;
-        match self.most_steps {
-            Some(most) if self.steps > most => Err(self.refuse(TOO_MUCH_WORK)),
+        match self.max_steps {
+            Some(limit) if self.steps > limit => Err(self.refuse(TOO_MUCH_WORK)),
             _ => Ok(()),
         }
     }
 
     /// Charges a value and its framing to the reply size, and returns the value as a reply.
-    pub(crate) fn answer(&mut self, value: &Bytes) -> Result<Reply, Reply> {
-        let rest = self.room.checked_sub(value.len() + 16);
-        self.room = rest.ok_or_else(|| self.refuse(too_large()))?;
+    pub(crate) fn charge(&mut self, value: &Bytes) -> Result<Reply, Reply> {
+        let rest = self.reply_space.checked_sub(value.len() + 16);
+        self.reply_space = rest.ok_or_else(|| self.refuse(too_large()))?;
         Ok(Reply::Bytes(value.clone()))
     }
 
@@ -79,25 +79,25 @@ impl Budget {
         steps: impl IntoIterator<Item = T>,
         mut run: impl FnMut(T, &mut Budget) -> Reply,
     ) -> Result<Reply, Reply> {
-        let mut answers = Vec::new();
+        let mut replies = Vec::new();
         for step in steps {
-            let room = self.room;
-            let answer = run(step, self);
-            match room.checked_sub(answer.size()) {
-                Some(rest) => self.room = rest,
+            let reply_space = self.reply_space;
+            let reply = run(step, self);
+            match reply_space.checked_sub(reply.size()) {
+                Some(rest) => self.reply_space = rest,
                 None => drop(self.refuse(too_large())),
             }
             if let Some(refusal) = &self.refusal {
                 return Err(discarded(refusal));
             }
-            answers.push(answer);
+            replies.push(reply);
         }
-        Ok(Reply::Array(answers))
+        Ok(Reply::Array(replies))
     }
 }
 
 pub(crate) fn too_large() -> Reply {
-    above("answer", ANSWER, "the answer")
+    limit_exceeded("answer", MAX_REPLY_BYTES, "the answer")
 }
 
 /// The reply to a transaction that exceeded a limit.

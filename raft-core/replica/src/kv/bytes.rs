@@ -11,16 +11,16 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::map::Ranked;
 
 /// The longest string that is stored inline, in the space that a pointer to it would otherwise occupy.
-const INLINE: usize = 22;
+const MAX_INLINE_BYTES: usize = 22;
 
 /// An immutable byte string, such as a value. Cloning it does not allocate.
 #[derive(Clone)]
-pub struct Bytes(Held);
+pub struct Bytes(Repr);
 
 #[derive(Clone)]
-enum Held {
+enum Repr {
     /// The length and the bytes. Short keys, counters and tokens need no allocation, and cause no additional cache miss.
-    Inline(u8, [u8; INLINE]),
+    Inline(u8, [u8; MAX_INLINE_BYTES]),
     Shared(Arc<[u8]>),
 }
 
@@ -28,14 +28,14 @@ impl Bytes {
     /// This clone's share of the memory, in bytes.
     pub(crate) fn share(&self) -> usize {
         match &self.0 {
-            Held::Inline(..) => self.len(),
-            Held::Shared(bytes) => bytes.len() / Arc::strong_count(bytes),
+            Repr::Inline(..) => self.len(),
+            Repr::Shared(bytes) => bytes.len() / Arc::strong_count(bytes),
         }
     }
 
     /// Replaces the content. Reuses the allocation if it has the same length and no clone refers to it, which avoids heap fragmentation.
     pub(crate) fn overwrite(&mut self, new: Bytes) {
-        if let Held::Shared(old) = &mut self.0
+        if let Repr::Shared(old) = &mut self.0
             && old.len() == new.len()
             && let Some(old) = Arc::get_mut(old)
         {
@@ -47,7 +47,7 @@ impl Bytes {
 
 impl Default for Bytes {
     fn default() -> Self {
-        Bytes(Held::Inline(0, [0; INLINE]))
+        Bytes(Repr::Inline(0, [0; MAX_INLINE_BYTES]))
     }
 }
 
@@ -76,12 +76,12 @@ impl PartialOrd for Bytes {
 impl From<&[u8]> for Bytes {
     #[inline]
     fn from(bytes: &[u8]) -> Self {
-        if bytes.len() > INLINE {
-            return Bytes(Held::Shared(bytes.into()));
+        if bytes.len() > MAX_INLINE_BYTES {
+            return Bytes(Repr::Shared(bytes.into()));
         }
-        let mut inline = [0; INLINE];
+        let mut inline = [0; MAX_INLINE_BYTES];
         inline[..bytes.len()].copy_from_slice(bytes);
-        Bytes(Held::Inline(bytes.len() as u8, inline))
+        Bytes(Repr::Inline(bytes.len() as u8, inline))
     }
 }
 
@@ -103,8 +103,8 @@ impl Deref for Bytes {
     #[inline]
     fn deref(&self) -> &[u8] {
         match &self.0 {
-            Held::Inline(length, bytes) => &bytes[..usize::from(*length)],
-            Held::Shared(bytes) => bytes,
+            Repr::Inline(length, bytes) => &bytes[..usize::from(*length)],
+            Repr::Shared(bytes) => bytes,
         }
     }
 }

@@ -37,38 +37,38 @@ impl Call<'_> {
     }
 
     /// The argument at `position` in upper case, for matching options.
-    pub(crate) fn word(&self, place: usize) -> String {
-        String::from_utf8_lossy(self.arguments.at(place)).to_ascii_uppercase()
+    pub(crate) fn word(&self, position: usize) -> String {
+        String::from_utf8_lossy(self.arguments.at(position)).to_ascii_uppercase()
     }
 
-    pub(crate) fn bytes(&self, place: usize) -> Bytes {
-        self.arguments.at(place).into()
+    pub(crate) fn bytes(&self, position: usize) -> Bytes {
+        self.arguments.at(position).into()
     }
 
-    pub(crate) fn key(&self, place: usize) -> Key {
-        self.bytes(place).into()
+    pub(crate) fn key(&self, position: usize) -> Key {
+        self.bytes(position).into()
     }
 
     pub(crate) fn keys(&self) -> Vec<Key> {
-        (1..self.len()).map(|place| self.key(place)).collect()
+        (1..self.len()).map(|position| self.key(position)).collect()
     }
 
-    pub(crate) fn integer(&self, place: usize) -> Parsed<i64> {
-        integer(self.arguments.at(place)).ok_or(Reply::NO_INTEGER)
+    pub(crate) fn integer(&self, position: usize) -> Parsed<i64> {
+        integer(self.arguments.at(position)).ok_or(Reply::NO_INTEGER)
     }
 
     /// Parses the argument at `position` as a positive expiry time. `unit` is one of `EX`, `PX`, `EXAT` and `PXAT`.
-    pub(crate) fn time(&self, place: usize, unit: &str) -> Parsed<Expiry> {
-        let expiry = self.any_time(place, unit)?;
-        if self.integer(place)? <= 0 {
+    pub(crate) fn time(&self, position: usize, unit: &str) -> Parsed<Expiry> {
+        let expiry = self.any_time(position, unit)?;
+        if self.integer(position)? <= 0 {
             return Err(self.invalid_time());
         }
         Ok(expiry)
     }
 
     /// Like [`Call::time`], but also accepts zero and negative times.
-    pub(crate) fn any_time(&self, place: usize, unit: &str) -> Parsed<Expiry> {
-        self.expiry(self.integer(place)?, unit)
+    pub(crate) fn any_time(&self, position: usize, unit: &str) -> Parsed<Expiry> {
+        self.expiry(self.integer(position)?, unit)
     }
 
     pub(crate) fn expiry(&self, time: i64, unit: &str) -> Parsed<Expiry> {

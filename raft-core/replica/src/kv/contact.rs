@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::Refusal;
 
 /// Clients are guaranteed an error within 30 seconds. The remaining 5 seconds allow for the intervals between the driver's calls.
-const PATIENCE: Duration = Duration::from_secs(25);
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Tracks whether a member still receives all changes. A driver polls it once a second while any client [needs
 /// contact](super::Connection::needs_contact). All times come from one monotonic clock.
@@ -33,7 +33,9 @@ impl Contact {
 
     /// Returns the reason to [cut off](super::Connection::cut_off) the clients, if contact has been lost.
     pub fn lost(&self, now: Duration) -> Option<Refusal> {
-        let is_late = self.asked.is_some_and(|asked| now >= asked + PATIENCE);
+        let is_late = self
+            .asked
+            .is_some_and(|asked| now >= asked + CONTACT_TIMEOUT);
         self.refusal.or(is_late.then_some(Refusal::NoLeader))
     }
 }

@@ -6,7 +6,7 @@ use super::reply::Reply;
 
 /// The maximum size of the reply to a command, or to the commands of one log entry. It is not configurable, because every member stores a
 /// reply until the client's member has received it.
-pub(crate) const ANSWER: usize = 16 * 1024 * 1024;
+pub(crate) const MAX_REPLY_BYTES: usize = 16 * 1024 * 1024;
 
 /// The limits for clients. They may differ between members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +47,6 @@ pub(crate) fn once_memory(memory: u64) -> u64 {
 }
 
 /// The error for exceeding a limit. It names the limit and its value.
-pub(crate) fn above(limit: &str, most: impl fmt::Display, what: &str) -> Reply {
-    Reply::Error(format!("ERR {what} is above the limit `{limit}`, {most} bytes").into())
+pub(crate) fn limit_exceeded(limit: &str, max_size: impl fmt::Display, what: &str) -> Reply {
+    Reply::Error(format!("ERR {what} is above the limit `{limit}`, {max_size} bytes").into())
 }

@@ -9,13 +9,13 @@ mod tests;
 use std::sync::Arc;
 
 pub(crate) use items::Ranked;
-use items::{FULL, Items};
+use items::{Items, MAX_ITEMS};
 
 /// How many keys are looked up together. A CPU can have about this many cache misses outstanding.
-pub(crate) const ABREAST: usize = 16;
+pub(crate) const LOOKUP_BATCH: usize = 16;
 
 /// A node with fewer items is merged with its neighbour, if both fit into one node.
-const SPARSE: usize = FULL / 4;
+const MERGE_THRESHOLD: usize = MAX_ITEMS / 4;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Map<K, V> {
@@ -76,11 +76,11 @@ impl<K: Ranked, V: Clone> Map<K, V> {
 
     /// For each of the first [`LOOKUP_BATCH`] ranks, finds an entry with that rank or a nearby one. The searches descend in lockstep, so
     /// that their cache misses overlap.
-    pub(crate) fn near(&self, ranks: &[u64]) -> [Option<&(K, V)>; ABREAST] {
-        let (mut nodes, mut found) = ([&self.root; ABREAST], [None; ABREAST]);
+    pub(crate) fn near(&self, ranks: &[u64]) -> [Option<&(K, V)>; LOOKUP_BATCH] {
+        let (mut nodes, mut found) = ([&self.root; LOOKUP_BATCH], [None; LOOKUP_BATCH]);
         let mut is_done = ranks.is_empty();
         while !is_done {
-            for (at, &rank) in ranks.iter().take(ABREAST).enumerate() {
+            for (at, &rank) in ranks.iter().take(LOOKUP_BATCH).enumerate() {
                 match nodes[at] {
                     Node::Branch(children) => {
                         nodes[at] =
@@ -122,7 +122,7 @@ impl<K: Ranked, V: Clone> Map<K, V> {
     /// Frees about `count` entries of a map that is no longer read. Returns the unused part of `count`.
     pub(crate) fn free(&mut self, mut count: usize) -> usize {
         while count > 0 && self.len > 0 {
-            count = count.saturating_sub(self.len.min(FULL));
+            count = count.saturating_sub(self.len.min(MAX_ITEMS));
             if self.root.free_leaf() {
                 *self = Map::default();
             }
@@ -203,7 +203,7 @@ impl<K: Ranked, V: Clone> Node<K, V> {
                 let at = children.floor(key);
                 let children = Arc::make_mut(children);
                 let old = children.at_mut(at).remove(key);
-                if children[at].1.len() < SPARSE && children.len() > 1 {
+                if children[at].1.len() < MERGE_THRESHOLD && children.len() > 1 {
                     merge(children, at.saturating_sub(1));
                 }
                 old
@@ -238,7 +238,7 @@ impl<K: Ranked, V: Clone> Node<K, V> {
 
 /// Merges the child after `left` into `left`, if both fit into one node.
 fn merge<K: Ranked, V: Clone>(children: &mut Items<K, Node<K, V>>, left: usize) {
-    if children[left].1.len() + children[left + 1].1.len() > FULL {
+    if children[left].1.len() + children[left + 1].1.len() > MAX_ITEMS {
         return;
     }
     match (children.remove(left + 1), children.at_mut(left)) {

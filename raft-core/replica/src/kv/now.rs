@@ -28,8 +28,8 @@ pub struct Members {
 
 impl Members {
     /// Describes a member in the format of `SENTINEL`.
-    pub(super) fn describe(&self, name: &str, place: usize, flags: &str) -> Reply {
-        let (host, port) = self.addresses.get(place).cloned().unwrap_or_default();
+    pub(super) fn describe(&self, name: &str, index: usize, flags: &str) -> Reply {
+        let (host, port) = self.addresses.get(index).cloned().unwrap_or_default();
         let others = self.addresses.len().saturating_sub(1).to_string();
         let quorum = (self.addresses.len() / 2 + 1).to_string();
         let facts = [

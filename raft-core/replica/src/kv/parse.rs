@@ -20,35 +20,35 @@ pub(crate) fn set(call: &Call) -> Parsed<Write> {
         get: false,
     };
     let mut time = None;
-    let mut place = 3;
-    while place < call.len() {
-        let option = call.word(place);
-        let has_value = place + 1 < call.len();
+    let mut position = 3;
+    while position < call.len() {
+        let option = call.word(position);
+        let has_value = position + 1 < call.len();
         match (option.as_str(), &set.when, &time) {
             ("GET", ..) => set.get = true,
             ("NX", When::Always | When::Missing, _) => set.when = When::Missing,
             ("XX", When::Always | When::Exists, _) => set.when = When::Exists,
             ("IFEQ", When::Always, _) if has_value => {
-                place += 1;
-                set.when = When::Equal(call.bytes(place));
+                position += 1;
+                set.when = When::Equal(call.bytes(position));
             }
             ("IFNE", When::Always, _) if has_value => {
-                place += 1;
-                set.when = When::Differs(call.bytes(place));
+                position += 1;
+                set.when = When::Differs(call.bytes(position));
             }
             ("KEEPTTL", _, None) => set.expiry = Expiry::Keep,
             ("EX" | "PX" | "EXAT" | "PXAT", _, None)
                 if has_value && set.expiry == Expiry::Never =>
             {
-                place += 1;
-                time = Some((place, option));
+                position += 1;
+                time = Some((position, option));
             }
             _ => return Err(SYNTAX),
         }
-        place += 1;
+        position += 1;
     }
-    if let Some((place, unit)) = time {
-        set.expiry = call.time(place, &unit)?;
+    if let Some((position, unit)) = time {
+        set.expiry = call.time(position, &unit)?;
     }
     Ok(Write::Set(set))
 }
@@ -91,10 +91,10 @@ pub(crate) fn set_many(call: &Call) -> Parsed<Write> {
     if call.len().is_multiple_of(2) {
         return Err(wrong_number(&call.name()));
     }
-    let places = (1..call.len()).step_by(2);
+    let positions = (1..call.len()).step_by(2);
     Ok(Write::SetMany {
-        pairs: places
-            .map(|place| (call.key(place), call.bytes(place + 1)))
+        pairs: positions
+            .map(|position| (call.key(position), call.bytes(position + 1)))
             .collect(),
         expiry: Expiry::Never,
         when: match call.name().as_str() {
@@ -173,14 +173,14 @@ pub(crate) fn decrease(call: &Call) -> Parsed<Write> {
 /// `EXPIRE`, `PEXPIRE`, `EXPIREAT` and `PEXPIREAT`
 pub(crate) fn expire(call: &Call) -> Parsed<Write> {
     let [mut nx, mut xx, mut gt, mut lt] = [false; 4];
-    for place in 3..call.len() {
-        match call.word(place).as_str() {
+    for position in 3..call.len() {
+        match call.word(position).as_str() {
             "NX" => nx = true,
             "XX" => xx = true,
             "GT" => gt = true,
             "LT" => lt = true,
             _ => {
-                let option = String::from_utf8_lossy(call.arguments.at(place));
+                let option = String::from_utf8_lossy(call.arguments.at(position));
                 return Err(Reply::Error(
                     format!("ERR Unsupported option {option}").into(),
                 ));
@@ -268,11 +268,11 @@ pub(crate) fn flush(call: &Call) -> Parsed<Write> {
 pub(crate) fn info(call: &Call) -> Parsed<Read> {
     let mut named = [None; SECTIONS.len()];
     for word in call.arguments.iter() {
-        if let Some(place) = SECTIONS
+        if let Some(position) = SECTIONS
             .iter()
             .position(|it| word.eq_ignore_ascii_case(it.as_bytes()))
         {
-            named[place] = Some(SECTIONS[place]);
+            named[position] = Some(SECTIONS[position]);
         }
     }
     // An empty list would select every section, so unknown names must leave a placeholder.
@@ -290,12 +290,12 @@ pub(crate) fn cursor(text: &[u8]) -> Parsed<u64> {
 pub(crate) fn scan(call: &Call) -> Parsed<Read> {
     let cursor = cursor(call.arguments.at(1))?;
     let (mut count, mut pattern, mut has_strings) = (10, "*".into(), true);
-    for place in (2..call.len()).step_by(2) {
-        let has_value = place + 1 < call.len();
-        match call.word(place).as_str() {
-            "COUNT" if has_value => count = call.integer(place + 1)?,
-            "MATCH" if has_value => pattern = call.bytes(place + 1),
-            "TYPE" if has_value => has_strings = call.word(place + 1) == "STRING",
+    for position in (2..call.len()).step_by(2) {
+        let has_value = position + 1 < call.len();
+        match call.word(position).as_str() {
+            "COUNT" if has_value => count = call.integer(position + 1)?,
+            "MATCH" if has_value => pattern = call.bytes(position + 1),
+            "TYPE" if has_value => has_strings = call.word(position + 1) == "STRING",
             _ => return Err(SYNTAX),
         }
         if count < 1 {

@@ -7,16 +7,16 @@ use std::borrow::Cow;
 use super::limits::Limits;
 
 /// The maximum length of a line. Libraries send only short lines, and inline commands are typed by hand.
-const LINE: usize = 64 * 1024;
+const MAX_LINE_BYTES: usize = 64 * 1024;
 
 /// The longest bulk string that Redis accepts.
-const LONGEST: i64 = 512 * 1024 * 1024;
+const MAX_BULK_BYTES: i64 = 512 * 1024 * 1024;
 
 /// An upper bound for the length of a command name.
-const NAME: usize = 16;
+const MAX_NAME_BYTES: usize = 16;
 
 /// The largest buffer that a parser keeps for the next request, in bytes.
-const REUSED: usize = 768;
+const MAX_REUSED_BYTES: usize = 768;
 
 /// The arguments of a request. The first one is the command.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,20 +33,20 @@ impl Arguments {
 
     /// The argument at `position`, or an empty slice if there is none.
     #[inline]
-    pub(crate) fn at(&self, place: usize) -> &[u8] {
-        let end_of = |place| self.ends.get(place).map(|end| *end as usize);
-        let begin = place.checked_sub(1).and_then(end_of).unwrap_or(0);
-        end_of(place).map_or(&[], |end| &self.bytes[begin..end])
+    pub(crate) fn at(&self, position: usize) -> &[u8] {
+        let end_of = |position| self.ends.get(position).map(|end| *end as usize);
+        let begin = position.checked_sub(1).and_then(end_of).unwrap_or(0);
+        end_of(position).map_or(&[], |end| &self.bytes[begin..end])
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &[u8]> {
-        (0..self.len()).map(|place| self.at(place))
+        (0..self.len()).map(|position| self.at(position))
     }
 
     /// The arguments from `position` on, as a separate command.
-    pub(crate) fn from(&self, place: usize) -> Arguments {
+    pub(crate) fn from(&self, position: usize) -> Arguments {
         let mut arguments = Arguments::default();
-        for argument in self.iter().skip(place) {
+        for argument in self.iter().skip(position) {
             arguments.bytes.extend(argument);
             arguments.end_argument();
         }
@@ -65,7 +65,7 @@ impl Arguments {
 
     fn name_only(&self) -> Arguments {
         let mut name = Arguments::default();
-        name.bytes.extend(self.at(0).iter().take(NAME));
+        name.bytes.extend(self.at(0).iter().take(MAX_NAME_BYTES));
         name.end_argument();
         name
     }
@@ -116,7 +116,7 @@ impl Parser {
 
     /// Recycles the buffers of the last request, so that the next one does not allocate.
     pub(crate) fn reuse(&mut self, mut arguments: Arguments) {
-        if arguments.bytes.capacity() + 4 * arguments.ends.capacity() <= REUSED {
+        if arguments.bytes.capacity() + 4 * arguments.ends.capacity() <= MAX_REUSED_BYTES {
             arguments.bytes.clear();
             arguments.ends.clear();
             self.arguments = arguments;
@@ -128,13 +128,13 @@ impl Parser {
         &mut self,
         input: &mut &[u8],
         limits: &Limits,
-        is_stranger: bool,
+        is_unauthenticated: bool,
     ) -> Option<Request> {
         loop {
             let complete = match self.expected {
                 Expected::Bytes(missing) => self.take_bytes(missing, input, limits)?,
                 Expected::Request | Expected::Length => match self.take_line(input)? {
-                    Ok(line) => self.read_line(&line, is_stranger),
+                    Ok(line) => self.read_line(&line, is_unauthenticated),
                     Err(text) => Err(text),
                 },
             };
@@ -170,7 +170,7 @@ impl Parser {
         *input = rest;
         self.is_too_large |= self.arguments.size() + missing > limits.request;
         if self.is_too_large {
-            if self.arguments.size() > NAME + 4 {
+            if self.arguments.size() > MAX_NAME_BYTES + 4 {
                 self.arguments = self.arguments.name_only();
             }
         } else {
@@ -195,7 +195,7 @@ impl Parser {
     fn take_line<'a>(&mut self, input: &mut &'a [u8]) -> Option<Result<Cow<'a, [u8]>, Broken>> {
         let end = input.iter().position(|byte| *byte == b'\n');
         let (line, rest) = input.split_at(end.map_or(input.len(), |end| end + 1));
-        if self.line.len() + line.len() > LINE {
+        if self.line.len() + line.len() > MAX_LINE_BYTES {
             let kind = match (self.expected, self.line.first().or(line.first())) {
                 (Expected::Length, _) => "bulk count string",
                 (_, Some(b'*')) => "mbulk count string",
@@ -213,14 +213,14 @@ impl Parser {
     }
 
     /// Returns whether the request is complete.
-    fn read_line(&mut self, line: &[u8], is_stranger: bool) -> Result<bool, Broken> {
+    fn read_line(&mut self, line: &[u8], is_unauthenticated: bool) -> Result<bool, Broken> {
         let ([line @ .., b'\r', b'\n'] | [line @ .., b'\n'] | line) = line;
         let number = line.get(1..).and_then(integer);
         match (self.expected, line.first()) {
             (Expected::Length, Some(b'$')) => {
-                let length = number.filter(|length| (0..=LONGEST).contains(length));
+                let length = number.filter(|length| (0..=MAX_BULK_BYTES).contains(length));
                 let length = length.ok_or("invalid bulk length")?;
-                if is_stranger && length > 16_384 {
+                if is_unauthenticated && length > 16_384 {
                     return Err("unauthenticated bulk length".into());
                 }
                 self.expected = Expected::Bytes(length as usize + 2);
@@ -233,7 +233,7 @@ impl Parser {
             (_, Some(b'*')) => {
                 let count = number.filter(|count| *count <= i64::from(i32::MAX));
                 let count = count.ok_or("invalid multibulk length")?;
-                if is_stranger && count > 10 {
+                if is_unauthenticated && count > 10 {
                     return Err("unauthenticated multibulk length".into());
                 }
                 if count > 0 {

@@ -17,10 +17,10 @@ use super::scripts::{RefusedScript, Scripts};
 use super::store::{Garbage, Store, micros};
 
 /// How many keys one call of [`Shared::tidy`] frees.
-const FREED_AT_ONCE: usize = 5_000;
+const KEYS_FREED_PER_CALL: usize = 5_000;
 
 /// How many discarded views of the keys may wait to be freed incrementally. Any further view is freed immediately.
-const COPIES: usize = 16;
+const MAX_DISCARDED_VIEWS: usize = 16;
 
 /// The clock, counters and script cache that a member's connections share. See [`Connection::sharing`](super::Connection::sharing).
 #[derive(Debug, Default)]
@@ -37,7 +37,7 @@ pub struct Shared {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Load {
     /// The connection limit.
-    pub(crate) most_connections: usize,
+    pub(crate) max_connections: usize,
     /// The number of connections that were rejected at that limit.
     pub(crate) rejected: u64,
     /// The memory of all clients.
@@ -97,7 +97,7 @@ impl Shared {
     }
 
     /// Whether the service has reported that some member supports only store version 1.
-    pub(crate) fn is_old(&self) -> bool {
+    pub(crate) fn has_version_1_member(&self) -> bool {
         lock(&self.load).version == 1
     }
 
@@ -108,7 +108,7 @@ impl Shared {
 
     /// Frees some of the old values that finished scans have left behind. Call it every few milliseconds.
     pub fn tidy(&self) {
-        Garbage::free(&mut lock(&self.garbage), FREED_AT_ONCE);
+        Garbage::free(&mut lock(&self.garbage), KEYS_FREED_PER_CALL);
     }
 
     pub(crate) fn has_garbage(&self) -> bool {
@@ -118,8 +118,8 @@ impl Shared {
     pub(crate) fn discard(&self, keys: Garbage) {
         let mut garbage = lock(&self.garbage);
         garbage.push(keys);
-        Garbage::free(&mut garbage, FREED_AT_ONCE);
-        garbage.truncate(COPIES);
+        Garbage::free(&mut garbage, KEYS_FREED_PER_CALL);
+        garbage.truncate(MAX_DISCARDED_VIEWS);
     }
 
     pub(crate) fn scripts(&self) -> MutexGuard<'_, Scripts> {
@@ -140,7 +140,7 @@ impl Shared {
         now: &Now,
     ) -> Vec<(&'static str, &'static str, u64)> {
         let (counters, load) = (&self.counters, *lock(&self.load));
-        let (uptime, (keys, answers)) = (self.time(now).as_secs(), store.memory());
+        let (uptime, (keys, replies)) = (self.time(now).as_secs(), store.memory());
         let scripts = self.scripts();
         vec![
             ("Server", "uptime_in_seconds", uptime),
@@ -150,9 +150,9 @@ impl Shared {
             ("Clients", "connected_clients", counters.connected.get()),
             ("Clients", "blocked_clients", counters.blocked.get()),
             ("Clients", "pubsub_clients", counters.subscribed.get()),
-            ("Clients", "maxclients", load.most_connections as u64),
+            ("Clients", "maxclients", load.max_connections as u64),
             ("Memory", "used_memory_dataset", keys),
-            ("Memory", "used_memory_once", answers),
+            ("Memory", "used_memory_once", replies),
             ("Memory", "maxmemory", limits.memory),
             ("Memory", "maxmemory_once", once_memory(limits.memory)),
             ("Memory", "mem_clients_normal", load.memory as u64),

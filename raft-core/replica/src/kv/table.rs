@@ -28,11 +28,11 @@ impl Spec {
         }
     }
 
-    pub(crate) fn has_key_at(&self, place: usize) -> bool {
+    pub(crate) fn has_key_at(&self, position: usize) -> bool {
         let (first, last, step) = self.keys;
         let (first, step) = (first as usize, step.max(1) as usize);
-        let is_behind = last >= 0 && place > last as usize;
-        first > 0 && place >= first && !is_behind && (place - first).is_multiple_of(step)
+        let is_behind = last >= 0 && position > last as usize;
+        first > 0 && position >= first && !is_behind && (position - first).is_multiple_of(step)
     }
 }
 
@@ -211,7 +211,7 @@ const fn code(name: &[u8]) -> u128 {
 }
 
 /// Common Redis commands that this store does not support, and what to use instead.
-static MISSING: &[(&[&str], &str)] = &[
+static UNSUPPORTED: &[(&[&str], &str)] = &[
     (
         &["eval_ro", "evalsha_ro", "fcall", "function"],
         "SET with IFEQ, or DELEX",
@@ -254,10 +254,10 @@ static MISSING: &[(&[&str], &str)] = &[
 ];
 
 /// A hint for the error about an unknown command.
-pub(crate) fn instead_of(name: &[u8]) -> String {
+pub(crate) fn suggestion(name: &[u8]) -> String {
     let name = String::from_utf8_lossy(name).to_ascii_lowercase();
-    let mut missing = MISSING.iter();
-    if let Some((_, instead)) = missing.find(|(names, _)| names.contains(&name.as_str())) {
+    let mut unsupported = UNSUPPORTED.iter();
+    if let Some((_, instead)) = unsupported.find(|(names, _)| names.contains(&name.as_str())) {
         return format!("use {instead}");
     }
     let names = COMMANDS.iter().map(|spec| spec.name);

@@ -7,22 +7,22 @@ use crate::kv::bytes::Bytes;
 use crate::kv::reply::{Reply, write_bytes};
 
 /// When this many bytes are unsent, further commands wait until the client has read some.
-const UNSENT: usize = 64 * 1024;
+const MAX_UNSENT_BYTES: usize = 64 * 1024;
 
 /// The same limit for pub/sub messages. It is lower, because one message may go to all clients at once.
-const UNSENT_MESSAGES: usize = 8 * 1024;
+const MAX_UNSENT_MESSAGE_BYTES: usize = 8 * 1024;
 
 /// The capacity to which the output buffer of an idle client shrinks.
-const IDLE: usize = 1024;
+const IDLE_CAPACITY: usize = 1024;
 
 /// Input is stored in chunks of this size, so that a long pipeline is never moved in memory and is parsed incrementally.
-const CHUNK: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 
 /// A client that reads no output for this long may be trying to send its whole pipeline first.
-const STALLED: Duration = Duration::from_millis(50);
+const READ_AHEAD_DELAY: Duration = Duration::from_millis(50);
 
 /// After this long, a client that reads no output and whose input cannot be buffered is considered deadlocked.
-const STUCK: Duration = Duration::from_secs(5);
+const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a driver should do about a client that sends input but reads no output. See [`Connection::stall`](super::Connection::stall).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,12 +46,13 @@ impl Input {
     pub(super) fn push(&mut self, mut bytes: &[u8]) {
         self.len += bytes.len();
         if let Some(last) = self.chunks.back_mut() {
-            let (fitting, rest) = bytes.split_at(bytes.len().min(CHUNK - last.len()));
-            last.reserve_exact(CHUNK - last.len());
+            let (fitting, rest) = bytes.split_at(bytes.len().min(CHUNK_BYTES - last.len()));
+            last.reserve_exact(CHUNK_BYTES - last.len());
             last.extend(fitting);
             bytes = rest;
         }
-        self.chunks.extend(bytes.chunks(CHUNK).map(<[u8]>::to_vec));
+        self.chunks
+            .extend(bytes.chunks(CHUNK_BYTES).map(<[u8]>::to_vec));
     }
 
     pub(super) fn take_chunk(&mut self) -> Vec<u8> {
@@ -71,7 +72,7 @@ impl Input {
 
     pub(super) fn memory(&self) -> usize {
         let last = self.chunks.back().map_or(0, Vec::capacity);
-        self.chunks.len().saturating_sub(1) * CHUNK + last
+        self.chunks.len().saturating_sub(1) * CHUNK_BYTES + last
     }
 }
 
@@ -88,11 +89,11 @@ pub(super) struct Output {
 
 impl Output {
     pub(super) fn is_full(&self) -> bool {
-        self.bytes.len() - self.sent >= UNSENT || !self.pieces.is_empty()
+        self.bytes.len() - self.sent >= MAX_UNSENT_BYTES || !self.pieces.is_empty()
     }
 
-    pub(super) fn takes_messages(&self) -> bool {
-        self.bytes.len() - self.sent < UNSENT_MESSAGES && self.pieces.is_empty()
+    pub(super) fn accepts_messages(&self) -> bool {
+        self.bytes.len() - self.sent < MAX_UNSENT_MESSAGE_BYTES && self.pieces.is_empty()
     }
 
     pub(super) fn memory(&self) -> usize {
@@ -111,7 +112,7 @@ impl Output {
 
     /// Writes a value and returns true, unless the output is full or the value is long enough that a limit may apply.
     pub(super) fn write_short(&mut self, value: &[u8]) -> bool {
-        let fits = !self.is_full() && value.len() < UNSENT;
+        let fits = !self.is_full() && value.len() < MAX_UNSENT_BYTES;
         if fits {
             self.reserve(value.len() + 16);
             write_bytes(&mut self.bytes, b'$', "", value);
@@ -119,17 +120,17 @@ impl Output {
         fits
     }
 
-    fn reserve(&mut self, mut room: usize) {
-        if self.bytes.len() + room > self.bytes.capacity().max(IDLE) {
+    fn reserve(&mut self, mut additional: usize) {
+        if self.bytes.len() + additional > self.bytes.capacity().max(IDLE_CAPACITY) {
             // Grow in one step. Repeated doubling would copy the replies to a pipeline several times.
-            room = room.max(UNSENT_MESSAGES.saturating_sub(self.bytes.len()));
+            additional = additional.max(MAX_UNSENT_MESSAGE_BYTES.saturating_sub(self.bytes.len()));
         }
-        self.bytes.reserve(room);
+        self.bytes.reserve(additional);
     }
 
     /// Writes a pub/sub message.
     pub(super) fn push(&mut self, parts: &[&Bytes], version: u8) {
-        if parts.iter().map(|part| part.len()).sum::<usize>() < UNSENT_MESSAGES {
+        if parts.iter().map(|part| part.len()).sum::<usize>() < MAX_UNSENT_MESSAGE_BYTES {
             let parts = parts.iter().map(|&part| Reply::Bytes(part.clone()));
             return self.write(&Reply::Push(parts.collect()), version);
         }
@@ -145,10 +146,10 @@ impl Output {
     }
 
     fn refill(&mut self) {
-        while let room @ 1.. = UNSENT_MESSAGES.saturating_sub(self.bytes.len() - self.sent)
+        while let free @ 1.. = MAX_UNSENT_MESSAGE_BYTES.saturating_sub(self.bytes.len() - self.sent)
             && let Some(piece) = self.pieces.front()
         {
-            let end = piece.len().min(self.copied + room);
+            let end = piece.len().min(self.copied + free);
             self.bytes.extend(&piece[self.copied..end]);
             self.copied = end;
             if end == piece.len() {
@@ -169,16 +170,16 @@ impl Output {
             self.bytes.drain(..self.sent);
             self.sent = 0;
             self.refill();
-            self.bytes.shrink_to(IDLE);
+            self.bytes.shrink_to(IDLE_CAPACITY);
         }
     }
 
     /// Decides what to do while the socket accepts no output. `free_memory` is how much further input may be buffered.
-    pub(super) fn stall(&mut self, time: Duration, room: usize) -> Stall {
+    pub(super) fn stall(&mut self, time: Duration, free_memory: usize) -> Stall {
         let waited = time.saturating_sub(*self.stalled_since.get_or_insert(time));
-        match room >= CHUNK {
-            true if waited >= STALLED => Stall::Receive,
-            false if waited >= STUCK => Stall::Close,
+        match free_memory >= CHUNK_BYTES {
+            true if waited >= READ_AHEAD_DELAY => Stall::Receive,
+            false if waited >= DEADLOCK_TIMEOUT => Stall::Close,
             _ => Stall::Wait,
         }
     }

@@ -13,7 +13,7 @@ use crate::kv::store::REDIS_VERSION;
 use crate::kv::table::{Kind, Own, Spec};
 
 use super::own::{commands, configuration, script};
-use super::scan::Copy;
+use super::scan::KeysView;
 use super::sentinel;
 use super::steps::{Step, Work};
 use super::subscriptions::Subscriptions;
@@ -37,7 +37,7 @@ pub(super) struct Client {
     settings: Arc<Settings>,
     /// The connection closes after the pending replies have been sent.
     pub(super) is_closing: bool,
-    pub(super) is_trusted: bool,
+    pub(super) is_authenticated: bool,
     /// The RESP version, 2 or 3.
     pub(super) version: u8,
     name: Bytes,
@@ -47,7 +47,7 @@ pub(super) struct Client {
     /// The commands queued since `MULTI`.
     pub(super) queue: Option<Queue>,
     pub(super) subscriptions: Subscriptions,
-    pub(super) copy: Option<Copy>,
+    pub(super) copy: Option<KeysView>,
 }
 
 impl Client {
@@ -55,7 +55,7 @@ impl Client {
         Client {
             id,
             is_closing: false,
-            is_trusted: settings.password.is_none(),
+            is_authenticated: settings.password.is_none(),
             version: 2,
             name: Bytes::default(),
             watched: Watched::default(),
@@ -98,7 +98,7 @@ impl Client {
 
     /// Remembers a rejected `SELECT` or `WATCH`. Many clients continue after an error, and their next commands must not run in the wrong
     /// database or without the guard that they asked for.
-    pub(super) fn miss(&mut self, command: &[u8]) {
+    pub(super) fn note_rejected(&mut self, command: &[u8]) {
         self.has_database &= !command.eq_ignore_ascii_case(b"select");
         self.watched.is_broken |= command.eq_ignore_ascii_case(b"watch");
     }
@@ -108,7 +108,7 @@ impl Client {
             Kind::Write(parse) => parse(call).map(|write| match write {
                 Write::Read(read) => Work::Read(read),
                 // Reject it here. A rejected proposal would also fail the commands of other clients in the same batch.
-                Write::Raise(_) if shared.is_old() => Work::Done(TOO_OLD),
+                Write::Raise(_) if shared.has_version_1_member() => Work::Done(TOO_OLD),
                 write => Work::Write(write),
             }),
             Kind::Read(parse) => parse(call).map(Work::Read),
@@ -133,7 +133,7 @@ impl Client {
             Own::Echo => Reply::Bytes(call.bytes(1)),
             // The caller handles these.
             Own::Exec | Own::Follow | Own::Subscribe => Reply::Nil,
-            Own::Hello => self.greet(call).unwrap_or_else(|error| error),
+            Own::Hello => self.hello(call).unwrap_or_else(|error| error),
             Own::Multi if self.queue.is_some() => Reply::error("ERR MULTI calls can not be nested"),
             Own::Multi => {
                 self.queue = Some(Queue::default());
@@ -160,7 +160,7 @@ impl Client {
                 Reply::Integer(0),
                 Reply::Array(Vec::new()),
             ]),
-            Own::Sentinel => sentinel::answer(call),
+            Own::Sentinel => sentinel::reply(call),
             Own::Script => script(call, &mut shared.scripts()),
             // Any database other than 0 has already been rejected.
             Own::Select => {
@@ -198,18 +198,18 @@ impl Client {
 
     fn log_in(&mut self, user: &[u8], password: &[u8]) -> Reply {
         let is_right = match &self.settings.password {
-            Some(expected) => is_same(expected.as_bytes(), password),
+            Some(expected) => constant_time_eq(expected.as_bytes(), password),
             None => true,
         };
         if user != b"default" || !is_right {
             return Reply::error("WRONGPASS invalid username-password pair or user is disabled.");
         }
-        self.is_trusted = true;
+        self.is_authenticated = true;
         Reply::OK
     }
 
     /// `HELLO`
-    fn greet(&mut self, call: &Call) -> Result<Reply, Reply> {
+    fn hello(&mut self, call: &Call) -> Result<Reply, Reply> {
         let arguments = call.arguments;
         let mut version = self.version;
         if arguments.len() > 1 {
@@ -219,21 +219,21 @@ impl Client {
             let known = u8::try_from(wanted).ok().filter(|it| matches!(it, 2 | 3));
             version = known.ok_or(Reply::error("NOPROTO unsupported protocol version"))?;
         }
-        let mut place = 2;
-        while place < arguments.len() {
-            let option = arguments.at(place);
-            let following = arguments.len() - place - 1;
+        let mut position = 2;
+        while position < arguments.len() {
+            let option = arguments.at(position);
+            let following = arguments.len() - position - 1;
             match option.to_ascii_uppercase().as_slice() {
                 b"AUTH" if following >= 2 => {
-                    let reply = self.log_in(arguments.at(place + 1), arguments.at(place + 2));
+                    let reply = self.log_in(arguments.at(position + 1), arguments.at(position + 2));
                     if reply != Reply::OK {
                         return Err(reply);
                     }
-                    place += 3;
+                    position += 3;
                 }
                 b"SETNAME" if following >= 1 => {
-                    self.set_name(arguments.at(place + 1))?;
-                    place += 2;
+                    self.set_name(arguments.at(position + 1))?;
+                    position += 2;
                 }
                 _ => {
                     let option = String::from_utf8_lossy(option);
@@ -242,7 +242,7 @@ impl Client {
                 }
             }
         }
-        if !self.is_trusted {
+        if !self.is_authenticated {
             return Err(Reply::error(
                 "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time",
             ));
@@ -297,7 +297,7 @@ impl Client {
 }
 
 /// Compares in constant time, so that timing reveals nothing about the password except its length.
-fn is_same(expected: &[u8], given: &[u8]) -> bool {
+fn constant_time_eq(expected: &[u8], given: &[u8]) -> bool {
     let pairs = expected.iter().zip(given);
     let difference = pairs.fold(0, |difference, (a, b)| difference | (a ^ b));
     expected.len() == given.len() && difference == 0

@@ -3,25 +3,25 @@
 use std::task::Poll;
 use std::time::Duration;
 
-use crate::kv::budget::{SLICE, VISIT, too_large};
+use crate::kv::budget::{STEPS_PER_SLICE, VISIT_STEPS, too_large};
 use crate::kv::bytes::Bytes;
 use crate::kv::call::{Call, Parsed};
-use crate::kv::limits::ANSWER;
+use crate::kv::limits::MAX_REPLY_BYTES;
 use crate::kv::reply::Reply;
 use crate::kv::request::integer;
-use crate::kv::store::{Change, Event, Place, Store};
+use crate::kv::store::{Change, ChangeId, Event, Store};
 
 /// The prefix of a stream name. The rest of the name is the prefix of the keys to follow.
-const CHANGES: &[u8] = b"changes:";
+const STREAM_PREFIX: &[u8] = b"changes:";
 
 /// An upper bound for the size of one change in a reply, excluding its key.
-const CHANGE: usize = 96;
+const CHANGE_REPLY_BYTES: usize = 96;
 
 /// An `XREAD` in progress.
 #[derive(Debug)]
 pub(super) struct Follow {
     /// Each stream, with the last change that the client has seen. `None` stands for `$`, the latest change.
-    streams: Vec<(Bytes, Option<Place>)>,
+    streams: Vec<(Bytes, Option<ChangeId>)>,
     count: usize,
     block: Option<Duration>,
     /// When the command times out. Set when it first runs.
@@ -33,27 +33,27 @@ pub(super) struct Follow {
 #[derive(Debug, Default)]
 struct Pass {
     /// The last change that this pass includes.
-    last: Place,
+    last: ChangeId,
     /// The index of the current stream. `changes` holds what has been found in it so far.
     stream: usize,
-    changes: Vec<(Place, Change)>,
+    changes: Vec<(ChangeId, Change)>,
     /// The finished streams that have changes.
-    found: Vec<(Bytes, Vec<(Place, Change)>)>,
+    found: Vec<(Bytes, Vec<(ChangeId, Change)>)>,
     size: usize,
 }
 
 impl Follow {
     pub(super) fn parse(call: &Call) -> Parsed<Follow> {
         let syntax = Reply::error("ERR syntax error");
-        let (mut count, mut block, mut place) = (usize::MAX, None, 1);
+        let (mut count, mut block, mut position) = (usize::MAX, None, 1);
         loop {
-            match call.word(place).as_str() {
+            match call.word(position).as_str() {
                 "COUNT" => {
-                    let wanted = usize::try_from(call.integer(place + 1)?).ok();
+                    let wanted = usize::try_from(call.integer(position + 1)?).ok();
                     count = wanted.filter(|it| *it > 0).unwrap_or(usize::MAX);
                 }
                 "BLOCK" => {
-                    let millis = call.integer(place + 1)?;
+                    let millis = call.integer(position + 1)?;
                     let millis = u64::try_from(millis);
                     let millis = millis.map_err(|_| Reply::error("ERR timeout is negative"))?;
                     block = Some(Duration::from_millis(millis));
@@ -61,23 +61,23 @@ impl Follow {
                 "STREAMS" => break,
                 _ => return Err(syntax),
             }
-            place += 2;
+            position += 2;
         }
-        let names = call.arguments.len() - place - 1;
+        let names = call.arguments.len() - position - 1;
         if names == 0 || !names.is_multiple_of(2) {
             return Err(Reply::error(
                 "ERR Unbalanced 'xread' list of streams: for each stream key an ID or '$' must be specified.",
             ));
         }
-        let names = place + 1..place + 1 + names / 2;
-        let streams = names.clone().map(|place| {
-            let name = call.bytes(place);
-            if !name.starts_with(CHANGES) {
+        let names = position + 1..position + 1 + names / 2;
+        let streams = names.clone().map(|position| {
+            let name = call.bytes(position);
+            if !name.starts_with(STREAM_PREFIX) {
                 return Err(Reply::error(
                     "ERR the only streams are changes:PREFIX, with the changes of all keys that begin with PREFIX",
                 ));
             }
-            Ok((name, place_in(call.arguments.at(place + names.len()))?))
+            Ok((name, parse_id(call.arguments.at(position + names.len()))?))
         });
         Ok(Follow {
             streams: streams.collect::<Result<_, _>>()?,
@@ -98,7 +98,7 @@ impl Follow {
 
     /// Continues the command. Returns `Pending` if it pauses or waits for a change. A client that uses `BLOCK` calls again anyway, so its
     /// reply is cut off at `share` bytes.
-    pub(super) fn go_on(
+    pub(super) fn resume(
         &mut self,
         store: &Store,
         now: Duration,
@@ -120,7 +120,9 @@ impl Follow {
         match self.collect(&mut pass, store, share) {
             Err(error) => return Poll::Ready(error),
             Ok(false) => self.pass = Some(pass),
-            Ok(true) if !pass.found.is_empty() => return Poll::Ready(answer(pass.found, version)),
+            Ok(true) if !pass.found.is_empty() => {
+                return Poll::Ready(to_reply(pass.found, version));
+            }
             Ok(true) if self.until.is_none_or(|until| until <= now) => {
                 return Poll::Ready(Reply::Aborted);
             }
@@ -133,19 +135,19 @@ impl Follow {
     fn collect(&mut self, pass: &mut Pass, store: &Store, share: usize) -> Result<bool, Reply> {
         let (mut steps, mut is_full) = (0, false);
         while !is_full && let Some((name, known)) = self.streams.get_mut(pass.stream) {
-            let (seen, prefix) = (known.get_or_insert(pass.last), &name[CHANGES.len()..]);
+            let (seen, prefix) = (known.get_or_insert(pass.last), &name[STREAM_PREFIX.len()..]);
             let changes = store.changes().after(*seen).ok_or_else(|| {
                 let last = store.changes().last();
                 let text = format!("ERR the changes after {seen} are unknown: read all keys, then go on from {last}");
                 Reply::Error(text.into())
             })?;
-            steps += VISIT;
-            for change in changes.take_while(|it| it.place <= pass.last) {
-                if steps > SLICE {
+            steps += VISIT_STEPS;
+            for change in changes.take_while(|it| it.id <= pass.last) {
+                if steps > STEPS_PER_SLICE {
                     return Ok(false);
                 }
                 steps += 4 + prefix.len().min(change.key.len()) as u64 / 64;
-                *seen = change.place;
+                *seen = change.id;
                 let is_wanted = match change.event() {
                     Event::Message(_) => false,
                     Event::Flushed => true,
@@ -159,14 +161,14 @@ impl Follow {
                 } else {
                     0
                 };
-                let size = pass.size + head + CHANGE + change.key.len();
-                if self.block.is_none() && size > ANSWER {
+                let size = pass.size + head + CHANGE_REPLY_BYTES + change.key.len();
+                if self.block.is_none() && size > MAX_REPLY_BYTES {
                     return Err(too_large());
                 }
                 is_full = self.block.is_some() && pass.size > 0 && size > share;
                 if !is_full {
                     pass.size = size;
-                    pass.changes.push((change.place, change.to_change()));
+                    pass.changes.push((change.id, change.to_change()));
                 }
                 if is_full || pass.changes.len() == self.count {
                     break;
@@ -182,16 +184,16 @@ impl Follow {
     }
 }
 
-fn answer(found: Vec<(Bytes, Vec<(Place, Change)>)>, version: u8) -> Reply {
+fn to_reply(found: Vec<(Bytes, Vec<(ChangeId, Change)>)>, version: u8) -> Reply {
     let [event, key] = ["event", "key"].map(Reply::text);
-    let entry = |(place, change): (Place, Change)| {
+    let entry = |(id, change): (ChangeId, Change)| {
         let fields = vec![
             event.clone(),
             Reply::text(change.event.name()),
             key.clone(),
             Reply::Bytes(change.key),
         ];
-        Reply::Array(vec![Reply::text(&place.to_string()), Reply::Array(fields)])
+        Reply::Array(vec![Reply::text(&id.to_string()), Reply::Array(fields)])
     };
     let streams = found.into_iter().map(|(name, changes)| {
         (
@@ -210,7 +212,7 @@ fn answer(found: Vec<(Bytes, Vec<(Place, Change)>)>, version: u8) -> Reply {
 }
 
 /// Parses the id of a change. Returns `None` for `$`.
-fn place_in(id: &[u8]) -> Parsed<Option<Place>> {
+fn parse_id(id: &[u8]) -> Parsed<Option<ChangeId>> {
     if id == b"$" {
         return Ok(None);
     }
@@ -218,10 +220,10 @@ fn place_in(id: &[u8]) -> Parsed<Option<Place>> {
     let part = |number: Option<i64>| number.and_then(|it| u64::try_from(it).ok());
     let index = parts.next().and_then(part);
     let number = parts.next().map_or(Some(0), part);
-    let place = index
+    let id = index
         .zip(number)
-        .map(|(index, number)| Place(index, number));
-    place.map(Some).ok_or(Reply::error(
+        .map(|(index, number)| ChangeId(index, number));
+    id.map(Some).ok_or(Reply::error(
         "ERR Invalid stream ID specified as stream command argument",
     ))
 }

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use crate::{CommandError, Refusal};
 
-use super::budget::SLICE;
+use super::budget::STEPS_PER_SLICE;
 use super::command::Command;
 use super::now::Now;
 use super::reply::Reply;
@@ -122,11 +122,11 @@ impl Connection {
     /// Call this when the socket has input but accepts no output. Many libraries send a whole pipeline before they read any reply, so
     /// backpressure alone would deadlock them. `used` is the total [memory](Connection::memory) of all clients.
     pub fn stall(&mut self, used: usize, now: &Now) -> Stall {
-        let room = match self.client.is_trusted {
+        let free_memory = match self.client.is_authenticated {
             true => self.client.limits().clients.saturating_sub(used),
             false => 0,
         };
-        self.steps.output.stall(self.shared.time(now), room)
+        self.steps.output.stall(self.shared.time(now), free_memory)
     }
 
     /// Accepts bytes received from the client.
@@ -161,7 +161,8 @@ impl Connection {
             self.waits_until().is_some(),
             self.client.subscriptions.len() > 0,
         ));
-        if self.steps.output.is_full() || (self.has_changes && !self.steps.output.takes_messages())
+        if self.steps.output.is_full()
+            || (self.has_changes && !self.steps.output.accepts_messages())
         {
             return Next::Wait;
         }
@@ -194,10 +195,10 @@ impl Connection {
     }
 
     /// Delivers the result of the command from [`Next::Propose`].
-    pub fn answer(&mut self, answer: Result<Vec<Reply>, CommandError>) {
+    pub fn answer(&mut self, result: Result<Vec<Reply>, CommandError>) {
         if let Task::Propose(count) = self.task {
             self.task = Task::Nothing;
-            self.steps.answer(count, answer);
+            self.steps.deliver(count, result);
         }
     }
 
@@ -209,8 +210,11 @@ impl Connection {
         self.task = Task::Nothing;
         let mut steps = 0;
         // If the client does not read its replies, the remaining commands are served by a later read.
-        while self.steps.first().is_some() && !self.steps.output.is_full() && steps < SLICE {
-            if !self.steps.answer_gets(store) && !self.read_first(store, now, &mut steps) {
+        while self.steps.first().is_some()
+            && !self.steps.output.is_full()
+            && steps < STEPS_PER_SLICE
+        {
+            if !self.steps.reply_to_gets(store) && !self.read_first(store, now, &mut steps) {
                 break;
             }
         }
@@ -221,12 +225,12 @@ impl Connection {
         let Some(work) = self.steps.first_mut() else {
             return false;
         };
-        let Poll::Ready(answer) =
+        let Poll::Ready(reply) =
             reads::read(work, &mut self.client, store, &self.shared, now, steps)
         else {
             return false;
         };
-        self.steps.finish_first(answer);
+        self.steps.finish_first(reply);
         true
     }
 

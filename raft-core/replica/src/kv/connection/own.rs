@@ -2,14 +2,14 @@
 
 use crate::kv::budget::{Budget, too_large};
 use crate::kv::call::Call;
-use crate::kv::limits::{ANSWER, Limits};
+use crate::kv::limits::{Limits, MAX_REPLY_BYTES};
 use crate::kv::reply::Reply;
 use crate::kv::scripts::Scripts;
 use crate::kv::store::matches;
 use crate::kv::table::{COMMANDS, Kind, Spec, find};
 
 /// The maximum size of a `CONFIG GET`, in bytes. It bounds the work, because every pattern is matched against every option.
-const CONFIG_PATTERNS: usize = 8 * 1024;
+const MAX_CONFIG_GET_BYTES: usize = 8 * 1024;
 
 /// `CONFIG`
 pub(super) fn configuration(call: &Call, limits: &Limits) -> Reply {
@@ -32,7 +32,7 @@ pub(super) fn configuration(call: &Call, limits: &Limits) -> Reply {
         ("proto-max-bulk-len", limits.value.to_string()),
         ("save", String::new()),
     ];
-    if call.arguments.size() > CONFIG_PATTERNS {
+    if call.arguments.size() > MAX_CONFIG_GET_BYTES {
         return Reply::error("ERR the patterns have more than 8 KiB: use CONFIG GET *");
     }
     let patterns = call.arguments.iter().skip(2);
@@ -78,7 +78,7 @@ pub(super) fn commands(call: &Call) -> Reply {
         b"" => Reply::Array(COMMANDS.iter().map(description).collect()),
         b"count" => Reply::count(COMMANDS.len()),
         b"list" => Reply::Array(COMMANDS.iter().map(|spec| Reply::text(spec.name)).collect()),
-        b"info" if call.len() * description(&COMMANDS[0]).size() > ANSWER => too_large(),
+        b"info" if call.len() * description(&COMMANDS[0]).size() > MAX_REPLY_BYTES => too_large(),
         b"info" => {
             let names = call.arguments.iter().skip(2);
             Reply::Array(

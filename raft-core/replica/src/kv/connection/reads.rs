@@ -5,7 +5,7 @@ use std::task::Poll;
 
 use crate::kv::budget::Budget;
 use crate::kv::command::Read;
-use crate::kv::limits::ANSWER;
+use crate::kv::limits::MAX_REPLY_BYTES;
 use crate::kv::now::Now;
 use crate::kv::reply::Reply;
 use crate::kv::shared::Shared;
@@ -35,9 +35,9 @@ pub(super) fn read(
         }
         Work::Read(read) => {
             let mut budget = Budget::default();
-            let answer = store.read(read, micros(now.cluster), &mut budget);
+            let reply = store.read(read, micros(now.cluster), &mut budget);
             *steps += budget.steps;
-            answer
+            reply
         }
         Work::Watch(keys) => client
             .watched
@@ -49,11 +49,16 @@ pub(super) fn read(
             .subscriptions
             .add(std::mem::take(names), *are_patterns, store),
         Work::Scan(scan) => scan.read(&mut client.copy, store, shared, shared.time(now)),
-        Work::Search(search) => return search.go_on(),
+        Work::Search(search) => return search.resume(),
         Work::Follow(follow) => {
             // One change may wake every client, and all their replies must fit into memory together.
             let share = limits.clients / 4 / shared.counters.connected.get().max(1) as usize;
-            return follow.go_on(store, shared.time(now), share.min(ANSWER), client.version);
+            return follow.resume(
+                store,
+                shared.time(now),
+                share.min(MAX_REPLY_BYTES),
+                client.version,
+            );
         }
     })
 }

@@ -2,12 +2,12 @@
 
 use crate::kv::bytes::Bytes;
 use crate::kv::call::Call;
-use crate::kv::limits::above;
+use crate::kv::limits::limit_exceeded;
 use crate::kv::now::Now;
 use crate::kv::reply::Reply;
 use crate::kv::request::{Arguments, Parser, Request, integer};
 use crate::kv::shared::Shared;
-use crate::kv::table::{Kind, Own, Spec, find, instead_of, once};
+use crate::kv::table::{Kind, Own, Spec, find, once, suggestion};
 
 use super::buffers::Input;
 use super::client::Client;
@@ -30,7 +30,7 @@ impl Requests {
 
     pub(super) fn may_take(&self, client: &Client, steps: &Steps) -> bool {
         let must_wait = self.held.is_some() && steps.first().is_some();
-        !client.is_closing && !must_wait && steps.takes_more(client.limits())
+        !client.is_closing && !must_wait && steps.accepts_more(client.limits())
     }
 
     /// Parses requests until the end of one input chunk, or until the queue of steps is full.
@@ -51,7 +51,7 @@ impl Requests {
                 Some(arguments) => Some(Request::Command(arguments)),
                 None => self
                     .parser
-                    .next(&mut rest, client.limits(), !client.is_trusted),
+                    .next(&mut rest, client.limits(), !client.is_authenticated),
             };
             let step = match request {
                 Some(Request::Command(arguments)) => {
@@ -75,8 +75,12 @@ impl Requests {
                     step
                 }
                 Some(Request::TooLarge(name)) => {
-                    client.miss(&name);
-                    client.reject(above("request", client.limits().request, "the command"))
+                    client.note_rejected(&name);
+                    client.reject(limit_exceeded(
+                        "request",
+                        client.limits().request,
+                        "the command",
+                    ))
                 }
                 Some(Request::Broken(text)) => {
                     client.is_closing = true;
@@ -104,7 +108,7 @@ fn refuse(client: &mut Client, arguments: &Arguments, error: Reply) -> Step {
     let is_harmless =
         arguments.len() == 1 || (name.eq_ignore_ascii_case(b"select") && arguments.at(1) == b"0");
     if !is_harmless {
-        client.miss(name);
+        client.note_rejected(name);
     }
     client.reject(error)
 }
@@ -122,7 +126,7 @@ fn step(
         members: now.members,
         scripts: shared,
     };
-    let most = client.limits().request;
+    let max_size = client.limits().request;
     let work = match (spec.kind, &mut client.queue) {
         (Kind::Own(Own::Exec), _) => {
             return client.execute(call, shared).unwrap_or_else(Step::done);
@@ -138,7 +142,7 @@ fn step(
         }
         (Kind::Own(Own::Multi | Own::Discard | Own::Watch | Own::Quit | Own::Reset), _)
         | (_, None) => client.parse(spec, call, shared),
-        (_, Some(queue)) => return Step::done(queue.add(spec, arguments.clone(), most)),
+        (_, Some(queue)) => return Step::done(queue.add(spec, arguments.clone(), max_size)),
     };
     Step::new(work, arguments.parsed_size())
 }
@@ -155,7 +159,7 @@ fn check(client: &Client, arguments: &Arguments) -> Result<&'static Spec, Reply>
         spec.kind,
         Kind::Own(Own::Auth | Own::Hello | Own::Quit | Own::Reset)
     );
-    if !client.is_trusted && !is_open {
+    if !client.is_authenticated && !is_open {
         return Err(Reply::error("NOAUTH Authentication required."));
     }
     let subscriptions = matches!(
@@ -185,12 +189,12 @@ fn check(client: &Client, arguments: &Arguments) -> Result<&'static Spec, Reply>
         ));
     }
     let limits = client.limits();
-    for (place, argument) in arguments.iter().enumerate().skip(1) {
-        if spec.has_key_at(place) && argument.len() > limits.key {
-            return Err(above("key", limits.key, "the key"));
+    for (position, argument) in arguments.iter().enumerate().skip(1) {
+        if spec.has_key_at(position) && argument.len() > limits.key {
+            return Err(limit_exceeded("key", limits.key, "the key"));
         }
         if argument.len() > limits.value {
-            return Err(above("value", limits.value, "the value"));
+            return Err(limit_exceeded("value", limits.value, "the value"));
         }
     }
     if spec.name == "raft" && arguments.at(1).eq_ignore_ascii_case(b"once") {
@@ -205,15 +209,15 @@ fn unknown(arguments: &Arguments) -> Reply {
     let mut text = format!("ERR unknown command '{name}', with args beginning with: ");
     let begin = text.len();
     for argument in arguments.iter().skip(1) {
-        let Some(room) = (begin + 128)
+        let Some(remaining) = (begin + 128)
             .checked_sub(text.len())
-            .filter(|room| *room > 0)
+            .filter(|remaining| *remaining > 0)
         else {
             break;
         };
-        let argument = String::from_utf8_lossy(&argument[..argument.len().min(room)]);
+        let argument = String::from_utf8_lossy(&argument[..argument.len().min(remaining)]);
         text += &format!("'{argument}' ");
     }
-    text += &format!("({})", instead_of(arguments.at(0)));
+    text += &format!("({})", suggestion(arguments.at(0)));
     Reply::Error(text.into())
 }

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use crate::kv::budget::{Budget, SLICE, WORK};
+use crate::kv::budget::{Budget, MAX_STEPS, STEPS_PER_SLICE};
 use crate::kv::bytes::Bytes;
 use crate::kv::call::{Call, Parsed};
-use crate::kv::limits::ANSWER;
+use crate::kv::limits::MAX_REPLY_BYTES;
 use crate::kv::parse::cursor;
 use crate::kv::reply::Reply;
 use crate::kv::shared::Shared;
@@ -15,20 +15,20 @@ use crate::kv::store::{Keys, Store};
 use crate::kv::table::Spec;
 
 /// A view that is unused for this long is dropped, because it keeps old values in memory.
-const KEPT: Duration = Duration::from_secs(60);
+const SCAN_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The point-in-time view of the keys that a scan iterates over.
 #[derive(Debug)]
-pub(super) struct Copy {
+pub(super) struct KeysView {
     keys: Keys,
     shared: Arc<Shared>,
     /// When the last part was read.
     used: Duration,
 }
 
-impl Copy {
+impl KeysView {
     fn new(store: &Store, shared: &Arc<Shared>) -> Self {
-        Copy {
+        KeysView {
             keys: store.keys().clone(),
             shared: Arc::clone(shared),
             used: Duration::ZERO,
@@ -36,11 +36,11 @@ impl Copy {
     }
 
     pub(super) fn is_needed(&self, now: Duration) -> bool {
-        now < self.used + KEPT
+        now < self.used + SCAN_IDLE_TIMEOUT
     }
 }
 
-impl Drop for Copy {
+impl Drop for KeysView {
     fn drop(&mut self) {
         self.shared.discard(self.keys.clear());
     }
@@ -49,7 +49,7 @@ impl Drop for Copy {
 /// A `KEYS` command in progress.
 #[derive(Debug)]
 pub(super) struct Search {
-    copy: Copy,
+    copy: KeysView,
     pattern: Bytes,
     cursor: u64,
     found: Vec<Reply>,
@@ -59,20 +59,20 @@ pub(super) struct Search {
 impl Search {
     pub(super) fn new(pattern: Bytes, store: &Store, shared: &Arc<Shared>) -> Self {
         Search {
-            copy: Copy::new(store, shared),
+            copy: KeysView::new(store, shared),
             pattern,
             cursor: 0,
             found: Vec::new(),
             // The search pauses and so delays no other client. The limit only keeps it from holding its view for hours.
-            budget: Budget::new(Some(100 * WORK)),
+            budget: Budget::new(Some(100 * MAX_STEPS)),
         }
     }
 
     pub(super) fn memory(&self) -> usize {
-        ANSWER - self.budget.room + self.found.len() * size_of::<Reply>()
+        MAX_REPLY_BYTES - self.budget.reply_space + self.found.len() * size_of::<Reply>()
     }
 
-    pub(super) fn go_on(&mut self) -> Poll<Reply> {
+    pub(super) fn resume(&mut self) -> Poll<Reply> {
         let Search {
             copy,
             pattern,
@@ -82,7 +82,7 @@ impl Search {
         } = self;
         match copy
             .keys
-            .search(*cursor, (u64::MAX, SLICE), pattern, found, budget)
+            .search(*cursor, (u64::MAX, STEPS_PER_SLICE), pattern, found, budget)
         {
             Err(error) => Poll::Ready(error),
             Ok(0) => Poll::Ready(Reply::Array(std::mem::take(found))),
@@ -119,15 +119,15 @@ impl Scan {
     /// Reads one part. The first part creates `copy`, and the last part drops it.
     pub(super) fn read(
         &self,
-        copy: &mut Option<Copy>,
+        copy: &mut Option<KeysView>,
         store: &Store,
         shared: &Arc<Shared>,
         now: Duration,
     ) -> Reply {
         if self.cursor == 0 {
-            *copy = Some(Copy::new(store, shared));
+            *copy = Some(KeysView::new(store, shared));
         }
-        let Some(Copy { keys, used, .. }) = copy else {
+        let Some(KeysView { keys, used, .. }) = copy else {
             return Reply::error(
                 "ERR this connection has not begun a scan, or not gone on for a minute: begin with cursor 0",
             );

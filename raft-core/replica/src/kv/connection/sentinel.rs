@@ -3,7 +3,7 @@
 use crate::kv::call::Call;
 use crate::kv::reply::Reply;
 
-pub(super) fn answer(call: &Call) -> Reply {
+pub(super) fn reply(call: &Call) -> Reply {
     let Some(members) = call.members else {
         return Reply::error("ERR this member does not know the addresses of the others");
     };
@@ -22,9 +22,9 @@ pub(super) fn answer(call: &Call) -> Reply {
         ("MASTER", 3) => members.leader(),
         ("REPLICAS" | "SLAVES", 3) => Reply::Array(Vec::new()),
         ("SENTINELS", 3) => {
-            let places = 0..members.addresses.len();
-            let describe = |place| members.describe(&format!("member{place}"), place, "sentinel");
-            Reply::Array(places.map(describe).collect())
+            let indexes = 0..members.addresses.len();
+            let describe = |index| members.describe(&format!("member{index}"), index, "sentinel");
+            Reply::Array(indexes.map(describe).collect())
         }
         _ => call.unknown_subcommand(),
     }

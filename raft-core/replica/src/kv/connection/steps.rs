@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::kv::bytes::{Bytes, Key};
 use crate::kv::command::{Command, Read, Write};
-use crate::kv::limits::{Limits, above};
+use crate::kv::limits::{Limits, limit_exceeded};
 use crate::kv::reply::Reply;
 use crate::kv::scripts::translate;
 use crate::kv::shared::Shared;
@@ -19,7 +19,7 @@ use super::scan::{Scan, Search};
 
 /// The maximum size of the commands that are batched ahead of another request. Together with the largest request they must fit into one log
 /// entry, whatever the `pipeline` limit is.
-const SHARED_ENTRY: usize = 512 * 1024;
+const MAX_PIPELINE_BATCH_BYTES: usize = 512 * 1024;
 
 /// A command whose reply has not been written to the output yet.
 #[derive(Debug)]
@@ -59,21 +59,21 @@ impl Step {
         matches!(self.work, Work::Write(_))
     }
 
-    fn complete(self, mut answer: Reply) -> Reply {
+    fn complete(self, mut reply: Reply) -> Reply {
         if let Work::Write(write) = &self.work {
-            translate(write, &mut answer);
+            translate(write, &mut reply);
         }
-        match answer {
-            Reply::Array(answers) if !self.own.is_empty() => {
-                let (mut all, mut answers) = (Vec::new(), answers.into_iter());
-                for (place, own) in self.own {
-                    all.extend(answers.by_ref().take(place - all.len()));
+        match reply {
+            Reply::Array(replies) if !self.own.is_empty() => {
+                let (mut all, mut replies) = (Vec::new(), replies.into_iter());
+                for (position, own) in self.own {
+                    all.extend(replies.by_ref().take(position - all.len()));
                     all.push(own);
                 }
-                all.extend(answers);
+                all.extend(replies);
                 Reply::Array(all)
             }
-            answer => answer,
+            reply => reply,
         }
     }
 }
@@ -117,7 +117,7 @@ impl Steps {
     }
 
     /// A fast path that replies to `GET`s at the front of the queue without cloning their values. Returns whether it replied to any.
-    pub(super) fn answer_gets(&mut self, store: &Store) -> bool {
+    pub(super) fn reply_to_gets(&mut self, store: &Store) -> bool {
         let keys = self.waiting.iter().map_while(|step| match &step.work {
             Work::Read(Read::Get(key)) => Some(key),
             _ => None,
@@ -168,7 +168,7 @@ impl Steps {
         }
     }
 
-    pub(super) fn takes_more(&self, limits: &Limits) -> bool {
+    pub(super) fn accepts_more(&self, limits: &Limits) -> bool {
         let is_last = self.waiting.back().is_some_and(|step| match &step.work {
             Work::Done(_) | Work::Write(_) => false,
             Work::Read(read) => read.is_local(),
@@ -176,7 +176,9 @@ impl Steps {
             // subscription. None of these goes into the log, so they cannot be batched with a later write.
             _ => true,
         });
-        !is_last && self.size < limits.pipeline.min(SHARED_ENTRY) && !self.output.is_full()
+        !is_last
+            && self.size < limits.pipeline.min(MAX_PIPELINE_BATCH_BYTES)
+            && !self.output.is_full()
     }
 
     pub(super) fn push(&mut self, mut step: Step, limits: &Limits) {
@@ -185,7 +187,7 @@ impl Steps {
                 Work::Done(reply) if self.waiting.is_empty() => return self.write(reply),
                 Work::Done(reply) => step.size + reply.size(),
                 Work::Write(write) if write.values() > limits.request => {
-                    let error = above("request", limits.request, "the command");
+                    let error = limit_exceeded("request", limits.request, "the command");
                     return self.push(Step::done(error), limits);
                 }
                 Work::Write(write) => step.size.max(write.values()),
@@ -218,18 +220,18 @@ impl Steps {
     }
 
     /// Delivers the result of the entry that covered the first `count` steps.
-    pub(super) fn answer(&mut self, count: usize, answer: Result<Vec<Reply>, CommandError>) {
-        if matches!(answer, Err(CommandError::Refused(Refusal::Full))) && self.refuse_growth(count)
+    pub(super) fn deliver(&mut self, count: usize, result: Result<Vec<Reply>, CommandError>) {
+        if matches!(result, Err(CommandError::Refused(Refusal::Full))) && self.refuse_growth(count)
         {
             return;
         }
-        let mut answers = answer.map(Vec::into_iter);
+        let mut replies = result.map(Vec::into_iter);
         for _ in 0..count {
-            match (self.first(), &mut answers) {
+            match (self.first(), &mut replies) {
                 (_, Err(error)) => self.fail_first(refusal(error)),
                 (Some(Work::Done(reply)), _) => self.finish_first(reply.clone()),
-                (_, Ok(answers)) => match answers.next() {
-                    Some(answer) => self.finish_first(answer),
+                (_, Ok(replies)) => match replies.next() {
+                    Some(reply) => self.finish_first(reply),
                     // The entry reached its cost limit before this command ran, so the command is proposed again.
                     None => return,
                 },
@@ -260,13 +262,13 @@ impl Steps {
         self.finish_first(error);
     }
 
-    pub(super) fn finish_first(&mut self, answer: Reply) {
+    pub(super) fn finish_first(&mut self, reply: Reply) {
         let Some(step) = self.waiting.pop_front() else {
             return;
         };
-        let values = match (&step.work, &answer) {
+        let values = match (&step.work, &reply) {
             (Work::Read(Read::Get(_)), Reply::Nil | Reply::Bytes(_)) => {
-                std::slice::from_ref(&answer)
+                std::slice::from_ref(&reply)
             }
             (Work::Read(Read::GetMany(_)), Reply::Array(values)) => values,
             _ => &[],
@@ -279,7 +281,7 @@ impl Steps {
             }
         }
         self.size -= step.size;
-        self.write(&step.complete(answer));
+        self.write(&step.complete(reply));
     }
 
     pub(super) fn write(&mut self, reply: &Reply) {

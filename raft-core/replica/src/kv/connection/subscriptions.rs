@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 
-use crate::kv::budget::{Budget, SLICE, VISIT};
+use crate::kv::budget::{Budget, STEPS_PER_SLICE, VISIT_STEPS};
 use crate::kv::bytes::Bytes;
 use crate::kv::call::Call;
-use crate::kv::limits::{ANSWER, above};
+use crate::kv::limits::{MAX_REPLY_BYTES, limit_exceeded};
 use crate::kv::reply::Reply;
-use crate::kv::store::{Change, Event, Kept, Place, Store, matches};
+use crate::kv::store::{Change, ChangeId, ChangeRef, Event, Store, matches};
 
 use super::buffers::Output;
 
 /// The memory of a subscription, excluding its name. It also approximates the subscription's size in a reply.
-const SUBSCRIPTION: usize = 80;
+const SUBSCRIPTION_OVERHEAD: usize = 80;
 
 /// The subscriptions of one client.
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ pub(super) struct Subscriptions {
     /// False if no subscription so far could match a keyspace notification. Key changes are then skipped cheaply.
     wants_events: bool,
     /// The last change that has been fully delivered.
-    seen: Place,
+    seen: ChangeId,
     /// Delivery can pause within one change, because it may match many patterns. `done` counts the change's finished messages, and
     /// `pattern` is the last pattern that the next message has been matched against.
     done: usize,
@@ -46,7 +46,7 @@ impl Subscriptions {
     /// `SUBSCRIBE` and `PSUBSCRIBE`
     pub(super) fn add(&mut self, names: Vec<Bytes>, are_patterns: bool, store: &Store) -> Reply {
         // `UNSUBSCRIBE` lists all subscriptions in one reply, so they must fit the reply limit.
-        if self.memory + names.iter().map(|name| size(name)).sum::<usize>() > ANSWER {
+        if self.memory + names.iter().map(|name| size(name)).sum::<usize>() > MAX_REPLY_BYTES {
             return too_many();
         }
         if self.len() == 0 {
@@ -58,7 +58,7 @@ impl Subscriptions {
         } else {
             "subscribe"
         });
-        let answers = names.into_iter().map(|name| {
+        let replies = names.into_iter().map(|name| {
             if self.names(are_patterns).insert(name.clone()) {
                 self.memory += size(&name);
                 self.wants_events |= name.first().is_some_and(|it| b"_*?[\\".contains(it));
@@ -69,13 +69,13 @@ impl Subscriptions {
                 Reply::count(self.len()),
             ])
         });
-        Reply::Several(answers.collect())
+        Reply::Several(replies.collect())
     }
 
     /// `UNSUBSCRIBE` and `PUNSUBSCRIBE`
     pub(super) fn remove(&mut self, call: &Call, are_patterns: bool) -> Reply {
         let named = || call.arguments.iter().skip(1);
-        if named().map(size).sum::<usize>() > ANSWER {
+        if named().map(size).sum::<usize>() > MAX_REPLY_BYTES {
             return too_many();
         }
         let names: Vec<Bytes> = match call.len() {
@@ -90,7 +90,7 @@ impl Subscriptions {
         if names.is_empty() {
             return Reply::Push(vec![kind, Reply::Nil, Reply::count(self.len())]);
         }
-        let answers = names.into_iter().map(|name| {
+        let replies = names.into_iter().map(|name| {
             if self.names(are_patterns).remove(&name) {
                 self.memory -= size(&name);
             }
@@ -100,7 +100,7 @@ impl Subscriptions {
                 Reply::count(self.len()),
             ])
         });
-        Reply::Several(answers.collect())
+        Reply::Several(replies.collect())
     }
 
     /// Writes some of the new messages to `output`. Returns whether all have been written, or an error that closes the connection.
@@ -119,10 +119,10 @@ impl Subscriptions {
         let mut budget = Budget::default();
         for change in changes {
             while let Some((channel, message)) = self.next_message(change) {
-                if budget.steps > SLICE || !output.takes_messages() {
+                if budget.steps > STEPS_PER_SLICE || !output.accepts_messages() {
                     return Ok(false);
                 }
-                budget.steps += VISIT;
+                budget.steps += VISIT_STEPS;
                 if self.pattern.is_none() && self.channels.contains(&channel) {
                     output.push(&[&"message".into(), &channel, &message], version);
                 }
@@ -131,16 +131,16 @@ impl Subscriptions {
                     if matches(pattern, &channel, &mut budget)? {
                         output.push(&[&"pmessage".into(), pattern, &channel, &message], version);
                     }
-                    if budget.steps > SLICE || !output.takes_messages() {
+                    if budget.steps > STEPS_PER_SLICE || !output.accepts_messages() {
                         self.pattern = Some(pattern.clone());
                         return Ok(false);
                     }
                 }
                 self.done += 1;
             }
-            (self.seen, self.done) = (change.place, 0);
+            (self.seen, self.done) = (change.id, 0);
             budget.steps += 1;
-            if budget.steps > SLICE {
+            if budget.steps > STEPS_PER_SLICE {
                 return Ok(false);
             }
         }
@@ -148,7 +148,7 @@ impl Subscriptions {
     }
 
     /// The channel and payload of the next message for a change.
-    fn next_message(&self, change: Kept) -> Option<(Bytes, Bytes)> {
+    fn next_message(&self, change: ChangeRef) -> Option<(Bytes, Bytes)> {
         if !self.wants_events && !matches!(change.event(), Event::Message(_)) {
             return None;
         }
@@ -169,13 +169,13 @@ impl Subscriptions {
 }
 
 fn size(name: &[u8]) -> usize {
-    SUBSCRIPTION + name.len()
+    SUBSCRIPTION_OVERHEAD + name.len()
 }
 
 fn too_many() -> Reply {
-    above(
+    limit_exceeded(
         "answer",
-        ANSWER,
+        MAX_REPLY_BYTES,
         "the list of this connection's subscriptions",
     )
 }

@@ -6,7 +6,7 @@ use crate::kv::budget::{Budget, discarded, too_large};
 use crate::kv::bytes::Key;
 use crate::kv::call::Call;
 use crate::kv::command::{Read, Version, Write};
-use crate::kv::limits::above;
+use crate::kv::limits::limit_exceeded;
 use crate::kv::reply::Reply;
 use crate::kv::request::Arguments;
 use crate::kv::store::Store;
@@ -15,7 +15,7 @@ use crate::kv::table::Spec;
 use super::steps::{Step, Work};
 
 /// The size of a watched key in a log entry, excluding its name.
-const WATCHED: usize = 16;
+const WATCHED_KEY_OVERHEAD: usize = 16;
 
 /// The commands between `MULTI` and `EXEC`.
 #[derive(Debug, Default)]
@@ -44,16 +44,16 @@ impl Watched {
         *self = Watched::default();
     }
 
-    pub(super) fn add(&mut self, keys: Vec<Key>, store: &Store, most: usize) -> Reply {
+    pub(super) fn add(&mut self, keys: Vec<Key>, store: &Store, max_size: usize) -> Reply {
         for key in keys {
             self.keys.entry(key).or_insert_with_key(|key| {
-                self.size += WATCHED + key.name().len();
+                self.size += WATCHED_KEY_OVERHEAD + key.name().len();
                 store.keys().version(key)
             });
-            if self.size > most {
+            if self.size > max_size {
                 self.clear();
                 self.is_broken = true;
-                return above("request", most, "the list of watched keys");
+                return limit_exceeded("request", max_size, "the list of watched keys");
             }
         }
         Reply::OK
@@ -62,11 +62,16 @@ impl Watched {
 
 impl Queue {
     /// Queues a command and returns its reply. `max_size` limits the whole transaction.
-    pub(super) fn add(&mut self, spec: &'static Spec, arguments: Arguments, most: usize) -> Reply {
+    pub(super) fn add(
+        &mut self,
+        spec: &'static Spec,
+        arguments: Arguments,
+        max_size: usize,
+    ) -> Reply {
         self.size += arguments.size() + size_of::<Arguments>();
-        if self.size > most {
-            (self.commands, self.size, self.is_broken) = (Vec::new(), most, true);
-            return above("request", most, "the transaction");
+        if self.size > max_size {
+            (self.commands, self.size, self.is_broken) = (Vec::new(), max_size, true);
+            return limit_exceeded("request", max_size, "the transaction");
         }
         if !self.is_broken {
             self.commands.push((spec, arguments));
@@ -91,7 +96,7 @@ impl Queue {
         }
         let (mut own, mut steps, mut budget) = (Vec::new(), Vec::new(), Budget::default());
         let mut size = watched.memory();
-        for (place, (spec, arguments)) in self.commands.iter().enumerate() {
+        for (position, (spec, arguments)) in self.commands.iter().enumerate() {
             size += arguments.parsed_size() + size_of::<Write>();
             match parse(spec, &Call { arguments, ..*call }) {
                 // Abort the whole transaction, because its other commands may rely on the lock that the script checks.
@@ -99,10 +104,10 @@ impl Queue {
                     return Err(discarded(&error));
                 }
                 Work::Done(reply) => {
-                    let room = budget.room.checked_sub(reply.size());
-                    budget.room = room.ok_or_else(|| discarded(&too_large()))?;
+                    let reply_space = budget.reply_space.checked_sub(reply.size());
+                    budget.reply_space = reply_space.ok_or_else(|| discarded(&too_large()))?;
                     size += reply.size();
-                    own.push((place, reply));
+                    own.push((position, reply));
                 }
                 Work::Read(read) => steps.push(Write::Read(read)),
                 Work::Write(write) => steps.push(write),

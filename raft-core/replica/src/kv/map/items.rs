@@ -3,10 +3,10 @@
 use std::ops::Deref;
 
 /// The maximum number of items in a node. Larger nodes make searches faster and copies slower.
-pub(super) const FULL: usize = 32;
+pub(super) const MAX_ITEMS: usize = 32;
 
 /// The number of ranks in one cache line.
-const LINE: usize = 8;
+const RANKS_PER_CACHE_LINE: usize = 8;
 
 /// A node grows by this many items at a time. Doubling would leave a third of the memory unused.
 const GROWTH: usize = 4;
@@ -27,14 +27,14 @@ pub(crate) trait Ranked: Ord + Clone {
 pub(super) struct Items<K, T> {
     list: Vec<(K, T)>,
     /// Unused slots hold `u64::MAX`.
-    ranks: [u64; FULL],
+    ranks: [u64; MAX_ITEMS],
 }
 
 impl<K, T> Default for Items<K, T> {
     fn default() -> Self {
         Items {
             list: Vec::new(),
-            ranks: [u64::MAX; FULL],
+            ranks: [u64::MAX; MAX_ITEMS],
         }
     }
 }
@@ -57,11 +57,12 @@ impl<K: Ranked, T> Items<K, T> {
     #[inline(always)]
     pub(super) fn below(&self, rank: u64) -> usize {
         let mut line = 0;
-        for next in 1..FULL / LINE {
-            line += LINE * usize::from(self.ranks[next * LINE] < rank);
+        for next in 1..MAX_ITEMS / RANKS_PER_CACHE_LINE {
+            line +=
+                RANKS_PER_CACHE_LINE * usize::from(self.ranks[next * RANKS_PER_CACHE_LINE] < rank);
         }
         let mut count = line;
-        for other in &self.ranks[line..line + LINE] {
+        for other in &self.ranks[line..line + RANKS_PER_CACHE_LINE] {
             count += usize::from(*other < rank);
         }
         count
@@ -99,9 +100,13 @@ impl<K: Ranked, T> Items<K, T> {
 
     /// Returns the new right sibling if the node was split.
     pub(super) fn insert(&mut self, at: usize, item: (K, T)) -> Option<Self> {
-        if self.len() == FULL {
+        if self.len() == MAX_ITEMS {
             // Splitting at the end keeps nodes full when keys are inserted in ascending order.
-            let middle = if at == FULL { FULL } else { FULL / 2 };
+            let middle = if at == MAX_ITEMS {
+                MAX_ITEMS
+            } else {
+                MAX_ITEMS / 2
+            };
             let mut right = Items::new(self.list.split_off(middle));
             self.ranks[middle..].fill(u64::MAX);
             self.list.shrink_to(middle + GROWTH);
@@ -112,7 +117,7 @@ impl<K: Ranked, T> Items<K, T> {
             return Some(right);
         }
         self.list.reserve_exact(GROWTH - self.len() % GROWTH);
-        self.ranks.copy_within(at..FULL - 1, at + 1);
+        self.ranks.copy_within(at..MAX_ITEMS - 1, at + 1);
         self.ranks[at] = item.0.rank();
         self.list.insert(at, item);
         None
@@ -120,7 +125,7 @@ impl<K: Ranked, T> Items<K, T> {
 
     pub(super) fn remove(&mut self, at: usize) -> T {
         self.ranks.copy_within(at + 1.., at);
-        self.ranks[FULL - 1] = u64::MAX;
+        self.ranks[MAX_ITEMS - 1] = u64::MAX;
         self.list.remove(at).1
     }
 

@@ -3,7 +3,7 @@ use std::sync::Arc;
 
 use quickcheck::{Gen, QuickCheck};
 
-use super::{FULL, Map, Ranked};
+use super::{MAX_ITEMS, Map, Ranked};
 
 /// Several keys share each rank, and many share the maximum rank.
 impl Ranked for u16 {
@@ -17,14 +17,14 @@ impl Ranked for u16 {
 }
 
 #[test]
-fn a_consumed_map_lets_go_of_the_entries_that_were_visited() {
+fn a_consumed_map_releases_the_entries_that_were_visited() {
     let (value, mut map, mut seen) = (Arc::new(()), Map::<u16, _>::default(), 0);
     for key in 0..5_000 {
         map.insert(key, Arc::clone(&value));
     }
     let visited = map.consume(|leaf| {
         assert_eq!(usize::from(leaf[0].0), seen);
-        assert!(Arc::strong_count(&value) <= 5_000 - seen + FULL);
+        assert!(Arc::strong_count(&value) <= 5_000 - seen + MAX_ITEMS);
         seen += leaf.len();
         Ok::<_, ()>(())
     });

@@ -48,7 +48,7 @@ pub(super) fn write(script: Script, call: &Call) -> Parsed<Write> {
     }
     let value = call.bytes(token);
     let held = When::Equal(value.clone());
-    let keys = (3..token).map(|place| call.key(place));
+    let keys = (3..token).map(|position| call.key(position));
     Ok(match script {
         Script::Release => Write::Delete {
             keys: keys.collect(),

@@ -8,7 +8,7 @@ use crate::kv::call::{Call, Parsed};
 use crate::kv::command::{Expiry, Only, Read, Returns, Set, When, Write};
 use crate::kv::reply::Reply;
 
-use super::recognise::follow;
+use super::recognise::evaluate;
 use super::tokens::{Token, tokens};
 use super::value::{Effect, Input, Recognised, Roles, Situation, State, Time};
 
@@ -40,8 +40,8 @@ impl Table {
                 roles,
                 effect: None,
             };
-            let answer = follow(tokens, &mut situation)?.reply()?;
-            Ok((answer, situation.effect))
+            let reply = evaluate(tokens, &mut situation)?.reply()?;
+            Ok((reply, situation.effect))
         };
         let (missing, foreign) = (row(State::Missing)?, row(State::Foreign)?);
         let (held, for_ever) = (row(State::Held)?, row(State::HeldForEver)?);
@@ -81,11 +81,11 @@ impl Lock {
 
     /// Builds a transaction from commands that every store version supports. The first two report the state of the lock to [`translate`].
     pub(super) fn write(&self, call: &Call) -> Parsed<Write> {
-        let key: Key = call.key(place(self.key, call)?);
-        let value = call.bytes(place(self.token, call)?);
+        let key: Key = call.key(position(self.key, call)?);
+        let value = call.bytes(position(self.token, call)?);
         millis(Time(1, self.positive), 1, call)?;
         let has = |input, text: &str| {
-            place(input, call).is_ok_and(|at| call.arguments.at(at) == text.as_bytes())
+            position(input, call).is_ok_and(|at| call.arguments.at(at) == text.as_bytes())
         };
         let table = match &self.switched {
             Some((input, text, table)) if has(*input, text) => table,
@@ -138,7 +138,7 @@ impl Lock {
 }
 
 /// The position of an input among the arguments of `EVAL`.
-fn place(input: Input, call: &Call) -> Parsed<usize> {
+fn position(input: Input, call: &Call) -> Parsed<usize> {
     let keys = usize::try_from(call.integer(2)?);
     let keys = keys.map_err(|_| Reply::error("ERR Number of keys can't be negative"))?;
     let inputs = call.len() - 3;
@@ -153,24 +153,24 @@ fn place(input: Input, call: &Call) -> Parsed<usize> {
 }
 
 fn millis(Time(factor, input): Time, least: i64, call: &Call) -> Parsed<i64> {
-    let number = input.map_or(Ok(1), |input| call.integer(place(input, call)?))?;
+    let number = input.map_or(Ok(1), |input| call.integer(position(input, call)?))?;
     let millis = number.checked_mul(factor).filter(|it| *it >= least);
     millis.ok_or_else(|| call.invalid_time())
 }
 
 /// Replaces the replies of the commands that implement a script with the script's return value.
-pub(crate) fn translate(write: &Write, answer: &mut Reply) {
-    match (write, &mut *answer) {
-        (Write::Once { write, .. }, _) => translate(write, answer),
+pub(crate) fn translate(write: &Write, reply: &mut Reply) {
+    match (write, &mut *reply) {
+        (Write::Once { write, .. }, _) => translate(write, reply),
         (
             Write::Transaction {
                 script: Some(returns),
                 ..
             },
-            Reply::Array(answers),
+            Reply::Array(replies),
         ) => {
             let of = |state: State| &returns.0[state as usize];
-            *answer = match &answers[..] {
+            *reply = match &replies[..] {
                 [.., error @ Reply::Error(_)] => error,
                 [Reply::Integer(-2), ..] => of(State::Missing),
                 [Reply::Integer(-1), Reply::Bytes(_), _] => of(State::HeldForEver),
@@ -179,11 +179,11 @@ pub(crate) fn translate(write: &Write, answer: &mut Reply) {
             }
             .clone();
         }
-        (Write::Transaction { steps, .. }, Reply::Array(answers)) => {
+        (Write::Transaction { steps, .. }, Reply::Array(replies)) => {
             steps
                 .iter()
-                .zip(answers)
-                .for_each(|(step, answer)| translate(step, answer));
+                .zip(replies)
+                .for_each(|(step, reply)| translate(step, reply));
         }
         _ => {}
     }

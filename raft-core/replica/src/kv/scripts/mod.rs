@@ -18,13 +18,13 @@ use lock::Lock;
 pub(crate) use lock::translate;
 
 /// The maximum length of a script, in bytes.
-const LONGEST: usize = 8 * 1024;
+const MAX_SCRIPT_BYTES: usize = 8 * 1024;
 
 /// How many scripts a member caches. Libraries reload an evicted script when they get `NOSCRIPT`.
-const REMEMBERED: usize = 1_000;
+const MAX_CACHED_SCRIPTS: usize = 1_000;
 
 /// How many rejected scripts may wait to be logged.
-const UNREPORTED: usize = 8;
+const MAX_UNREPORTED_SCRIPTS: usize = 8;
 
 /// A script that was rejected because it is not a recognised lock script.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,11 +67,11 @@ impl Scripts {
             return Ok(sha1);
         }
         let lock = match text.len() {
-            ..=LONGEST => Lock::recognise(text),
-            _ => Err(format!("it has more than {LONGEST} bytes")),
+            ..=MAX_SCRIPT_BYTES => Lock::recognise(text),
+            _ => Err(format!("it has more than {MAX_SCRIPT_BYTES} bytes")),
         };
         let lock = lock.map_err(|reason| self.refuse(sha1.clone(), reason))?;
-        if self.by_age.len() == REMEMBERED
+        if self.by_age.len() == MAX_CACHED_SCRIPTS
             && let Some(oldest) = self.by_age.pop_front()
         {
             self.locks.remove(&oldest);
@@ -87,7 +87,7 @@ impl Scripts {
         );
         let script = RefusedScript { sha1, reason };
         self.refused += 1;
-        if self.unreported.len() < UNREPORTED && !self.unreported.contains(&script) {
+        if self.unreported.len() < MAX_UNREPORTED_SCRIPTS && !self.unreported.contains(&script) {
             self.unreported.push(script);
         }
         Reply::Error(text.into())

@@ -7,7 +7,7 @@ use super::tokens::Token;
 use super::value::{Input, Recognised, Situation, Value};
 
 /// The maximum nesting depth of blocks and expressions, and the maximum number of local variables.
-const DEEPEST: usize = 32;
+const MAX_DEPTH: usize = 32;
 
 /// The binary operators, from the lowest precedence to the highest.
 const OPERATORS: [&[&str]; 5] = [
@@ -23,7 +23,7 @@ const COMMANDS: [&str; 11] = [
 ];
 
 /// Returns the result of the script, and records its effect in `situation`.
-pub(super) fn follow<'a>(
+pub(super) fn evaluate<'a>(
     tokens: &'a [Token<'a>],
     situation: &mut Situation,
 ) -> Recognised<Value<'a>> {
@@ -76,7 +76,7 @@ impl<'a> Reader<'a, '_, '_> {
     fn descend(&mut self) -> Recognised<()> {
         self.depth += 1;
         match self.depth.max(self.locals.len()) {
-            ..=DEEPEST => Ok(()),
+            ..=MAX_DEPTH => Ok(()),
             _ => Err("it is too complex".into()),
         }
     }
@@ -126,7 +126,7 @@ impl<'a> Reader<'a, '_, '_> {
                 let value = self.expression(0, runs)?;
                 match self.local(name).filter(|_| !is_new) {
                     None => self.locals.push((name, value)),
-                    Some(place) if runs => self.locals[place].1 = value,
+                    Some(position) if runs => self.locals[position].1 = value,
                     Some(_) => {}
                 }
                 Ok(())
@@ -182,8 +182,8 @@ impl<'a> Reader<'a, '_, '_> {
             Token::Text(text) => return Ok(Value::Text(text)),
             Token::Word(word) => word,
         };
-        if let Some(place) = self.local(word) {
-            return Ok(self.locals[place].1);
+        if let Some(position) = self.local(word) {
+            return Ok(self.locals[position].1);
         }
         Ok(match word.to_ascii_lowercase().as_str() {
             "nil" => Value::Nil,

@@ -9,7 +9,7 @@ pub(super) enum Token<'a> {
 }
 
 /// Longer operators come first, so that `==` is not read as two `=`.
-const SIGNS: [&str; 17] = [
+const SYMBOLS: [&str; 17] = [
     "==", "~=", "<=", ">=", "<", ">", "=", "(", ")", "[", "]", ",", ".", ";", "+", "-", "*",
 ];
 
@@ -45,7 +45,7 @@ pub(super) fn tokens(script: &[u8]) -> Option<Vec<Token<'_>>> {
                 false => Token::Word(word),
             };
         } else {
-            let sign = SIGNS.into_iter().find(|sign| rest.starts_with(sign))?;
+            let sign = SYMBOLS.into_iter().find(|sign| rest.starts_with(sign))?;
             (token, rest) = (Token::Word(sign), &rest[sign.len()..]);
         }
         tokens.push(token);

@@ -5,30 +5,30 @@ use std::collections::VecDeque;
 use std::mem::take;
 use std::time::Duration;
 
-use super::host::{Answer, Host};
+use super::host::{Host, ProposalResult};
 use crate::Refusal;
 use crate::kv::command::Command;
 
 /// How long a command or read waits for a leader. An election takes about a second.
-const PATIENCE: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The longest time for which commands are held back for the next batch while a proposal is in flight.
-const GATHER: Duration = Duration::from_millis(10);
+const MAX_BATCH_DELAY: Duration = Duration::from_millis(10);
 
 /// A batch of this many bytes accepts no further commands, and is proposed without waiting for earlier batches.
-const FULL: usize = 256 << 10;
+const MAX_BATCH_BYTES: usize = 256 << 10;
 
 /// This many busy clients or more are split into two groups, so that one group's batch is replicated while the other's sockets are served.
-const MANY: usize = 16;
+const MIN_CLIENTS_FOR_GROUPS: usize = 16;
 
 /// The minimum size of a group's batch, in bytes. For a smaller one, the additional syncs and packets cost more than the overlap saves.
-const GROUP: usize = 16 << 10;
+const MIN_GROUP_BYTES: usize = 16 << 10;
 
 /// The writes that clients are waiting for.
 pub(super) struct Writes<H: Host> {
-    gathered: VecDeque<(usize, Command)>,
+    queued: VecDeque<(usize, Command)>,
     size: usize,
-    under_way: Vec<Batch<H>>,
+    in_flight: Vec<Batch<H>>,
     /// The recent peak number of waiting clients.
     busy: usize,
 }
@@ -43,50 +43,55 @@ struct Batch<H: Host> {
 impl<H: Host> Writes<H> {
     pub(super) fn new() -> Self {
         Writes {
-            gathered: VecDeque::new(),
+            queued: VecDeque::new(),
             size: 0,
-            under_way: Vec::new(),
+            in_flight: Vec::new(),
             busy: 0,
         }
     }
 
     pub(super) fn add(&mut self, client: usize, command: Command) {
         self.size += command.size();
-        self.gathered.push_back((client, command));
+        self.queued.push_back((client, command));
     }
 
     /// Whether there are enough busy clients to form groups, and at least `1 / parts` of them have a queued command.
     pub(super) fn has_group(&self, parts: usize) -> bool {
-        self.busy >= MANY && self.size >= GROUP && self.gathered.len() >= self.busy / parts
+        self.busy >= MIN_CLIENTS_FOR_GROUPS
+            && self.size >= MIN_GROUP_BYTES
+            && self.queued.len() >= self.busy / parts
     }
 
     fn next_proposal(&self) -> Option<Duration> {
-        self.gathered.front()?;
+        self.queued.front()?;
         let latest = self
-            .under_way
+            .in_flight
             .last()
-            .filter(|_| self.size < FULL && !self.has_group(2));
-        Some(latest.map_or(Duration::ZERO, |latest| latest.since + GATHER))
+            .filter(|_| self.size < MAX_BATCH_BYTES && !self.has_group(2));
+        Some(latest.map_or(Duration::ZERO, |latest| latest.since + MAX_BATCH_DELAY))
     }
 
     pub(super) fn deadline(&self) -> Option<Duration> {
-        let timeout = self.under_way.first().map(|oldest| oldest.since + PATIENCE);
+        let timeout = self
+            .in_flight
+            .first()
+            .map(|oldest| oldest.since + REQUEST_TIMEOUT);
         timeout.into_iter().chain(self.next_proposal()).min()
     }
 
     pub(super) fn propose(&mut self, host: &mut H, now: Duration) {
         while self.next_proposal().is_some_and(|due| due <= now) {
-            let sent: usize = self.under_way.iter().map(|it| it.clients.len()).sum();
-            self.busy = (sent + self.gathered.len()).max(self.busy * 63 / 64);
+            let sent: usize = self.in_flight.iter().map(|it| it.clients.len()).sum();
+            self.busy = (sent + self.queued.len()).max(self.busy * 63 / 64);
             let mut size = 0;
-            let fitting = self.gathered.iter().take_while(|(_, command)| {
+            let fitting = self.queued.iter().take_while(|(_, command)| {
                 size += command.size();
-                size <= FULL
+                size <= MAX_BATCH_BYTES
             });
             let count = fitting.count().max(1);
             // Deletes are batched separately, because a cluster with full disks accepts an entry only if it contains nothing else.
             let [mut deletions, mut others] = <[(Vec<_>, Command); 2]>::default();
-            for (client, command) in self.gathered.drain(..count) {
+            for (client, command) in self.queued.drain(..count) {
                 let (clients, shared) = if command.shrinks() {
                     &mut deletions
                 } else {
@@ -98,7 +103,7 @@ impl<H: Host> Writes<H> {
             }
             for (clients, shared) in [deletions, others] {
                 if !clients.is_empty() {
-                    self.under_way.push(Batch {
+                    self.in_flight.push(Batch {
                         proposal: host.propose(shared, now),
                         clients,
                         since: now,
@@ -109,38 +114,38 @@ impl<H: Host> Writes<H> {
     }
 
     /// Returns the results that have arrived, and errors for the clients that have timed out.
-    pub(super) fn answers(&mut self, host: &mut H, now: Duration) -> Vec<(usize, Answer)> {
-        let mut answers = Vec::new();
-        for mut batch in take(&mut self.under_way) {
-            let answer = match host.answer(&mut batch.proposal) {
-                Some(answer) => answer,
-                None if now >= batch.since + PATIENCE => host.abandon(batch.proposal),
+    pub(super) fn results(&mut self, host: &mut H, now: Duration) -> Vec<(usize, ProposalResult)> {
+        let mut results = Vec::new();
+        for mut batch in take(&mut self.in_flight) {
+            let result = match host.answer(&mut batch.proposal) {
+                Some(result) => result,
+                None if now >= batch.since + REQUEST_TIMEOUT => host.abandon(batch.proposal),
                 None => {
-                    self.under_way.push(batch);
+                    self.in_flight.push(batch);
                     continue;
                 }
             };
-            let mut rest = answer.map(Vec::into_iter);
+            let mut rest = result.map(Vec::into_iter);
             for (client, count) in batch.clients {
                 let rest = rest.as_mut().map_err(|error| *error);
                 let own = rest.map(|rest| rest.take(count).collect());
-                answers.extend(client.map(|client| (client, own)));
+                results.extend(client.map(|client| (client, own)));
             }
         }
         // If the replies are large, the last commands of a batch do not run. Reverse the order so that those clients go first next time.
-        answers.reverse();
-        answers
+        results.reverse();
+        results
     }
 
     /// Removes a disconnected client. Its command is not retried, unless it shares a batch with other clients.
     pub(super) fn forget(&mut self, host: &mut H, client: usize) {
-        self.gathered.retain(|(it, _)| *it != client);
-        self.size = self.gathered.iter().map(|(_, it)| it.size()).sum();
-        for (place, _) in self.under_way.iter_mut().flat_map(|it| &mut it.clients) {
-            place.take_if(|it| *it == client);
+        self.queued.retain(|(it, _)| *it != client);
+        self.size = self.queued.iter().map(|(_, it)| it.size()).sum();
+        for (slot, _) in self.in_flight.iter_mut().flat_map(|it| &mut it.clients) {
+            slot.take_if(|it| *it == client);
         }
         let is_left = |batch: &mut Batch<H>| batch.clients.iter().all(|(it, _)| it.is_none());
-        for batch in self.under_way.extract_if(.., is_left) {
+        for batch in self.in_flight.extract_if(.., is_left) {
             let _ = host.abandon(batch.proposal);
         }
     }
@@ -149,36 +154,36 @@ impl<H: Host> Writes<H> {
 /// The reads that clients are waiting for. A client never joins a read that has already started, because it could miss a write that was
 /// acknowledged in between.
 pub(super) struct Reads<H: Host> {
-    gathered: Vec<usize>,
+    queued: Vec<usize>,
     /// The reads that have started, oldest first.
-    under_way: VecDeque<(H::Read, Vec<usize>, Duration)>,
+    in_flight: VecDeque<(H::Read, Vec<usize>, Duration)>,
 }
 
 impl<H: Host> Reads<H> {
     pub(super) fn new() -> Self {
         Reads {
-            gathered: Vec::new(),
-            under_way: VecDeque::new(),
+            queued: Vec::new(),
+            in_flight: VecDeque::new(),
         }
     }
 
     pub(super) fn add(&mut self, client: usize) {
-        self.gathered.push(client);
+        self.queued.push(client);
     }
 
     pub(super) fn deadline(&self) -> Option<Duration> {
-        match self.gathered.is_empty() {
-            true => self.under_way.front().map(|(.., deadline)| *deadline),
+        match self.queued.is_empty() {
+            true => self.in_flight.front().map(|(.., deadline)| *deadline),
             false => Some(Duration::ZERO),
         }
     }
 
     pub(super) fn begin(&mut self, host: &mut H, now: Duration) {
-        if !self.gathered.is_empty() {
-            self.under_way.push_back((
+        if !self.queued.is_empty() {
+            self.in_flight.push_back((
                 host.begin_read(now),
-                take(&mut self.gathered),
-                now + PATIENCE,
+                take(&mut self.queued),
+                now + REQUEST_TIMEOUT,
             ));
         }
     }
@@ -189,16 +194,16 @@ impl<H: Host> Reads<H> {
         host: &mut H,
         now: Duration,
     ) -> Option<(Vec<usize>, Result<(), Refusal>)> {
-        let (read, _, deadline) = self.under_way.front_mut()?;
+        let (read, _, deadline) = self.in_flight.front_mut()?;
         let timeout = (now >= *deadline).then_some(Err(Refusal::NoLeader));
         let outcome = host.caught_up(read).or(timeout)?;
-        Some((self.under_way.pop_front()?.1, outcome))
+        Some((self.in_flight.pop_front()?.1, outcome))
     }
 
     pub(super) fn forget(&mut self, client: usize) {
-        self.gathered.retain(|it| *it != client);
+        self.queued.retain(|it| *it != client);
         // Keep a read even without clients: the host wakes the service only for the oldest one.
-        for (_, clients, _) in &mut self.under_way {
+        for (_, clients, _) in &mut self.in_flight {
             clients.retain(|it| *it != client);
         }
     }

@@ -4,14 +4,14 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::host::{Answer, Host};
+use super::host::{Host, ProposalResult};
 use crate::kv::command::Command;
 use crate::kv::connection::{Connection, Next, Stall};
 use crate::kv::now::Now;
 use crate::{CommandError, Refusal};
 
 /// How long one client is served before the others get a turn.
-const TURN: Duration = Duration::from_millis(1);
+const CLIENT_TIME_SLICE: Duration = Duration::from_millis(1);
 
 /// The clock and context for one turn of the service.
 pub(super) struct Serving<'a> {
@@ -121,7 +121,7 @@ impl<S: Read + Write> Client<S> {
         buffer: &mut [u8],
         others: usize,
     ) -> io::Result<Served> {
-        let end = clock() + TURN;
+        let end = clock() + CLIENT_TIME_SLICE;
         if let Some(outcome) = self.caught_up.take() {
             self.read(host, outcome, now);
         }
@@ -227,9 +227,9 @@ impl<S: Read + Write> Client<S> {
     }
 
     /// Delivers the result of the client's proposal.
-    pub(super) fn answer(&mut self, answer: Answer) {
+    pub(super) fn answer(&mut self, result: ProposalResult) {
         self.is_waiting = false;
-        self.connection.answer(answer);
+        self.connection.answer(result);
     }
 
     /// Delivers the outcome of the client's read.

@@ -10,7 +10,7 @@ use crate::kv::store::Store;
 use crate::member::{Inline, Token};
 use crate::{CommandError, Prepared, Refusal, Ticket};
 
-pub(super) type Answer = Result<Vec<Reply>, CommandError>;
+pub(super) type ProposalResult = Result<Vec<Reply>, CommandError>;
 
 /// The member that a [`Service`](super::Service) runs on. [`Inline`] implements this trait.
 ///
@@ -29,14 +29,14 @@ pub trait Host {
     fn propose(&mut self, command: Command, now: Duration) -> Self::Proposal;
 
     /// Returns the result if it has arrived. The service first calls this in the same turn as `propose`.
-    fn answer(&mut self, proposal: &mut Self::Proposal) -> Option<Answer>;
+    fn answer(&mut self, proposal: &mut Self::Proposal) -> Option<ProposalResult>;
 
     /// Stops waiting for a command and retrying it. Returns its result if that has arrived.
     ///
     /// # Errors
     ///
     /// If there is no result yet, the error says whether the command may have been applied.
-    fn abandon(&mut self, proposal: Self::Proposal) -> Answer;
+    fn abandon(&mut self, proposal: Self::Proposal) -> ProposalResult;
 
     /// Whether a lease guarantees that the local state includes every committed entry.
     fn is_latest(&self, now: Duration) -> bool;
@@ -75,14 +75,14 @@ impl Host for Inline<Store> {
         self.submit(Prepared::new(&command)?.in_any_order(), now)
     }
 
-    fn answer(&mut self, proposal: &mut Self::Proposal) -> Option<Answer> {
+    fn answer(&mut self, proposal: &mut Self::Proposal) -> Option<ProposalResult> {
         match *proposal {
             Ok(ticket) => self.take_answer(ticket),
             Err(refusal) => Some(Err(CommandError::Refused(refusal))),
         }
     }
 
-    fn abandon(&mut self, proposal: Self::Proposal) -> Answer {
+    fn abandon(&mut self, proposal: Self::Proposal) -> ProposalResult {
         Inline::abandon(self, proposal.map_err(CommandError::Refused)?)
     }
 

@@ -24,13 +24,13 @@ pub use host::Host;
 use watchers::Watchers;
 
 /// How much is read from a socket at a time, in bytes.
-const CHUNK: usize = 16 << 10;
+const READ_BUFFER_BYTES: usize = 16 << 10;
 
 /// How often unused client buffers are freed, and contact with the cluster is checked for clients that wait for changes.
-const SWEEP: Duration = Duration::from_secs(1);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long queued clients are served before the driver polls the sockets again.
-const ROUND: Duration = Duration::from_millis(2);
+const QUEUE_TIME_SLICE: Duration = Duration::from_millis(2);
 
 /// Serves one member's store to Redis clients, without blocking on any of them.
 ///
@@ -66,7 +66,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
             shared: Arc::default(),
             members: None,
             load: Load {
-                most_connections: connections,
+                max_connections: connections,
                 ..Load::default()
             },
             clients: BTreeMap::new(),
@@ -78,7 +78,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
             started: now,
             next_sweep: now,
             cluster_time: (Duration::ZERO, now),
-            buffer: vec![0; CHUNK],
+            buffer: vec![0; READ_BUFFER_BYTES],
         }
     }
 
@@ -97,7 +97,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
     /// Adds a client, or rejects it if the connection limit is reached. `id` must not have been used before. If this member listens on all
     /// addresses, `reached` is the local address that the client connected to.
     pub fn accept(&mut self, id: usize, mut socket: S, reached: Option<IpAddr>) {
-        let most = self.load.most_connections;
+        let most = self.load.max_connections;
         if self.clients.len() >= most {
             self.load.rejected += 1;
             warn!(event = "kv_refused", reason = "too many clients", most);
@@ -145,22 +145,22 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         }
         self.shared.set_load(self.load);
         let mut ready = std::mem::take(&mut self.ready);
-        let mut has_asked = false;
+        let mut has_submitted = false;
         for id in ready.drain(..) {
             self.serve(host, id, turn);
             if self.writes.has_group(2) {
                 self.writes.propose(host, now());
-                has_asked = true;
+                has_submitted = true;
             }
         }
         self.ready = ready;
-        has_asked |= self.exchange(host, turn);
-        self.look(host, now());
+        has_submitted |= self.exchange(host, turn);
+        self.check_watchers(host, now());
         self.serve_queue(host, turn);
         if began >= self.next_sweep {
             self.sweep(host, turn);
         }
-        if has_asked && H::SHARES_THREAD {
+        if has_submitted && H::SHARES_THREAD {
             return Duration::ZERO;
         }
         self.deadline(host).saturating_sub(now())
@@ -175,7 +175,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
 
     fn deadline(&mut self, host: &mut H) -> Duration {
         if self.shared.has_garbage() {
-            self.watchers.look_at(Duration::ZERO);
+            self.watchers.check_at(Duration::ZERO);
         }
         let deadlines = [
             self.queue.front().map(|_| Duration::ZERO),
@@ -193,19 +193,19 @@ impl<H: Host, S: Read + Write> Service<H, S> {
     fn exchange(&mut self, host: &mut H, turn: &Serving) -> bool {
         let now = (turn.clock)();
         let deadlines = [self.reads.deadline(), self.writes.deadline()];
-        let mut has_asked = deadlines.into_iter().flatten().any(|due| due <= now);
+        let mut has_submitted = deadlines.into_iter().flatten().any(|due| due <= now);
         self.reads.begin(host, now);
         self.writes.propose(host, now);
-        let mut answers = self.writes.answers(host, now);
-        if !answers.is_empty() && self.writes.has_group(4) {
+        let mut results = self.writes.results(host, now);
+        if !results.is_empty() && self.writes.has_group(4) {
             // Propose first, so that these commands are replicated while the replies are written.
             self.writes.propose(host, now);
-            answers.extend(self.writes.answers(host, now));
-            has_asked = true;
+            results.extend(self.writes.results(host, now));
+            has_submitted = true;
         }
-        for (id, answer) in answers {
+        for (id, result) in results {
             if let Some(client) = self.clients.get_mut(&id) {
-                client.answer(answer);
+                client.answer(result);
                 self.serve(host, id, turn);
             }
         }
@@ -217,7 +217,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
                 }
             }
         }
-        has_asked
+        has_submitted
     }
 
     fn serve(&mut self, host: &mut H, id: usize, turn: &Serving) {
@@ -241,8 +241,8 @@ impl<H: Host, S: Read + Write> Service<H, S> {
             Ok(Served::Closed) | Err(_) => self.close(host, id),
         }
         if self.load.memory > self.settings.limits.clients {
-            let greediest = self.clients.iter().max_by_key(|(_, it)| it.memory);
-            if let Some((&id, _)) = greediest {
+            let largest = self.clients.iter().max_by_key(|(_, it)| it.memory);
+            if let Some((&id, _)) = largest {
                 self.evict(host, id, "clients take too much memory");
             }
         }
@@ -279,7 +279,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
     }
 
     fn serve_queue(&mut self, host: &mut H, turn: &Serving) {
-        let end = (turn.clock)() + ROUND;
+        let end = (turn.clock)() + QUEUE_TIME_SLICE;
         while (turn.clock)() < end
             && let Some(id) = self.queue.pop_front()
         {
@@ -291,8 +291,8 @@ impl<H: Host, S: Read + Write> Service<H, S> {
     }
 
     /// Queues the clients that wait for changes, if entries were applied or their timeout has passed.
-    fn look(&mut self, host: &mut H, now: Duration) {
-        let Some((ids, has_changed)) = self.watchers.look(host, now) else {
+    fn check_watchers(&mut self, host: &mut H, now: Duration) {
+        let Some((ids, has_changed)) = self.watchers.check(host, now) else {
             return;
         };
         self.shared.tidy();
@@ -315,7 +315,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
 
     fn sweep(&mut self, host: &mut H, turn: &Serving) {
         let now = (turn.clock)();
-        self.next_sweep = now + SWEEP;
+        self.next_sweep = now + SWEEP_INTERVAL;
         self.shared.set_uptime(now.saturating_sub(self.started));
         self.load.memory = self
             .clients

@@ -10,12 +10,12 @@ use crate::Refusal;
 use crate::kv::contact::Contact;
 
 /// The minimum interval between two checks of the watchers, so that the changes of many entries share one packet.
-const LOOK: Duration = Duration::from_millis(10);
+const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(super) struct Watchers<H: Host> {
     clients: BTreeSet<usize>,
     /// The last entry that the clients were notified of.
-    told: LogIndex,
+    notified: LogIndex,
     /// When the next check is needed. It does not happen before `allowed`.
     needed: Option<Duration>,
     allowed: Duration,
@@ -28,7 +28,7 @@ impl<H: Host> Watchers<H> {
     pub(super) fn new() -> Self {
         Watchers {
             clients: BTreeSet::new(),
-            told: LogIndex(0),
+            notified: LogIndex(0),
             needed: None,
             allowed: Duration::ZERO,
             contact: Contact::default(),
@@ -39,33 +39,33 @@ impl<H: Host> Watchers<H> {
     /// Registers a client that waits for a change, or until `until`. The registration lasts until the next check.
     pub(super) fn add(&mut self, client: usize, until: Duration) {
         self.clients.insert(client);
-        self.look_at(until);
+        self.check_at(until);
     }
 
     pub(super) fn forget(&mut self, client: usize) {
         self.clients.remove(&client);
     }
 
-    pub(super) fn look_at(&mut self, time: Duration) {
+    pub(super) fn check_at(&mut self, time: Duration) {
         self.needed = Some(self.needed.map_or(time, |needed| needed.min(time)));
     }
 
     pub(super) fn deadline(&mut self, host: &mut H) -> Option<Duration> {
         if !self.clients.is_empty()
             && self.needed != Some(Duration::ZERO)
-            && host.changed(self.told).is_some()
+            && host.changed(self.notified).is_some()
         {
-            self.look_at(Duration::ZERO);
+            self.check_at(Duration::ZERO);
         }
         Some(self.needed?.max(self.allowed))
     }
 
     /// If a check is due, removes and returns all clients, and whether entries have been applied.
-    pub(super) fn look(&mut self, host: &mut H, now: Duration) -> Option<(BTreeSet<usize>, bool)> {
+    pub(super) fn check(&mut self, host: &mut H, now: Duration) -> Option<(BTreeSet<usize>, bool)> {
         self.deadline(host).filter(|due| *due <= now)?;
-        (self.needed, self.allowed) = (None, now + LOOK);
-        let applied = host.changed(self.told);
-        self.told = applied.unwrap_or(self.told);
+        (self.needed, self.allowed) = (None, now + MIN_CHECK_INTERVAL);
+        let applied = host.changed(self.notified);
+        self.notified = applied.unwrap_or(self.notified);
         Some((std::mem::take(&mut self.clients), applied.is_some()))
     }
 

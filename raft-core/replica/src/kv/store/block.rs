@@ -2,21 +2,21 @@
 //!
 //! A busy member keeps half a million changes, so a typical change uses only four bytes in addition to its key, and no allocation.
 
-use super::change::{Change, Event, Place};
+use super::change::{Change, ChangeId, Event};
 
 /// A block is full when it reaches either of these limits.
-const CHANGES: usize = 256;
-const BYTES: usize = 64 * 1024;
+const MAX_CHANGES: usize = 256;
+const MAX_BYTES: usize = 64 * 1024;
 
 /// A longer key is shared instead of copied. This keeps the copied keys of a block below 64 KiB, so that offsets fit into a `u16`.
-const COPIED: usize = 128;
+const MAX_COPIED_KEY_BYTES: usize = 128;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Block {
     marks: Vec<Mark>,
     keys: Vec<u8>,
     /// For each run of consecutive ids, the first id and the position of its mark.
-    runs: Vec<(Place, u8)>,
+    runs: Vec<(ChangeId, u8)>,
     /// Messages and changes of long keys are stored here in full. All other changes share one keyless element per kind of event.
     patterns: Vec<Change>,
     /// The bytes of keys and messages.
@@ -35,13 +35,13 @@ struct Mark {
 
 /// A borrowed view of a change in a block.
 #[derive(Clone, Copy)]
-pub(crate) struct Kept<'a> {
-    pub(crate) place: Place,
+pub(crate) struct ChangeRef<'a> {
+    pub(crate) id: ChangeId,
     pub(crate) key: &'a [u8],
     pattern: &'a Change,
 }
 
-impl Kept<'_> {
+impl ChangeRef<'_> {
     pub(crate) fn event(&self) -> &Event {
         &self.pattern.event
     }
@@ -61,17 +61,17 @@ impl Block {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.len() >= CHANGES || self.size >= BYTES
+        self.len() >= MAX_CHANGES || self.size >= MAX_BYTES
     }
 
-    pub(super) fn push(&mut self, place: Place, mut change: Change) {
+    pub(super) fn push(&mut self, id: ChangeId, mut change: Change) {
         self.size += change.size();
-        let Place(index, number) = self.last();
-        if self.runs.is_empty() || (place.0, place.1.checked_sub(1)) != (index, Some(number)) {
-            self.runs.push((place, self.len() as u8));
+        let ChangeId(index, number) = self.last();
+        if self.runs.is_empty() || (id.0, id.1.checked_sub(1)) != (index, Some(number)) {
+            self.runs.push((id, self.len() as u8));
         }
         let mut known = None;
-        if change.key.len() <= COPIED && !matches!(change.event, Event::Message(_)) {
+        if change.key.len() <= MAX_COPIED_KEY_BYTES && !matches!(change.event, Event::Message(_)) {
             self.keys
                 .extend_from_slice(&std::mem::take(&mut change.key));
             let is_same = |it: &Change| it.key.is_empty() && it.event == change.event;
@@ -91,23 +91,23 @@ impl Block {
         }
     }
 
-    fn place(&self, at: usize) -> Place {
-        let (Place(index, number), first) = self.runs[usize::from(self.marks[at].run)];
-        Place(index, number + (at - usize::from(first)) as u64)
+    fn id(&self, at: usize) -> ChangeId {
+        let (ChangeId(index, number), first) = self.runs[usize::from(self.marks[at].run)];
+        ChangeId(index, number + (at - usize::from(first)) as u64)
     }
 
-    pub(super) fn last(&self) -> Place {
+    pub(super) fn last(&self) -> ChangeId {
         self.len()
             .checked_sub(1)
-            .map_or(Place::default(), |at| self.place(at))
+            .map_or(ChangeId::default(), |at| self.id(at))
     }
 
     /// Counts the changes up to and including `id`.
-    pub(super) fn count_through(&self, place: Place) -> usize {
+    pub(super) fn count_through(&self, id: ChangeId) -> usize {
         let (mut low, mut high) = (0, self.len());
         while low < high {
             let middle = low.midpoint(high);
-            match self.place(middle) <= place {
+            match self.id(middle) <= id {
                 true => low = middle + 1,
                 false => high = middle,
             }
@@ -116,7 +116,7 @@ impl Block {
     }
 
     /// The changes from this position on.
-    pub(super) fn from(&self, first: usize) -> impl DoubleEndedIterator<Item = Kept<'_>> {
+    pub(super) fn from(&self, first: usize) -> impl DoubleEndedIterator<Item = ChangeRef<'_>> {
         (first..self.len()).map(|at| {
             let end = |at: usize| usize::from(self.marks[at].key_end);
             let pattern = &self.patterns[usize::from(self.marks[at].pattern)];
@@ -124,8 +124,8 @@ impl Block {
                 [] => &self.keys[at.checked_sub(1).map_or(0, end)..end(at)],
                 whole => whole,
             };
-            Kept {
-                place: self.place(at),
+            ChangeRef {
+                id: self.id(at),
                 key,
                 pattern,
             }

@@ -8,9 +8,9 @@ use crate::kv::bytes::Bytes;
 
 /// The id of a change: the index of its log entry, and its sequence number within that entry. Clients see it as a stream id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Place(pub(crate) u64, pub(crate) u64);
+pub(crate) struct ChangeId(pub(crate) u64, pub(crate) u64);
 
-impl fmt::Display for Place {
+impl fmt::Display for ChangeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.0, self.1)
     }

@@ -7,20 +7,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::kv::bytes::Bytes;
 
-use super::block::{Block, Kept};
-use super::change::{Change, Event, Place};
+use super::block::{Block, ChangeRef};
+use super::change::{Change, ChangeId, Event};
 
 /// How many changes a snapshot contains at most, and their maximum size. A client that lags further must read all keys again.
-const KEPT: usize = 10_000;
-const KEPT_BYTES: usize = 16 * 1024 * 1024;
+const SNAPSHOT_CHANGES: usize = 10_000;
+const SNAPSHOT_CHANGE_BYTES: usize = 16 * 1024 * 1024;
 
 /// A single command can produce more changes than a snapshot contains. So a member also keeps all changes of this many microseconds, as
 /// long as they fit into [`RECENT_MEMORY`]. This may differ between members, because no log entry depends on these changes.
-const RECENT: u64 = 3_000_000;
+const RECENT_MICROS: u64 = 3_000_000;
 const RECENT_MEMORY: usize = 64 * 1024 * 1024;
 
 /// An upper bound for the memory of a change, excluding its key and message.
-const CHANGE: usize = 80;
+const CHANGE_OVERHEAD: usize = 80;
 
 /// The recent changes. Cloning is cheap.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -35,9 +35,9 @@ pub(crate) struct Changes {
     pub(crate) expired: u64,
     /// Whether a snapshot omits the changes before a flush, so that `FLUSHALL` frees space on a full disk.
     pub(super) ends_at_flush: bool,
-    last: Place,
+    last: ChangeId,
     /// The id of the last change that has been discarded.
-    forgotten: Place,
+    forgotten: ChangeId,
 }
 
 impl Changes {
@@ -49,11 +49,11 @@ impl Changes {
         };
         self.expired += u64::from(event == Event::Expired);
         let key = key.clone();
-        self.insert(Place(index, number), Change { event, key });
+        self.insert(ChangeId(index, number), Change { event, key });
     }
 
-    fn insert(&mut self, place: Place, change: Change) {
-        self.last = place;
+    fn insert(&mut self, id: ChangeId, change: Change) {
+        self.last = id;
         self.size += change.size();
         self.count += 1;
         if self.blocks.back().is_none_or(|it| it.is_full()) {
@@ -61,7 +61,7 @@ impl Changes {
         }
         if let Some(block) = self.blocks.back_mut().map(Arc::make_mut) {
             block.time = self.time;
-            block.push(place, change);
+            block.push(id, change);
         }
     }
 
@@ -74,9 +74,9 @@ impl Changes {
         self.time = time;
         while let Some(first) = self.blocks.front() {
             let (count, size) = (self.count - first.len(), self.size - first.size);
-            let is_in_image = count < KEPT && size <= KEPT_BYTES;
-            let fits = self.size + self.count * CHANGE <= RECENT_MEMORY;
-            if is_in_image || (fits && time.saturating_sub(first.time) < RECENT) {
+            let is_in_image = count < SNAPSHOT_CHANGES && size <= SNAPSHOT_CHANGE_BYTES;
+            let fits = self.size + self.count * CHANGE_OVERHEAD <= RECENT_MEMORY;
+            if is_in_image || (fits && time.saturating_sub(first.time) < RECENT_MICROS) {
                 return;
             }
             (self.count, self.size, self.forgotten) = (count, size, first.last());
@@ -85,15 +85,15 @@ impl Changes {
     }
 
     /// Removes the changes after `last`, to roll back a transaction.
-    pub(super) fn undo_after(&mut self, last: Place) {
+    pub(super) fn undo_after(&mut self, last: ChangeId) {
         while self.blocks.back().is_some_and(|it| it.last() > last)
             && let Some(block) = self.blocks.pop_back()
         {
             self.count -= block.len();
             self.size -= block.size;
             for kept in block.from(0) {
-                match kept.place <= last {
-                    true => self.insert(kept.place, kept.to_change()),
+                match kept.id <= last {
+                    true => self.insert(kept.id, kept.to_change()),
                     false => self.expired -= u64::from(*kept.event() == Event::Expired),
                 }
             }
@@ -102,20 +102,20 @@ impl Changes {
     }
 
     /// The id of the last change.
-    pub(crate) fn last(&self) -> Place {
+    pub(crate) fn last(&self) -> ChangeId {
         self.last
     }
 
     /// The changes after `id`. Returns `None` if some of them have been discarded, or if `id` is in the future, which means that it came
     /// from a cluster that was lost.
-    pub(crate) fn after(&self, place: Place) -> Option<impl Iterator<Item = Kept<'_>>> {
-        let seen = self.blocks.partition_point(|block| block.last() <= place);
+    pub(crate) fn after(&self, id: ChangeId) -> Option<impl Iterator<Item = ChangeRef<'_>>> {
+        let seen = self.blocks.partition_point(|block| block.last() <= id);
         let changes = self
             .blocks
             .range(seen..)
-            .flat_map(move |block| block.from(block.count_through(place)));
+            .flat_map(move |block| block.from(block.count_through(id)));
         (self.forgotten..=self.last)
-            .contains(&place)
+            .contains(&id)
             .then_some(changes)
     }
 }
@@ -124,16 +124,16 @@ impl Changes {
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Saved {
-    kept: Vec<(Place, Change)>,
-    last: Place,
-    forgotten: Place,
+    kept: Vec<(ChangeId, Change)>,
+    last: ChangeId,
+    forgotten: ChangeId,
 }
 
 impl From<Changes> for Saved {
     fn from(changes: Changes) -> Self {
         let (mut kept, mut size, mut forgotten) = (Vec::new(), 0, changes.forgotten);
         for change in changes.blocks.iter().flat_map(|it| it.from(0)).rev() {
-            let (place, change) = (change.place, change.to_change());
+            let (id, change) = (change.id, change.to_change());
             size += change.size();
             let is_flushed = matches!(
                 kept.last(),
@@ -145,11 +145,14 @@ impl From<Changes> for Saved {
                     }
                 ))
             );
-            if kept.len() == KEPT || is_flushed && changes.ends_at_flush || size > KEPT_BYTES {
-                forgotten = place;
+            if kept.len() == SNAPSHOT_CHANGES
+                || is_flushed && changes.ends_at_flush
+                || size > SNAPSHOT_CHANGE_BYTES
+            {
+                forgotten = id;
                 break;
             }
-            kept.push((place, change));
+            kept.push((id, change));
         }
         kept.reverse();
         let last = changes.last;
@@ -164,8 +167,8 @@ impl From<Changes> for Saved {
 impl From<Saved> for Changes {
     fn from(saved: Saved) -> Self {
         let mut changes = Changes::default();
-        for (place, change) in saved.kept {
-            changes.insert(place, change);
+        for (id, change) in saved.kept {
+            changes.insert(id, change);
         }
         Changes {
             last: saved.last,
@@ -180,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_of_all_sizes_read_back_from_any_place_and_after_an_undo() {
+    fn changes_of_all_sizes_read_back_from_any_id_and_after_an_undo() {
         let (mut changes, mut model) = (Changes::default(), Vec::new());
         for number in 0..2_000 {
             let key = Bytes::from(vec![number as u8; number % 150]);
@@ -193,11 +196,11 @@ mod tests {
                 changes.undo_after(model[model.len() - 1].0);
             }
         }
-        for (at, (place, _)) in model.iter().enumerate().step_by(17) {
+        for (at, (id, _)) in model.iter().enumerate().step_by(17) {
             let read = changes
-                .after(*place)
+                .after(*id)
                 .unwrap()
-                .map(|it| (it.place, it.to_change()));
+                .map(|it| (it.id, it.to_change()));
             assert!(read.eq(model[at + 1..].iter().cloned()));
         }
         assert_eq!(
@@ -205,7 +208,7 @@ mod tests {
             model.iter().map(|(_, it)| it.size()).sum::<usize>()
         );
         changes.advance(1, 0);
-        assert_eq!(changes.last(), Place::default(), "a new log has new places");
+        assert_eq!(changes.last(), ChangeId::default(), "a new log has new ids");
     }
 
     #[test]
@@ -218,7 +221,7 @@ mod tests {
             changes.add(index, event, &Bytes::default());
         }
         let loaded = Changes::from(Saved::from(changes));
-        assert!(loaded.after(Place(0, 0)).is_none());
-        assert_eq!(loaded.after(Place(1, 0)).map(Iterator::count), Some(2));
+        assert!(loaded.after(ChangeId(0, 0)).is_none());
+        assert_eq!(loaded.after(ChangeId(1, 0)).map(Iterator::count), Some(2));
     }
 }

@@ -3,32 +3,32 @@
 use crate::kv::budget::Budget;
 use crate::kv::bytes::{Bytes, Key};
 use crate::kv::command::{Expiry, Only, Set, When};
-use crate::kv::limits::above;
+use crate::kv::limits::limit_exceeded;
 use crate::kv::reply::{Refused, Reply};
 use crate::kv::request::integer;
 
-use super::change::{Event, Place};
+use super::change::{ChangeId, Event};
 use super::changes::Changes;
-use super::keys::{ENTRY, Entry, Garbage, Keys, NEVER, REMOVED_AT_ONCE};
+use super::keys::{Entry, Garbage, KEY_OVERHEAD, Keys, MAX_REMOVALS_PER_ENTRY, NEVER};
 
 /// Copying this many bytes costs one step of work.
-const COPIED: usize = 16;
+const BYTES_PER_STEP: usize = 16;
 
 /// An upper bound for the number of keys that one command can add.
-const FREED_AT_MOST: usize = 400_000;
+const MAX_KEYS_PER_COMMAND: usize = 400_000;
 
 /// The context in which a log entry is applied: its index, fencing token and time, and the limits of the member that proposed it.
 #[derive(Clone, Copy)]
-pub(super) struct Applying {
+pub(super) struct ApplyContext {
     pub(super) index: u64,
     pub(super) token: u64,
     pub(super) now: u64,
     pub(super) memory: u64,
     pub(super) value: u64,
     /// Memory other than that of the keys that counts towards the limit.
-    pub(super) taken: u64,
+    pub(super) other_memory: u64,
     /// Whether the entry follows the rules of store version 1.
-    pub(super) is_old: bool,
+    pub(super) is_version_1: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -42,9 +42,9 @@ pub(super) struct Data {
 }
 
 /// The state before a transaction, for rolling it back.
-pub(super) struct Before {
+pub(super) struct Savepoint {
     keys: Keys,
-    last: Place,
+    last: ChangeId,
     flushed: usize,
 }
 
@@ -60,15 +60,17 @@ impl Data {
 
     /// Expires keys before an entry is applied. Only the time in an entry makes a key expire, never a local clock, so all members agree on
     /// which keys exist.
-    pub(super) fn begin(&mut self, turn: &Applying) {
-        if !turn.is_old {
-            self.keys.advance(turn.now.saturating_add(1));
+    pub(super) fn begin(&mut self, context: &ApplyContext) {
+        if !context.is_version_1 {
+            self.keys.advance(context.now.saturating_add(1));
         }
-        self.changes.advance(turn.index, turn.now);
-        self.changes.ends_at_flush = !turn.is_old;
-        for _ in 0..REMOVED_AT_ONCE {
+        self.changes.advance(context.index, context.now);
+        self.changes.ends_at_flush = !context.is_version_1;
+        for _ in 0..MAX_REMOVALS_PER_ENTRY {
             match self.keys.expiring.iter().next() {
-                Some(((due, key), _)) if *due <= turn.now => self.expire(&key.clone(), turn.index),
+                Some(((due, key), _)) if *due <= context.now => {
+                    self.expire(&key.clone(), context.index)
+                }
                 _ => return,
             };
         }
@@ -77,22 +79,22 @@ impl Data {
     /// Frees some flushed keys after an entry has been applied.
     pub(super) fn end(&mut self) {
         // Free garbage at least as fast as new keys are written. The factor 2 allows for leaves that are half empty.
-        let written = std::mem::take(&mut self.written) / ENTRY as usize;
+        let written = std::mem::take(&mut self.written) / KEY_OVERHEAD as usize;
         Garbage::free(
             &mut self.flushed,
-            REMOVED_AT_ONCE + 2 * written.min(FREED_AT_MOST),
+            MAX_REMOVALS_PER_ENTRY + 2 * written.min(MAX_KEYS_PER_COMMAND),
         );
     }
 
-    pub(super) fn before(&self) -> Before {
-        Before {
+    pub(super) fn before(&self) -> Savepoint {
+        Savepoint {
             keys: self.keys.clone(),
             last: self.changes.last(),
             flushed: self.flushed.len(),
         }
     }
 
-    pub(super) fn undo(&mut self, before: Before) {
+    pub(super) fn undo(&mut self, before: Savepoint) {
         self.keys = before.keys;
         self.changes.undo_after(before.last);
         self.flushed.truncate(before.flushed);
@@ -114,17 +116,18 @@ impl Data {
     pub(super) fn check_memory<'a>(
         &self,
         new: impl IntoIterator<Item = (&'a Key, &'a Bytes), IntoIter: Clone>,
-        turn: &Applying,
+        context: &ApplyContext,
         budget: &mut Budget,
     ) -> Result<(), Refused> {
-        let size = |(key, value): (&Key, &Bytes)| ENTRY + (key.name().len() + value.len()) as u64;
-        let used = self.keys.memory + turn.taken;
+        let size =
+            |(key, value): (&Key, &Bytes)| KEY_OVERHEAD + (key.name().len() + value.len()) as u64;
+        let used = self.keys.memory + context.other_memory;
         let new = new.into_iter();
-        if used + new.clone().map(size).sum::<u64>() <= turn.memory {
+        if used + new.clone().map(size).sum::<u64>() <= context.memory {
             return Ok(());
         }
         let mut new: Vec<_> = new.collect();
-        if !turn.is_old {
+        if !context.is_version_1 {
             // A key that is listed twice frees its old value only once, and keeps the last new value.
             new.reverse();
             new.sort_by_key(|(key, _)| *key);
@@ -132,8 +135,8 @@ impl Data {
         }
         let grows: u64 = new.iter().copied().map(size).sum();
         let shrinks: u64 = new.iter().map(|(key, _)| self.keys.memory_of(key)).sum();
-        if grows > shrinks && used + grows - shrinks > turn.memory {
-            let limit = turn.memory;
+        if grows > shrinks && used + grows - shrinks > context.memory {
+            let limit = context.memory;
             let text = format!(
                 "OOM command not allowed when used memory > 'maxmemory': the limit `memory` is {limit} bytes. Delete keys"
             );
@@ -142,27 +145,27 @@ impl Data {
         Ok(())
     }
 
-    pub(super) fn delete(&mut self, key: &Key, turn: &Applying) -> Option<Bytes> {
+    pub(super) fn delete(&mut self, key: &Key, context: &ApplyContext) -> Option<Bytes> {
         if self.keys.is_overdue(key) {
             return None;
         }
         let entry = self.keys.remove(key)?;
-        self.changes.add(turn.index, Event::Deleted, key.name());
+        self.changes.add(context.index, Event::Deleted, key.name());
         Some(entry.value)
     }
 
     pub(super) fn set(
         &mut self,
         set: Set,
-        turn: &Applying,
+        context: &ApplyContext,
         budget: &mut Budget,
     ) -> Result<Reply, Refused> {
         let old = set.get.then(|| self.keys.get(&set.key)).flatten();
         let old_value = old.map(|old| old.value.clone());
         let is_allowed = self.allows(&set.key, &set.when);
         if is_allowed {
-            self.check_memory([(&set.key, &set.value)], turn, budget)?;
-            self.replace(set.key, set.value, set.expiry, Event::Set, turn);
+            self.check_memory([(&set.key, &set.value)], context, budget)?;
+            self.replace(set.key, set.value, set.expiry, Event::Set, context);
         }
         Ok(match (set.get, is_allowed) {
             (true, _) => Reply::value(old_value),
@@ -177,16 +180,20 @@ impl Data {
         expiry: Expiry,
         when: &When,
         counts: bool,
-        turn: &Applying,
+        context: &ApplyContext,
         budget: &mut Budget,
     ) -> Result<Reply, Refused> {
         if !pairs.iter().all(|(key, _)| self.allows(key, when)) {
             return Ok(Reply::Integer(0));
         }
-        self.check_memory(pairs.iter().map(|(key, value)| (key, value)), turn, budget)?;
+        self.check_memory(
+            pairs.iter().map(|(key, value)| (key, value)),
+            context,
+            budget,
+        )?;
         let count = if counts { pairs.len() } else { 1 };
         for (key, value) in pairs {
-            self.replace(key, value, expiry, Event::Set, turn);
+            self.replace(key, value, expiry, Event::Set, context);
         }
         Ok(match when {
             When::Always => Reply::OK,
@@ -198,7 +205,7 @@ impl Data {
         &mut self,
         key: Key,
         by: i64,
-        turn: &Applying,
+        context: &ApplyContext,
         budget: &mut Budget,
     ) -> Result<Reply, Refused> {
         let old = self.keys.get(&key).map(|entry| integer(&entry.value));
@@ -206,7 +213,7 @@ impl Data {
         let overflow = Reply::error("ERR increment or decrement would overflow");
         let new = old.checked_add(by).ok_or(overflow)?;
         let value = new.to_string().as_str().into();
-        self.change(key, value, Event::Increased, turn, budget)?;
+        self.change(key, value, Event::Increased, context, budget)?;
         Ok(Reply::Integer(new))
     }
 
@@ -214,18 +221,18 @@ impl Data {
         &mut self,
         key: Key,
         more: &[u8],
-        turn: &Applying,
+        context: &ApplyContext,
         budget: &mut Budget,
     ) -> Result<Reply, Refused> {
         let old = self.keys.get(&key).map(|entry| &entry.value[..]);
         let old = old.unwrap_or_default();
         let length = old.len() + more.len();
-        if length as u64 > turn.value {
-            return Err(budget.refuse(above("value", turn.value, "the value")));
+        if length as u64 > context.value {
+            return Err(budget.refuse(limit_exceeded("value", context.value, "the value")));
         }
-        budget.work((length / COPIED) as u64)?;
+        budget.work((length / BYTES_PER_STEP) as u64)?;
         let value = [old, more].concat();
-        self.change(key, value.into(), Event::Appended, turn, budget)?;
+        self.change(key, value.into(), Event::Appended, context, budget)?;
         Ok(Reply::count(length))
     }
 
@@ -235,19 +242,26 @@ impl Data {
         key: Key,
         value: Bytes,
         event: Event,
-        turn: &Applying,
+        context: &ApplyContext,
         budget: &mut Budget,
     ) -> Result<(), Refused> {
-        self.check_memory([(&key, &value)], turn, budget)?;
-        self.replace(key, value, Expiry::Keep, event, turn);
+        self.check_memory([(&key, &value)], context, budget)?;
+        self.replace(key, value, Expiry::Keep, event, context);
         Ok(())
     }
 
-    fn replace(&mut self, key: Key, value: Bytes, expiry: Expiry, event: Event, turn: &Applying) {
+    fn replace(
+        &mut self,
+        key: Key,
+        value: Bytes,
+        expiry: Expiry,
+        event: Event,
+        context: &ApplyContext,
+    ) {
         if self.keys.is_overdue(&key) {
-            self.expire(&key, turn.index);
+            self.expire(&key, context.index);
         }
-        self.written += ENTRY as usize + key.name().len() + value.len();
+        self.written += KEY_OVERHEAD as usize + key.name().len() + value.len();
         let before = || {
             let old = self.keys.get(&key);
             old.map_or((NEVER, 0), |old| {
@@ -257,7 +271,7 @@ impl Data {
         let (due, unix) = match expiry {
             Expiry::Never => (NEVER, 0),
             Expiry::Keep => before(),
-            Expiry::In { millis, unix } => (due(turn.now, millis), unix),
+            Expiry::In { millis, unix } => (due(context.now, millis), unix),
             Expiry::Later(millis) => {
                 let (begin, unix) = before();
                 (due(begin, millis), unix.saturating_add(millis))
@@ -266,18 +280,18 @@ impl Data {
         let entry = Entry {
             value,
             due,
-            index: turn.token,
+            index: context.token,
         };
         self.keys.put(key.clone(), entry, unix);
-        if due <= turn.now {
+        if due <= context.now {
             self.keys.remove(&key);
-            self.changes.add(turn.index, Event::Deleted, key.name());
+            self.changes.add(context.index, Event::Deleted, key.name());
             return;
         }
         let also_expires = event == Event::Set && due != NEVER && expiry != Expiry::Keep;
-        self.changes.add(turn.index, event, key.name());
+        self.changes.add(context.index, event, key.name());
         if also_expires {
-            self.changes.add(turn.index, Event::Expires, key.name());
+            self.changes.add(context.index, Event::Expires, key.name());
         }
     }
 
@@ -287,7 +301,7 @@ impl Data {
         expiry: Expiry,
         only: Only,
         get: bool,
-        turn: &Applying,
+        context: &ApplyContext,
     ) -> Reply {
         let Some(old) = self.keys.get(&key) else {
             return if get { Reply::Nil } else { Reply::Integer(0) };
@@ -296,7 +310,7 @@ impl Data {
         let after = match expiry {
             Expiry::Never => NEVER,
             Expiry::Keep => before,
-            Expiry::In { millis, .. } => due(turn.now, millis),
+            Expiry::In { millis, .. } => due(context.now, millis),
             Expiry::Later(millis) => due(before, millis),
         };
         let has_one = before != NEVER;
@@ -314,7 +328,7 @@ impl Data {
                 NEVER => Event::Persists,
                 _ => Event::Expires,
             };
-            self.replace(key, value.clone(), expiry, event, turn);
+            self.replace(key, value.clone(), expiry, event, context);
         }
         if get {
             Reply::Bytes(value)

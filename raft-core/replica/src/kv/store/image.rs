@@ -14,10 +14,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::kv::bytes::{Bytes, Key};
 use crate::kv::reply::Reply;
 
-use super::answers::Answers;
 use super::changes::Changes;
 use super::data::Data;
-use super::keys::{Entry, Keys, MISSING, NEVER};
+use super::keys::{Entry, Keys, MISSING_KEY_BUCKETS, NEVER};
+use super::replies::StoredReplies;
 use super::tokens::Tokens;
 
 /// A key and its value in a snapshot. The fields are serialized by name, so that a later version can add more.
@@ -37,8 +37,8 @@ pub(super) struct Saved<B> {
 pub(super) struct Image<A, E> {
     created: Vec<(usize, u64)>,
     changes: Changes,
-    #[serde(default)]
-    answers: A,
+    #[serde(default, rename = "answers")]
+    replies: A,
     entries: E,
     /// This field and `tokens` are absent in store version 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -47,17 +47,17 @@ pub(super) struct Image<A, E> {
     tokens: Tokens,
 }
 
-pub(super) type Loaded = Image<List<Answers>, List<Keys>>;
-pub(super) type Checked = Image<List<Dropped<Answers>>, List<Dropped<Keys>>>;
+pub(super) type Loaded = Image<List<StoredReplies>, List<Keys>>;
+pub(super) type Checked = Image<List<Dropped<StoredReplies>>, List<Dropped<Keys>>>;
 
-impl Image<Answers, Unwritten> {
+impl Image<StoredReplies, Unwritten> {
     /// Captures the state. The result can be serialized only once.
-    pub(super) fn new(data: &Data, answers: &Answers, tokens: Tokens) -> Self {
+    pub(super) fn new(data: &Data, replies: &StoredReplies, tokens: Tokens) -> Self {
         let created = data.keys.created.iter().copied().enumerate();
         Image {
             created: created.filter(|(_, index)| *index > 0).collect(),
             changes: data.changes.clone(),
-            answers: answers.clone(),
+            replies: replies.clone(),
             entries: Unwritten(Cell::new(data.keys.clone())),
             horizon: Some(data.keys.horizon).filter(|it| *it > 0),
             tokens,
@@ -66,15 +66,15 @@ impl Image<Answers, Unwritten> {
 }
 
 impl Loaded {
-    pub(super) fn into_parts(self) -> (Data, Answers, Tokens) {
-        let mut created = vec![0; MISSING];
-        for (place, index) in self.created {
-            created[place % MISSING] = index;
+    pub(super) fn into_parts(self) -> (Data, StoredReplies, Tokens) {
+        let mut created = vec![0; MISSING_KEY_BUCKETS];
+        for (bucket, index) in self.created {
+            created[bucket % MISSING_KEY_BUCKETS] = index;
         }
         let mut keys = self.entries.0;
         keys.created = Arc::new(created);
         keys.advance(self.horizon.unwrap_or(0));
-        (Data::new(keys, self.changes), self.answers.0, self.tokens)
+        (Data::new(keys, self.changes), self.replies.0, self.tokens)
     }
 }
 
@@ -121,11 +121,11 @@ impl Collect for Keys {
     }
 }
 
-impl Collect for Answers {
+impl Collect for StoredReplies {
     type Item = (Key, u64, Reply);
 
-    fn collect(&mut self, (id, due, answer): Self::Item) {
-        self.insert(id, due, answer);
+    fn collect(&mut self, (id, due, reply): Self::Item) {
+        self.insert(id, due, reply);
     }
 }
 

@@ -5,19 +5,19 @@ use std::sync::Arc;
 
 use crate::kv::bytes::{Bytes, Key};
 use crate::kv::command::Version;
-use crate::kv::map::{ABREAST, Map};
+use crate::kv::map::{LOOKUP_BATCH, Map};
 
 /// The maximum number of expired or flushed keys that are removed per entry, so that no command waits for a million removals.
-pub(super) const REMOVED_AT_ONCE: usize = 1_000;
+pub(super) const MAX_REMOVALS_PER_ENTRY: usize = 1_000;
 
 /// The memory overhead of a key, in addition to its name and value.
-pub(super) const ENTRY: u64 = 170;
+pub(super) const KEY_OVERHEAD: u64 = 170;
 
 /// The expiry time of a key that does not expire.
 pub(super) const NEVER: u64 = u64::MAX;
 
 /// Missing keys are hashed into this many buckets, each of which has one [`Version`].
-pub(super) const MISSING: usize = 1024;
+pub(super) const MISSING_KEY_BUCKETS: usize = 1024;
 
 /// All keys. Cloning is cheap.
 #[derive(Clone, Debug)]
@@ -47,7 +47,7 @@ pub(super) struct Entry {
 
 impl Entry {
     fn memory(&self, key: &Key) -> u64 {
-        ENTRY + key.name().len() as u64 + self.value.len() as u64
+        KEY_OVERHEAD + key.name().len() as u64 + self.value.len() as u64
     }
 }
 
@@ -75,7 +75,7 @@ impl Default for Keys {
             entries: Map::default(),
             expiring: Map::default(),
             memory: 0,
-            created: Arc::new(vec![0; MISSING]),
+            created: Arc::new(vec![0; MISSING_KEY_BUCKETS]),
             horizon: 0,
             overdue: 0,
         }
@@ -91,9 +91,9 @@ impl Keys {
     pub(super) fn prefetch<'a>(
         &self,
         keys: impl Iterator<Item = &'a Key>,
-    ) -> [Option<&(Key, Entry)>; ABREAST] {
-        let (mut hashes, mut count) = ([0; ABREAST], 0);
-        for key in keys.take(ABREAST) {
+    ) -> [Option<&(Key, Entry)>; LOOKUP_BATCH] {
+        let (mut hashes, mut count) = ([0; LOOKUP_BATCH], 0);
+        for key in keys.take(LOOKUP_BATCH) {
             hashes[count] = key.hash();
             count += 1;
         }
@@ -177,7 +177,7 @@ impl Keys {
             self.expiring.insert((entry.due, name.clone()), unix);
         }
         let Some((_, old)) = found else {
-            Arc::make_mut(&mut self.created)[place_of(&key)] = entry.index;
+            Arc::make_mut(&mut self.created)[bucket_of(&key)] = entry.index;
             self.entries.insert(key, entry);
             return;
         };
@@ -204,7 +204,7 @@ impl Keys {
             },
             None => Version {
                 exists: false,
-                index: self.created[place_of(key)],
+                index: self.created[bucket_of(key)],
             },
         }
     }
@@ -216,8 +216,8 @@ impl Keys {
 }
 
 /// The bucket of a key in [`Keys::created`].
-fn place_of(key: &Key) -> usize {
-    key.hash() as usize % MISSING
+fn bucket_of(key: &Key) -> usize {
+    key.hash() as usize % MISSING_KEY_BUCKETS
 }
 
 #[cfg(test)]

@@ -10,7 +10,6 @@
 //! - a key that `MSET` lists twice counts only once towards the memory limit;
 //! - fencing tokens rise with the term after a recovery or a restore.
 
-mod answers;
 mod block;
 mod change;
 mod changes;
@@ -20,19 +19,20 @@ mod info;
 mod keys;
 mod pattern;
 mod read;
+mod replies;
 mod run;
 mod tokens;
 
-use answers::Answers;
-pub(crate) use block::Kept;
-pub(crate) use change::{Change, Event, Place};
+pub(crate) use block::ChangeRef;
+pub(crate) use change::{Change, ChangeId, Event};
 use changes::Changes;
-use data::{Applying, Data};
+use data::{ApplyContext, Data};
 use image::{Checked, Image, Loaded};
 pub(crate) use info::{REDIS_VERSION, SECTIONS};
 pub(crate) use keys::{Garbage, Keys};
 pub(crate) use pattern::matches;
 use read::Reader;
+use replies::StoredReplies;
 pub(crate) use tokens::LAST_TERM;
 use tokens::Tokens;
 
@@ -52,13 +52,13 @@ use super::reply::Reply;
 
 /// While any key has an expiry, the leader appends an entry at least this often, in microseconds. A new leader resumes cluster time from
 /// the last entry, so a failover delays expiry by up to this interval, plus the transit time of an entry that was lost.
-const STAMPED: u64 = 250_000;
+const TIME_ENTRY_INTERVAL: u64 = 250_000;
 
 /// The key/value state machine that every member replicates. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub struct Store {
     data: Data,
-    answers: Answers,
+    replies: StoredReplies,
     tokens: Tokens,
     /// The cluster time of the last entry, in microseconds.
     time: u64,
@@ -71,25 +71,25 @@ impl StateMachine for Store {
     const VERSION: u32 = 2;
 
     fn apply(&mut self, command: Command, at: &At) -> Vec<Reply> {
-        let (index, is_old) = (at.index.0, at.version < 2);
+        let (index, is_version_1) = (at.index.0, at.version < 2);
         self.time = micros(at.time);
-        if !is_old {
+        if !is_version_1 {
             self.tokens.advance(at.term.0, index);
         }
-        let turn = Applying {
+        let context = ApplyContext {
             index,
             token: self.tokens.of(index),
             now: self.time,
             memory: command.memory,
             value: command.value,
-            taken: 0,
-            is_old,
+            other_memory: 0,
+            is_version_1,
         };
-        self.data.begin(&turn);
-        self.answers.expire(self.time);
-        let answers = self.run(command.writes, &turn);
+        self.data.begin(&context);
+        self.replies.expire(self.time);
+        let replies = self.run(command.writes, &context);
         self.data.end();
-        answers
+        replies
     }
 
     fn needs(command: &Command) -> u32 {
@@ -125,15 +125,15 @@ impl StateMachine for Store {
     }
 
     fn alarm(&self) -> Option<(Duration, Command)> {
-        let answers = self.answers.next_expiry().map(Duration::from_micros);
+        let replies = self.replies.next_expiry().map(Duration::from_micros);
         Some((
-            self.next_expiry().into_iter().chain(answers).min()?,
+            self.next_expiry().into_iter().chain(replies).min()?,
             Command::default(),
         ))
     }
 
     fn size_hint(&self) -> Option<u64> {
-        Some(self.keys().memory + self.answers.memory())
+        Some(self.keys().memory + self.replies.memory())
     }
 }
 
@@ -145,10 +145,10 @@ impl Serialize for Store {
 
 impl<'de> Deserialize<'de> for Store {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (data, answers, tokens) = Loaded::deserialize(deserializer)?.into_parts();
+        let (data, replies, tokens) = Loaded::deserialize(deserializer)?.into_parts();
         Ok(Store {
             data,
-            answers,
+            replies,
             tokens,
             time: 0,
         })
@@ -160,7 +160,9 @@ impl Store {
     /// record the elapsed time for the next leader. A [member](crate::member) does this automatically.
     pub fn next_expiry(&self) -> Option<Duration> {
         let ((due, _), _) = self.keys().expiring.iter().next()?;
-        Some(Duration::from_micros(*due.min(&(self.time + STAMPED))))
+        Some(Duration::from_micros(
+            *due.min(&(self.time + TIME_ENTRY_INTERVAL)),
+        ))
     }
 
     pub(crate) fn keys(&self) -> &Keys {
@@ -173,7 +175,7 @@ impl Store {
 
     /// The memory of the keys, and that of the stored replies of `RAFT ONCE`.
     pub(crate) fn memory(&self) -> (u64, u64) {
-        (self.keys().memory, self.answers.memory())
+        (self.keys().memory, self.replies.memory())
     }
 
     /// The term at which a new cluster would issue fencing tokens as high as this cluster's.
@@ -186,18 +188,18 @@ impl Store {
         let reader = Reader {
             keys: self.keys(),
             last: self.changes().last(),
-            once: self.answers.memory(),
+            once: self.replies.memory(),
         };
         reader.read(read, now, budget)
     }
 
     /// The answer to `INFO`, with the `local` fields of this member.
     pub(crate) fn info(&self, sections: &[String], local: &[(&str, &str, u64)]) -> Reply {
-        info::info(self.keys(), self.answers.memory(), sections, local)
+        info::info(self.keys(), self.replies.memory(), sections, local)
     }
 
     fn to_image(&self) -> impl Serialize + Send + use<> {
-        Image::new(&self.data, &self.answers, self.tokens)
+        Image::new(&self.data, &self.replies, self.tokens)
     }
 }
 

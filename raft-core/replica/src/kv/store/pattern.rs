@@ -6,22 +6,22 @@ use crate::kv::reply::Refused;
 /// Whether `pattern` matches `text`. The work can grow with the product of their lengths, so it is limited. The limit is sufficient for any
 /// pattern and text of a kilobyte each.
 pub(crate) fn matches(pattern: &[u8], text: &[u8], budget: &mut Budget) -> Result<bool, Refused> {
-    let most = match budget.is_limited() {
+    let max_steps = match budget.is_limited() {
         true => 2_000_000 + 16 * text.len() as u64,
         false => u64::MAX,
     };
     let mut steps = 0;
-    let is_match = compare(pattern, text, &mut steps, most);
+    let is_match = compare(pattern, text, &mut steps, max_steps);
     budget.work(steps)?;
     is_match.ok_or_else(|| budget.refuse(TOO_MUCH_WORK))
 }
 
 /// Returns `None` if the comparison needs more than `max_steps`.
-fn compare(pattern: &[u8], text: &[u8], steps: &mut u64, most: u64) -> Option<bool> {
+fn compare(pattern: &[u8], text: &[u8], steps: &mut u64, max_steps: u64) -> Option<bool> {
     let (mut pattern, mut text) = (pattern, text);
     // The backtracking point: the pattern after the last `*`, and the text that this `*` has not consumed.
     let mut retry: Option<(&[u8], &[u8])> = None;
-    while *steps < most {
+    while *steps < max_steps {
         *steps += 1;
         if let Some(rest) = pattern.strip_prefix(b"*") {
             if rest.is_empty() {

@@ -2,27 +2,27 @@
 
 use std::convert::Infallible;
 
-use crate::kv::budget::{Budget, SLICE, VISIT};
+use crate::kv::budget::{Budget, STEPS_PER_SLICE, VISIT_STEPS};
 use crate::kv::bytes::{Bytes, Key};
 use crate::kv::command::Read;
 use crate::kv::reply::{Refused, Reply};
 
-use super::change::Place;
+use super::change::ChangeId;
 use super::info::info;
 use super::keys::{Entry, Keys, NEVER};
 use super::pattern::matches;
 
 /// The maximum number of keys that one `SCAN` visits, whatever its `COUNT`, because other clients wait while it runs.
-const SCANNED_AT_ONCE: u64 = 10_000;
+const MAX_SCANNED_KEYS: u64 = 10_000;
 
 /// A `RAFT SCAN` returns at least this many bytes of keys and values, unless it reaches [`MAX_SCANNED_KEYS`] or the last key first.
-const PART: usize = 256 * 1024;
+const SCAN_PART_BYTES: usize = 256 * 1024;
 
 /// The parts of the state that a read sees.
 pub(super) struct Reader<'a> {
     pub(super) keys: &'a Keys,
     /// The id of the last change.
-    pub(super) last: Place,
+    pub(super) last: ChangeId,
     /// The memory of the stored replies of `RAFT ONCE`.
     pub(super) once: u64,
 }
@@ -86,8 +86,8 @@ impl Reader<'_> {
             Read::Last => Reply::text(&self.last.to_string()),
             Read::Transaction(watched, _) if !self.keys.is_unchanged(watched) => Reply::Aborted,
             Read::Transaction(_, reads) if budget.is_limited() => {
-                let answer = budget.all(reads, |read, budget| self.read(read, now, budget));
-                answer.unwrap_or_else(|refused| refused)
+                let reply = budget.all(reads, |read, budget| self.read(read, now, budget));
+                reply.unwrap_or_else(|refused| refused)
             }
             Read::Transaction(_, reads) => {
                 let reads = reads.iter().map(|read| self.read(read, now, budget));
@@ -98,7 +98,7 @@ impl Reader<'_> {
 
     fn value(&self, key: &Key, budget: &mut Budget) -> Result<Reply, Refused> {
         let entry = self.keys.get(key);
-        entry.map_or(Ok(Reply::Nil), |entry| budget.answer(&entry.value))
+        entry.map_or(Ok(Reply::Nil), |entry| budget.charge(&entry.value))
     }
 
     fn scan(
@@ -109,15 +109,15 @@ impl Reader<'_> {
         budget: &mut Budget,
     ) -> Result<Reply, Refused> {
         let steps = if budget.is_limited() {
-            10 * SLICE
+            10 * STEPS_PER_SLICE
         } else {
             u64::MAX
         };
-        let most = (count.min(SCANNED_AT_ONCE), steps);
+        let limits = (count.min(MAX_SCANNED_KEYS), steps);
         let mut found = Vec::new();
         let next = self
             .keys
-            .search(cursor, most, pattern, &mut found, budget)?;
+            .search(cursor, limits, pattern, &mut found, budget)?;
         Ok(Reply::Array(vec![
             Reply::text(&next.to_string()),
             Reply::Array(found),
@@ -138,9 +138,9 @@ impl Keys {
         let (mut seen, begin) = (0, budget.steps);
         self.scan_until(cursor, |key, entry| {
             seen += 1;
-            budget.work(VISIT)?;
+            budget.work(VISIT_STEPS)?;
             if self.is_live(entry) && matches(pattern, key.name(), budget)? {
-                found.push(budget.answer(key.name())?);
+                found.push(budget.charge(key.name())?);
             }
             Ok(seen >= count || budget.steps - begin >= steps)
         })
@@ -160,7 +160,7 @@ impl Keys {
                 size += name.size() + value.size();
                 found.extend([name, value, Reply::Integer(expiry)]);
             }
-            Ok(seen >= SCANNED_AT_ONCE || size >= PART)
+            Ok(seen >= MAX_SCANNED_KEYS || size >= SCAN_PART_BYTES)
         });
         (next, found)
     }

@@ -1,69 +1,71 @@
 //! Applies the commands of one log entry, including limits, transactions and `RAFT ONCE`.
 
-use crate::kv::budget::{Budget, SLICE, WORK, too_large};
+use crate::kv::budget::{Budget, MAX_STEPS, STEPS_PER_SLICE, too_large};
 use crate::kv::bytes::{Bytes, Key};
 use crate::kv::command::{Read, Set, Write};
-use crate::kv::limits::{ANSWER, once_memory};
-use crate::kv::map::ABREAST;
+use crate::kv::limits::{MAX_REPLY_BYTES, once_memory};
+use crate::kv::map::LOOKUP_BATCH;
 use crate::kv::reply::{Refused, Reply};
 
 use super::Store;
 use super::change::Event;
-use super::data::Applying;
-use super::keys::ENTRY;
+use super::data::ApplyContext;
+use super::keys::KEY_OVERHEAD;
 
 /// Every member stores the replies to an entry until they have been delivered. So once the replies reach this size, the entry's remaining
 /// commands are skipped, and their clients propose them again.
-const ANSWERS: usize = 1024 * 1024;
+const MAX_ENTRY_REPLY_BYTES: usize = 1024 * 1024;
 
 /// The corresponding limit for steps of work, so that one entry does not delay those of other clients.
-const STEPS: u64 = 10 * SLICE;
+const MAX_ENTRY_STEPS: u64 = 10 * STEPS_PER_SLICE;
 
 impl Store {
     /// Returns the replies of the commands that ran.
-    pub(super) fn run(&mut self, writes: Vec<Write>, turn: &Applying) -> Vec<Reply> {
-        let mut answers = Vec::with_capacity(writes.len());
+    pub(super) fn run(&mut self, writes: Vec<Write>, context: &ApplyContext) -> Vec<Reply> {
+        let mut replies = Vec::with_capacity(writes.len());
         let (mut size, mut steps) = (0, 0);
         let mut writes = writes.into_iter();
         while let Some(write) = writes.next() {
-            if answers.len().is_multiple_of(ABREAST) {
+            if replies.len().is_multiple_of(LOOKUP_BATCH) {
                 self.keys()
-                    .prefetch(writes.as_slice().iter().take(ABREAST).filter_map(
-                        |write| match write {
-                            Write::Set(Set { key, .. }) | Write::Add { key, .. } => Some(key),
-                            _ => None,
-                        },
-                    ));
+                    .prefetch(
+                        writes.as_slice().iter().take(LOOKUP_BATCH).filter_map(
+                            |write| match write {
+                                Write::Set(Set { key, .. }) | Write::Add { key, .. } => Some(key),
+                                _ => None,
+                            },
+                        ),
+                    );
             }
-            if size > ANSWERS || (steps > STEPS && !turn.is_old) {
+            if size > MAX_ENTRY_REPLY_BYTES || (steps > MAX_ENTRY_STEPS && !context.is_version_1) {
                 break;
             }
-            let mut budget = Budget::new((!turn.is_old).then_some(WORK));
-            answers.push(self.write(write, turn, &mut budget));
-            size += ANSWER - budget.room;
+            let mut budget = Budget::new((!context.is_version_1).then_some(MAX_STEPS));
+            replies.push(self.write(write, context, &mut budget));
+            size += MAX_REPLY_BYTES - budget.reply_space;
             steps += budget.steps;
         }
-        answers
+        replies
     }
 
-    fn write(&mut self, write: Write, turn: &Applying, budget: &mut Budget) -> Reply {
-        let (turn, data) = (&self.with_taken(turn), &mut self.data);
+    fn write(&mut self, write: Write, context: &ApplyContext, budget: &mut Budget) -> Reply {
+        let (context, data) = (&self.with_other_memory(context), &mut self.data);
         let reply = match write {
-            Write::Set(set) => data.set(set, turn, budget),
+            Write::Set(set) => data.set(set, context, budget),
             Write::SetMany {
                 pairs,
                 expiry,
                 when,
                 counts,
-            } => data.set_many(pairs, expiry, &when, counts, turn, budget),
-            Write::Add { key, by } => data.add(key, by, turn, budget),
-            Write::Append { key, value } => data.append(key, &value, turn, budget),
+            } => data.set_many(pairs, expiry, &when, counts, context, budget),
+            Write::Add { key, by } => data.add(key, by, context, budget),
+            Write::Append { key, value } => data.append(key, &value, context, budget),
             Write::Delete { keys, when } => {
                 let removes =
-                    |key: &&Key| data.allows(key, &when) && data.delete(key, turn).is_some();
+                    |key: &&Key| data.allows(key, &when) && data.delete(key, context).is_some();
                 Ok(Reply::count(keys.iter().filter(removes).count()))
             }
-            Write::Take { key } => Ok(Reply::value(data.delete(&key, turn))),
+            Write::Take { key } => Ok(Reply::value(data.delete(&key, context))),
             Write::Expire {
                 key,
                 expiry,
@@ -71,86 +73,105 @@ impl Store {
                 only,
                 get,
             } => match data.allows(&key, &when) {
-                true => Ok(data.set_expiry(key, expiry, only, get, turn)),
+                true => Ok(data.set_expiry(key, expiry, only, get, context)),
                 false => Ok(Reply::Integer(0)),
             },
             Write::Flush => {
-                data.flush(turn.index);
+                data.flush(context.index);
                 Ok(Reply::OK)
             }
             Write::Publish { channel, message } => {
                 let event = Event::Message(message);
-                data.changes.add(turn.index, event, &channel);
+                data.changes.add(context.index, event, &channel);
                 // The reply should be the number of receivers, but subscribers are not counted across members.
                 Ok(Reply::Integer(0))
             }
             Write::Raise(term) => Ok(Reply::Integer(self.tokens.raise(term) as i64)),
             Write::Transaction { watched, steps, .. } if data.keys.is_unchanged(&watched) => {
-                return self.transact(steps, turn, budget);
+                return self.transact(steps, context, budget);
             }
             Write::Transaction { .. } => Ok(Reply::Aborted),
-            Write::Once { id, write } => return self.once(id, *write, turn, budget),
-            Write::Read(read) => return self.read(&read, turn.now, budget),
+            Write::Once { id, write } => return self.once(id, *write, context, budget),
+            Write::Read(read) => return self.read(&read, context.now, budget),
         };
         let reply = reply.unwrap_or_else(|refused| refused);
-        budget.room = budget.room.saturating_sub(reply.size());
+        budget.reply_space = budget.reply_space.saturating_sub(reply.size());
         reply
     }
 
     /// In store version 1, the stored replies of `RAFT ONCE` count towards the memory limit of the keys.
-    fn with_taken(&self, turn: &Applying) -> Applying {
-        let taken = if turn.is_old {
-            self.answers.memory()
+    fn with_other_memory(&self, context: &ApplyContext) -> ApplyContext {
+        let other_memory = if context.is_version_1 {
+            self.replies.memory()
         } else {
             0
         };
-        Applying { taken, ..*turn }
+        ApplyContext {
+            other_memory,
+            ..*context
+        }
     }
 
     /// Runs all steps, or rolls them back if one exceeds a limit.
-    fn transact(&mut self, steps: Vec<Write>, turn: &Applying, budget: &mut Budget) -> Reply {
-        if turn.is_old {
-            let run = |step| match budget.room {
+    fn transact(
+        &mut self,
+        steps: Vec<Write>,
+        context: &ApplyContext,
+        budget: &mut Budget,
+    ) -> Reply {
+        if context.is_version_1 {
+            let run = |step| match budget.reply_space {
                 0 => too_large(),
-                _ => self.write(step, turn, budget),
+                _ => self.write(step, context, budget),
             };
             return Reply::Array(steps.into_iter().map(run).collect());
         }
-        let (data, others) = (self.data.before(), (self.answers.clone(), self.tokens));
-        let answer = budget.all(steps, |step, budget| self.write(step, turn, budget));
-        answer.unwrap_or_else(|refusal| {
+        let (data, others) = (self.data.before(), (self.replies.clone(), self.tokens));
+        let reply = budget.all(steps, |step, budget| self.write(step, context, budget));
+        reply.unwrap_or_else(|refusal| {
             self.data.undo(data);
-            (self.answers, self.tokens) = others;
+            (self.replies, self.tokens) = others;
             refusal
         })
     }
 
     /// Runs `RAFT ONCE`. An error reply is not stored: the command had no effect, so a retry may run it.
-    fn once(&mut self, id: Key, write: Write, turn: &Applying, budget: &mut Budget) -> Reply {
-        if let Some(answer) = self.answers.get(&id) {
-            budget.room = budget.room.saturating_sub(answer.size());
-            return answer.clone();
+    fn once(
+        &mut self,
+        id: Key,
+        write: Write,
+        context: &ApplyContext,
+        budget: &mut Budget,
+    ) -> Reply {
+        if let Some(reply) = self.replies.get(&id) {
+            budget.reply_space = budget.reply_space.saturating_sub(reply.size());
+            return reply.clone();
         }
-        let room = match turn.is_old {
+        let fits = match context.is_version_1 {
             true => self
                 .data
-                .check_memory([(&id, &Bytes::default())], turn, budget),
-            false => self.check_answers(&id, &write, turn),
+                .check_memory([(&id, &Bytes::default())], context, budget),
+            false => self.check_reply_memory(&id, &write, context),
         };
-        if let Err(refused) = room {
+        if let Err(refused) = fits {
             return budget.refuse(refused);
         }
-        let answer = self.write(write, turn, budget);
-        if !matches!(answer, Reply::Error(_)) {
-            self.answers.keep(id, answer.clone(), turn.now);
+        let reply = self.write(write, context, budget);
+        if !matches!(reply, Reply::Error(_)) {
+            self.replies.keep(id, reply.clone(), context.now);
         }
-        answer
+        reply
     }
 
-    fn check_answers(&self, id: &Key, write: &Write, turn: &Applying) -> Result<(), Refused> {
-        let limit = once_memory(turn.memory);
-        let needed = ENTRY + (id.name().len() + self.largest_answer(write)) as u64;
-        if self.answers.memory() + needed <= limit {
+    fn check_reply_memory(
+        &self,
+        id: &Key,
+        write: &Write,
+        context: &ApplyContext,
+    ) -> Result<(), Refused> {
+        let limit = once_memory(context.memory);
+        let needed = KEY_OVERHEAD + (id.name().len() + self.largest_reply(write)) as u64;
+        if self.replies.memory() + needed <= limit {
             return Ok(());
         }
         let text = format!(
@@ -159,15 +180,13 @@ impl Store {
         Err(Reply::Error(text.into()))
     }
 
-    fn largest_answer(&self, write: &Write) -> usize {
+    fn largest_reply(&self, write: &Write) -> usize {
         let content = match write {
             Write::Set(Set { key, get: true, .. })
             | Write::Expire { key, get: true, .. }
             | Write::Take { key }
             | Write::Read(Read::Get(key)) => self.data.keys.get(key).map_or(0, |it| it.value.len()),
-            Write::Transaction { steps, .. } => {
-                steps.iter().map(|it| self.largest_answer(it)).sum()
-            }
+            Write::Transaction { steps, .. } => steps.iter().map(|it| self.largest_reply(it)).sum(),
             _ => 0,
         };
         content + Reply::OK.size()

@@ -7,36 +7,36 @@ use crate::kv::bytes::Key;
 use crate::kv::map::Map;
 use crate::kv::reply::Reply;
 
-use super::keys::{ENTRY, REMOVED_AT_ONCE};
+use super::keys::{KEY_OVERHEAD, MAX_REMOVALS_PER_ENTRY};
 
 /// How long a reply is kept, in microseconds of cluster time.
-const KEPT: u64 = 10 * 60 * 1_000_000;
+const RETENTION_MICROS: u64 = 10 * 60 * 1_000_000;
 
 /// The stored replies by request id. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Answers {
+pub(super) struct StoredReplies {
     kept: Map<Key, (u64, Reply)>,
     by_time: Map<(u64, Key), ()>,
     memory: u64,
 }
 
-impl Answers {
+impl StoredReplies {
     pub(super) fn memory(&self) -> u64 {
         self.memory
     }
 
     pub(super) fn get(&self, id: &Key) -> Option<&Reply> {
-        self.kept.get(id).map(|(_, answer)| answer)
+        self.kept.get(id).map(|(_, reply)| reply)
     }
 
-    pub(super) fn keep(&mut self, id: Key, answer: Reply, now: u64) {
-        self.insert(id, now + KEPT, answer);
+    pub(super) fn keep(&mut self, id: Key, reply: Reply, now: u64) {
+        self.insert(id, now + RETENTION_MICROS, reply);
     }
 
-    pub(super) fn insert(&mut self, id: Key, due: u64, answer: Reply) {
-        self.memory += memory(&id, &answer);
+    pub(super) fn insert(&mut self, id: Key, due: u64, reply: Reply) {
+        self.memory += memory(&id, &reply);
         self.by_time.insert((due, id.clone()), ());
-        self.kept.insert(id, (due, answer));
+        self.kept.insert(id, (due, reply));
     }
 
     /// When to propose an entry that expires replies. They must also expire in an idle cluster, because they may fill its disks. The time
@@ -47,13 +47,13 @@ impl Answers {
     }
 
     pub(super) fn expire(&mut self, now: u64) {
-        for _ in 0..REMOVED_AT_ONCE {
+        for _ in 0..MAX_REMOVALS_PER_ENTRY {
             match self.by_time.iter().next() {
                 Some((first, ())) if first.0 <= now => {
                     let first = first.clone();
                     self.by_time.remove(&first);
-                    if let Some((_, answer)) = self.kept.remove(&first.1) {
-                        self.memory -= memory(&first.1, &answer);
+                    if let Some((_, reply)) = self.kept.remove(&first.1) {
+                        self.memory -= memory(&first.1, &reply);
                     }
                 }
                 _ => return,
@@ -62,15 +62,15 @@ impl Answers {
     }
 }
 
-fn memory(id: &Key, answer: &Reply) -> u64 {
-    ENTRY + (id.name().len() + answer.size()) as u64
+fn memory(id: &Key, reply: &Reply) -> u64 {
+    KEY_OVERHEAD + (id.name().len() + reply.size()) as u64
 }
 
-impl Serialize for Answers {
+impl Serialize for StoredReplies {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut list = serializer.serialize_seq(Some(self.kept.len()))?;
-        for (id, (due, answer)) in self.kept.iter() {
-            list.serialize_element(&(id, due, answer))?;
+        for (id, (due, reply)) in self.kept.iter() {
+            list.serialize_element(&(id, due, reply))?;
         }
         list.end()
     }
