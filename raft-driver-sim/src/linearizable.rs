@@ -55,58 +55,58 @@ pub fn linearizable<S: Clone + Hash, I, O>(
     operations: &[Operation<I, O>],
     mut step: impl FnMut(&S, &I, Option<&O>) -> Option<S>,
 ) -> Result<(), NotLinearizable> {
-    let answered_at = |index: usize| operations[index].answer.as_ref().map(|(_, at)| *at);
-    let mut by_answer: Vec<(Time, usize)> = (0..operations.len())
-        .filter_map(|index| Some((answered_at(index)?, index)))
+    let responded_at = |index: usize| operations[index].answer.as_ref().map(|(_, at)| *at);
+    let mut by_response: Vec<(Time, usize)> = (0..operations.len())
+        .filter_map(|index| Some((responded_at(index)?, index)))
         .collect();
-    by_answer.sort_unstable();
+    by_response.sort_unstable();
 
     // Wing and Gong's depth-first search. Each stack frame holds a state, and tracks which operations have been tried from it.
     let mut done = vec![false; operations.len()];
-    let mut places = vec![Place {
+    let mut stack = vec![Frame {
         state: initial,
         ran: None,
         set: 0,
         start: 0,
-        answers: 0,
+        responses: 0,
         next: 0,
     }];
     // Lowe's optimization: explore each combination of completed operations and state only once.
     let mut seen = HashSet::new();
     let mut furthest = (0, 0);
-    while let Some(place) = places.last_mut() {
-        let answers = by_answer[place.answers..].iter();
-        place.answers += answers.take_while(|(_, index)| done[*index]).count();
-        let Some((due, first)) = by_answer.get(place.answers) else {
+    while let Some(frame) = stack.last_mut() {
+        let responses = by_response[frame.responses..].iter();
+        frame.responses += responses.take_while(|(_, index)| done[*index]).count();
+        let Some((due, first)) = by_response.get(frame.responses) else {
             return Ok(());
         };
-        furthest = furthest.max((place.answers, *first));
+        furthest = furthest.max((frame.responses, *first));
         // Any operation that was called before the earliest unexplained response may take effect next.
-        place.start += done[place.start..].iter().take_while(|done| **done).count();
-        let mut untried = place.next.max(place.start)..operations.len();
+        frame.start += done[frame.start..].iter().take_while(|done| **done).count();
+        let mut untried = frame.next.max(frame.start)..operations.len();
         let can_run = |index: &usize| !done[*index] && operations[*index].called <= *due;
         let Some(index) = untried.find(can_run) else {
-            if let Some(ran) = places.pop().and_then(|place| place.ran) {
+            if let Some(ran) = stack.pop().and_then(|frame| frame.ran) {
                 done[ran] = false;
             }
             continue;
         };
-        place.next = index + 1;
+        frame.next = index + 1;
         let Operation { input, answer, .. } = &operations[index];
         let output = answer.as_ref().map(|(output, _)| output);
-        let Some(state) = step(&place.state, input, output) else {
+        let Some(state) = step(&frame.state, input, output) else {
             continue;
         };
-        let set = place.set ^ hash(&index);
+        let set = frame.set ^ hash(&index);
         if seen.insert(hash(&(set, &state))) {
             done[index] = true;
-            let (start, answers) = (place.start, place.answers);
-            places.push(Place {
+            let (start, responses) = (frame.start, frame.responses);
+            stack.push(Frame {
                 state,
                 ran: Some(index),
                 set,
                 start,
-                answers,
+                responses,
                 next: 0,
             });
         }
@@ -117,7 +117,7 @@ pub fn linearizable<S: Clone + Hash, I, O>(
 }
 
 /// A stack frame of the search.
-struct Place<S> {
+struct Frame<S> {
     state: S,
     /// The operation that led here.
     ran: Option<usize>,
@@ -126,7 +126,7 @@ struct Place<S> {
     /// All operations before this index are completed.
     start: usize,
     /// How many of the earliest responses are explained.
-    answers: usize,
+    responses: usize,
     /// The next operation to try.
     next: usize,
 }
@@ -148,7 +148,7 @@ impl fmt::Display for NotLinearizable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "no order of the operations explains the answer to operation {}",
+            "no order of the operations explains the response to operation {}",
             self.operation
         )
     }
@@ -174,9 +174,9 @@ mod tests {
     fn random_history(random: &mut Random) -> Vec<Access> {
         let access = |random: &mut Random| {
             let called = random.below(20);
-            let answered = called + random.below(12);
+            let responded = called + random.below(12);
             let answer =
-                (random.below(8) > 0).then(|| (random.below(3), Time::from_nanos(answered)));
+                (random.below(8) > 0).then(|| (random.below(3), Time::from_nanos(responded)));
             Operation {
                 input: (random.below(2) == 0).then(|| random.below(3)),
                 called: Time::from_nanos(called),
@@ -188,8 +188,8 @@ mod tests {
 
     /// Tries all orders, one operation after another.
     fn can_explain(value: u64, left: &[Access]) -> bool {
-        let answers = left.iter().filter_map(|it| Some(it.answer?.1));
-        let Some(due) = answers.min() else {
+        let responses = left.iter().filter_map(|it| Some(it.answer?.1));
+        let Some(due) = responses.min() else {
             return true;
         };
         (0..left.len()).any(|index| {

@@ -17,12 +17,12 @@ use crate::timeline::{Recorder, Recording};
 use crate::world::Observer;
 
 /// The time between two commands.
-const TURN: Duration = Duration::from_millis(75);
+const COMMAND_INTERVAL: Duration = Duration::from_millis(75);
 /// How many turns have commands and faults. The last results must arrive within `QUIET_TURNS` more.
 const TURNS: u32 = 200;
 const QUIET_TURNS: u32 = 2_000;
 /// The time in which all members save the last command, so that their final states are compared.
-const LAST_SAVE: Duration = Duration::from_secs(3);
+const FINAL_SAVE_WAIT: Duration = Duration::from_secs(3);
 
 /// Runs a state machine on [simulated clusters](crate::cluster) of real members, one cluster per seed, while nodes crash, disks lose writes
 /// and the network drops, duplicates and reorders messages. It checks that
@@ -230,7 +230,7 @@ fn drive<S: Storage>(
 ) -> Result<(), String> {
     let (mut history, nodes) = (History::default(), cluster.node_ids().count() as u64);
     for turn in 0..TURNS + QUIET_TURNS {
-        let until = cluster.now() + TURN;
+        let until = cluster.now() + COMMAND_INTERVAL;
         while let Some(node) = cluster.step(until).map_err(|failure| failure.explanation)? {
             for outcome in cluster.outcomes() {
                 if let Outcome::Answered {
@@ -260,9 +260,11 @@ fn drive<S: Storage>(
                 Err(Refusal::Stopped | Refusal::Busy) => {}
                 Err(refusal) => return Err(CommandError::Refused(refusal).to_string()),
             }
-            disturb(cluster, node, &mut random);
+            inject_fault(cluster, node, &mut random);
         } else if history.waiting.is_empty() {
-            return cluster.run_for(LAST_SAVE).map_err(|it| it.explanation);
+            return cluster
+                .run_for(FINAL_SAVE_WAIT)
+                .map_err(|it| it.explanation);
         }
         // Clients die with their process.
         history
@@ -279,7 +281,7 @@ fn encode(answer: &impl Serialize) -> Result<Vec<u8>, String> {
     rmp_serde::to_vec_named(answer).map_err(|error| error.to_string())
 }
 
-fn disturb(hosts: &mut Hosts<'_>, node: NodeId, random: &mut Random) {
+fn inject_fault(hosts: &mut Hosts<'_>, node: NodeId, random: &mut Random) {
     let crash = [Crash::Kill, Crash::PowerCut, Crash::TornPowerCut][random.below(3) as usize];
     let calls = random.below(6);
     match random.below(60) {

@@ -33,7 +33,7 @@ struct Volume {
     failing_call: Option<u64>,
     /// The process is dead from this call on, so later calls have no effect.
     fatal_call: Option<u64>,
-    has_refused: bool,
+    has_injected_error: bool,
     random: Random,
 }
 
@@ -71,7 +71,7 @@ impl Volume {
         let fails = self.failing_call == Some(self.calls);
         self.calls += 1;
         if fails || self.is_dead() {
-            self.has_refused = true;
+            self.has_injected_error = true;
             return Err(io::Error::other("the simulated disk fails"));
         }
         Ok(())
@@ -170,7 +170,7 @@ impl SimDir {
             calls: 0,
             failing_call: None,
             fatal_call: None,
-            has_refused: false,
+            has_injected_error: false,
             random,
         })))
     }
@@ -181,7 +181,7 @@ impl SimDir {
         for (number, content) in &mut volume.contents {
             content.users = volume.names.values().filter(|it| *it == number).count();
         }
-        (volume.fatal_call, volume.has_refused) = (None, false);
+        (volume.fatal_call, volume.has_injected_error) = (None, false);
         let copy = SimDir(Arc::new(Mutex::new(volume)));
         copy.end_faults();
         copy.cut_power(true);
@@ -306,8 +306,8 @@ impl SimDir {
     }
 
     /// Returns whether an injected fault has made a call fail, and resets that flag.
-    pub(super) fn take_refusal(&self) -> bool {
-        std::mem::take(&mut self.volume().has_refused)
+    pub(super) fn take_injected_error(&self) -> bool {
+        std::mem::take(&mut self.volume().has_injected_error)
     }
 }
 
@@ -360,12 +360,12 @@ impl Dir for SimDir {
         volume.begin_call()?;
         // Syncing a move between folders also makes the earlier changes to both of its names durable.
         let mut due: Vec<Renaming> = Vec::new();
-        for place in (0..volume.unsynced.len()).rev() {
+        for index in (0..volume.unsynced.len()).rev() {
             let is_due = |name: &String| {
                 split(name).0 == folder || due.iter().flat_map(Renaming::names).any(|it| it == name)
             };
-            if volume.unsynced[place].names().any(is_due) {
-                due.push(volume.unsynced.remove(place));
+            if volume.unsynced[index].names().any(is_due) {
+                due.push(volume.unsynced.remove(index));
             }
         }
         for renaming in due.iter().rev() {
@@ -406,11 +406,11 @@ impl File for Handle {
             Err(_) => volume.random.below(bytes.len() as u64),
         };
         let length = volume.content(self.1).bytes().len() as u64;
-        let room = volume.free().saturating_add(length).saturating_sub(offset);
-        if count > room {
+        let available = volume.free().saturating_add(length).saturating_sub(offset);
+        if count > available {
             // Only an injected fault excuses a member for stopping. Filling the disk by itself does not.
-            volume.has_refused |= volume.spare.is_some();
-            (count, result) = (room, Err(ErrorKind::StorageFull.into()));
+            volume.has_injected_error |= volume.spare.is_some();
+            (count, result) = (available, Err(ErrorKind::StorageFull.into()));
         }
         let growth = (offset + count).saturating_sub(length);
         volume.spare = volume.spare.map(|spare| spare.saturating_sub(growth));

@@ -7,6 +7,7 @@ use crate::time::Time;
 /// An invariant of a cluster. `docs/campaign.md` gives the time and size bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
+#[doc(alias = "Invariant")]
 pub enum Promise {
     /// No term has two leaders, and no two members hold a lease at once.
     OneLeader,

@@ -33,7 +33,7 @@ impl Hosts<'_> {
 
     /// Schedules a crash of a node's process.
     pub fn crash_at(&mut self, node: NodeId, moment: Moment, crash: Crash) {
-        self.host_mut(node).doom = Some((moment, crash));
+        self.host_mut(node).scheduled_crash = Some((moment, crash));
     }
 
     /// Kills the process of a node, and gives its machine an empty disk. Returns the previous disk.
@@ -55,8 +55,8 @@ impl Hosts<'_> {
     }
 
     /// Stops checking an invariant, for a run that deliberately violates its assumptions.
-    pub fn waive(&mut self, promise: Promise) {
-        self.waived.push(promise);
+    pub fn waive(&mut self, invariant: Promise) {
+        self.waived.push(invariant);
     }
 
     /// Turns one of the [reserved machines](super::Setup::twins) into a twin of `node`: it gets an empty disk, and the same node id and
@@ -70,20 +70,21 @@ impl Hosts<'_> {
 
     /// Routes the packets that `sender` addresses to the node id of `machine` to that machine.
     pub fn route(&mut self, sender: NodeId, machine: NodeId) {
-        let number = self.names.number(machine);
+        let node_id = self.names.node_id(machine);
         let before = self
             .names
             .routes
-            .insert((sender, number), machine)
-            .unwrap_or(number);
+            .insert((sender, node_id), machine)
+            .unwrap_or(node_id);
         if before != machine && before != sender {
             self.disconnect(sender, before);
         }
     }
 
     /// Drops all handshakes to and from a node, so that it looks like an older release that does not send them.
+    #[doc(alias = "handshake")]
     pub fn set_drops_hellos(&mut self, node: NodeId, drops: bool) {
-        self.host_mut(node).drops_hellos = drops;
+        self.host_mut(node).drops_handshakes = drops;
     }
 
     /// Suspends or resumes a process. Its clock keeps running.
@@ -170,7 +171,8 @@ impl Hosts<'_> {
         self.set_paused(node, false);
         let durations = LANES.map(|_| self.setup.jobs.clone());
         let host = self.host_mut(node);
-        (host.doom, host.stalled, host.durations) = (None, Default::default(), durations);
+        (host.scheduled_crash, host.stalled, host.durations) =
+            (None, Default::default(), durations);
         host.dir.end_faults();
         for peer in self.node_ids() {
             self.set_cut(node, peer, false);

@@ -86,7 +86,7 @@ pub(super) struct Host {
     pub(super) dir: SimDir,
     pub(super) clock: Clock,
     pub(super) counts: Counts,
-    pub(super) doom: Option<(Moment, Crash)>,
+    pub(super) scheduled_crash: Option<(Moment, Crash)>,
     /// The latest view, while the process exists.
     pub(super) view: Option<View>,
     /// The nodes whose addresses the member has passed to its transport.
@@ -97,7 +97,7 @@ pub(super) struct Host {
     /// The disk id of the latest process.
     pub(super) disk: u64,
     pub(super) may_stop: bool,
-    pub(super) drops_hellos: bool,
+    pub(super) drops_handshakes: bool,
     /// Whether the member has stopped, and is only waiting for its jobs to finish.
     pub(super) is_stopping: bool,
     pub(super) wake: Time,
@@ -120,14 +120,14 @@ impl Host {
             dir: SimDir::new(Random::new(!seed, stream)),
             clock: Clock::new(LocalTime::from_nanos(random.below(1 << 40))),
             counts: Counts::default(),
-            doom: None,
+            scheduled_crash: None,
             view: None,
             peers: Vec::new(),
             error: None,
             is_paused: false,
             disk: 0,
             may_stop: false,
-            drops_hellos: false,
+            drops_handshakes: false,
             is_stopping: false,
             wake: NEVER,
             stalled: [false; LANES.len()],
@@ -198,7 +198,12 @@ impl Host {
     }
 
     pub(super) fn end_process(&mut self) {
-        (self.view, self.doom, self.is_paused, self.is_stopping) = (None, None, false, false);
+        (
+            self.view,
+            self.scheduled_crash,
+            self.is_paused,
+            self.is_stopping,
+        ) = (None, None, false, false);
         (self.jobs, self.ends) = (Default::default(), [NEVER; LANES.len()]);
     }
 }

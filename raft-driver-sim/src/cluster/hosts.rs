@@ -159,9 +159,9 @@ impl<'a> Hosts<'a> {
     }
 
     /// Creates a failure with the current time and this run's seed.
-    pub fn broken(&self, promise: Promise, explanation: String) -> Failure {
+    pub fn broken(&self, invariant: Promise, explanation: String) -> Failure {
         Failure {
-            promise,
+            promise: invariant,
             explanation,
             time: self.now(),
             seed: self.seed,
@@ -176,9 +176,9 @@ impl<'a> Hosts<'a> {
         &mut self.hosts[node.0 as usize]
     }
 
-    fn fail(&mut self, promise: Promise, explanation: String) {
-        if !self.waived.contains(&promise) {
-            let failure = self.broken(promise, explanation);
+    fn fail(&mut self, invariant: Promise, explanation: String) {
+        if !self.waived.contains(&invariant) {
+            let failure = self.broken(invariant, explanation);
             self.failure.get_or_insert(failure);
         }
     }
@@ -225,8 +225,10 @@ impl<'a> Hosts<'a> {
         lane: Option<Lane>,
         work: &mut dyn FnMut(),
     ) -> bool {
-        let (calls, crash) = match self.host(node).doom {
-            Some((Moment::InJob(doomed, calls), crash)) if lane == Some(doomed) => (calls, crash),
+        let (calls, crash) = match self.host(node).scheduled_crash {
+            Some((Moment::InJob(crash_lane, calls), crash)) if lane == Some(crash_lane) => {
+                (calls, crash)
+            }
             Some((Moment::InStart(calls), crash)) if lane.is_none() => (calls, crash),
             _ => {
                 work();
@@ -245,7 +247,7 @@ impl<'a> Hosts<'a> {
     /// Counts a start, and returns the random number generator for the new process.
     pub(super) fn begin_start(&mut self, node: NodeId) -> Random {
         let host = self.host_mut(node);
-        host.dir.take_refusal();
+        host.dir.take_injected_error();
         host.error = None;
         host.counts.starts += 1;
         let (index, starts) = (node.0 as usize, host.counts.starts);
@@ -272,8 +274,8 @@ impl<'a> Hosts<'a> {
     }
 
     /// Records that a member failed to start or exited by itself. This is a failure unless a fault explains it.
-    pub(super) fn gave_up(&mut self, node: NodeId, error: String) {
-        if !self.disk(node).take_refusal()
+    pub(super) fn exited(&mut self, node: NodeId, error: String) {
+        if !self.disk(node).take_injected_error()
             && !self.disk(node).is_damaged()
             && !self.host(node).may_stop
         {
@@ -330,7 +332,7 @@ impl<'a> Hosts<'a> {
                 Output::Stop(result) => {
                     self.hosts[index].is_stopping = true;
                     if let Err(error) = result {
-                        self.gave_up(node, error.to_string());
+                        self.exited(node, error.to_string());
                     }
                 }
                 Output::Wait(_) if self.hosts[index].has_finished() => {
@@ -374,7 +376,7 @@ impl<'a> Hosts<'a> {
             .receive(&mut self.wires, index, process.member())
         {
             self.hosts[index].counts.received(&input);
-            if !(self.hosts[index].drops_hellos
+            if !(self.hosts[index].drops_handshakes
                 && matches!(
                     input,
                     Input::Packet {
@@ -396,7 +398,7 @@ impl<'a> Hosts<'a> {
             self.safety.sent(self.host(from).disk, to, &message);
             is_request = message.kind().is_request();
             bytes = raft_core::wire::encode(&message, &mut [0; raft_core::wire::MAX_LEN]).len();
-        } else if self.host(from).drops_hellos && matches!(packet, Packet::Hello(_)) {
+        } else if self.host(from).drops_handshakes && matches!(packet, Packet::Hello(_)) {
             return;
         }
         let to = self.names.machine(from, to);
@@ -406,7 +408,7 @@ impl<'a> Hosts<'a> {
         let host = self.host_mut(from);
         host.counts.requests += u64::from(is_request);
         host.counts.bytes += bytes as u64;
-        match host.doom {
+        match host.scheduled_crash {
             Some((Moment::AfterSends(0), crash)) => self.crash(from, crash),
             Some((Moment::AfterSends(ref mut left), _)) => *left -= 1,
             _ => {}
@@ -422,8 +424,8 @@ impl<'a> Hosts<'a> {
             self.view(*id)
                 .is_some_and(|it| it.lease.is_some() && it.lease_at(self.local_time(*id)).is_some())
         };
-        let mut holders = self.node_ids().filter(has_lease);
-        if let (Some(a), Some(b)) = (holders.next(), holders.next()) {
+        let mut with_lease = self.node_ids().filter(has_lease);
+        if let (Some(a), Some(b)) = (with_lease.next(), with_lease.next()) {
             self.fail(
                 Promise::OneLeader,
                 format!("nodes {a} and {b} both hold a lease"),

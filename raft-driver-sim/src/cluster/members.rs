@@ -134,7 +134,7 @@ impl<'a, S: Storage> Cluster<'a, S> {
                 }
                 self.members[node.0 as usize] = Some(member);
             }
-            Some(Err(error)) => self.hosts.gave_up(node, error.to_string()),
+            Some(Err(error)) => self.hosts.exited(node, error.to_string()),
             None => {}
         }
     }

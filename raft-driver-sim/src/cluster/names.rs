@@ -16,15 +16,15 @@ pub(super) struct Names {
 }
 
 impl Names {
-    pub(super) fn number(&self, machine: NodeId) -> NodeId {
+    pub(super) fn node_id(&self, machine: NodeId) -> NodeId {
         self.twins.get(&machine).copied().unwrap_or(machine)
     }
 
-    pub(super) fn machine(&self, sender: NodeId, number: NodeId) -> NodeId {
+    pub(super) fn machine(&self, sender: NodeId, node_id: NodeId) -> NodeId {
         self.routes
-            .get(&(sender, number))
+            .get(&(sender, node_id))
             .copied()
-            .unwrap_or(number)
+            .unwrap_or(node_id)
     }
 
     /// Translates a member's link order from node ids to machines. All of `may_be_twins` are added as peers, so their packets arrive.
@@ -56,18 +56,18 @@ impl Names {
         match input {
             _ if self.twins.is_empty() => input,
             Input::Packet { from, packet } => Input::Packet {
-                from: self.number(from),
+                from: self.node_id(from),
                 packet,
             },
             Input::Link {
                 peer,
                 event: LinkEvent::Called(_),
             } => Input::Link {
-                peer: self.number(peer),
-                event: LinkEvent::Called(Some(address(self.number(peer)))),
+                peer: self.node_id(peer),
+                event: LinkEvent::Called(Some(address(self.node_id(peer)))),
             },
             Input::Link { peer, event } => Input::Link {
-                peer: self.number(peer),
+                peer: self.node_id(peer),
                 event,
             },
             other => other,

@@ -11,9 +11,9 @@ use super::transport::{Agenda, Transport, Wires, address};
 use crate::time::Time;
 
 /// A connection breaks after being silent for this long, as in the real transport.
-const IDLE: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many datagrams are buffered for a suspended process.
-const SOCKET: usize = 256;
+const SOCKET_BUFFER_DATAGRAMS: usize = 256;
 const CHANNELS: [Channel; 2] = [Channel::Ordered, Channel::Bulk];
 
 pub(super) struct Packets {
@@ -61,7 +61,7 @@ struct Stream {
     offset: usize,
     /// The bytes that the receiver has not read.
     held: usize,
-    wants_room: bool,
+    wants_credit: bool,
 }
 
 enum Event {
@@ -116,7 +116,7 @@ impl Packets {
         (end.known & (!end.former | end.heard)) >> to & 1 == 1
     }
 
-    fn tell(&mut self, wires: &mut Wires, node: usize, peer: usize, event: LinkEvent) {
+    fn notify(&mut self, wires: &mut Wires, node: usize, peer: usize, event: LinkEvent) {
         if self.ends[node].is_up {
             let peer = NodeId(peer as u64);
             self.ends[node]
@@ -141,7 +141,7 @@ impl Packets {
     /// Closes the connection at `from`, and notifies its member.
     fn give_up(&mut self, wires: &mut Wires, from: usize, to: usize) {
         self.close(from, to);
-        self.tell(wires, from, to, LinkEvent::Broken);
+        self.notify(wires, from, to, LinkEvent::Broken);
     }
 
     /// Sets a timer so that `from` notices that its peer has closed the connection.
@@ -169,7 +169,7 @@ impl Packets {
             if wires
                 .now
                 .since(*self.links[from][to].stuck_since.get_or_insert(wires.now))
-                < IDLE
+                < IDLE_TIMEOUT
             {
                 self.set_timer(from, to, wires.now + 4 * self.slice);
             } else {
@@ -228,9 +228,9 @@ impl Packets {
     fn grant(&mut self, wires: &mut Wires, from: usize, to: usize) {
         for channel in CHANNELS {
             let stream = &mut self.links[from][to].streams[stream_of(channel)];
-            let room = self.window.saturating_sub(stream.held);
-            if room > 0 && std::mem::take(&mut stream.wants_room) {
-                self.tell(wires, from, to, LinkEvent::Room(channel, room));
+            let credit = self.window.saturating_sub(stream.held);
+            if credit > 0 && std::mem::take(&mut stream.wants_credit) {
+                self.notify(wires, from, to, LinkEvent::Room(channel, credit));
             }
         }
     }
@@ -243,12 +243,12 @@ impl Packets {
         packet: Option<Packet>,
     ) {
         let (end, sender) = (&mut self.ends[to], NodeId(from as u64));
-        if !end.is_up || end.inputs.len() >= SOCKET {
+        if !end.is_up || end.inputs.len() >= SOCKET_BUFFER_DATAGRAMS {
             return;
         }
         end.heard |= 1 << from;
         if end.known >> from & 1 == 0 {
-            self.tell(wires, to, from, LinkEvent::Called(Some(address(sender))));
+            self.notify(wires, to, from, LinkEvent::Called(Some(address(sender))));
         } else if let Some(packet) = packet {
             end.inputs.push_back(Input::Packet {
                 from: sender,
@@ -310,7 +310,7 @@ impl Transport for Packets {
                 }
             }
             LinkOrder::Connect(NodeId(to), channel) if to < nodes => {
-                self.links[node][to as usize].streams[stream_of(channel)].wants_room = true;
+                self.links[node][to as usize].streams[stream_of(channel)].wants_credit = true;
                 self.flow(wires, node, to as usize);
             }
             LinkOrder::Reset(NodeId(to)) if to < nodes => self.disconnect(wires, node, to as usize),
@@ -356,7 +356,7 @@ impl Transport for Packets {
                 self.flow(wires, from, to);
             }
             Event::Slice(..) if !self.links[to][from].is_open => {}
-            Event::Slice(_, None) => self.tell(wires, to, from, LinkEvent::Receiving),
+            Event::Slice(_, None) => self.notify(wires, to, from, LinkEvent::Receiving),
             Event::Slice(_, Some(packet)) => {
                 self.ends[to].unread[stream_of(packet.channel())].push_back((from, packet));
                 wires.wake(to);

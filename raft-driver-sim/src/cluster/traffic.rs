@@ -19,7 +19,7 @@ pub(super) struct Flow {
 
 /// What happens to the next packet of a flow.
 #[derive(Clone, Copy)]
-pub(super) enum Mishap {
+pub(super) enum PacketFault {
     /// A stream cannot lose a single packet, so its connection breaks.
     Drop,
     /// In a stream, later packets wait behind it.
@@ -30,7 +30,7 @@ pub(super) enum Mishap {
 pub(super) struct Traffic {
     /// The flows that have carried a packet, while a search records them.
     pub(super) used: Option<BTreeSet<Flow>>,
-    pub(super) mishaps: Vec<(Flow, Mishap)>,
+    pub(super) packet_faults: Vec<(Flow, PacketFault)>,
 }
 
 impl Hosts<'_> {
@@ -47,12 +47,16 @@ impl Hosts<'_> {
         {
             used.insert(flow);
         }
-        let place = self.traffic.mishaps.iter().position(|it| it.0 == flow);
-        match place.map(|place| self.traffic.mishaps.remove(place).1) {
+        let index = self
+            .traffic
+            .packet_faults
+            .iter()
+            .position(|it| it.0 == flow);
+        match index.map(|index| self.traffic.packet_faults.remove(index).1) {
             None => self.transport.send(&mut self.wires, a, b, packet),
-            Some(Mishap::Drop) if is_stream => self.disconnect(from, to),
-            Some(Mishap::Drop) => {}
-            Some(Mishap::Delay(delay)) => {
+            Some(PacketFault::Drop) if is_stream => self.disconnect(from, to),
+            Some(PacketFault::Drop) => {}
+            Some(PacketFault::Delay(delay)) => {
                 let slow = Conditions::delay(delay..=delay);
                 self.wires.network.set_conditions(a, b, Some(slow));
                 self.transport.send(&mut self.wires, a, b, packet);

@@ -19,11 +19,11 @@ use crate::random::{Random, Stream};
 use crate::time::Time;
 
 /// How many datagrams are buffered for a suspended process.
-const SOCKET: usize = 512;
+const SOCKET_BUFFER_DATAGRAMS: usize = 512;
 /// The headers of IP and UDP, in bytes.
-const HEADERS: usize = 28;
+const HEADER_BYTES: usize = 28;
 /// The resolution of a process's timers.
-const TICK: Duration = Duration::from_micros(100);
+const TIMER_RESOLUTION: Duration = Duration::from_micros(100);
 
 pub(super) struct Endpoints {
     ends: Vec<Option<End>>,
@@ -81,7 +81,7 @@ impl Endpoints {
                 continue;
             }
             line.free_at =
-                line.free_at.max(wires.now) + wires.duration(from, to, HEADERS + bytes.len());
+                line.free_at.max(wires.now) + wires.duration(from, to, HEADER_BYTES + bytes.len());
             let (copies, usual) = wires.network.datagram_copies(from, to);
             for delay in copies.into_iter().flatten() {
                 let mut arrives = line.free_at + delay;
@@ -112,7 +112,7 @@ impl Endpoints {
         let mut sent = Vec::new();
         if end.timer.is_none() {
             end.endpoint.flush(now, &mut sent);
-            end.timer = Some(Time::default() + end.endpoint.deadline().max(now + TICK));
+            end.timer = Some(Time::default() + end.endpoint.deadline().max(now + TIMER_RESOLUTION));
         }
         let event = end.endpoint.next_event();
         // A flush may end a connection in the middle of a transfer.
@@ -130,7 +130,7 @@ impl Transport for Endpoints {
     fn start(&mut self, wires: &mut Wires, node: usize, member: &Member) {
         // Only durations since this instant are used, so reading the real clock does not make the run nondeterministic.
         let settings = Settings::of(member, self.addresses[node], Instant::now());
-        let mut settings = settings.expect("the founders of the setup");
+        let mut settings = settings.expect("the setup has valid initial members");
         settings.may_fragment = false;
         let random = Random::new(self.seeds.below(u64::MAX), Stream::Network);
         let mut endpoint = Endpoint::new(clock(wires), &settings, Box::new(random));
@@ -197,7 +197,7 @@ impl Transport for Endpoints {
             && let Some((from, to, bytes)) = self.agenda.pop()
         {
             if let Some(end) = &mut self.ends[to]
-                && end.socket.len() < SOCKET
+                && end.socket.len() < SOCKET_BUFFER_DATAGRAMS
             {
                 end.socket.push_back((self.addresses[from], bytes));
                 wires.wake(to);

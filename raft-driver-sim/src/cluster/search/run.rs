@@ -15,7 +15,7 @@ use super::fault::{Fault, Injection, Nodes};
 use super::outages::{Outage, Outages, Until};
 use super::scenarios::{EPILOGUE, Scenario, Step, T};
 use super::script::Progress;
-use crate::cluster::traffic::Mishap;
+use crate::cluster::traffic::PacketFault;
 use crate::cluster::{Cluster, Crash, Failure, Moment, Promise, SimDir, hash};
 use crate::time::Time;
 
@@ -24,9 +24,9 @@ pub(super) const TICK: Duration = T.checked_div(2).unwrap();
 /// A short partition ends while the rest elects a leader, or just after that.
 const SHORT_PARTITION: Duration = T.saturating_mul(2);
 /// A delayed job or packet outlasts an election, and the time after which a member gives up on its disk.
-const DELAY: Duration = T.saturating_mul(3);
+const INJECTED_DELAY: Duration = T.saturating_mul(3);
 /// How long a step may take without any outage. Self-healing waits for 10 T, and twice as long when it is repeated.
-const LIMIT: Duration = T.saturating_mul(100);
+const STEP_TIMEOUT: Duration = T.saturating_mul(100);
 
 /// Makes the command with this number. It should have about this size, if the state machine has such commands.
 pub(super) type Commands<'a, S> =
@@ -113,14 +113,14 @@ impl<'a, S: Storage> Run<'a, S> {
             if std::mem::replace(&mut acknowledged, self.clients.acknowledged) != acknowledged {
                 waits_since = now;
             }
-            let is_stuck = now.since(waits_since) > step.patience();
+            let is_stuck = now.since(waits_since) > step.stuck_timeout();
             if is_stuck && self.outages.end_first(&mut self.cluster) {
                 self.note(|| format!("an outage ends, because {missing}"));
                 waits_since = now;
             }
-            if now.since(waits_since) > LIMIT {
-                let text = format!("after {LIMIT:?} without faults, {missing}");
-                return Err(self.cluster.broken(step.promise(), text));
+            if now.since(waits_since) > STEP_TIMEOUT {
+                let text = format!("after {STEP_TIMEOUT:?} without faults, {missing}");
+                return Err(self.cluster.broken(step.invariant(), text));
             }
             if now >= self.next_tick {
                 self.tick();
@@ -143,7 +143,7 @@ impl<'a, S: Storage> Run<'a, S> {
     fn wait_for_change(&mut self, until: Time) -> Result<(), Failure> {
         while let Some(node) = self.cluster.step(until)? {
             let observed = self.clients.observe(&mut self.cluster, node);
-            observed.map_err(|(promise, text)| self.cluster.broken(promise, text))?;
+            observed.map_err(|(invariant, text)| self.cluster.broken(invariant, text))?;
             let (index, calls) = (node.0 as usize, self.cluster.disk(node).calls());
             let new_calls = calls.saturating_sub(std::mem::replace(&mut self.calls[index], calls));
             if let Some(lane) = self.cluster.last_lane.filter(|_| self.has_points) {
@@ -271,10 +271,19 @@ impl<'a, S: Storage> Run<'a, S> {
             }
             Fault::FailedJob(node, calls) => hosts.disk(node).fail_after(calls),
             Fault::DelayedJob(node, lane) => {
-                outages.begin(hosts, Outage::Stalled(node, lane), Until::Time(now + DELAY));
+                outages.begin(
+                    hosts,
+                    Outage::Stalled(node, lane),
+                    Until::Time(now + INJECTED_DELAY),
+                );
             }
-            Fault::DroppedPacket(flow) => hosts.traffic.mishaps.push((flow, Mishap::Drop)),
-            Fault::DelayedPacket(flow) => hosts.traffic.mishaps.push((flow, Mishap::Delay(DELAY))),
+            Fault::DroppedPacket(flow) => {
+                hosts.traffic.packet_faults.push((flow, PacketFault::Drop))
+            }
+            Fault::DelayedPacket(flow) => hosts
+                .traffic
+                .packet_faults
+                .push((flow, PacketFault::Delay(INJECTED_DELAY))),
         }
     }
 

@@ -20,7 +20,7 @@ use crate::time::Time;
 /// The size of each command of a burst.
 const BURST_BYTES: usize = 400;
 /// Enough for a leader to append a command, but not to commit it.
-const MOMENT: Duration = Duration::from_micros(100);
+const APPEND_TIME: Duration = Duration::from_micros(100);
 
 /// What a step still waits for. `None` if it is done.
 type Missing = Option<String>;
@@ -28,7 +28,7 @@ type Missing = Option<String>;
 /// The progress of the current step.
 pub(super) struct Progress {
     began: Time,
-    is_first_look: bool,
+    is_first_attempt: bool,
     /// The number of the first command of the current write, and when the write was last submitted.
     write: Option<(usize, Time)>,
     /// The highest commit index when the step began.
@@ -43,7 +43,7 @@ impl Progress {
         let commits = members.map(|it| it.member().state().commit());
         Progress {
             began: run.cluster.now(),
-            is_first_look: true,
+            is_first_attempt: true,
             write: None,
             commit: commits.max().unwrap_or_default(),
             request: None,
@@ -53,7 +53,7 @@ impl Progress {
 
 impl Step {
     /// How long the step may be stuck before an outage is ended to unblock it.
-    pub(super) fn patience(self) -> Duration {
+    pub(super) fn stuck_timeout(self) -> Duration {
         match self {
             // Long enough to replace a silent disk while the outage lasts.
             Step::Settle => 14 * T,
@@ -63,7 +63,7 @@ impl Step {
     }
 
     /// The invariant that is violated if the step never completes.
-    pub(super) fn promise(self) -> Promise {
+    pub(super) fn invariant(self) -> Promise {
         match self {
             Step::Lead(_) => Promise::Elects,
             Step::Add(_) | Step::Remove(_) => Promise::ChangesMembers,
@@ -81,7 +81,7 @@ impl<S: Storage> Run<'_, S> {
         step: Step,
         progress: &mut Progress,
     ) -> Result<Missing, Failure> {
-        let is_first_look = std::mem::take(&mut progress.is_first_look);
+        let is_first_attempt = std::mem::take(&mut progress.is_first_attempt);
         match step {
             Step::Write(node, bytes) => return Ok(self.write(node, bytes, progress)),
             Step::Compact(bytes) => return Ok(self.compact(bytes, progress)),
@@ -90,7 +90,7 @@ impl<S: Storage> Run<'_, S> {
             Step::Remove(node) => return Ok(self.remove(node, progress)),
             Step::Settle => return Ok(self.unsettled()),
             Step::Stop(node) if self.cluster.view(node).is_some() => {
-                if is_first_look {
+                if is_first_attempt {
                     self.cluster.admin(node, Admin::ShutDown(Work::Ended));
                 }
                 return Ok(Some(format!("node {node} has not stopped")));
@@ -108,7 +108,7 @@ impl<S: Storage> Run<'_, S> {
             Step::RestoreCopy(node) => self.restore_copy(node),
             Step::Submit(node, bytes) => {
                 self.submit(node, bytes);
-                self.pass(MOMENT)?;
+                self.pass(APPEND_TIME)?;
             }
             Step::Burst(node, count) => self.burst(node, count)?,
             Step::Shrink(node, bytes) => self.cluster.disk(node).set_capacity(bytes),
@@ -145,7 +145,7 @@ impl<S: Storage> Run<'_, S> {
 
     fn repair(&mut self) {
         self.outages.end_if(&mut self.cluster, |_, _| true);
-        self.cluster.traffic.mishaps.clear();
+        self.cluster.traffic.packet_faults.clear();
         for node in self.cluster.node_ids() {
             self.cluster.heal(node);
             self.cluster.disk(node).set_capacity(u64::MAX);
@@ -166,7 +166,7 @@ impl<S: Storage> Run<'_, S> {
     fn burst(&mut self, node: NodeId, count: usize) -> Result<(), Failure> {
         for _ in 0..count {
             self.submit(node, BURST_BYTES);
-            self.pass(MOMENT)?;
+            self.pass(APPEND_TIME)?;
             self.clients.abandon(&mut self.cluster, node);
         }
         Ok(())

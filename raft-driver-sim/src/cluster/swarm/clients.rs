@@ -9,7 +9,7 @@ use raft_core::NodeId;
 use raft_replica::member::Token;
 use raft_replica::{CommandError, Outcome, Ticket};
 
-use super::plan::WAITING;
+use super::plan::MAX_PENDING_COMMANDS;
 use crate::cluster::{Cluster, Failure, Ledger, Promise, Receipt, Write};
 
 #[derive(Default)]
@@ -23,7 +23,7 @@ pub(super) struct Clients {
     pub(super) forgotten: u64,
     pub(super) reads: u64,
     /// The members that have completed a command. `have_read` holds those that have served a read.
-    pub(super) have_answered: BTreeSet<NodeId>,
+    pub(super) have_responded: BTreeSet<NodeId>,
     pub(super) have_read: BTreeSet<NodeId>,
 }
 
@@ -71,7 +71,7 @@ impl Clients {
     ) {
         write.0 = self.commands.len() as u64;
         let client = self.client(cluster, node);
-        if client.commands.len() < WAITING
+        if client.commands.len() < MAX_PENDING_COMMANDS
             && let Ok(ticket) = cluster.propose(node, &write)
         {
             client.commands.insert(ticket, write.0);
@@ -102,28 +102,28 @@ impl Clients {
         node: NodeId,
     ) -> Result<(), Failure> {
         for (ticket, id) in std::mem::take(&mut self.client(cluster, node).commands) {
-            if let Some(answer) = cluster.member_mut(node).map(|it| it.abandon(ticket)) {
-                self.answered(node, id, answer)
-                    .map_err(|(promise, text)| cluster.broken(promise, text))?;
+            if let Some(result) = cluster.member_mut(node).map(|it| it.abandon(ticket)) {
+                self.completed(node, id, result)
+                    .map_err(|(invariant, text)| cluster.broken(invariant, text))?;
             }
         }
         Ok(())
     }
 
     /// Checks what a member has applied and returned in its turn.
-    pub(super) fn hear(
+    pub(super) fn observe(
         &mut self,
         cluster: &mut Cluster<'_, Ledger>,
         node: NodeId,
     ) -> Result<(), Broken> {
         for outcome in cluster.outcomes() {
-            if let Outcome::Answered { answer, .. } = outcome {
-                self.ran(*answer)?;
+            if let Outcome::Answered { answer: result, .. } = outcome {
+                self.ran(*result)?;
             }
         }
-        while let Some((ticket, answer)) = cluster.next_answer(node) {
+        while let Some((ticket, result)) = cluster.next_answer(node) {
             if let Some(id) = self.client(cluster, node).commands.remove(&ticket) {
-                self.answered(node, id, answer)?;
+                self.completed(node, id, result)?;
             }
         }
         while let Some(&(token, began_after)) = self.client(cluster, node).reads.front()
@@ -165,20 +165,20 @@ impl Clients {
         }
     }
 
-    fn answered(
+    fn completed(
         &mut self,
         node: NodeId,
         id: u64,
-        answer: Result<Receipt, CommandError>,
+        result: Result<Receipt, CommandError>,
     ) -> Result<(), Broken> {
         let command = &mut self.commands[id as usize];
-        match answer {
+        match result {
             Ok(receipt) if receipt.id != id => Err((
                 Promise::ExactlyOnce,
-                format!("command {id} has the answer of another one"),
+                format!("command {id} has the result of another one"),
             )),
             Ok(receipt) => {
-                self.have_answered.insert(node);
+                self.have_responded.insert(node);
                 self.ran(receipt)
             }
             Err(CommandError::Refused(_)) => {

@@ -13,7 +13,7 @@ use crate::cluster::{Failure, Promise, Write};
 use crate::random::{Random, Stream};
 
 /// How many election timeouts the survivor has for its first response.
-const RESPOND: u32 = 30;
+const RESPONSE_TIMEOUTS: u32 = 30;
 
 impl Run<'_> {
     pub(super) fn recover(&mut self, calls: u64) -> Result<(), Failure> {
@@ -104,7 +104,7 @@ impl Run<'_> {
         } else {
             Write::clear()
         };
-        for _ in 0..2 * RESPOND {
+        for _ in 0..2 * RESPONSE_TIMEOUTS {
             if self.has_responded(node, &write) {
                 return Ok(());
             }

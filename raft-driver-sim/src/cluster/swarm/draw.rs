@@ -9,7 +9,7 @@ use raft_core::NodeId;
 use raft_replica::member::{Lane, Work};
 
 use super::dice::Dice;
-use super::plan::{Disks, ENTRY};
+use super::plan::{Disks, ENTRY_OVERHEAD};
 use super::run::{CRASHES, Run};
 use super::step::{Check, Fault, File, Lasting, Load, Loss, Network, Step, Target, Transfer};
 use crate::cluster::Failure;
@@ -287,7 +287,7 @@ impl<'r, 'a> Draw<'r, 'a> {
                 5 => Lasting::Deaf,
                 6 => Lasting::Mute,
                 7 => Lasting::HangingDisk,
-                8 => Lasting::FilledDisk(dice.below(2 * ENTRY)),
+                8 => Lasting::FilledDisk(dice.below(2 * ENTRY_OVERHEAD)),
                 _ => Lasting::SlowLink(dice.pick(&CRASHES)),
             };
             if !former.contains(&node) {

@@ -12,11 +12,11 @@ use super::step::Loss;
 use crate::cluster::{Crash, Failure, Moment, Promise, SimDir, Write, address};
 
 /// The time limit for self-healing, in election timeouts. The leader's wait doubles with each earlier disk replacement.
-const HEAL: u32 = 2_000;
+const HEALING_TIMEOUTS: u32 = 2_000;
 /// The cluster must stay complete for this many election timeouts, within which delayed packets arrive.
-const STAY_COMPLETE: u32 = 5;
+const STABLE_TIMEOUTS: u32 = 5;
 /// How many election timeouts the operator waits before each intervention in a cluster with small disks.
-const PATIENCE: u32 = 50;
+const INTERVENTION_TIMEOUTS: u32 = 50;
 
 impl Run<'_> {
     pub(super) fn may_lose_disk(&self, node: NodeId) -> bool {
@@ -93,7 +93,7 @@ impl Run<'_> {
 
     pub(super) fn twin_of(&self, node: NodeId) -> Option<NodeId> {
         let mut twins = self.twins.iter().copied();
-        twins.find(|twin| self.cluster.names.number(*twin) == node)
+        twins.find(|twin| self.cluster.names.node_id(*twin) == node)
     }
 
     /// Switches a node's twin off, if it has one. One of their two disks stays with the node.
@@ -113,7 +113,7 @@ impl Run<'_> {
 
     /// Restarts a node that behaved like a release without handshakes, and enables self-healing on it.
     pub(super) fn upgrade(&mut self, node: NodeId) {
-        if self.cluster.host(node).drops_hellos {
+        if self.cluster.host(node).drops_handshakes {
             let was_up = self.cluster.view(node).is_some();
             self.cluster.crash(node, Crash::Kill);
             self.cluster.set_drops_hellos(node, false);
@@ -182,12 +182,15 @@ impl Run<'_> {
     fn wait_until_complete(&mut self) -> Result<(), Failure> {
         self.repair_all();
         let mut in_a_row = 0;
-        for timeouts in 0..HEAL {
-            if self.plan.disks != Disks::Ample && timeouts > 0 && timeouts % PATIENCE == 0 {
+        for timeouts in 0..HEALING_TIMEOUTS {
+            if self.plan.disks != Disks::Ample
+                && timeouts > 0
+                && timeouts % INTERVENTION_TIMEOUTS == 0
+            {
                 // While a client retries a write that fits on no disk, leadership changes too often for any leader to replace a disk.
                 self.forget_commands()?;
                 if self.plan.disks == Disks::TooSmall {
-                    self.make_space(timeouts > PATIENCE);
+                    self.make_space(timeouts > INTERVENTION_TIMEOUTS);
                 }
             }
             self.pass(self.plan.timeout())?;
@@ -199,7 +202,7 @@ impl Run<'_> {
             } else {
                 0
             };
-            if in_a_row == STAY_COMPLETE {
+            if in_a_row == STABLE_TIMEOUTS {
                 return Ok(());
             }
         }

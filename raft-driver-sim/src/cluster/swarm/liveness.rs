@@ -4,19 +4,19 @@ use core::time::Duration;
 
 use raft_core::NodeId;
 
-use super::majority::SNAPSHOTS;
-use super::plan::{Disks, ENTRY};
+use super::majority::MAX_SNAPSHOTS_PER_LEADER;
+use super::plan::{Disks, ENTRY_OVERHEAD};
 use super::run::{Phase, Run};
 use super::step::{Check, Load};
 use crate::cluster::{Crash, Failure, Promise, Write};
 
 /// Time limits in election timeouts, for [`Run::wait`].
-const CATCH_UP: u32 = 8;
-const RESPOND: u32 = 20;
-const CHANGE: u32 = 40;
-const LEARN: u32 = 12;
-const FREE_SPACE: Duration = Duration::from_secs(10);
-const QUIET: Load = Load::Light(4);
+const CATCH_UP_TIMEOUTS: u32 = 8;
+const RESPONSE_TIMEOUTS: u32 = 20;
+const CHANGE_TIMEOUTS: u32 = 40;
+const LEARN_REMOVAL_TIMEOUTS: u32 = 12;
+const FREE_SPACE_WAIT: Duration = Duration::from_secs(10);
+const QUIET_LOAD: Load = Load::Light(4);
 
 impl Run<'_> {
     pub(super) fn end_faults(&mut self) -> Result<(), Failure> {
@@ -28,7 +28,7 @@ impl Run<'_> {
             self.repair_all();
             self.elect()?;
             self.delete_all()?;
-            self.catch_up(QUIET)?;
+            self.catch_up(QUIET_LOAD)?;
         }
         self.repair_all();
         self.phase = Phase::Recovering;
@@ -45,7 +45,7 @@ impl Run<'_> {
             self.catch_up(if let Check::CatchUp(load) = check {
                 load
             } else {
-                QUIET
+                QUIET_LOAD
             })?;
             self.phase = Phase::Recovered;
         }
@@ -80,7 +80,7 @@ impl Run<'_> {
         self.set_load(load);
         let applied = self.cluster.node_ids().map(|id| self.applied(id));
         let goal = applied.max().unwrap_or_default();
-        self.wait(Promise::CatchesUp, CATCH_UP, &mut |it| {
+        self.wait(Promise::CatchesUp, CATCH_UP_TIMEOUTS, &mut |it| {
             let node = it.healthy().into_iter().find(|id| it.applied(*id) < goal)?;
             Some(format!("node {node} has not applied entry {goal}"))
         })
@@ -91,14 +91,14 @@ impl Run<'_> {
         for node in self.operator.members() {
             self.clients.abandon(&mut self.cluster, node)?;
         }
-        self.clients.have_answered.clear();
+        self.clients.have_responded.clear();
         self.clients.have_read.clear();
         Ok(())
     }
 
     /// Sends a command unless one is pending, and returns whether the node has completed any.
     pub(super) fn has_responded(&mut self, node: NodeId, write: &Write) -> bool {
-        let has_responded = self.clients.have_answered.contains(&node);
+        let has_responded = self.clients.have_responded.contains(&node);
         if !has_responded && self.clients.is_idle(&self.cluster, node) {
             self.clients.write(&mut self.cluster, node, write.clone());
         }
@@ -108,7 +108,7 @@ impl Run<'_> {
     /// Every healthy member completes a command and a read.
     fn expect_responses(&mut self) -> Result<(), Failure> {
         self.forget_commands()?;
-        self.wait(Promise::Answers, RESPOND, &mut |it| {
+        self.wait(Promise::Answers, RESPONSE_TIMEOUTS, &mut |it| {
             let mut missing = None;
             for node in it.healthy() {
                 if !it.clients.have_read.contains(&node) {
@@ -129,7 +129,7 @@ impl Run<'_> {
         self.forget_commands()?;
         let healthy = self.healthy();
         let node = self.dice.pick(&healthy);
-        self.wait(Promise::Answers, RESPOND, &mut |it| {
+        self.wait(Promise::Answers, RESPONSE_TIMEOUTS, &mut |it| {
             // A follower whose disk cannot hold the state applies nothing, so it cannot open a session.
             let log = it
                 .cluster
@@ -155,7 +155,7 @@ impl Run<'_> {
         let node = preferred
             .filter(|id| healthy.contains(id))
             .unwrap_or(healthy[0]);
-        self.wait(Promise::ChangesMembers, CHANGE, &mut |it| {
+        self.wait(Promise::ChangesMembers, CHANGE_TIMEOUTS, &mut |it| {
             it.operator.ask(&mut it.cluster, node);
             Some(format!("{:?} is not done", it.operator.change.as_ref()?))
         })
@@ -165,7 +165,7 @@ impl Run<'_> {
     fn expect_removal_known(&mut self, node: NodeId) -> Result<(), Failure> {
         self.cluster.disk(node).undo_damage();
         self.start(node);
-        self.wait(Promise::LearnsRemoval, LEARN, &mut |it| {
+        self.wait(Promise::LearnsRemoval, LEARN_REMOVAL_TIMEOUTS, &mut |it| {
             let peers = &it.cluster.host(node).peers;
             let can_ask = it.healthy().iter().any(|id| peers.contains(id));
             // A node with an empty log has never been a member.
@@ -193,7 +193,7 @@ impl Run<'_> {
         idle: Duration,
     ) -> Result<(), Failure> {
         // Wait for the delayed packets and leadership transfers of the fault phase to finish.
-        self.set_load(QUIET);
+        self.set_load(QUIET_LOAD);
         self.pass(4 * self.plan.timeout())?;
         self.supervise()?;
         self.elect()?;
@@ -205,7 +205,7 @@ impl Run<'_> {
                 "a large write",
             )?;
         }
-        self.bear_load(load, periods, percent)?;
+        self.run_under_load(load, periods, percent)?;
         if !idle.is_zero() {
             self.set_load(Load::Light(50));
             self.pass(idle)?;
@@ -220,7 +220,7 @@ impl Run<'_> {
     }
 
     /// Lets the clients write, while the slow members return over links that carry this percentage of the load.
-    fn bear_load(&mut self, load: Load, periods: u32, percent: u32) -> Result<(), Failure> {
+    fn run_under_load(&mut self, load: Load, periods: u32, percent: u32) -> Result<(), Failure> {
         self.set_load(load);
         let (slow, timeout) = (self.minority.slow.clone(), self.plan.timeout());
         self.avoided.clone_from(&slow);
@@ -243,7 +243,7 @@ impl Run<'_> {
         }
         self.avoided.clear();
         let count = received(self) - before;
-        if count > SNAPSHOTS && percent > 100 && self.plan.has_even_load() {
+        if count > MAX_SNAPSHOTS_PER_LEADER && percent > 100 && self.plan.has_even_load() {
             let text = format!(
                 "node {} has received {count} snapshots over a link that carries the load",
                 slow[0]
@@ -266,13 +266,13 @@ impl Run<'_> {
         };
         let before = largest_state(self);
         self.delete_all()?;
-        self.catch_up(QUIET)?;
+        self.catch_up(QUIET_LOAD)?;
         self.set_load(Load::None);
-        self.pass(FREE_SPACE)?;
+        self.pass(FREE_SPACE_WAIT)?;
         if before == Some(0) || largest_state(self) != Some(0) {
             return Ok(());
         }
-        let bound = 2 * self.plan.limits().segment() + self.empty_snapshot() + 4 * ENTRY;
+        let bound = 2 * self.plan.limits().segment() + self.empty_snapshot() + 4 * ENTRY_OVERHEAD;
         let used = self
             .healthy()
             .into_iter()

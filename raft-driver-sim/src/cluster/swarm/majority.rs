@@ -10,13 +10,13 @@ use super::step::{Lasting, Load};
 use crate::cluster::{Crash, Failure, Promise};
 
 /// How many election timeouts of a wait may pass without a leader.
-const ELECT: u32 = 30;
+const LEADERLESS_TIMEOUTS: u32 = 30;
 /// The limit of each wait, including the time in which data flows.
-const AT_MOST: u32 = 600;
+const MAX_WAIT_TIMEOUTS: u32 = 600;
 /// A member measures its disk and repeats a failed write once a second.
 const HOUSEKEEPING: Duration = Duration::from_secs(3);
 /// How many snapshots a member may receive from one leader: an old one that was in transit, a corrupt one, and an intact one.
-pub(super) const SNAPSHOTS: u64 = 3;
+pub(super) const MAX_SNAPSHOTS_PER_LEADER: u64 = 3;
 
 #[derive(Default)]
 pub(super) struct Minority {
@@ -128,7 +128,7 @@ impl Run<'_> {
             }
             self.revive(node);
             let count = self.cluster.counts(node).snapshots - before[node.0 as usize];
-            if count > SNAPSHOTS && self.phase != Phase::Faults {
+            if count > MAX_SNAPSHOTS_PER_LEADER && self.phase != Phase::Faults {
                 let text = format!("node {node} has received {count} snapshots from one leader");
                 return Err(self.cluster.broken(Promise::FewSnapshots, text));
             }
@@ -141,22 +141,22 @@ impl Run<'_> {
     /// limit.
     pub(super) fn wait(
         &mut self,
-        promise: Promise,
+        invariant: Promise,
         timeouts: u32,
         missing: &mut dyn FnMut(&mut Self) -> Option<String>,
     ) -> Result<(), Failure> {
         let (timeout, began) = (self.plan.timeout(), self.cluster.now());
         let limit = timeout * timeouts + HOUSEKEEPING;
         let (mut idle, mut before, mut leaderless) = (Duration::ZERO, Vec::new(), Duration::ZERO);
-        self.note(format!("waiting for {promise:?}"));
+        self.note(format!("waiting for {invariant:?}"));
         while let Some(text) = missing(self) {
             let waited = self.cluster.now().since(began);
             if idle > limit
-                || leaderless > timeout * ELECT + HOUSEKEEPING
-                || waited > timeout * AT_MOST
+                || leaderless > timeout * LEADERLESS_TIMEOUTS + HOUSEKEEPING
+                || waited > timeout * MAX_WAIT_TIMEOUTS
             {
                 return Err(self.cluster.broken(
-                    promise,
+                    invariant,
                     format!("{text} after {waited:?}, with T = {timeout:?}"),
                 ));
             }
@@ -174,7 +174,7 @@ impl Run<'_> {
                     )
                 })
                 .collect();
-            if has_flowed(&before, &places) {
+            if has_progressed(&before, &places) {
             } else if self.leader().is_some() {
                 idle += timeout / 2;
             } else {
@@ -187,7 +187,10 @@ impl Run<'_> {
 }
 
 /// Whether a member has received a chunk of a large transfer, or has advanced and still lags behind where another member was before.
-fn has_flowed(before: &[(u64, LogIndex, LogIndex)], after: &[(u64, LogIndex, LogIndex)]) -> bool {
+fn has_progressed(
+    before: &[(u64, LogIndex, LogIndex)],
+    after: &[(u64, LogIndex, LogIndex)],
+) -> bool {
     let end = before.iter().map(|it| it.1).max().unwrap_or_default();
     before
         .iter()

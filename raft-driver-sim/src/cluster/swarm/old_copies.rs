@@ -13,7 +13,7 @@ use super::run::Run;
 use crate::cluster::{Failure, Promise, SimDir};
 
 /// How many election timeouts an old copy may run after its witness is back.
-const DETECT: u32 = 4;
+const DETECTION_TIMEOUTS: u32 = 4;
 /// The member's marker for discarding its disk as an old copy.
 const REFUSED: &str = "OldCopyRefused";
 /// A part of the error of a member that finds its committed entries replaced.
@@ -90,7 +90,7 @@ impl Run<'_> {
         }
         self.pass(delay.min(timeout / 2))?;
         self.repair(witness);
-        for _ in 0..4 * DETECT {
+        for _ in 0..4 * DETECTION_TIMEOUTS {
             // The pause also lets the node store its refusal before the next fault.
             let is_refused = self.cluster.host(node).disk != saved.disk;
             self.pass(timeout / 4)?;
@@ -102,7 +102,9 @@ impl Run<'_> {
             // An earlier fault may have stopped the witness late.
             self.revive(witness);
         }
-        let text = format!("node {node} runs on an old copy, although node {witness} knows better");
+        let text = format!(
+            "node {node} runs on an old copy, although node {witness} has seen a later one"
+        );
         Err(self.cluster.broken(Promise::Heals, text))
     }
 
@@ -119,7 +121,7 @@ impl Run<'_> {
             .any(|(bit, name)| bits >> bit & 1 == 1 && *name == REFUSED);
         let last = self.old_copies.restored.get(&node);
         if is_refused && last.is_none_or(|last| *last < self.cluster.counts(node).starts) {
-            let text = format!("node {node} takes its own disk for an old copy");
+            let text = format!("node {node} mistakes its own disk for an old copy");
             return Err(self.cluster.broken(Promise::Durable, text));
         }
         Ok(())

@@ -73,7 +73,7 @@ impl Run<'_> {
                     && operator.change != Some(MemberChange::Remove(node))
             }
             Step::Upgrade(node) => {
-                self.machines().contains(&node) && self.cluster.host(node).drops_hellos
+                self.machines().contains(&node) && self.cluster.host(node).drops_handshakes
             }
             Step::KeepTwin(node) => self.twin_of(node).is_some(),
             Step::RiskMajority => self.plan.heals() && is_live,

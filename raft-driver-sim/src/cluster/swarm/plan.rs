@@ -11,9 +11,9 @@ use crate::cluster::setup::Setup;
 use crate::settings::Conditions;
 
 /// An upper bound on the bytes of an entry, without its value.
-pub(super) const ENTRY: u64 = 200;
+pub(super) const ENTRY_OVERHEAD: u64 = 200;
 /// How many commands of one member are pending at a time.
-pub(super) const WAITING: usize = 3;
+pub(super) const MAX_PENDING_COMMANDS: usize = 3;
 /// The log limit on small disks. Their reserve must hold a few entries and votes.
 const SMALL_DISK_LOG: u64 = 1 << 15;
 
@@ -260,7 +260,7 @@ impl Plan {
     /// The bytes that busy clients write in an election timeout. Every link and disk can carry them.
     pub(super) fn rate(&self) -> u64 {
         (self.link() / 2)
-            .min(6 * (self.value() + ENTRY))
+            .min(6 * (self.value() + ENTRY_OVERHEAD))
             .min(4 * self.limits().packet as u64)
     }
 
@@ -287,7 +287,8 @@ impl Plan {
     /// The bytes in a member's queues. Each may exceed its limit by one request.
     fn queues(&self) -> u64 {
         let limits = self.limits();
-        let request = WAITING as u64 * (self.value() + ENTRY) + self.large_write();
+        let request =
+            MAX_PENDING_COMMANDS as u64 * (self.value() + ENTRY_OVERHEAD) + self.large_write();
         (4 * limits.backlog + 2 * limits.uncommitted) as u64 + 6 * request
     }
 

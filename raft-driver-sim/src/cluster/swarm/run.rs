@@ -12,7 +12,7 @@ use super::dice::Dice;
 use super::majority::Minority;
 use super::old_copies::OldCopies;
 use super::operator::Operator;
-use super::plan::{ENTRY, Healing, Plan};
+use super::plan::{ENTRY_OVERHEAD, Healing, Plan};
 use super::script::Script;
 use super::step::{Load, Step};
 use super::totals::Totals;
@@ -204,8 +204,8 @@ impl<'a> Run<'a> {
                     self.markers = (names, self.markers.1 | bits);
                 }
                 self.check_no_false_alarm(node)?;
-                let heard = self.clients.hear(&mut self.cluster, node);
-                heard.map_err(|(promise, text)| self.cluster.broken(promise, text))?;
+                let observed = self.clients.observe(&mut self.cluster, node);
+                observed.map_err(|(invariant, text)| self.cluster.broken(invariant, text))?;
             }
             if self.clients.count.abs_diff(self.checked) >= 8 {
                 self.checked = self.clients.count;
@@ -228,7 +228,7 @@ impl<'a> Run<'a> {
             let size = plan.value() - dice.below(plan.value() / 2);
             (
                 Write::put(dice.below(plan.keys), size as usize),
-                plan.timeout() * (size + ENTRY) as u32 / plan.rate() as u32,
+                plan.timeout() * (size + ENTRY_OVERHEAD) as u32 / plan.rate() as u32,
             )
         };
         self.next_command = self.cluster.now() + dice.up_to(2 * pause);
@@ -257,7 +257,7 @@ impl<'a> Run<'a> {
                 .cluster
                 .member(node)
                 .map_or(0, |it| it.member().memory() as u64);
-            for (promise, used, bound) in [
+            for (invariant, used, bound) in [
                 (Promise::BoundedMemory, memory, self.plan.memory(snapshot)),
                 (
                     Promise::BoundedDisk,
@@ -267,7 +267,7 @@ impl<'a> Run<'a> {
             ] {
                 if used > bound {
                     return Err(self.cluster.broken(
-                        promise,
+                        invariant,
                         format!("node {node} holds {used} bytes, and the bound is {bound}"),
                     ));
                 }

@@ -10,7 +10,7 @@ use crate::cluster::Crash;
 use crate::scenario::Span;
 
 /// The longest duration in a step. It keeps an edited file from overflowing the clock.
-const LONGEST: Duration = Duration::from_secs(24 * 3_600);
+const MAX_DURATION: Duration = Duration::from_secs(24 * 3_600);
 
 pub(super) fn print(step: &Step) -> String {
     let mut words = Vec::new();
@@ -188,7 +188,7 @@ word! {
     u32: |it| it.to_string(), |word| word.parse::<u16>().ok().filter(|it| *it <= 1_000).map(u32::from);
     u64: |it| it.to_string(), |word| word.parse::<u32>().ok().map(u64::from);
     NodeId: |it| it.0.to_string(), |word| word.parse().ok().map(NodeId);
-    Duration: |it| Span(it).to_string(), |word| word.parse().ok().map(|Span(it)| it).filter(|it| *it <= LONGEST);
+    Duration: |it| Span(it).to_string(), |word| word.parse().ok().map(|Span(it)| it).filter(|it| *it <= MAX_DURATION);
     Lane: |it| format!("{it:?}").to_lowercase(), |word| {
         crate::cluster::host::LANES.into_iter().find(|it| format!("{it:?}").eq_ignore_ascii_case(word))
     };

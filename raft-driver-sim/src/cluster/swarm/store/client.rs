@@ -46,7 +46,7 @@ impl Client {
         }
     }
 
-    pub(super) fn hear(
+    pub(super) fn observe(
         &mut self,
         history: &mut History,
         age: Age,

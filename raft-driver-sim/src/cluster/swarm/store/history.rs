@@ -8,10 +8,10 @@ use crate::time::Time;
 use crate::{Operation, linearizable};
 
 /// How much later a key may expire for each new leader.
-const PER_LEADER: Duration = Duration::from_millis(500);
+const EXPIRY_DELAY_PER_LEADER: Duration = Duration::from_millis(500);
 
 /// The time allowed for committing the entry that removes a key.
-const COMMIT: Duration = Duration::from_millis(100);
+const COMMIT_TIME: Duration = Duration::from_millis(100);
 
 /// A point in time, with how long the cluster has had a leader so far, and how many leaders it has had.
 #[derive(Clone, Copy, Debug, Default)]
@@ -93,20 +93,20 @@ impl History {
             request,
             Request::Counter(_, Access::Get) | Request::IsLocked(_)
         );
-        let answer = match reply {
+        let response = match reply {
             Reply::Value(value) => Some(value),
             Reply::Unknown if !is_read => None,
             Reply::Unknown | Reply::Refused => return Ok(()),
         };
         self.reads += u64::from(is_read);
-        self.commands += u64::from(!is_read && answer.is_some());
-        match (request, answer) {
+        self.commands += u64::from(!is_read && response.is_some());
+        match (request, response) {
             (&Request::Counter(key, input), _) => {
-                let answer = answer.map(|value| (value, age.now));
+                let response = response.map(|value| (value, age.now));
                 self.counters.entry(key).or_default().push(Operation {
                     input,
                     called: called.now,
-                    answer,
+                    answer: response,
                 });
             }
             (&Request::Lock(key, lasts), Some(_)) => {
@@ -138,7 +138,7 @@ impl History {
             return Ok(());
         };
         let (led, leaders) = (called.led - granted.led, age.leaders - granted.leaders);
-        if exists && led > lasts + PER_LEADER * leaders + COMMIT {
+        if exists && led > lasts + EXPIRY_DELAY_PER_LEADER * leaders + COMMIT_TIME {
             return Err(format!(
                 "a key of {lasts:?} is still there after {led:?} with a leader, and {leaders} new leaders"
             ));
@@ -154,7 +154,7 @@ impl History {
     }
 
     pub(super) fn check_counters(&self) -> Result<(), String> {
-        let step = |&old: &Option<u64>, access: &Access, answer: Option<&Option<u64>>| {
+        let step = |&old: &Option<u64>, access: &Access, response: Option<&Option<u64>>| {
             let added = Some(old.unwrap_or(0) + 1);
             let (new, expected) = match *access {
                 Access::Get => (old, old),
@@ -162,8 +162,8 @@ impl History {
                 Access::Add => (added, added),
                 Access::Take => (None, old),
             };
-            answer
-                .is_none_or(|answer| *answer == expected)
+            response
+                .is_none_or(|response| *response == expected)
                 .then_some(new)
         };
         self.counters.iter().try_for_each(|(key, operations)| {

@@ -28,7 +28,7 @@ const FAULT_PHASE: Duration = Duration::from_secs(30);
 const RECOVERY_PHASE: Duration = Duration::from_secs(10);
 
 /// Templates for further commands. `#` stands for a random digit.
-const OTHERS: [&str; 15] = [
+const OTHER_COMMANDS: [&str; 15] = [
     "APPEND k# #",
     "DEL k# k#",
     "DELEX k# IFEQ #",
@@ -273,7 +273,7 @@ impl<'a> Run<'a> {
             }];
         }
         if dice.one_in(4) {
-            let mut text = dice.pick(&OTHERS).to_owned();
+            let mut text = dice.pick(&OTHER_COMMANDS).to_owned();
             while text.contains('#') {
                 text = text.replacen('#', &dice.below(5).to_string(), 1);
             }
@@ -314,8 +314,8 @@ impl<'a> Run<'a> {
             (self.age.now, self.age.leaders) =
                 (self.cluster.now(), self.cluster.leaders().len() as u32);
             for client in &mut self.clients {
-                let heard = client.hear(&mut self.history, self.age);
-                heard.map_err(|(promise, text)| self.cluster.broken(promise, text))?;
+                let observed = client.observe(&mut self.history, self.age);
+                observed.map_err(|(invariant, text)| self.cluster.broken(invariant, text))?;
             }
         }
         Ok(())

@@ -111,9 +111,9 @@ impl Servers {
             cluster.view(node).is_some() && cluster.counts(node).starts == it.start
         });
         for (&node, server) in &mut self.running {
-            let has_news = stepped == Some(node) && !core::mem::take(&mut server.has_woken);
+            let member_has_run = stepped == Some(node) && !core::mem::take(&mut server.has_woken);
             let (now, local) = (cluster.now(), cluster.local_time(node));
-            if (has_news || server.due <= now)
+            if (member_has_run || server.due <= now)
                 && let Some(member) = cluster.member_mut(node)
             {
                 // The wall clocks of the machines differ by minutes.
