@@ -44,7 +44,8 @@ impl Content {
         self.cut = Some(self.cut.map_or(length, |cut| cut.min(length)));
         self.dirty = self.dirty.start.min(length)..self.dirty.end.min(length);
         if length <= self.last_write {
-            (self.last_write, self.last_synced_write) = (0, 0);
+            self.last_write = 0;
+            self.last_synced_write = 0;
         }
         self.flipped.take_if(|(offset, _)| *offset >= length);
     }
@@ -59,7 +60,8 @@ impl Content {
 
     /// Models a failed `fsync` on Linux: the cache keeps the bytes, but no later sync writes them.
     pub(super) fn fail_sync(&mut self) {
-        (self.dirty, self.last_write) = (0..0, 0);
+        self.dirty = 0..0;
+        self.last_write = 0;
     }
 
     /// The length of the stable content that has not been truncated.
@@ -85,7 +87,9 @@ impl Content {
             }
         }
         self.cached.clone_from(&self.stable);
-        (self.cut, self.dirty, self.last_write) = (None, 0..0, self.last_synced_write);
+        self.cut = None;
+        self.dirty = 0..0;
+        self.last_write = self.last_synced_write;
     }
 
     /// Simulates a torn write. The file grows by a random part of its new length, and a random subset of the dirty sectors reaches the

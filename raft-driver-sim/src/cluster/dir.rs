@@ -181,7 +181,8 @@ impl SimDir {
         for (number, content) in &mut volume.contents {
             content.users = volume.names.values().filter(|it| *it == number).count();
         }
-        (volume.fatal_call, volume.has_injected_error) = (None, false);
+        volume.fatal_call = None;
+        volume.has_injected_error = false;
         let copy = SimDir(Arc::new(Mutex::new(volume)));
         copy.end_faults();
         copy.cut_power(true);
@@ -234,7 +235,8 @@ impl SimDir {
     /// Cancels [`fill`](Self::fill) and [`fail_after`](Self::fail_after).
     pub fn end_faults(&self) {
         let mut volume = self.volume();
-        (volume.spare, volume.failing_call) = (None, None);
+        volume.spare = None;
+        volume.failing_call = None;
     }
 
     /// Flips a bit in a file whose name begins with `prefix`, and returns the name. The last write to a log segment is never chosen,
@@ -289,7 +291,8 @@ impl SimDir {
             content.users = content.users + count(&names) - count(&volume.names);
             content.cut_power((!loses_all).then_some(&mut volume.random));
         }
-        (volume.stable_names, volume.names) = (names.clone(), names);
+        volume.stable_names = names.clone();
+        volume.names = names;
         volume.sweep();
     }
 
@@ -410,7 +413,8 @@ impl File for Handle {
         if count > available {
             // Only an injected fault excuses a member for stopping. Filling the disk by itself does not.
             volume.has_injected_error |= volume.spare.is_some();
-            (count, result) = (available, Err(ErrorKind::StorageFull.into()));
+            count = available;
+            result = Err(ErrorKind::StorageFull.into());
         }
         let growth = (offset + count).saturating_sub(length);
         volume.spare = volume.spare.map(|spare| spare.saturating_sub(growth));

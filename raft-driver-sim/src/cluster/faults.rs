@@ -163,7 +163,8 @@ impl Hosts<'_> {
 
     /// Sets the network conditions: `responses` for Raft responses, and `requests` for all other packets.
     pub fn set_conditions(&mut self, requests: Conditions, responses: Conditions) {
-        (self.wires.network.requests, self.wires.network.responses) = (requests, responses);
+        self.wires.network.requests = requests;
+        self.wires.network.responses = responses;
     }
 
     /// Clears the faults of a machine and restores its links. It does not start the process, or reset bandwidths, clocks and flipped bits.
@@ -171,8 +172,9 @@ impl Hosts<'_> {
         self.set_paused(node, false);
         let durations = LANES.map(|_| self.setup.jobs.clone());
         let host = self.host_mut(node);
-        (host.scheduled_crash, host.stalled, host.durations) =
-            (None, Default::default(), durations);
+        host.scheduled_crash = None;
+        host.stalled = Default::default();
+        host.durations = durations;
         host.dir.end_faults();
         for peer in self.node_ids() {
             self.set_cut(node, peer, false);

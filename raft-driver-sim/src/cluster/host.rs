@@ -198,12 +198,11 @@ impl Host {
     }
 
     pub(super) fn end_process(&mut self) {
-        (
-            self.view,
-            self.scheduled_crash,
-            self.is_paused,
-            self.is_stopping,
-        ) = (None, None, false, false);
-        (self.jobs, self.ends) = (Default::default(), [NEVER; LANES.len()]);
+        self.view = None;
+        self.scheduled_crash = None;
+        self.is_paused = false;
+        self.is_stopping = false;
+        self.jobs = Default::default();
+        self.ends = [NEVER; LANES.len()];
     }
 }

@@ -203,11 +203,13 @@ impl<'a> Hosts<'a> {
             for (id, host) in (0..).zip(&self.hosts) {
                 let time = host.due();
                 if time < due {
-                    (due, first) = (time, Some(NodeId(id)));
+                    due = time;
+                    first = Some(NodeId(id));
                 }
             }
             if due.min(until) > self.now() {
-                (self.wires.now, self.outputs) = (due.min(until), 0);
+                self.wires.now = due.min(until);
+                self.outputs = 0;
             }
             let now = self.now();
             match first {

@@ -42,8 +42,9 @@ impl Names {
             LinkOrder::Peers(mut peers) => {
                 for machine in may_be_twins {
                     if let Some(mut twin) = peers.first().cloned() {
-                        (twin.id, twin.address, twin.is_former) =
-                            (machine, address(machine), false);
+                        twin.id = machine;
+                        twin.address = address(machine);
+                        twin.is_former = false;
                         peers.push(twin);
                     }
                 }

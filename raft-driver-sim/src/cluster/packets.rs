@@ -300,7 +300,8 @@ impl Transport for Packets {
         match order {
             LinkOrder::Peers(peers) => {
                 let end = &mut self.ends[node];
-                (end.known, end.former) = (0, 0);
+                end.known = 0;
+                end.former = 0;
                 for peer in peers
                     .iter()
                     .filter(|it| it.id.0 < nodes && it.address == address(it.id))

@@ -27,7 +27,8 @@ pub struct Command {
 impl Command {
     /// Appends the command of another client of this member. Its replies follow those of the existing commands.
     pub fn append(&mut self, mut other: Command) {
-        (self.memory, self.value) = (other.memory, other.value);
+        self.memory = other.memory;
+        self.value = other.value;
         self.writes.append(&mut other.writes);
         self.size += other.size;
     }

@@ -28,7 +28,8 @@ impl Contact {
 
     /// Reports the outcome of the read: the member has caught up, or has failed to.
     pub fn answer(&mut self, outcome: Result<(), Refusal>) {
-        (self.asked, self.refusal) = (None, outcome.err());
+        self.asked = None;
+        self.refusal = outcome.err();
     }
 
     /// Returns the reason to [cut off](super::Connection::cut_off) the clients, if contact has been lost.

@@ -32,7 +32,8 @@ fn history() -> Vec<String> {
 /// A checksum of all commands, their answers, and the image after each.
 fn checksum(version: u32) -> u32 {
     let mut settings = Settings::default();
-    (settings.limits.memory, settings.limits.value) = (1_000_000, 100_000);
+    settings.limits.memory = 1_000_000;
+    settings.limits.value = 100_000;
     let mut connection = Connection::new(1, Arc::new(settings));
     let (mut store, mut sum, mut index) = (Store::default(), crc32fast::Hasher::new(), 0);
     let now = Now {

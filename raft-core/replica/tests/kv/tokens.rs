@@ -33,7 +33,8 @@ fn tokens_are_indexes_until_the_term_leaps_and_then_never_fall() {
 #[test]
 fn version_1_keeps_the_index() {
     let mut member = Member::new();
-    (member.version, member.term) = (1, Term(1_000_007));
+    member.version = 1;
+    member.term = Term(1_000_007);
     assert_eq!(token(&mut member), member.replica.applied().index.0);
     assert_eq!(
         Store::needs(&proposal(&member, "MULTI\nRAFT RAISE 5\nEXEC\n")),

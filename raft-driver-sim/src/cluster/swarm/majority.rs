@@ -164,36 +164,38 @@ impl Run<'_> {
             self.supervise()?;
             let mut members = self.operator.members();
             members.retain(|id| !self.minority.faulty.contains(id));
-            let places: Vec<_> = members
+            let progress: Vec<_> = members
                 .iter()
-                .map(|id| {
-                    (
-                        self.cluster.counts(*id).pieces,
-                        self.last(*id),
-                        self.applied(*id),
-                    )
+                .map(|id| Progress {
+                    chunks: self.cluster.counts(*id).pieces,
+                    last: self.last(*id),
+                    applied: self.applied(*id),
                 })
                 .collect();
-            if has_progressed(&before, &places) {
+            if has_progressed(&before, &progress) {
             } else if self.leader().is_some() {
                 idle += timeout / 2;
             } else {
                 leaderless += timeout / 2;
             }
-            before = places;
+            before = progress;
         }
         Ok(())
     }
 }
 
+#[derive(PartialEq)]
+struct Progress {
+    chunks: u64,
+    last: LogIndex,
+    applied: LogIndex,
+}
+
 /// Whether a member has received a chunk of a large transfer, or has advanced and still lags behind where another member was before.
-fn has_progressed(
-    before: &[(u64, LogIndex, LogIndex)],
-    after: &[(u64, LogIndex, LogIndex)],
-) -> bool {
-    let end = before.iter().map(|it| it.1).max().unwrap_or_default();
+fn has_progressed(before: &[Progress], after: &[Progress]) -> bool {
+    let end = before.iter().map(|it| it.last).max().unwrap_or_default();
     before
         .iter()
         .zip(after)
-        .any(|(old, new)| new.0 > old.0 || new != old && new.1 < end)
+        .any(|(old, new)| new.chunks > old.chunks || new != old && new.last < end)
 }

@@ -131,7 +131,9 @@ impl Plan {
             large_write_timeouts: u64::from(dice.one_in(4)) * (1 + dice.below(6)),
         };
         if disks != Ample {
-            (plan.log_limit, plan.values_per_log, plan.keys) = (SMALL_DISK_LOG, 8, 48);
+            plan.log_limit = SMALL_DISK_LOG;
+            plan.values_per_log = 8;
+            plan.keys = 48;
             plan.small_disk_on = dice.pick(&[None, None, None, Some(0), Some(1), Some(2)]);
         }
         plan

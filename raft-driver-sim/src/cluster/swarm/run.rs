@@ -185,7 +185,8 @@ impl<'a> Run<'a> {
     }
 
     pub(super) fn set_load(&mut self, load: Load) {
-        (self.load, self.next_command) = (load, self.cluster.now());
+        self.load = load;
+        self.next_command = self.cluster.now();
     }
 
     /// Lets the cluster and the clients run.

@@ -66,7 +66,8 @@ impl Search {
             self.budget = self.budget.saturating_sub(COST_OF_RUN + timeouts as u64);
             if let Some(failure) = result.err().filter(|it| is_similar(it, &self.failure)) {
                 script.steps = run.steps;
-                (self.best, self.failure) = (script, failure);
+                self.best = script;
+                self.failure = failure;
                 return true;
             }
         }

@@ -61,9 +61,15 @@ pub struct Connection {
     task: Task,
     shared: Arc<Shared>,
     /// How this connection is currently counted in `INFO`.
-    counted: (bool, bool),
+    counted: Counted,
     /// Entries have been applied that this client, which follows changes, has not yet been checked against.
     has_changes: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Counted {
+    is_blocked: bool,
+    is_subscribed: bool,
 }
 
 /// The operation that the driver has been asked to perform.
@@ -91,7 +97,7 @@ impl Connection {
             steps: Steps::new(Arc::clone(&shared)),
             task: Task::Nothing,
             shared,
-            counted: (false, false),
+            counted: Counted::default(),
             has_changes: false,
         }
     }
@@ -157,10 +163,10 @@ impl Connection {
         }
         self.requests
             .take(&mut self.client, &mut self.steps, &self.shared, now);
-        self.count((
-            self.waits_until().is_some(),
-            self.client.subscriptions.len() > 0,
-        ));
+        self.count(Counted {
+            is_blocked: self.waits_until().is_some(),
+            is_subscribed: self.client.subscriptions.len() > 0,
+        });
         if self.steps.output.is_full()
             || (self.has_changes && !self.steps.output.accepts_messages())
         {
@@ -316,19 +322,26 @@ impl Connection {
         }
         self.steps.write(&error);
         self.client.subscriptions = Default::default();
-        (self.client.is_closing, self.has_changes) = (true, false);
+        self.client.is_closing = true;
+        self.has_changes = false;
     }
 
-    fn count(&mut self, new: (bool, bool)) {
+    fn count(&mut self, new: Counted) {
         let old = std::mem::replace(&mut self.counted, new);
-        self.shared.counters.blocked.change(old.0, new.0);
-        self.shared.counters.subscribed.change(old.1, new.1);
+        self.shared
+            .counters
+            .blocked
+            .change(old.is_blocked, new.is_blocked);
+        self.shared
+            .counters
+            .subscribed
+            .change(old.is_subscribed, new.is_subscribed);
     }
 }
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.count((false, false));
+        self.count(Counted::default());
         self.shared.counters.connected.change(true, false);
     }
 }

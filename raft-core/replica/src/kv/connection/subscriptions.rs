@@ -138,7 +138,8 @@ impl Subscriptions {
                 }
                 self.done += 1;
             }
-            (self.seen, self.done) = (change.id, 0);
+            self.seen = change.id;
+            self.done = 0;
             budget.steps += 1;
             if budget.steps > STEPS_PER_SLICE {
                 return Ok(false);

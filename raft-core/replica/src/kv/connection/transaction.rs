@@ -70,7 +70,9 @@ impl Queue {
     ) -> Reply {
         self.size += arguments.size() + size_of::<Arguments>();
         if self.size > max_size {
-            (self.commands, self.size, self.is_broken) = (Vec::new(), max_size, true);
+            self.commands = Vec::new();
+            self.size = max_size;
+            self.is_broken = true;
             return limit_exceeded("request", max_size, "the transaction");
         }
         if !self.is_broken {

@@ -46,7 +46,8 @@ pub(super) fn tokens(script: &[u8]) -> Option<Vec<Token<'_>>> {
             };
         } else {
             let sign = SYMBOLS.into_iter().find(|sign| rest.starts_with(sign))?;
-            (token, rest) = (Token::Word(sign), &rest[sign.len()..]);
+            token = Token::Word(sign);
+            rest = &rest[sign.len()..];
         }
         tokens.push(token);
     }

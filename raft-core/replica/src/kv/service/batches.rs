@@ -156,7 +156,13 @@ impl<H: Host> Writes<H> {
 pub(super) struct Reads<H: Host> {
     queued: Vec<usize>,
     /// The reads that have started, oldest first.
-    in_flight: VecDeque<(H::Read, Vec<usize>, Duration)>,
+    in_flight: VecDeque<ReadBatch<H>>,
+}
+
+struct ReadBatch<H: Host> {
+    read: H::Read,
+    clients: Vec<usize>,
+    deadline: Duration,
 }
 
 impl<H: Host> Reads<H> {
@@ -173,18 +179,18 @@ impl<H: Host> Reads<H> {
 
     pub(super) fn deadline(&self) -> Option<Duration> {
         match self.queued.is_empty() {
-            true => self.in_flight.front().map(|(.., deadline)| *deadline),
+            true => self.in_flight.front().map(|batch| batch.deadline),
             false => Some(Duration::ZERO),
         }
     }
 
     pub(super) fn begin(&mut self, host: &mut H, now: Duration) {
         if !self.queued.is_empty() {
-            self.in_flight.push_back((
-                host.begin_read(now),
-                take(&mut self.queued),
-                now + REQUEST_TIMEOUT,
-            ));
+            self.in_flight.push_back(ReadBatch {
+                read: host.begin_read(now),
+                clients: take(&mut self.queued),
+                deadline: now + REQUEST_TIMEOUT,
+            });
         }
     }
 
@@ -194,16 +200,16 @@ impl<H: Host> Reads<H> {
         host: &mut H,
         now: Duration,
     ) -> Option<(Vec<usize>, Result<(), Refusal>)> {
-        let (read, _, deadline) = self.in_flight.front_mut()?;
+        let ReadBatch { read, deadline, .. } = self.in_flight.front_mut()?;
         let timeout = (now >= *deadline).then_some(Err(Refusal::NoLeader));
         let outcome = host.caught_up(read).or(timeout)?;
-        Some((self.in_flight.pop_front()?.1, outcome))
+        Some((self.in_flight.pop_front()?.clients, outcome))
     }
 
     pub(super) fn forget(&mut self, client: usize) {
         self.queued.retain(|it| *it != client);
         // Keep a read even without clients: the host wakes the service only for the oldest one.
-        for (_, clients, _) in &mut self.in_flight {
+        for ReadBatch { clients, .. } in &mut self.in_flight {
             clients.retain(|it| *it != client);
         }
     }

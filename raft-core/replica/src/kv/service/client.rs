@@ -234,7 +234,8 @@ impl<S: Read + Write> Client<S> {
 
     /// Delivers the outcome of the client's read.
     pub(super) fn caught_up(&mut self, outcome: Result<(), Refusal>) {
-        (self.is_waiting, self.caught_up) = (false, Some(outcome));
+        self.is_waiting = false;
+        self.caught_up = Some(outcome);
     }
 
     fn read(&mut self, host: &impl Host, caught_up: Result<(), Refusal>, now: &Now) {

@@ -53,7 +53,8 @@ pub struct Service<H: Host, S> {
     started: Duration,
     next_sweep: Duration,
     /// The last cluster time that the host reported, and the local time at which it first did.
-    cluster_time: (Duration, Duration),
+    reported_time: Duration,
+    reported_at: Duration,
     /// Scratch space for reading from any socket.
     buffer: Vec<u8>,
 }
@@ -77,7 +78,8 @@ impl<H: Host, S: Read + Write> Service<H, S> {
             watchers: Watchers::new(),
             started: now,
             next_sweep: now,
-            cluster_time: (Duration::ZERO, now),
+            reported_time: Duration::ZERO,
+            reported_at: now,
             buffer: vec![0; READ_BUFFER_BYTES],
         }
     }
@@ -167,10 +169,11 @@ impl<H: Host, S: Read + Write> Service<H, S> {
     }
 
     fn cluster_time(&mut self, known: Duration, now: Duration) -> Duration {
-        if known != self.cluster_time.0 {
-            self.cluster_time = (known, now);
+        if known != self.reported_time {
+            self.reported_time = known;
+            self.reported_at = now;
         }
-        known + now.saturating_sub(self.cluster_time.1)
+        known + now.saturating_sub(self.reported_at)
     }
 
     fn deadline(&mut self, host: &mut H) -> Duration {

@@ -63,7 +63,8 @@ impl<H: Host> Watchers<H> {
     /// If a check is due, removes and returns all clients, and whether entries have been applied.
     pub(super) fn check(&mut self, host: &mut H, now: Duration) -> Option<(BTreeSet<usize>, bool)> {
         self.deadline(host).filter(|due| *due <= now)?;
-        (self.needed, self.allowed) = (None, now + MIN_CHECK_INTERVAL);
+        self.needed = None;
+        self.allowed = now + MIN_CHECK_INTERVAL;
         let applied = host.changed(self.notified);
         self.notified = applied.unwrap_or(self.notified);
         Some((std::mem::take(&mut self.clients), applied.is_some()))

@@ -79,7 +79,9 @@ impl Changes {
             if is_in_image || (fits && time.saturating_sub(first.time) < RECENT_MICROS) {
                 return;
             }
-            (self.count, self.size, self.forgotten) = (count, size, first.last());
+            self.count = count;
+            self.size = size;
+            self.forgotten = first.last();
             self.blocks.pop_front();
         }
     }

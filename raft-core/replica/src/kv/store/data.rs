@@ -86,7 +86,7 @@ impl Data {
         );
     }
 
-    pub(super) fn before(&self) -> Savepoint {
+    pub(super) fn savepoint(&self) -> Savepoint {
         Savepoint {
             keys: self.keys.clone(),
             last: self.changes.last(),

@@ -149,7 +149,8 @@ impl Keys {
     }
 
     pub(crate) fn clear(&mut self) -> Garbage {
-        (self.memory, self.overdue) = (0, 0);
+        self.memory = 0;
+        self.overdue = 0;
         Garbage(
             std::mem::take(&mut self.entries),
             std::mem::take(&mut self.expiring),
@@ -186,7 +187,8 @@ impl Keys {
         if old.due != NEVER && old.due != entry.due {
             self.expiring.remove(&(old.due, key));
         }
-        (old.due, old.index) = (entry.due, entry.index);
+        old.due = entry.due;
+        old.index = entry.index;
         old.value.overwrite(entry.value);
     }
 

@@ -35,14 +35,16 @@ fn compare(pattern: &[u8], text: &[u8], steps: &mut u64, max_steps: u64) -> Opti
             return Some(pattern.is_empty());
         };
         if let Some(rest) = match_one(pattern, byte, steps) {
-            (pattern, text) = (rest, behind);
+            pattern = rest;
+            text = behind;
             continue;
         }
         // Backtrack, and let the `*` consume one more byte.
         let Some((rest, [_, left @ ..])) = retry else {
             return Some(false);
         };
-        (pattern, text) = (rest, left);
+        pattern = rest;
+        text = left;
         retry = Some((rest, left));
     }
     None

@@ -126,11 +126,14 @@ impl Store {
             };
             return Reply::Array(steps.into_iter().map(run).collect());
         }
-        let (data, others) = (self.data.before(), (self.replies.clone(), self.tokens));
+        let savepoint = self.data.savepoint();
+        let replies = self.replies.clone();
+        let tokens = self.tokens;
         let reply = budget.all(steps, |step, budget| self.write(step, context, budget));
         reply.unwrap_or_else(|refusal| {
-            self.data.undo(data);
-            (self.replies, self.tokens) = others;
+            self.data.undo(savepoint);
+            self.replies = replies;
+            self.tokens = tokens;
             refusal
         })
     }

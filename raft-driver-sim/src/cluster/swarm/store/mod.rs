@@ -311,8 +311,8 @@ impl<'a> Run<'a> {
             if has_leader {
                 self.age.led += self.cluster.now().since(self.age.now);
             }
-            (self.age.now, self.age.leaders) =
-                (self.cluster.now(), self.cluster.leaders().len() as u32);
+            self.age.now = self.cluster.now();
+            self.age.leaders = self.cluster.leaders().len() as u32;
             for client in &mut self.clients {
                 let observed = client.observe(&mut self.history, self.age);
                 observed.map_err(|(invariant, text)| self.cluster.broken(invariant, text))?;
