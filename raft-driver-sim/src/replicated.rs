@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::NodeId;
 use raft_replica::member::Lane;
-use raft_replica::{CommandError, Outcome, Refusal, Replica, SessionId, Storage, Ticket};
-use serde::Serialize;
+use raft_replica::{CommandError, Refusal, Replica, Storage, Ticket};
 
-use crate::cluster::{Cluster, Crash, Hosts, Moment, Setup, hash, image_of};
+use crate::cluster::{
+    AppliedCommands, Cluster, Crash, Hosts, Moment, Promise, Setup, encode_result, hash, image_of,
+};
 use crate::random::{Chance, Random, Stream};
 use crate::time::Time;
 use crate::timeline::{Recorder, Recording};
@@ -232,30 +233,14 @@ fn drive<S: Storage>(
     for turn in 0..TURNS + QUIET_TURNS {
         let until = cluster.now() + COMMAND_INTERVAL;
         while let Some(node) = cluster.step(until).map_err(|failure| failure.explanation)? {
-            for outcome in cluster.outcomes() {
-                if let Outcome::Answered {
-                    session,
-                    number,
-                    answer,
-                } = outcome
-                {
-                    history.ran((*session, *number), encode(answer)?)?;
-                }
-            }
-            while let Some((ticket, answer)) = cluster.next_answer(node) {
-                history.answered(
-                    (node, ticket),
-                    &encode(&answer.map_err(|error| error.to_string())?)?,
-                )?;
-            }
+            history.observe(cluster, node).map_err(|(_, text)| text)?;
         }
         let node = NodeId(random.below(nodes));
         if turn < TURNS {
             match cluster.propose(node, &command(&mut random)) {
                 Ok(ticket) => {
-                    _ = history
-                        .waiting
-                        .insert((node, ticket), history.answers.len())
+                    let began = history.applied.results().len();
+                    history.waiting.insert((node, ticket), began);
                 }
                 Err(Refusal::Stopped | Refusal::Busy) => {}
                 Err(refusal) => return Err(CommandError::Refused(refusal).to_string()),
@@ -274,11 +259,7 @@ fn drive<S: Storage>(
             cluster.start(node);
         }
     }
-    Err(format!("{} commands got no answer", history.waiting.len()))
-}
-
-fn encode(answer: &impl Serialize) -> Result<Vec<u8>, String> {
-    rmp_serde::to_vec_named(answer).map_err(|error| error.to_string())
+    Err(format!("{} commands got no result", history.waiting.len()))
 }
 
 fn inject_fault(hosts: &mut Hosts<'_>, node: NodeId, random: &mut Random) {
@@ -298,37 +279,30 @@ fn inject_fault(hosts: &mut Hosts<'_>, node: NodeId, random: &mut Random) {
 
 #[derive(Default)]
 struct History {
-    /// The result of every applied command.
-    answers: Vec<Vec<u8>>,
-    /// The place of each command of a session in that order.
-    places: BTreeMap<(SessionId, u64), usize>,
+    applied: AppliedCommands,
     /// For each pending command, how many commands had been applied when it began.
     waiting: BTreeMap<(NodeId, Ticket), usize>,
 }
 
 impl History {
-    fn ran(&mut self, command: (SessionId, u64), answer: Vec<u8>) -> Result<(), String> {
-        let place = *self.places.entry(command).or_insert(self.answers.len());
-        match self.answers.get(place) {
-            None => self.answers.push(answer),
-            Some(first) if *first == answer => {}
-            Some(_) => {
-                return Err(format!(
-                    "two answers to command {place} differ: between nodes, or because it ran again"
-                ));
+    /// Checks what a member has applied and returned in its turn.
+    fn observe<S: Storage>(
+        &mut self,
+        cluster: &mut Cluster<'_, S>,
+        node: NodeId,
+    ) -> Result<(), (Promise, String)> {
+        self.applied.record(cluster.outcomes())?;
+        while let Some((ticket, result)) = cluster.next_answer(node) {
+            let result = result.map_err(|error| (Promise::Answers, error.to_string()))?;
+            let result = encode_result(&result)?;
+            let Some(began) = self.waiting.remove(&(node, ticket)) else {
+                return Err((Promise::ExactlyOnce, "a command has two results".to_owned()));
+            };
+            if !self.applied.results()[began..].contains(&result) {
+                let text = "a command has a result from before it began".to_owned();
+                return Err((Promise::Linearizable, text));
             }
         }
         Ok(())
-    }
-
-    fn answered(&mut self, call: (NodeId, Ticket), answer: &[u8]) -> Result<(), String> {
-        let began = self
-            .waiting
-            .remove(&call)
-            .ok_or("a command is answered twice")?;
-        match self.answers[began..].iter().any(|it| it == answer) {
-            true => Ok(()),
-            false => Err("a command has an answer from before it began".to_owned()),
-        }
     }
 }

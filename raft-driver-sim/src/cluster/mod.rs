@@ -24,6 +24,7 @@
 //! ```
 
 mod agreement;
+mod applied;
 mod content;
 mod dir;
 mod failure;
@@ -52,5 +53,6 @@ pub use members::Cluster;
 pub use setup::Setup;
 pub use transport::address;
 
+pub(crate) use applied::{AppliedCommands, encode_result};
 pub(crate) use members::{hash, image_of};
 pub(crate) use transport::Agenda;

@@ -3,14 +3,13 @@
 //! Commands are ordered by when they were first applied on any node. The history is linearizable if each response matches a distinct
 //! command that was applied after the request, and each read sees every entry that any node had applied when the read began.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use raft_core::{LogIndex, NodeId};
 use raft_replica::member::Token;
-use raft_replica::{CommandError, Outcome, SessionId, Storage, Ticket};
-use serde::Serialize;
+use raft_replica::{CommandError, Storage, Ticket};
 
-use crate::cluster::{Cluster, Promise};
+use crate::cluster::{AppliedCommands, Cluster, Promise, encode_result};
 
 type Broken = (Promise, String);
 
@@ -22,18 +21,13 @@ pub(super) struct Clients {
     refused: usize,
     /// The latest command, in the order of submission, that was acknowledged.
     pub(super) acknowledged: Option<usize>,
-    /// The result of every applied command.
-    runs: Vec<Run>,
-    places: BTreeMap<(SessionId, u64), usize>,
+    history: AppliedCommands,
+    /// The positions in `history` that have been matched to a response.
+    matched: BTreeSet<usize>,
     /// Whether the state machine submits commands of its own, in which case more commands are applied than clients submitted.
     has_alarms: bool,
     /// The last request that any node has applied.
     applied: LogIndex,
-}
-
-struct Run {
-    result: Vec<u8>,
-    is_acknowledged: bool,
 }
 
 /// The unfinished operations in one process.
@@ -47,11 +41,7 @@ struct Client {
 struct Command {
     number: usize,
     /// How many commands had been applied when it was submitted.
-    runs_before: usize,
-}
-
-fn encode(result: &impl Serialize) -> Result<Vec<u8>, Broken> {
-    rmp_serde::to_vec_named(result).map_err(|error| (Promise::Answers, error.to_string()))
+    applied_before: usize,
 }
 
 impl Clients {
@@ -81,7 +71,7 @@ impl Clients {
         if let Ok(ticket) = cluster.propose(node, command) {
             let command = Command {
                 number: self.submitted,
-                runs_before: self.runs.len(),
+                applied_before: self.history.results().len(),
             };
             let client = self.by_node.entry(node).or_default();
             client.commands.insert(ticket, command);
@@ -117,27 +107,18 @@ impl Clients {
         cluster: &mut Cluster<'_, S>,
         node: NodeId,
     ) -> Result<(), Broken> {
-        for outcome in cluster.outcomes() {
-            if let Outcome::Answered {
-                session,
-                number,
-                answer,
-            } = outcome
-            {
-                self.ran((*session, *number), encode(answer)?)?;
-            }
-        }
+        self.history.record(cluster.outcomes())?;
         while let Some((ticket, response)) = cluster.next_answer(node) {
             let client = self.by_node.entry(node).or_default();
             let twice = || (Promise::ExactlyOnce, "a command has two responses".into());
             let command = client.commands.remove(&ticket).ok_or_else(twice)?;
             match response {
-                Ok(result) => self.acknowledge(&command, &encode(&result)?)?,
+                Ok(result) => self.acknowledge(&command, &encode_result(&result)?)?,
                 Err(CommandError::Refused(_)) => self.refused += 1,
                 Err(CommandError::Unknown(_)) => {}
             }
         }
-        let (runs, allowed) = (self.runs.len(), self.submitted - self.refused);
+        let (runs, allowed) = (self.history.results().len(), self.submitted - self.refused);
         if runs > allowed && !self.has_alarms {
             let text = format!("{runs} commands have run, but only {allowed} were accepted");
             return Err((Promise::ExactlyOnce, text));
@@ -172,32 +153,16 @@ impl Clients {
         Ok(())
     }
 
-    fn ran(&mut self, command: (SessionId, u64), result: Vec<u8>) -> Result<(), Broken> {
-        let place = *self.places.entry(command).or_insert(self.runs.len());
-        match self.runs.get(place) {
-            None => self.runs.push(Run {
-                result,
-                is_acknowledged: false,
-            }),
-            Some(first) if first.result == result => {}
-            Some(_) => {
-                let text = format!(
-                    "two results of command {place} differ: between nodes, or because it ran again"
-                );
-                return Err((Promise::ExactlyOnce, text));
-            }
-        }
-        Ok(())
-    }
-
     /// Matches a response to the earliest unmatched command with this result, which leaves the most choice for later responses.
     fn acknowledge(&mut self, command: &Command, result: &[u8]) -> Result<(), Broken> {
-        let mut later = self.runs[command.runs_before..].iter_mut();
-        let Some(run) = later.find(|it| !it.is_acknowledged && it.result == result) else {
+        let results = self.history.results();
+        let mut later = command.applied_before..results.len();
+        let Some(position) = later.find(|it| !self.matched.contains(it) && results[*it] == result)
+        else {
             let text = format!("command {} has the result of another one", command.number);
             return Err((Promise::Linearizable, text));
         };
-        run.is_acknowledged = true;
+        self.matched.insert(position);
         self.acknowledged = self.acknowledged.max(Some(command.number));
         Ok(())
     }
