@@ -255,32 +255,20 @@ static UNSUPPORTED: &[(&[&str], &str)] = &[
 
 /// A hint for the error about an unknown command.
 pub(crate) fn suggestion(name: &[u8]) -> String {
-    let name = String::from_utf8_lossy(name).to_ascii_lowercase();
+    // The client chooses the length of the name, and the cost of the edit distance grows with it. No command has 32 letters.
+    let name = String::from_utf8_lossy(&name[..name.len().min(32)]).to_ascii_lowercase();
     let mut unsupported = UNSUPPORTED.iter();
     if let Some((_, instead)) = unsupported.find(|(names, _)| names.contains(&name.as_str())) {
         return format!("use {instead}");
     }
     let names = COMMANDS.iter().map(|spec| spec.name);
-    match names.map(|near| (distance(&name, near), near)).min() {
+    match names
+        .map(|near| (strsim::levenshtein(&name, near), near))
+        .min()
+    {
         Some((0..=2, near)) => format!("did you mean {}?", near.to_ascii_uppercase()),
         _ => "COMMAND LIST names all commands".into(),
     }
-}
-
-/// How many letters must be changed, added or removed.
-fn distance(from: &str, to: &str) -> usize {
-    let (from, to) = (from.as_bytes(), to.as_bytes());
-    let mut row: Vec<usize> = (0..=to.len()).collect();
-    for (i, a) in from.iter().take(32).enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, b) in to.iter().enumerate() {
-            let changed = diagonal + usize::from(a != b);
-            diagonal = row[j + 1];
-            row[j + 1] = changed.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[to.len()]
 }
 
 type ParseWrite = fn(&Call) -> Parsed<Write>;
