@@ -126,8 +126,8 @@ impl Comparison {
             return Ok(());
         }
         Err(match self {
-            Comparison::Image => "reads back differently: does it skip a field, or hold a HashMap? Its order changes, that of a BTreeMap does not",
-            Comparison::Fingerprint => "reads back differently: does the image skip a part of the state, or does the fingerprint depend on the host?",
+            Comparison::Image => "reads back differently: check that it skips no field, and replace any HashMap, whose order varies, with a BTreeMap",
+            Comparison::Fingerprint => "reads back differently: check that the image contains the whole state, and that the fingerprint does not depend on the host",
         }
         .to_owned())
     }

@@ -125,7 +125,7 @@ fn a_reader_who_is_too_far_behind_learns_it() {
     member.run(&mut writer, "SET a 1");
     let answer = member.run(&mut reader, "XREAD STREAMS changes:a 1");
     assert!(
-        answer.contains("are unknown: read all keys, then go on from"),
+        answer.contains("are unknown: read all keys, then continue from"),
         "{answer}"
     );
     let place = answer.trim_end().rsplit(' ').next().unwrap();

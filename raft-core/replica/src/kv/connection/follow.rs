@@ -138,7 +138,7 @@ impl Follow {
             let (seen, prefix) = (known.get_or_insert(pass.last), &name[STREAM_PREFIX.len()..]);
             let changes = store.changes().after(*seen).ok_or_else(|| {
                 let last = store.changes().last();
-                let text = format!("ERR the changes after {seen} are unknown: read all keys, then go on from {last}");
+                let text = format!("ERR the changes after {seen} are unknown: read all keys, then continue from {last}");
                 Reply::Error(text.into())
             })?;
             steps += VISIT_STEPS;

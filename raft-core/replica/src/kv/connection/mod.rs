@@ -305,7 +305,9 @@ impl Connection {
         if !self.needs_contact() {
             return false;
         }
-        let text = format!("TRYAGAIN this member learns of no changes, use another one: {reason}");
+        let text = format!(
+            "TRYAGAIN this member is not receiving changes, connect to another one: {reason}"
+        );
         self.answer(Err(CommandError::Unknown(None)));
         self.task = Task::Nothing;
         match self.client.subscriptions.len() {

@@ -129,7 +129,7 @@ impl Scan {
         }
         let Some(KeysView { keys, used, .. }) = copy else {
             return Reply::error(
-                "ERR this connection has not begun a scan, or not gone on for a minute: begin with cursor 0",
+                "ERR this connection has no scan in progress, or it was idle for a minute: begin with cursor 0",
             );
         };
         *used = now;

@@ -61,8 +61,8 @@ impl Table {
 
 impl Lock {
     pub(super) fn recognise(script: &[u8]) -> Recognised<Lock> {
-        let tokens =
-            tokens(script).ok_or("it has tables, escapes or other signs that no lock needs")?;
+        let tokens = tokens(script)
+            .ok_or("it has tables, escapes or other syntax that lock scripts do not need")?;
         let mut roles = Roles::default();
         let table = Table::of(&tokens, false, &mut roles)?;
         let switched = match roles.switch.clone() {

@@ -83,7 +83,7 @@ impl Scripts {
 
     fn refuse(&mut self, sha1: String, reason: String) -> Reply {
         let text = format!(
-            "ERR this store runs no Lua, and this script is no known lock script: {reason}. Use SET with IFEQ, DELEX or a transaction"
+            "ERR this store runs no Lua, and this script is not a known lock script: {reason}. Use SET with IFEQ, DELEX or a transaction"
         );
         let script = RefusedScript { sha1, reason };
         self.refused += 1;

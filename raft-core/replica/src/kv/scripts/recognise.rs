@@ -212,7 +212,11 @@ impl<'a> Reader<'a, '_, '_> {
                 ) => *number,
                 _ if !runs => Value::Nil,
                 ("tostring", [input @ Value::Input(_)]) => *input,
-                _ => return Err(format!("it has `{name}` of more than an argument")),
+                _ => {
+                    return Err(format!(
+                        "it calls `{name}` on something other than an argument"
+                    ));
+                }
             },
             _ => return Err(format!("it has `{word:.32}`")),
         })

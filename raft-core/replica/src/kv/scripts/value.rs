@@ -89,7 +89,7 @@ impl Value<'_> {
             Value::Status(text) => Reply::Status(text.to_owned().into()),
             Value::Error(text) if text.contains(' ') => Reply::Error(text.to_owned().into()),
             Value::Error(text) => Reply::Error(format!("ERR {text}").into()),
-            _ => return Err("it returns more than a constant".into()),
+            _ => return Err("it returns something other than a constant".into()),
         })
     }
 
@@ -103,7 +103,7 @@ impl Value<'_> {
         };
         let millis = number.and_then(|it| it.checked_mul(unit));
         Ok(Time(
-            millis.ok_or("its time is no number or argument")?,
+            millis.ok_or("its expiry is neither a number nor an argument")?,
             input,
         ))
     }
@@ -158,7 +158,7 @@ impl Situation<'_> {
             }
             (Left(_), Number(..0)) | (Number(..0), Left(_)) => Ok(false),
             (Nil | Bool(_), _) | (_, Nil | Bool(_)) | (Number(_), Number(_)) => Ok(left == right),
-            _ => Err("it compares more than the lock with its token".into()),
+            _ => Err("it compares something other than the lock and its token".into()),
         }
     }
 
@@ -169,11 +169,11 @@ impl Situation<'_> {
         arguments: &[Value<'a>],
     ) -> Recognised<Value<'a>> {
         let [Value::Input(key), rest @ ..] = arguments else {
-            return Err("its key is no argument".into());
+            return Err("its key does not come from KEYS or ARGV".into());
         };
         assign(&mut self.roles.key, *key, "key")?;
         if self.effect.is_some() {
-            return Err("it goes on after its change".into());
+            return Err("it calls another command after changing the lock".into());
         }
         let unit = |name: &str| {
             if name.starts_with(['p', 'P']) {
