@@ -1,4 +1,4 @@
-//! `check` runs a state machine of a user under faults.
+//! `check` runs a user's state machine under faults.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
@@ -47,7 +47,7 @@ impl StateMachine for Numbered {
     }
 }
 
-/// Its image lacks a field.
+/// Its image omits a field.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Forgetful {
     visits: u64,
@@ -66,7 +66,7 @@ impl StateMachine for Forgetful {
     }
 }
 
-/// It forgets the first visitor of a map without an order.
+/// It forgets the first visitor of an unordered map.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Unordered(HashMap<u64, ()>);
 
@@ -279,7 +279,7 @@ enum Balance {
     Of { amount: u128 },
 }
 
-/// A command tells whether the state gets an amount, or the answer.
+/// The command decides whether the amount goes into the state or into the result.
 impl StateMachine for Balance {
     type Command = Option<Option<bool>>;
     type Answer = Balance;
@@ -295,7 +295,7 @@ impl StateMachine for Balance {
 }
 
 #[test]
-fn commands_states_and_answers_that_do_not_read_back_are_found() {
+fn commands_states_and_results_that_do_not_read_back_are_found() {
     for (initial, command, expected) in [
         (Balance::Empty, Some(None), "does not read it back"),
         (Balance::Empty, Some(Some(true)), "cannot read back"),

@@ -1,4 +1,5 @@
-//! The search over whole members: all of two scenarios, and a sample of every other one. `raft-sim explore --members` runs all of each.
+//! The search over complete members: two scenarios exhaustively, and a sample of the others. `raft-sim explore --members` runs all of them
+//! exhaustively.
 
 use std::cell::Cell;
 
@@ -71,7 +72,7 @@ fn a_sound_state_machine_passes_every_scenario() {
     }
 }
 
-/// It counts its commands in a field that a snapshot lacks.
+/// It counts its commands in a field that snapshots omit.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Forgetful {
     #[serde(skip)]

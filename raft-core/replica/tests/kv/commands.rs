@@ -1,4 +1,4 @@
-//! Commands that Redis 7.0 does not have, and errors with advice.
+//! Commands that Redis 7.0 does not have, and errors that suggest a remedy.
 
 use std::time::Duration;
 
@@ -10,14 +10,14 @@ fn check(lines: &[(&str, &str)]) {
     let mut member = Member::new();
     let mut connection = member.connect();
     for (line, expected) in lines {
-        let answer = member.run(&mut connection, line);
-        assert_eq!(answer.trim_end().replace("\r\n", " "), *expected, "{line}");
+        let reply = member.run(&mut connection, line);
+        assert_eq!(reply.trim_end().replace("\r\n", " "), *expected, "{line}");
     }
 }
 
 /// As in Redis 8.4 and Valkey 9.
 #[test]
-fn changes_can_depend_on_the_value() {
+fn writes_can_be_conditional_on_the_value() {
     check(&[
         ("SET a 1 IFEQ 1", "$-1"),
         ("SET a 1 IFNE 1", "+OK"),
@@ -45,14 +45,14 @@ fn changes_can_depend_on_the_value() {
     ]);
 }
 
-/// A lock that is taken again has a greater number. Who writes with a lesser one is too late.
+/// A lock that is acquired again gets a greater fencing token, so a write with a smaller token can be rejected as stale.
 #[test]
-fn the_last_change_of_a_key_has_a_number_that_grows() {
+fn the_fencing_token_of_a_key_increases() {
     let mut member = Member::new();
     let mut connection = member.connect();
     let mut token = |line: &str| {
-        let answer = member.run(&mut connection, line);
-        let number = answer.trim_end().rsplit(':').next().unwrap();
+        let reply = member.run(&mut connection, line);
+        let number = reply.trim_end().rsplit(':').next().unwrap();
         number.parse::<u64>().unwrap()
     };
     let take = "MULTI\r\nSET lock me NX PX 1000\r\nRAFT INDEX lock\r\nEXEC";
@@ -61,14 +61,14 @@ fn the_last_change_of_a_key_has_a_number_that_grows() {
     assert!(token("DEL lock") == 1 && token(take) > first);
 }
 
-/// Libraries send a command again after a lost connection, perhaps to another member, which knows the first answer from an image.
+/// Libraries retry a command after losing the connection, perhaps on another member that has the first reply only from a snapshot.
 #[test]
-fn a_command_with_a_name_runs_once() {
+fn a_command_with_a_request_id_runs_once() {
     let mut member = Member::new();
     let mut connection = member.connect();
     let mut run = |member: &mut Member, line: &str| {
-        let answer = member.run(&mut connection, line);
-        answer.trim_end().replace("\r\n", " ")
+        let reply = member.run(&mut connection, line);
+        reply.trim_end().replace("\r\n", " ")
     };
     let twice = "RAFT ONCE 7 INCR a\r\nRAFT ONCE 7 INCR a";
     assert_eq!(run(&mut member, twice), ":1 :1");
@@ -79,7 +79,7 @@ fn a_command_with_a_name_runs_once() {
     let transaction = "MULTI\r\nraft once 7 incr a\r\nINCR a\r\nEXEC";
     assert!(run(&mut member, transaction).ends_with("*2 :1 :1"));
 
-    // An error has changed nothing.
+    // A command that failed had no effect, so its reply is not stored.
     assert_eq!(run(&mut member, "SET b x"), "+OK");
     assert!(run(&mut member, "RAFT ONCE 9 INCR b").starts_with("-ERR value is not"));
     assert_eq!(run(&mut member, "SET b 1"), "+OK");
@@ -90,8 +90,8 @@ fn a_command_with_a_name_runs_once() {
         ("INCR", "-ERR wrong number"),
         (&format!("INCR {}", "k".repeat(1_025)), "-ERR the key"),
     ] {
-        let answer = run(&mut member, &format!("RAFT ONCE 1 {command}"));
-        assert!(answer.starts_with(error), "{answer}");
+        let reply = run(&mut member, &format!("RAFT ONCE 1 {command}"));
+        assert!(reply.starts_with(error), "{reply}");
     }
 
     member.pass(Duration::from_secs(599));
@@ -130,7 +130,7 @@ fn known_scripts_take_hold_and_release_locks() {
 }
 
 #[test]
-fn an_unknown_command_gets_advice() {
+fn an_unknown_command_gets_a_suggestion() {
     let unknown = "-ERR unknown command";
     check(&[
         (
@@ -152,7 +152,7 @@ fn an_unknown_command_gets_advice() {
     ]);
 }
 
-/// The table is searched by halves, so a command in the wrong place would be unknown.
+/// The table is binary searched, so a command that is out of order would not be found.
 #[test]
 fn every_listed_command_is_found() {
     let mut member = Member::new();
@@ -165,7 +165,7 @@ fn every_listed_command_is_found() {
     }
 }
 
-/// Clients of Redis with several servers ask any of them for the leader.
+/// Sentinel clients ask any server for the address of the leader.
 #[test]
 fn each_member_names_the_leader() {
     let members = Members {

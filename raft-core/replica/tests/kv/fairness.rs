@@ -1,4 +1,4 @@
-//! No client stalls or disconnects the others.
+//! No client can stall the others, or cause them to be disconnected.
 
 use std::time::Duration;
 
@@ -28,8 +28,8 @@ fn keys_pauses_and_still_shows_one_state() {
     reader.read(member.replica.state(), &member.now);
     assert_eq!(reader.next(&member.now), Next::Peek);
     member.run(&mut member.connect(), "FLUSHALL");
-    let answer = member.run(&mut reader, "DBSIZE");
-    assert!(answer.starts_with("*11000\r\n") && answer.ends_with(":0\r\n"));
+    let reply = member.run(&mut reader, "DBSIZE");
+    assert!(reply.starts_with("*11000\r\n") && reply.ends_with(":0\r\n"));
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn one_large_command_ends_no_watch_or_subscription() {
 }
 
 #[test]
-fn xread_gives_all_changes_up_to_the_limit_of_an_answer() {
+fn xread_returns_all_changes_up_to_the_reply_limit() {
     let mut member = Member::new();
     let mut client = member.connect_limited(|limits| limits.clients = 400_000);
     member.set_many(9_000);
@@ -115,7 +115,7 @@ fn subscribers_share_a_large_message() {
 }
 
 #[test]
-fn answers_of_once_have_their_own_limit_and_none_is_forgotten_early() {
+fn replies_of_once_have_their_own_limit_and_none_is_evicted_early() {
     let mut member = Member::new();
     let mut client = member.connect_limited(|limits| limits.memory = 10_000);
     let value = "v".repeat(1_000);
@@ -126,34 +126,34 @@ fn answers_of_once_have_their_own_limit_and_none_is_forgotten_early() {
             &format!("RAFT ONCE {name} GETSET a {name}{value}"),
         )
     };
-    let answers = [1, 2, 3].map(|name| once(&mut member, name));
-    assert!(answers[2].starts_with("-OOM the answers of RAFT ONCE"));
+    let replies = [1, 2, 3].map(|name| once(&mut member, name));
+    assert!(replies[2].starts_with("-OOM the answers of RAFT ONCE"));
     let mut other = member.connect_limited(|limits| limits.memory = 10_000);
     assert_eq!(
         member.run(&mut other, &format!("SET b {}", value.repeat(8))),
         "+OK\r\n"
     );
     member.pass(Duration::from_secs(599));
-    assert_eq!([1, 2, 3].map(|name| once(&mut member, name)), answers);
+    assert_eq!([1, 2, 3].map(|name| once(&mut member, name)), replies);
     member.pass(Duration::from_secs(2));
     assert!(once(&mut member, 3).contains("\n2v"));
 }
 
 #[test]
-fn a_key_that_is_named_twice_makes_no_room() {
+fn a_key_that_is_listed_twice_frees_its_memory_only_once() {
     let mut member = Member::new();
     let mut client = member.connect_limited(|limits| limits.memory = 2_000);
     let value = "v".repeat(1_500);
     member.run(&mut client, &format!("SET a {value}"));
-    let answer = member.run(
+    let reply = member.run(
         &mut client,
         &format!("MSET a 1 a 1 a 1 b {value} c {value}"),
     );
-    assert!(answer.starts_with("-OOM"), "{answer}");
+    assert!(reply.starts_with("-OOM"), "{reply}");
 }
 
 #[test]
-fn a_client_that_sends_before_it_reads_is_heard_up_to_the_limit() {
+fn a_client_that_sends_before_it_reads_is_buffered_up_to_the_limit() {
     let member = Member::new();
     let mut client = member.connect_limited(|limits| limits.clients = 1_000_000);
     for (seconds, used, stall) in [

@@ -1,4 +1,4 @@
-//! Clients learn of changes without asking again and again.
+//! Clients are notified of changes without polling.
 
 use std::time::Duration;
 
@@ -7,8 +7,8 @@ use raft_replica::kv::{Connection, Contact, Next};
 
 use super::member::Member;
 
-/// Lets a connection look at what has changed.
-fn hear(member: &mut Member, connection: &mut Connection) -> String {
+/// Notifies a connection of changes, and returns its output.
+fn notify(member: &mut Member, connection: &mut Connection) -> String {
     connection.changed();
     let output = member.send(connection, b"");
     String::from_utf8(output).unwrap().replace("\r\n", " ")
@@ -20,8 +20,8 @@ fn subscribers_get_messages_and_events_in_their_order() {
     let [mut writer, mut old, mut new] = [(); 3].map(|()| member.connect());
     member.run(&mut new, "HELLO 3");
     member.run(&mut writer, "SET before 1");
-    let answer = member.run(&mut old, "SUBSCRIBE news other");
-    assert!(answer.ends_with("*3\r\n$9\r\nsubscribe\r\n$5\r\nother\r\n:2\r\n"));
+    let reply = member.run(&mut old, "SUBSCRIBE news other");
+    assert!(reply.ends_with("*3\r\n$9\r\nsubscribe\r\n$5\r\nother\r\n:2\r\n"));
     member.run(&mut new, "PSUBSCRIBE __key*__:a set");
     member.run(
         &mut writer,
@@ -30,15 +30,15 @@ fn subscribers_get_messages_and_events_in_their_order() {
     member.pass(Duration::from_secs(1));
 
     let message = "*3 $7 message $4 news $5 hello ";
-    assert_eq!(hear(&mut member, &mut old), message);
+    assert_eq!(notify(&mut member, &mut old), message);
     let event = |event: &str| {
         let length = event.len();
         format!(">4 $8 pmessage $10 __key*__:a $16 __keyspace@0__:a ${length} {event} ")
     };
     let events = ["set", "expire", "expired"].map(event).concat();
-    assert_eq!(hear(&mut member, &mut new), events);
+    assert_eq!(notify(&mut member, &mut new), events);
 
-    // With version 2 a message could be taken for the answer to another command.
+    // In RESP2, a message could be mistaken for the reply to another command.
     assert!(
         member
             .run(&mut old, "GET a")
@@ -50,9 +50,9 @@ fn subscribers_get_messages_and_events_in_their_order() {
     assert_eq!(member.run(&mut old, "GET a"), "$-1\r\n");
 }
 
-/// Whoever connects again goes on behind the last change that he knows.
+/// A client that reconnects resumes after the last change that it has seen.
 #[test]
-fn the_stream_of_changes_continues_behind_any_change() {
+fn the_stream_of_changes_resumes_after_any_change() {
     let mut member = Member::new();
     let [mut writer, mut reader] = [(); 2].map(|()| member.connect());
     member.run(&mut writer, "SET config/a 1\r\nSET other 1\r\nDEL config/a");
@@ -82,12 +82,12 @@ fn a_reader_waits_for_the_next_change() {
     let wait = "XREAD BLOCK 1000 STREAMS changes:a $\r\nPING";
     assert_eq!(member.run(&mut reader, wait), "");
     member.run(&mut writer, "SET b 1");
-    assert_eq!(hear(&mut member, &mut reader), "");
+    assert_eq!(notify(&mut member, &mut reader), "");
     member.run(&mut writer, "SET a 1");
-    let answer = hear(&mut member, &mut reader);
+    let reply = notify(&mut member, &mut reader);
     assert!(
-        answer.contains("$3 set $3 key $1 a ") && answer.ends_with("+PONG "),
-        "{answer}"
+        reply.contains("$3 set $3 key $1 a ") && reply.ends_with("+PONG "),
+        "{reply}"
     );
 
     assert_eq!(member.run(&mut reader, wait), "");
@@ -96,25 +96,25 @@ fn a_reader_waits_for_the_next_change() {
     assert_eq!(member.send(&mut reader, b""), b"*-1\r\n+PONG\r\n");
 }
 
-/// Without the id a change between a read and the wait behind it would be missed.
+/// Without the id, a client would miss a change between its read and the following wait.
 #[test]
-fn a_read_tells_where_to_go_on() {
+fn a_read_returns_the_id_to_resume_from() {
     let mut member = Member::new();
     let [mut writer, mut reader] = [(); 2].map(|()| member.connect());
     member.run(&mut writer, "MSET config 1 other 1");
-    let answer = member.run(&mut reader, "MULTI\r\nGET config\r\nRAFT LAST\r\nEXEC");
-    let id = answer.lines().last().unwrap();
+    let reply = member.run(&mut reader, "MULTI\r\nGET config\r\nRAFT LAST\r\nEXEC");
+    let id = reply.lines().last().unwrap();
     let wait = format!("XREAD BLOCK 0 STREAMS changes:config {id}");
     assert_eq!(member.run(&mut reader, &wait), "");
     member.run(&mut writer, "SET config 2");
-    assert!(hear(&mut member, &mut reader).contains("$6 config"));
+    assert!(notify(&mut member, &mut reader).contains("$6 config"));
     member.run(&mut writer, "SET config 3");
     assert!(member.run(&mut reader, &wait).contains("config"));
 }
 
-/// Silence would leave him with an old configuration for ever.
+/// Without an error, the client would keep a stale configuration forever.
 #[test]
-fn a_reader_who_is_too_far_behind_learns_it() {
+fn a_reader_that_lags_too_far_gets_an_error() {
     let mut member = Member::new();
     let [mut writer, mut reader, mut subscriber] = [(); 3].map(|()| member.connect());
     member.run(&mut subscriber, "PSUBSCRIBE *");
@@ -123,23 +123,23 @@ fn a_reader_who_is_too_far_behind_learns_it() {
     }
     member.pass(Duration::from_secs(3));
     member.run(&mut writer, "SET a 1");
-    let answer = member.run(&mut reader, "XREAD STREAMS changes:a 1");
+    let reply = member.run(&mut reader, "XREAD STREAMS changes:a 1");
     assert!(
-        answer.contains("are unknown: read all keys, then continue from"),
-        "{answer}"
+        reply.contains("are unknown: read all keys, then continue from"),
+        "{reply}"
     );
-    let place = answer.trim_end().rsplit(' ').next().unwrap();
-    let answer = member.run(&mut reader, &format!("XREAD STREAMS changes:a {place}"));
-    assert_eq!(answer, "*-1\r\n");
-    assert!(hear(&mut member, &mut subscriber).starts_with("-ERR this subscriber lags"));
+    let id = reply.trim_end().rsplit(' ').next().unwrap();
+    let reply = member.run(&mut reader, &format!("XREAD STREAMS changes:a {id}"));
+    assert_eq!(reply, "*-1\r\n");
+    assert!(notify(&mut member, &mut subscriber).starts_with("-ERR this subscriber lags"));
     assert!(!subscriber.wants_input());
 
-    // The store was lost, and founded anew.
-    let answer = member.run(&mut reader, "XREAD BLOCK 0 STREAMS changes:a 99999999");
-    assert!(answer.contains("are unknown: read all keys"), "{answer}");
+    // The store was lost, and a new cluster was bootstrapped.
+    let reply = member.run(&mut reader, "XREAD BLOCK 0 STREAMS changes:a 99999999");
+    assert!(reply.contains("are unknown: read all keys"), "{reply}");
 }
 
-/// Changes of other keys do not matter to him, however many there are.
+/// Changes to other keys must not make this reader fall behind, however many there are.
 #[test]
 fn a_reader_of_quiet_keys_waits_while_others_change() {
     let mut member = Member::new();
@@ -151,13 +151,13 @@ fn a_reader_of_quiet_keys_waits_while_others_change() {
     for _ in 0..11 {
         member.send(&mut writer, "SET a 1\r\n".repeat(1_000).as_bytes());
         member.pass(Duration::from_secs(3));
-        assert_eq!(hear(&mut member, &mut reader), "");
+        assert_eq!(notify(&mut member, &mut reader), "");
     }
     member.run(&mut writer, "SET quiet 1");
-    assert!(hear(&mut member, &mut reader).contains("$5 quiet"));
+    assert!(notify(&mut member, &mut reader).contains("$5 quiet"));
 }
 
-/// A new leader goes on from the time of the last entry.
+/// A new leader resumes cluster time from the last entry.
 #[test]
 fn a_timeout_holds_when_the_time_of_the_cluster_is_set_back() {
     let mut member = Member::new();
@@ -166,9 +166,9 @@ fn a_timeout_holds_when_the_time_of_the_cluster_is_set_back() {
     member.shared.set_uptime(Duration::ZERO);
     member.run(&mut reader, "XREAD BLOCK 3000 STREAMS changes: $");
     member.now.cluster = Duration::ZERO;
-    for (millis, answer) in [(2_999, ""), (3_000, "*-1\r\n")] {
+    for (millis, reply) in [(2_999, ""), (3_000, "*-1\r\n")] {
         member.shared.set_uptime(Duration::from_millis(millis));
-        assert_eq!(member.run(&mut reader, ""), answer);
+        assert_eq!(member.run(&mut reader, ""), reply);
     }
 }
 
@@ -198,12 +198,12 @@ fn clients_that_wait_on_a_member_without_contact_get_an_error() {
     let affected =
         [&mut reader, &mut subscriber, &mut other].map(|it| it.cut_off(Refusal::NoLeader));
     assert_eq!(affected, [true, true, false]);
-    let answer = member.run(&mut reader, "PING");
+    let reply = member.run(&mut reader, "PING");
     assert!(
-        answer.starts_with("-TRYAGAIN") && answer.ends_with("+PONG\r\n"),
-        "{answer}"
+        reply.starts_with("-TRYAGAIN") && reply.ends_with("+PONG\r\n"),
+        "{reply}"
     );
-    let answer = hear(&mut member, &mut subscriber);
-    assert!(answer.contains("may have run or not -TRYAGAIN"), "{answer}");
+    let reply = notify(&mut member, &mut subscriber);
+    assert!(reply.contains("may have run or not -TRYAGAIN"), "{reply}");
     assert_eq!(subscriber.next(&member.now), Next::Close);
 }

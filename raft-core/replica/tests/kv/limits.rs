@@ -1,4 +1,4 @@
-//! No client costs more than its limits say, and an error names the limit.
+//! No client can exceed its limits, and each error names the limit.
 
 use raft_replica::kv::{Limits, Next, Settings};
 
@@ -18,34 +18,34 @@ fn what_is_above_a_limit_is_refused_before_it_enters_the_log() {
             "`request`, 4194304 bytes",
         ),
     ] {
-        let answer = member.send(&mut connection, &bulk(&words));
-        let answer = String::from_utf8(answer).unwrap();
-        assert!(answer.starts_with("-ERR"), "{answer}");
-        assert!(answer.contains(limit), "{answer}");
+        let reply = member.send(&mut connection, &bulk(&words));
+        let reply = String::from_utf8(reply).unwrap();
+        assert!(reply.starts_with("-ERR"), "{reply}");
+        assert!(reply.contains(limit), "{reply}");
     }
     assert_eq!(member.proposals, 0);
     assert_eq!(member.run(&mut connection, "PING"), "+PONG\r\n");
     member.send(&mut connection, &bulk(&["SET", "k", most]));
-    let answer = member.run(&mut connection, "APPEND k v");
-    assert!(answer.contains("`value`, 1048576 bytes"), "{answer}");
+    let reply = member.run(&mut connection, "APPEND k v");
+    assert!(reply.contains("`value`, 1048576 bytes"), "{reply}");
 }
 
-/// Without this a transaction would run without the command that was refused.
+/// Otherwise a transaction would run without the command that was rejected.
 #[test]
 fn a_transaction_with_a_refused_command_does_not_run() {
     let mut member = Member::new();
     let mut connection = member.connect();
     member.run(&mut connection, "MULTI\r\nSET a 1");
     member.send(&mut connection, &bulk(&["SET", &"k".repeat(2_000), "v"]));
-    let answer = member.run(&mut connection, "EXEC\r\nGET a");
-    assert!(answer.starts_with("-EXECABORT"), "{answer}");
-    assert!(answer.ends_with("$-1\r\n"), "{answer}");
+    let reply = member.run(&mut connection, "EXEC\r\nGET a");
+    assert!(reply.starts_with("-EXECABORT"), "{reply}");
+    assert!(reply.ends_with("$-1\r\n"), "{reply}");
 
     member.run(&mut connection, "MULTI");
     let value = "v".repeat(1024 * 1024);
     let set = bulk(&["SET", "a", &value]);
-    let answers: Vec<_> = (0..5).map(|_| member.send(&mut connection, &set)).collect();
-    let last = String::from_utf8_lossy(&answers[4]);
+    let replies: Vec<_> = (0..5).map(|_| member.send(&mut connection, &set)).collect();
+    let last = String::from_utf8_lossy(&replies[4]);
     assert!(last.contains("`request`, 4194304 bytes"), "{last}");
     assert!(
         member
@@ -54,7 +54,7 @@ fn a_transaction_with_a_refused_command_does_not_run() {
     );
 }
 
-/// Otherwise a full store could not even be emptied, and locks in it could not be held.
+/// Otherwise a full store could not even be emptied, and its locks could not be renewed.
 #[test]
 fn a_full_store_refuses_only_what_makes_it_larger() {
     let mut member = Member::new();
@@ -75,12 +75,12 @@ fn a_full_store_refuses_only_what_makes_it_larger() {
         "INCR b",
         "SETNX b 2",
     ] {
-        let answer = run(&format!("{line}{large}"));
-        assert!(answer.starts_with("-OOM"), "{line}: {answer}");
-        assert!(answer.contains("`memory` is 1000 bytes"), "{answer}");
+        let reply = run(&format!("{line}{large}"));
+        assert!(reply.starts_with("-OOM"), "{line}: {reply}");
+        assert!(reply.contains("`memory` is 1000 bytes"), "{reply}");
     }
-    let answer = run("CONFIG SET maxmemory 2000");
-    assert!(answer.contains("the limits are fixed"), "{answer}");
+    let reply = run("CONFIG SET maxmemory 2000");
+    assert!(reply.contains("the limits are fixed"), "{reply}");
     assert_eq!(run("SET a 1 EX 10"), "+OK\r\n");
     assert_eq!(run("INCR a"), ":2\r\n");
     assert_eq!(run("DEL a"), ":1\r\n");
@@ -89,7 +89,7 @@ fn a_full_store_refuses_only_what_makes_it_larger() {
 
 /// A client that sends and never reads costs a fixed amount of memory.
 #[test]
-fn a_greedy_client_waits() {
+fn a_client_that_never_reads_gets_backpressure() {
     let mut member = Member::new();
     let mut connection = member.connect();
     let value = "v".repeat(60_000);
@@ -106,8 +106,8 @@ fn a_greedy_client_waits() {
     assert!(sent < 40_000, "{sent} commands were taken");
     assert!(reads < 10, "the state was read {reads} times");
     assert!(connection.output().len() < 200_000);
-    let answers = connection.output().len() + member.send(&mut connection, b"").len();
-    assert!(answers > sent * 60_000);
+    let replies = connection.output().len() + member.send(&mut connection, b"").len();
+    assert!(replies > sent * 60_000);
 }
 
 /// Otherwise its commands would fill an entry, and the others would wait for it.
@@ -115,14 +115,14 @@ fn a_greedy_client_waits() {
 fn a_long_pipeline_is_taken_in_parts() {
     let mut member = Member::new();
     let mut connection = member.connect();
-    let answers = member.send(&mut connection, &b"INCR a\r\n".repeat(100_000));
-    assert!(answers.ends_with(b":100000\r\n"));
+    let replies = member.send(&mut connection, &b"INCR a\r\n".repeat(100_000));
+    assert!(replies.ends_with(b":100000\r\n"));
     assert!(member.proposals > 100, "{} entries", member.proposals);
 }
 
-/// There may be 10,000 clients.
+/// Idle connections must be cheap, because there may be 10,000 clients.
 #[test]
-fn a_client_takes_the_memory_that_it_needs_now() {
+fn a_client_keeps_only_the_memory_that_it_currently_needs() {
     let mut member = Member::new();
     let mut connection = member.connect();
     let set = bulk(&["SET", "a", &"v".repeat(1_000_000)]);
@@ -160,16 +160,16 @@ fn a_key_that_is_watched_again_costs_nothing() {
         member.run(&mut connection, "WATCH a a");
     }
     assert!(connection.memory() < before + 100);
-    let answer = member.run(&mut connection, "MULTI\r\nGET a\r\nEXEC");
+    let reply = member.run(&mut connection, "MULTI\r\nGET a\r\nEXEC");
     assert!(
-        answer.ends_with("*-1\r\n"),
-        "the first watch counts: {answer}"
+        reply.ends_with("*-1\r\n"),
+        "the first watch counts: {reply}"
     );
 }
 
-/// The members keep the answers to an entry until they have arrived, so a client must not ask for much with little.
+/// Every member stores the replies to an entry until they are delivered, so small requests must not accumulate large replies.
 #[test]
-fn large_answers_are_spread_over_several_entries() {
+fn large_replies_are_spread_over_several_entries() {
     let mut member = Member::new();
     let mut connection = member.connect();
     let value = "v".repeat(1024 * 1024);
@@ -178,8 +178,8 @@ fn large_answers_are_spread_over_several_entries() {
     }
     let before = member.proposals;
     let take: String = (0..10).map(|key| format!("GETDEL {key}\r\n")).collect();
-    let answers = member.send(&mut connection, take.as_bytes());
-    assert_eq!(answers.len(), 10 * (value.len() + 12));
+    let replies = member.send(&mut connection, take.as_bytes());
+    assert_eq!(replies.len(), 10 * (value.len() + 12));
     assert!(member.proposals - before >= 5);
     assert_eq!(member.run(&mut connection, "DBSIZE"), ":0\r\n");
 
@@ -187,6 +187,6 @@ fn large_answers_are_spread_over_several_entries() {
         member.send(&mut connection, &bulk(&["SET", &key.to_string(), &value]));
     }
     let all: Vec<String> = (0..17).map(|key| key.to_string()).collect();
-    let answer = member.run(&mut connection, &format!("MGET {}", all.join(" ")));
-    assert!(answer.contains("`answer`, 16777216 bytes"), "{answer:.100}");
+    let reply = member.run(&mut connection, &format!("MGET {}", all.join(" ")));
+    assert!(reply.contains("`answer`, 16777216 bytes"), "{reply:.100}");
 }

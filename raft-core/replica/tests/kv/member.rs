@@ -1,4 +1,4 @@
-//! A member without a cluster: what it proposes is committed at once.
+//! A test member without a cluster. Its proposals commit immediately.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,7 +59,7 @@ impl Member<'_> {
         self.connect_with(settings)
     }
 
-    /// Sets so many keys with one command.
+    /// Sets this many keys with one command.
     pub(crate) fn set_many(&mut self, count: usize) {
         let keys: Vec<_> = (0..count).map(|key| key.to_string()).collect();
         let mut words = vec!["MSET"];
@@ -67,7 +67,7 @@ impl Member<'_> {
         assert_eq!(self.ask(&mut self.connect(), &words), "+OK");
     }
 
-    /// Runs a command, and returns the answer as one line.
+    /// Runs a command, and returns the reply as one line.
     pub(crate) fn ask(&mut self, connection: &mut Connection, words: &[&str]) -> String {
         let output = self.send(connection, &bulk(words));
         String::from_utf8_lossy(&output)
@@ -75,7 +75,7 @@ impl Member<'_> {
             .replace("\r\n", " ")
     }
 
-    /// Continues with an image of the state.
+    /// Replaces the state with one that is restored from its snapshot.
     pub(crate) fn restart(&mut self) {
         let mut image = Vec::new();
         self.replica.image().unwrap()(&mut image).unwrap();
@@ -102,7 +102,7 @@ impl Member<'_> {
         self.session.answer(ticket).unwrap().unwrap()
     }
 
-    /// Lets time pass. Then the leader removes what has expired.
+    /// Advances time, and then removes the expired keys as the leader would.
     pub(crate) fn pass(&mut self, time: Duration) {
         self.now.unix += time;
         self.now.cluster += time;
@@ -113,7 +113,7 @@ impl Member<'_> {
         }
     }
 
-    /// Gives bytes to a connection, does what it asks for, and returns what it sends.
+    /// Passes bytes to a connection, performs the actions that it requests, and returns its output.
     pub(crate) fn send(&mut self, connection: &mut Connection, bytes: &[u8]) -> Vec<u8> {
         connection.receive(bytes);
         let mut output = Vec::new();
@@ -134,7 +134,7 @@ impl Member<'_> {
         }
     }
 
-    /// Runs a line, and returns the answer as text.
+    /// Runs a line, and returns the reply as text.
     pub(crate) fn run(&mut self, connection: &mut Connection, line: &str) -> String {
         let output = self.send(connection, format!("{line}\r\n").as_bytes());
         String::from_utf8(output).unwrap()

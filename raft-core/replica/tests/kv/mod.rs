@@ -1,4 +1,4 @@
-//! The key/value store behaves like Redis, and costs no more than its limits say.
+//! The key/value store behaves like Redis, and stays within its limits.
 
 mod commands;
 mod fairness;

@@ -5,7 +5,7 @@ use raft_replica::{CommandError, Refusal};
 
 use super::member::Member;
 
-/// Clients for many tasks send everything through one connection. Each change alone would wait for a majority of disks.
+/// Multiplexing clients send everything through one connection. Without batching, each write would wait for its own commit.
 #[test]
 fn commands_of_a_pipeline_share_an_entry() {
     let mut member = Member::new();
@@ -23,12 +23,12 @@ fn reads_do_not_enter_the_log() {
     let mut member = Member::new();
     let mut connection = member.connect();
     let lines = "GET a\r\nGETEX a\r\nSCAN 0\r\nWATCH a\r\nMULTI\r\nTTL a\r\nPING\r\nEXEC";
-    let answer = member.run(&mut connection, lines);
-    assert!(answer.ends_with("*2\r\n:-2\r\n+PONG\r\n"), "{answer}");
+    let reply = member.run(&mut connection, lines);
+    assert!(reply.ends_with("*2\r\n:-2\r\n+PONG\r\n"), "{reply}");
     assert_eq!(member.proposals, 0);
 }
 
-/// What a client may conclude decides whether it repeats the command.
+/// A client needs to know this to decide whether it can safely retry the command.
 #[test]
 fn errors_say_whether_a_command_may_have_run() {
     let member = Member::new();
@@ -43,39 +43,39 @@ fn errors_say_whether_a_command_may_have_run() {
     connection.receive(b"SET a 1\r\n");
     assert!(matches!(connection.next(&member.now), Next::Propose(_)));
     connection.answer(Err(refused));
-    let answers = String::from_utf8_lossy(connection.output()).into_owned();
+    let replies = String::from_utf8_lossy(connection.output()).into_owned();
     let unknown = "-ERR the command may have run or not";
     let refused = "-TRYAGAIN the command has not run: there was no leader in time";
     let expected = [unknown, unknown, refused, refused];
-    assert_eq!(answers.lines().collect::<Vec<_>>(), expected);
+    assert_eq!(replies.lines().collect::<Vec<_>>(), expected);
 }
 
-/// `EXEC` compares with what the client saw, so it waits for the answer to `WATCH`.
+/// `EXEC` compares with the versions that `WATCH` saw, so it waits for the reply to `WATCH`.
 #[test]
 fn a_pipeline_that_watches_notices_its_own_change() {
     let mut member = Member::new();
     let mut connection = member.connect();
-    let answer = member.run(
+    let reply = member.run(
         &mut connection,
         "WATCH a\r\nSET a 1\r\nMULTI\r\nSET a 2\r\nEXEC\r\nGET a",
     );
-    assert!(answer.ends_with("*-1\r\n$1\r\n1\r\n"), "{answer}");
+    assert!(reply.ends_with("*-1\r\n$1\r\n1\r\n"), "{reply}");
 }
 
 #[test]
-fn the_last_answer_is_sent_before_the_connection_ends() {
+fn the_last_reply_is_sent_before_the_connection_closes() {
     let mut member = Member::new();
     let mut connection = member.connect();
-    let answer = member.run(&mut connection, "SET a 1\r\nQUIT\r\nSET a 2");
-    assert_eq!(answer, "+OK\r\n+OK\r\n");
+    let reply = member.run(&mut connection, "SET a 1\r\nQUIT\r\nSET a 2");
+    assert_eq!(reply, "+OK\r\n+OK\r\n");
     assert_eq!(connection.next(&member.now), Next::Close);
     let mut other = member.connect();
     assert_eq!(member.run(&mut other, "GET a"), "$1\r\n1\r\n");
 }
 
-/// The answer to one command would belong to another one, and a change would run twice.
+/// Otherwise replies would be matched to the wrong commands, and a write would run twice.
 #[test]
-fn a_command_that_no_entry_can_hold_stands_between_changes() {
+fn a_command_that_stays_out_of_the_log_can_come_between_writes() {
     let mut member = Member::new();
     let mut connection = member.connect();
     let lines = "INCR a\r\nRAFT SCAN 0 b\r\nINCR a\r\nXREAD STREAMS changes:b 0\r\nINCR a\r\nGET a";
@@ -85,8 +85,8 @@ fn a_command_that_no_entry_can_hold_stands_between_changes() {
     );
 }
 
-/// A driver proposes the commands of its clients together. Each client must get its own answers, also if the last ones are missing
-/// because the others are large.
+/// A driver proposes the commands of its clients together. Each client must get its own replies, even if the last ones are missing because
+/// the others are large.
 #[test]
 fn clients_share_an_entry() {
     let mut member = Member::new();
@@ -114,9 +114,9 @@ fn clients_share_an_entry() {
         if shared.answers() == 0 {
             break;
         }
-        let mut answers = member.propose(shared).into_iter();
+        let mut replies = member.propose(shared).into_iter();
         for ((connection, output), count) in clients.iter_mut().zip(counts) {
-            connection.answer(Ok(answers.by_ref().take(count).collect()));
+            connection.answer(Ok(replies.by_ref().take(count).collect()));
             output.extend_from_slice(connection.output());
             connection.sent(connection.output().len());
         }

@@ -1,4 +1,4 @@
-//! From bytes to commands.
+//! Parsing of requests.
 
 use quickcheck::quickcheck;
 use raft_replica::kv::{Next, Settings};
@@ -6,11 +6,11 @@ use raft_replica::kv::{Next, Settings};
 use super::member::Member;
 
 const REQUESTS: &[u8] = b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$4\r\n\r\n*1\r\n*0\r\n\r\nGET a\r\n*-1\r\nECHO \"x\\x41\\n\"  'it\\'s'\r\nPING\nPING \"a b\"\r\n";
-const ANSWERS: &str = "+OK\r\n$4\r\n\r\n*1\r\n-ERR wrong number of arguments for 'echo' command\r\n+PONG\r\n$3\r\na b\r\n";
+const REPLIES: &str = "+OK\r\n$4\r\n\r\n*1\r\n-ERR wrong number of arguments for 'echo' command\r\n+PONG\r\n$3\r\na b\r\n";
 
 quickcheck! {
-    /// The network cuts requests anywhere.
-    fn requests_in_pieces_get_the_same_answers(lengths: Vec<usize>) -> bool {
+    /// The network may split a request anywhere.
+    fn fragmented_requests_get_the_same_replies(lengths: Vec<usize>) -> bool {
         let mut member = Member::new();
         let mut connection = member.connect();
         let mut lengths = lengths.into_iter().cycle();
@@ -21,10 +21,10 @@ quickcheck! {
             output.extend(member.send(&mut connection, piece));
             rest = behind;
         }
-        output == ANSWERS.as_bytes()
+        output == REPLIES.as_bytes()
     }
 
-    /// Whatever arrives, nothing panics.
+    /// No input causes a panic.
     fn arbitrary_bytes_are_harmless(pieces: Vec<(u8, Vec<u8>)>) -> bool {
         let mut member = Member::new();
         let mut connection = member.connect();
@@ -37,9 +37,9 @@ quickcheck! {
     }
 }
 
-/// Without this a client that is out of step would run the content of a value as commands.
+/// Otherwise a client that is out of sync would have the content of a value run as commands.
 #[test]
-fn bytes_that_are_no_request_end_the_connection() {
+fn a_protocol_error_closes_the_connection() {
     for (bytes, error) in [
         ("*x\r\n", "invalid multibulk length"),
         ("*3000000000\r\n", "invalid multibulk length"),
@@ -60,29 +60,29 @@ fn bytes_that_are_no_request_end_the_connection() {
     ] {
         let mut member = Member::new();
         let mut connection = member.connect();
-        let answer = member.run(&mut connection, bytes);
-        assert_eq!(answer, format!("-ERR Protocol error: {error}\r\n"));
+        let reply = member.run(&mut connection, bytes);
+        assert_eq!(reply, format!("-ERR Protocol error: {error}\r\n"));
         assert_eq!(connection.next(&member.now), Next::Close);
         assert!(!connection.wants_input());
     }
 }
 
-/// A web page can make a browser send this to a store that only its host can reach.
+/// A web page can make a browser send this to a store that is only reachable from the browser's host.
 #[test]
-fn a_request_of_a_browser_ends_the_connection_before_its_body_runs() {
+fn an_http_request_closes_the_connection_before_its_body_runs() {
     let mut member = Member::new();
     let mut connection = member.connect();
-    let answer = member.run(
+    let reply = member.run(
         &mut connection,
         "POST / HTTP/1.1\r\nHost: x\r\n\r\nFLUSHALL",
     );
-    assert_eq!(answer, "");
+    assert_eq!(reply, "");
     assert_eq!(connection.next(&member.now), Next::Close);
     assert_eq!(member.proposals, 0);
 }
 
 #[test]
-fn a_password_keeps_strangers_out_and_small() {
+fn unauthenticated_clients_are_rejected_and_limited_to_small_requests() {
     let settings = Settings {
         password: Some("secret".into()),
         ..Settings::default()

@@ -1,4 +1,4 @@
-//! The same commands to this store and to Redis get the same answers. Needs the program `redis-server`.
+//! The same commands get the same replies from this store and from Redis. Requires `redis-server`.
 
 use std::cell::RefCell;
 use std::io::{self, BufRead, BufReader, Write};
@@ -11,14 +11,14 @@ use quickcheck::{Arbitrary, Gen, QuickCheck};
 use super::member::{Member, bulk};
 use super::scripts::{LOCKS, STATES};
 
-/// A Redis of its own, without a port and files.
+/// A private Redis server, without a TCP port or persistence.
 struct Redis {
     process: Child,
     socket: PathBuf,
 }
 
 impl Redis {
-    /// None if it is not installed.
+    /// Returns `None` if Redis is not installed.
     fn start(name: &str) -> Option<Self> {
         let file = format!("raft-kv-{name}-{}.sock", std::process::id());
         let socket = std::env::temp_dir().join(file);
@@ -30,7 +30,7 @@ impl Redis {
         match process {
             Ok(process) => Some(Redis { process, socket }),
             Err(error) => {
-                // Written around the test harness, which shows nothing of a test that passes.
+                // Bypass the test harness, which hides the output of passing tests.
                 let _ = writeln!(
                     io::stderr(),
                     "SKIPPED: redis-server does not start: {error}"
@@ -58,7 +58,7 @@ impl Drop for Redis {
     }
 }
 
-/// Reads one answer as it is on the wire.
+/// Reads one reply, without decoding it.
 fn read_reply(redis: &mut impl BufRead, reply: &mut Vec<u8>) {
     let begin = reply.len();
     redis.read_until(b'\n', reply).unwrap();
@@ -92,25 +92,25 @@ impl Call {
         bytes.into_bytes()
     }
 
-    /// The part of an answer that must be equal.
+    /// The part of a reply that must be equal.
     fn normal(&self, reply: &[u8]) -> String {
         let text = String::from_utf8_lossy(reply).into_owned();
         let mut lines: Vec<&str> = text.split("\r\n").collect();
         match self.words[0].as_str() {
-            // Redis has an order of its own.
+            // Redis returns keys in a different order.
             "KEYS" | "SCAN" | "EXEC" => lines.sort_unstable(),
-            // Time passes between the two.
+            // Time passes between the two commands.
             "TTL" | "PTTL" | "EXPIRETIME" | "PEXPIRETIME" if !text.starts_with(":-") => {
                 return text[..1].into();
             }
             _ => {}
         }
-        // There may be times among the answers.
+        // The replies may contain times.
         if self.words[0] == "EXEC" {
             let is_time = |line: &str| line.starts_with(':') && line.len() > 3;
             lines.retain(|line| !is_time(line));
         }
-        // This store also names the nearest command.
+        // This store also suggests a similar command.
         let words = lines.iter().map(|line| match line.split_once(" (") {
             Some((error, _)) if error.starts_with("-ERR unknown") => error.trim_end(),
             _ => line.trim_end(),
@@ -196,7 +196,7 @@ impl Arbitrary for Call {
                     "z",
                 ],
                 "t" => &["#", "#", "-1", "0", "x", "9223372036854775807"],
-                // Redis keeps a key from the past until somebody looks at it.
+                // Redis keeps an already expired key until it is accessed.
                 "f" => &["4000000000000", "x", "0"],
                 "e" => &["NX", "XX", "gt", "LT", "?"],
                 "o" => &["NX", "xx", "GET", "KEEPTTL", "?"],
@@ -204,7 +204,7 @@ impl Arbitrary for Call {
                 word => &[word],
             };
             words.extend((0..count).map(|_| match *g.choose(choices).unwrap() {
-                // So far from now and from others that it does not matter how fast this test runs.
+                // These times are far enough from now, and from each other, that the speed of this test does not matter.
                 "#" => (100_000 + 1_000 * u32::from(u16::arbitrary(g))).to_string(),
                 word => word.to_owned(),
             }));
@@ -229,7 +229,7 @@ impl Arbitrary for Call {
 const HELLO: [&[u8]; 2] = [b"HELLO 2\r\n", b"HELLO 3\r\n"];
 
 thread_local! {
-    /// The Redis of this test. A property of quickcheck cannot carry it.
+    /// The Redis server of this test. It is stored here because a quickcheck property cannot capture it.
     static REDIS: RefCell<Option<Redis>> = const { RefCell::new(None) };
 }
 
@@ -247,7 +247,7 @@ fn check(name: &str, property: fn(Vec<Call>)) {
     }
 }
 
-/// Sends a command to Redis, and returns the answer.
+/// Sends a command to Redis, and returns the reply.
 fn ask(redis: &mut BufReader<UnixStream>, bytes: &[u8]) -> Vec<u8> {
     redis.get_mut().write_all(bytes).unwrap();
     let mut reply = Vec::new();
@@ -256,7 +256,7 @@ fn ask(redis: &mut BufReader<UnixStream>, bytes: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn two_clients_get_the_answers_of_redis() {
+fn two_clients_get_the_same_replies_as_from_redis() {
     check("two", |calls| {
         let mut member = Member::new();
         let mut ours = [member.connect(), member.connect()];
@@ -266,18 +266,18 @@ fn two_clients_get_the_answers_of_redis() {
             member.send(&mut ours[client], hello);
             ask(&mut theirs[client], hello);
         }
-        for (place, call) in calls.iter().enumerate() {
+        for (index, call) in calls.iter().enumerate() {
             let our_reply = member.send(&mut ours[call.client], &call.bytes());
             let their_reply = ask(&mut theirs[call.client], &call.bytes());
             let (our_reply, their_reply) = (call.normal(&our_reply), call.normal(&their_reply));
-            assert_eq!(our_reply, their_reply, "command {place}, {:?}", call.words);
+            assert_eq!(our_reply, their_reply, "command {index}, {:?}", call.words);
         }
     });
 }
 
-/// Without the rule that commands run in their order, a read in a pipeline would miss a write before it, or see one behind it.
+/// If commands did not run in order, a read in a pipeline could miss an earlier write, or see a later one.
 #[test]
-fn a_pipeline_gets_the_answers_of_single_commands() {
+fn a_pipeline_gets_the_same_replies_as_single_commands() {
     check("pipeline", |calls| {
         let mut member = Member::new();
         let (mut ours, mut theirs) = (member.connect(), connect());
@@ -285,18 +285,18 @@ fn a_pipeline_gets_the_answers_of_single_commands() {
         let bytes: Vec<u8> = calls.iter().flat_map(Call::bytes).collect();
         let our_replies = member.send(&mut ours, &bytes);
         let mut our_replies = BufReader::new(&our_replies[..]);
-        for (place, call) in calls.iter().enumerate() {
+        for (index, call) in calls.iter().enumerate() {
             let mut our_reply = Vec::new();
             read_reply(&mut our_replies, &mut our_reply);
             let their_reply = ask(&mut theirs, &call.bytes());
             let (our_reply, their_reply) = (call.normal(&our_reply), call.normal(&their_reply));
-            assert_eq!(our_reply, their_reply, "command {place}, {:?}", call.words);
+            assert_eq!(our_reply, their_reply, "command {index}, {:?}", call.words);
         }
     });
 }
 
 #[test]
-fn lock_scripts_get_the_answers_of_redis() {
+fn lock_scripts_get_the_same_replies_as_from_redis() {
     let Some(redis) = Redis::start("scripts") else {
         return;
     };

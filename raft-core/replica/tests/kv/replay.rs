@@ -1,4 +1,4 @@
-//! Entries of version 1 keep their meaning, faults included.
+//! Entries of store version 1 keep their meaning, including its bugs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use raft_core::{LogIndex, Term};
 use raft_replica::kv::{Connection, Next, Now, Settings, Store};
 use raft_replica::{At, StateMachine};
 
-/// Commands that meet each rule that version 2 has changed.
+/// Commands that exercise each rule that version 2 changed.
 fn history() -> Vec<String> {
     let large = "v".repeat(60_000);
     let transaction = |steps: &str| format!("MULTI\nINCR n\n{steps}INCR n\nEXEC\n");
@@ -29,7 +29,7 @@ fn history() -> Vec<String> {
     ]
 }
 
-/// A checksum of all commands, their answers, and the image after each.
+/// A checksum of all commands, their replies, and the image after each.
 fn checksum(version: u32) -> u32 {
     let mut settings = Settings::default();
     settings.limits.memory = 1_000_000;
@@ -61,8 +61,8 @@ fn checksum(version: u32) -> u32 {
     sum.finalize()
 }
 
-/// The checksum comes from this test, run with the last release that knew only version 1. Never change it.
+/// The checksum comes from running this test on the last release that supported only version 1. Never change it.
 #[test]
-fn old_entries_give_the_answers_and_images_of_the_old_program() {
+fn version_1_entries_give_the_same_replies_and_images_as_the_old_release() {
     assert_eq!(checksum(1), 3_133_789_825);
 }

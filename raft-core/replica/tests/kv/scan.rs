@@ -1,11 +1,11 @@
-//! `RAFT SCAN`: a copy of the store, in parts.
+//! `RAFT SCAN` returns a consistent view of the store in parts.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::member::Member;
 
-/// A backup of a state that never was could hold one half of a transaction.
+/// An inconsistent backup could contain half of a transaction.
 #[test]
 fn a_scan_shows_one_state_whatever_changes() {
     let mut member = Member::new();
@@ -18,9 +18,9 @@ fn a_scan_shows_one_state_whatever_changes() {
     let end = member.now.unix + Duration::from_secs(10);
     let (mut cursor, mut parts, mut found) = ("0".to_owned(), 0, BTreeMap::new());
     while parts == 0 || cursor != "0" {
-        let answer = member.run(&mut reader, &format!("RAFT SCAN {cursor}"));
-        assert!(answer.len() < 300_000, "a part has {} bytes", answer.len());
-        let mut values = answer.lines().filter(|line| !line.starts_with(['*', '$']));
+        let reply = member.run(&mut reader, &format!("RAFT SCAN {cursor}"));
+        assert!(reply.len() < 300_000, "a part has {} bytes", reply.len());
+        let mut values = reply.lines().filter(|line| !line.starts_with(['*', '$']));
         cursor = values.next().unwrap().to_owned();
         while let Some(key) = values.next() {
             let entry = [values.next().unwrap(), values.next().unwrap()];
@@ -32,13 +32,13 @@ fn a_scan_shows_one_state_whatever_changes() {
     assert_eq!(found.len(), 2_001);
     assert_eq!(found["1999"], [value, ":-1".into()]);
     assert_eq!(found["ends"], ["1".into(), format!(":{}", end.as_millis())]);
-    let answer = member.run(&mut reader, "RAFT SCAN 0 n");
-    assert!(answer.contains("$3\r\nnew\r\n"), "{answer}");
+    let reply = member.run(&mut reader, "RAFT SCAN 0 n");
+    assert!(reply.contains("$3\r\nnew\r\n"), "{reply}");
 }
 
-/// The copy keeps all old values in memory.
+/// The scan's view keeps old values in memory.
 #[test]
-fn a_scan_that_does_not_go_on_is_forgotten() {
+fn an_idle_scan_is_dropped() {
     let mut member = Member::new();
     let mut connection = member.connect();
     for key in 0..10 {
@@ -67,7 +67,7 @@ fn a_scan_without_its_copy_is_refused() {
         ("RAFT SCAN", "use RAFT SCAN cursor [prefix]"),
         ("MULTI\r\nRAFT SCAN 0\r\nEXEC", "outside a transaction"),
     ] {
-        let answer = member.run(&mut connection, line);
-        assert!(answer.contains(error), "{answer}");
+        let reply = member.run(&mut connection, line);
+        assert!(reply.contains(error), "{reply}");
     }
 }

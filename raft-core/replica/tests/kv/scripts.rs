@@ -2,8 +2,8 @@
 
 use super::member::{Member, bulk};
 
-/// Scripts for the arguments `lock me 90000 0`. Each has its answers for a lock that is missing, foreign, held, and held without
-/// an expiry, and then the seconds that the held lock has left. `redis.rs` checks them against Redis.
+/// Scripts for the arguments `lock me 90000 0`. Each comes with its replies for a lock that is missing, held by another client, held, and
+/// held without an expiry, followed by the remaining seconds of the held lock. `redis.rs` checks them against Redis.
 pub(crate) const LOCKS: &[(&str, &str)] = &[
     (
         "if redis.call('get',KEYS[1])==ARGV[1] then return redis.call('del',KEYS[1]) else return 0 end",
@@ -39,7 +39,7 @@ pub(crate) const STATES: [&str; 4] = [
 ];
 
 #[test]
-fn lock_scripts_have_their_effects_and_answers() {
+fn lock_scripts_have_their_effects_and_replies() {
     for (script, expected) in LOCKS {
         let mut member = Member::new();
         let mut client = member.connect();
@@ -49,14 +49,14 @@ fn lock_scripts_have_their_effects_and_answers() {
         for [command, script] in [["EVALSHA", name], ["EVAL", &upper]] {
             let seen = STATES.map(|state| {
                 member.run(&mut client, state);
-                let answer = member.ask(
+                let reply = member.ask(
                     &mut client,
                     &[command, script, "1", "lock", "me", "90000", "0"],
                 );
-                (answer, member.ask(&mut client, &["TTL", "lock"]))
+                (reply, member.ask(&mut client, &["TTL", "lock"]))
             });
-            let answers = seen.each_ref().map(|it| it.0.as_str()).join(" ");
-            assert_eq!(format!("{answers} {}", seen[2].1), *expected, "{script}");
+            let replies = seen.each_ref().map(|it| it.0.as_str()).join(" ");
+            assert_eq!(format!("{replies} {}", seen[2].1), *expected, "{script}");
             assert_eq!([&seen[0].1, &seen[1].1], [":-2", ":50"], "{script}");
         }
     }
@@ -107,10 +107,10 @@ fn other_scripts_are_refused_reported_and_counted() {
             &["EVAL", script, "2", "a", "b", "me", "1"][..],
             &["SCRIPT", "LOAD", script],
         ] {
-            let answer = member.ask(&mut client, words);
+            let reply = member.ask(&mut client, words);
             assert!(
-                answer.starts_with("-ERR this store runs no Lua"),
-                "{script}: {answer}"
+                reply.starts_with("-ERR this store runs no Lua"),
+                "{script}: {reply}"
             );
         }
         assert_eq!(member.shared.take_refused_scripts().len(), 1);

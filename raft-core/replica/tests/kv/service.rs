@@ -1,4 +1,4 @@
-//! The decisions of the service, on a host that answers only when the test says so.
+//! The scheduling and batching of the service, on a mock host that responds only when the test lets it.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -46,7 +46,7 @@ struct Follower {
     /// The number of commands in each proposal.
     proposed: Vec<usize>,
     reads: usize,
-    /// The reads up to this one end even without a leader.
+    /// The reads up to this one complete even without a leader.
     confirmed: usize,
 }
 
@@ -169,7 +169,7 @@ fn many_busy_clients_form_two_groups_unless_these_are_small() {
 }
 
 #[test]
-fn commands_gather_while_a_request_is_under_way() {
+fn commands_are_batched_while_a_proposal_is_in_flight() {
     let mut server = Server::new(false);
     for text in ["INCR a", "INCRBY b 2\nINCRBY c 3", "INCRBY d 4"] {
         server.send(&[text]);
@@ -250,7 +250,7 @@ fn a_full_cluster_serves_deletions_and_reads_beside_refused_commands() {
 }
 
 #[test]
-fn watchers_hear_of_changes_and_timeouts_without_a_tick() {
+fn watchers_are_notified_of_changes_and_timeouts_without_a_tick() {
     let mut server = Server::new(true);
     server.send(&["SUBSCRIBE news", "XREAD BLOCK 10500 STREAMS changes: $"]);
     server.pass(SECOND);

@@ -6,7 +6,7 @@ use raft_replica::StateMachine;
 
 use super::member::Member;
 
-/// Members have different clocks. They would disagree on what exists if a reader looked at his.
+/// Members have different clocks. They would disagree on which keys exist if reads used the local clock.
 #[test]
 fn a_key_exists_until_an_entry_removes_it() {
     let mut member = Member::new();
@@ -37,7 +37,7 @@ fn a_key_never_expires_early() {
     assert_eq!(member.run(&mut connection, "EXISTS a"), ":0\r\n");
 }
 
-/// The clock of a host may jump, also backwards. Then a lock must not end.
+/// The wall clock of a host may jump in either direction. That must not make a lock expire.
 #[test]
 fn the_time_of_day_does_not_matter_after_the_command() {
     let mut member = Member::new();
@@ -46,15 +46,15 @@ fn the_time_of_day_does_not_matter_after_the_command() {
     member.run(&mut connection, &format!("SET a 1 EXAT {expiry}"));
     member.now.unix += Duration::from_secs(1_000);
     member.pass(Duration::from_secs(99));
-    let answer = member.run(&mut connection, "EXISTS a\r\nTTL a\r\nEXPIRETIME a");
-    assert_eq!(answer, format!(":1\r\n:1\r\n:{expiry}\r\n"));
+    let reply = member.run(&mut connection, "EXISTS a\r\nTTL a\r\nEXPIRETIME a");
+    assert_eq!(reply, format!(":1\r\n:1\r\n:{expiry}\r\n"));
     member.pass(Duration::from_secs(2));
     assert_eq!(member.run(&mut connection, "EXISTS a"), ":0\r\n");
 }
 
-/// A new leader goes on from the time of the last entry. Without one, a lock of a quiet cluster could live twice as long.
+/// A new leader resumes cluster time from the last entry. Without regular entries, a lock in an idle cluster could live twice as long.
 #[test]
-fn the_log_knows_the_time_while_keys_expire() {
+fn the_log_records_the_time_while_keys_expire() {
     let mut member = Member::new();
     let mut connection = member.connect();
     member.run(&mut connection, "SET lock me PX 30000");
@@ -122,9 +122,9 @@ fn a_key_is_gone_in_time_however_many_others_expire() {
     }
 }
 
-/// They may have filled the disks, and then no client can write the entry that would remove them.
+/// The stored replies may have filled the disks, and then no client can write the entry that would remove them.
 #[test]
-fn the_answers_of_once_expire_without_any_client() {
+fn the_replies_of_once_expire_without_any_client() {
     let mut member = Member::new();
     let mut connection = member.connect();
     assert_eq!(member.replica.state().alarm(), None);
@@ -146,7 +146,7 @@ fn the_answers_of_once_expire_without_any_client() {
     assert_eq!(
         member.proposals - proposals,
         2,
-        "an entry removes 1,000 answers of a second"
+        "an entry removes 1,000 replies that expire in the same second"
     );
     assert_eq!(member.replica.state().alarm(), None);
 }

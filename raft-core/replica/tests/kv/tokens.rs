@@ -9,8 +9,8 @@ use raft_replica::{StateMachine, term_after_loss};
 use super::member::Member;
 
 fn token(member: &mut Member) -> u64 {
-    let answer = member.run(&mut member.connect(), "SET lock me\nRAFT INDEX lock");
-    answer["+OK\r\n:".len()..].trim().parse().unwrap()
+    let reply = member.run(&mut member.connect(), "SET lock me\nRAFT INDEX lock");
+    reply["+OK\r\n:".len()..].trim().parse().unwrap()
 }
 
 #[test]
@@ -23,7 +23,7 @@ fn tokens_are_indexes_until_the_term_leaps_and_then_never_fall() {
     assert_eq!(u128::from(first), member.now.unix.as_micros());
     member.restart();
     assert_eq!(token(&mut member), first + 1);
-    // Beyond the last term that tokens follow, a leap still counts.
+    // A jump in the term still raises the tokens beyond the last term that they track.
     member.term = Term(1 << 60);
     let last = token(&mut member);
     member.term = term_after_loss(member.term, member.now.unix);

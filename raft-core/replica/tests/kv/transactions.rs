@@ -1,4 +1,4 @@
-//! A transaction runs whole or not at all, and no command runs without the one that should guard it.
+//! A transaction runs completely or not at all, and no command runs without the one that should guard it.
 
 use raft_replica::kv::Next;
 use raft_replica::{CommandError, Refusal};
@@ -34,10 +34,10 @@ fn a_transaction_that_reaches_any_limit_leaves_no_trace() {
             &mut client,
             &format!("MULTI\nRAFT ONCE x INCR n\nPUBLISH c m\n{steps}INCR n"),
         );
-        let answer = member.run(&mut client, "EXEC");
+        let reply = member.run(&mut client, "EXEC");
         assert!(
-            answer.starts_with("-EXECABORT") && answer.contains(limit),
-            "{limit}: {answer:.200}"
+            reply.starts_with("-EXECABORT") && reply.contains(limit),
+            "{limit}: {reply:.200}"
         );
         assert!(
             rmp_serde::to_vec(member.replica.state()).unwrap() == before,
@@ -52,10 +52,10 @@ fn a_transaction_does_not_run_after_its_watch_was_refused() {
     let mut client = member.connect_limited(|it| (it.key, it.request) = (5, 100));
     let transaction = "MULTI\nINCR n\nEXEC";
     for keys in ["toolong", "a b c d e f g", &"a ".repeat(50)] {
-        let answer = member.run(&mut client, &format!("WATCH {keys}\n{transaction}"));
+        let reply = member.run(&mut client, &format!("WATCH {keys}\n{transaction}"));
         assert!(
-            answer.starts_with("-ERR") && answer.ends_with("*-1\r\n"),
-            "{answer}"
+            reply.starts_with("-ERR") && reply.ends_with("*-1\r\n"),
+            "{reply}"
         );
     }
     client.receive(b"WATCH a\n");
@@ -87,11 +87,8 @@ fn a_connection_touches_no_key_after_a_refused_select() {
                 "XREAD STREAMS changes: 0",
                 "MULTI\nDEL a\nEXEC",
             ] {
-                let answer = member.run(&mut client, line);
-                assert!(
-                    answer.contains("-ERR SELECT was refused"),
-                    "{line}: {answer}"
-                );
+                let reply = member.run(&mut client, line);
+                assert!(reply.contains("-ERR SELECT was refused"), "{line}: {reply}");
             }
             assert_eq!(member.run(&mut client, "PING"), "+PONG\r\n");
             member.run(&mut client, remedy);

@@ -1,4 +1,4 @@
-//! New rules begin at one entry, once all members know them.
+//! A new store version takes effect at one entry, once all members support it.
 
 use raft_core::{LogIndex, LogPosition, NodeId, Term};
 use raft_replica::kv::{Command, Next, Reply, Store};
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::member::Member;
 
-/// A program that knows only version 1. `replay.rs` shows that it equals the released one.
+/// A state machine that supports only version 1. `replay.rs` shows that it behaves like the released one.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 struct Old(Store);
