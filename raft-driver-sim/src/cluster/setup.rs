@@ -15,6 +15,7 @@ use crate::timeline::{Header, header_of};
 #[non_exhaustive]
 pub struct Setup {
     /// The number of initial members, which bootstrap the cluster. Default: 3.
+    #[doc(alias = "initial_members")]
     pub founders: usize,
     /// The number of additional machines. A node on one of them joins the cluster when it is started. Default: 2.
     pub spares: usize,

@@ -76,7 +76,7 @@ pub(crate) fn get_and_set(call: &Call) -> Parsed<Write> {
     }))
 }
 
-/// `SETNX` answers like `MSETNX`.
+/// `SETNX`, which replies like `MSETNX`.
 pub(crate) fn set_new(call: &Call) -> Parsed<Write> {
     Ok(Write::SetMany {
         pairs: vec![(call.key(1), call.bytes(2))],

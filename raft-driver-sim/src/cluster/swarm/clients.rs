@@ -158,7 +158,7 @@ impl Clients {
         } else if count <= command.began_after {
             Err((
                 Promise::Linearizable,
-                format!("command {id} has run in the place of an earlier one"),
+                format!("command {id} was ordered before a command that had already been applied"),
             ))
         } else {
             Ok(())

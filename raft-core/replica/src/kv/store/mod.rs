@@ -193,7 +193,7 @@ impl Store {
         reader.read(read, now, budget)
     }
 
-    /// The answer to `INFO`, with the `local` fields of this member.
+    /// The reply to `INFO`, with the `local` fields of this member.
     pub(crate) fn info(&self, sections: &[String], local: &[(&str, &str, u64)]) -> Reply {
         info::info(self.keys(), self.replies.memory(), sections, local)
     }

@@ -177,6 +177,7 @@ impl Store {
         if self.replies.memory() + needed <= limit {
             return Ok(());
         }
+        // This text is the result of a log entry, which snapshots of client sessions store. It must be the same in every release.
         let text = format!(
             "OOM the answers of RAFT ONCE are at their limit, {limit} bytes, a quarter of `memory`. Each expires after ten minutes: try again later"
         );
