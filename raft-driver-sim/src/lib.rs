@@ -1,8 +1,45 @@
-//! A deterministic simulation of a cluster of [`raft_core`] nodes, with its network, disks and clocks.
+//! Test your replicated state machine in a simulated Raft cluster, under crashes, lost writes and network faults.
 //!
-//! The same seed gives the same run on any machine, so a seed repeats a rare failure. The network delays, loses,
-//! duplicates and reorders messages, and links can be cut in one direction. Disks lose unsynced writes, clocks drift
-//! and stop, and nodes crash between any two actions. A [checker](Invariant) looks at every step.
+//! Give [`check`] an initial state, a function that generates random commands, and a range of seeds. For each seed it runs a cluster in
+//! simulated time, injects faults, and verifies that all replicas reach the same state, that each command is applied exactly once, and
+//! that the results are linearizable.
+//!
+//! ```
+//! use std::collections::BTreeMap;
+//! use raft_driver_sim::{Random, check};
+//! use raft_replica::{At, StateMachine};
+//! use serde::{Deserialize, Serialize};
+//!
+//! /// Counts the visits to each page.
+//! #[derive(Clone, Default, Serialize, Deserialize)]
+//! struct Visits(BTreeMap<String, u64>);
+//!
+//! impl StateMachine for Visits {
+//!     type Command = String;
+//!     type Answer = u64;
+//!
+//!     fn apply(&mut self, page: String, _: &At) -> u64 {
+//!         let count = self.0.entry(page).or_default();
+//!         *count += 1;
+//!         *count
+//!     }
+//! }
+//!
+//! let random_page = |random: &mut Random| format!("page {}", random.below(5));
+//! check(Visits::default(), random_page, 0..3).unwrap();
+//! ```
+//!
+//! The simulation is deterministic: a seed produces the same run on any machine, so even a rare failure can be reproduced. A
+//! [`CheckFailure`] contains a recording of the failed run, which [`timeline`] can draw as an interactive HTML page.
+//!
+//! Use [`check_on_disk`] for a state machine that stores its own state on disk. [`check_every_fault`] replaces random faults with a
+//! systematic search, which injects each kind of fault at each point of a few short scenarios. To script faults yourself, use [`cluster`].
+//!
+//! # Simulating the Raft core alone
+//!
+//! A [`World`] runs [`raft_core`] nodes without an application. Its network delays, drops, duplicates and reorders messages, and links
+//! can be cut in one direction. Disks lose unsynced writes, clocks drift and stop, and a node can crash between any two actions. Raft's
+//! [invariants](Invariant) are checked after every step, and an [`Observer`] such as [`Trace`] receives every event and action.
 //!
 //! ```
 //! use std::time::Duration;
@@ -12,22 +49,21 @@
 //! world.run_for(Duration::from_secs(2))?;
 //! let (leader, term) = world.leader().expect("a leader");
 //!
-//! // The leader crashes between two actions, and another takes over.
+//! // The leader crashes between two actions, and another node is elected.
 //! world.crash_after_actions(leader, 3);
 //! world.run_for(Duration::from_secs(2))?;
 //! let (successor, later) = world.leader().expect("a leader: two of three nodes are a majority");
 //! assert!(successor != leader && later > term);
 //!
-//! // The old leader restarts from its disk, and follows.
+//! // The old leader restarts from its disk and becomes a follower.
 //! world.restart(leader);
 //! world.run_for(Duration::from_secs(1))?;
 //! assert_eq!(world.agreed_leader(), Some(successor));
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! An [`Observer`], such as [`Trace`], sees every event and action. A [`cluster`] runs whole members, with their files, snapshots
-//! and clients. [`check`] tests a replicated state machine of your own in one under random faults, and [`check_every_fault`] under
-//! each single fault in turn.
+//! The remaining modules implement the commands of the `raft-sim` binary: randomized testing ([`swarm`]), model checking ([`explore`]),
+//! scripted faults ([`scenario`]), election benchmarks ([`scorecard`]) and the tests of MIT 6.5840 ([`lab`]).
 
 mod checker;
 pub mod cluster;
