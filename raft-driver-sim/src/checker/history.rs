@@ -79,13 +79,13 @@ pub(crate) fn sent(
     }
     if durable.current_term < term {
         checker.violate(time, index, Invariant::Durability, || {
-            format!("{message:?} leaves while the disk holds {durable:?}")
+            format!("{message:?} is sent while the disk holds {durable:?}")
         });
     }
     let reached = checker.seen[index].term;
     if reached < term {
         checker.violate(time, index, Invariant::TermMonotone, || {
-            format!("{message:?} leaves a node in term {reached}")
+            format!("{message:?} is sent by a node in term {reached}")
         });
     }
 }
@@ -127,7 +127,7 @@ fn requires_vote(
 ) {
     if durable.current_term == term && durable.voted_for != Some(vote) {
         checker.violate(time, index, Invariant::Durability, || {
-            format!("its disk lacks the vote for {vote} in term {term}: {durable:?}")
+            format!("its disk does not hold the vote for {vote} in term {term}: {durable:?}")
         });
     }
 }

@@ -58,7 +58,7 @@ pub(crate) fn wrote(
     }) = before
     else {
         checker.violate(time, index, Invariant::LogMatching, || {
-            "it writes entries behind a gap".to_owned()
+            "it writes entries after a gap".to_owned()
         });
         return;
     };
@@ -108,7 +108,7 @@ pub(crate) fn applied(
 ) {
     let Some(entry) = entry else {
         checker.violate(time, index, Invariant::StateMachineSafety, || {
-            format!("it applies entry {at}, which its log lacks")
+            format!("it applies entry {at}, which is not in its log")
         });
         return;
     };
@@ -145,7 +145,7 @@ pub(crate) fn answered_read(
 ) {
     if applied < committed && checker.check_leases {
         checker.violate(time, index, Invariant::LinearizableReads, || {
-            format!("it answers a read after entry {applied}; {committed} was committed before")
+            format!("it serves a read at entry {applied}, but entry {committed} was committed before the read began")
         });
     }
 }

@@ -74,7 +74,7 @@ pub(crate) fn majority(
     let (backing, all) = (backing.count(), voters.count());
     if backing <= all / 2 {
         checker.violate(time, index, Invariant::QuorumBacked, || {
-            format!("{change:?} rests on {backing} of {all} voters")
+            format!("{change:?} is backed by only {backing} of {all} voters")
         });
     }
 }
@@ -113,14 +113,15 @@ pub(crate) fn turn_ended(checker: &mut Checker, time: Time, index: usize, local:
     let seen = checker.seen[index];
     if seen.owes_answer {
         checker.violate(time, index, Invariant::PromptHeartbeats, || {
-            "the answer to a heartbeat waits, and the disk of the state is idle".to_owned()
+            "a heartbeat response is delayed although no write of the hard state is pending"
+                .to_owned()
         });
     }
     if checker.options[index].protocol == Protocol::Standard && seen.kind == RoleKind::Leader {
         let silence = local.since(seen.quorum_since);
         if silence > quorum_window(checker, index) {
             checker.violate(time, index, Invariant::CheckQuorum, || {
-                format!("it leads although no majority has answered for {silence:?}")
+                format!("it leads although no majority has responded for {silence:?}")
             });
         }
     }

@@ -94,8 +94,7 @@ impl Bounds {
         }
         // A snapshot would have to tell the members, and could arrive while another one is being installed.
         if self.snapshots && (self.changes > 0 || self.slow_log) {
-            let message =
-                "snapshots: they cannot be explored with changes of members or a slow log";
+            let message = "snapshots: cannot be combined with membership changes or a slow log: explore them separately";
             return Err(ExploreError::Bounds(message.to_owned()));
         }
         let invalid = |error: ConfigError| ExploreError::Bounds(error.to_string());

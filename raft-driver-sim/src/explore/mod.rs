@@ -212,7 +212,7 @@ impl fmt::Display for ExploreError {
             ExploreError::Start(violation) => write!(f, "a new node is invalid: {violation}"),
             ExploreError::TooManyMessages => write!(
                 f,
-                "the box has more than {} different messages: choose fewer terms or rounds",
+                "these bounds allow more than {} distinct messages: choose fewer terms or rounds",
                 messages::MAX_MESSAGES
             ),
             ExploreError::Network { network, nodes } => write!(
@@ -222,12 +222,12 @@ impl fmt::Display for ExploreError {
             ),
             ExploreError::Forgotten(message) => write!(
                 f,
-                "the search forgot a message that has an effect in this core: {message}; search with --no-forget"
+                "the result is invalid, because a message that was discarded as obsolete has an effect: {message}; search again with --no-forget"
             ),
-            ExploreError::Graph(error) => write!(f, "the graph cannot be written: {error}"),
+            ExploreError::Graph(error) => write!(f, "cannot write the graph: {error}"),
             ExploreError::Impossible { step } => write!(
                 f,
-                "step {step} is impossible here: the trace was made by different code"
+                "step {step} cannot be replayed: use the build of raft-sim that wrote the trace"
             ),
         }
     }

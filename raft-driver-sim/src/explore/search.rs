@@ -81,7 +81,8 @@ impl Level<'_> {
 impl Search {
     pub(super) fn new(bounds: Bounds, options: Options) -> Result<Search, ExploreError> {
         if bounds.pauses && bounds.entries.is_some() {
-            let message = "pause: with a log, only a walk explores it";
+            let message =
+                "pause: an exhaustive search does not support pauses with a log: use --walk";
             return Err(ExploreError::Bounds(message.to_owned()));
         }
         let tables = Tables::new(bounds, &options)?;

@@ -58,7 +58,7 @@ impl Shape {
         let mut search = Search::new(bounds, options)?;
         let mut networks = self.links(bounds.nodes);
         if networks.is_empty() {
-            let error = "network: it has no broken link or no majority: use more nodes";
+            let error = "network: with this few nodes, the shape has no broken link or no connected majority: use more nodes";
             return Err(ExploreError::Bounds(error.to_owned()));
         }
         networks.extend(options.dead_ends.then(|| Links::all(bounds.nodes)));

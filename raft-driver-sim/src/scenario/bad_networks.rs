@@ -119,7 +119,7 @@ impl BadNetwork {
     pub fn find(id: &str) -> Result<BadNetwork, ScenarioError> {
         let all = Self::all();
         let ids: Vec<&str> = all.iter().map(|network| network.id.as_str()).collect();
-        let error = format!("there is no row `{id}`: they are {}", ids.join(", "));
+        let error = format!("there is no row `{id}`: choose one of {}", ids.join(", "));
         let found = all
             .into_iter()
             .find(|network| network.id.eq_ignore_ascii_case(id));

@@ -208,19 +208,19 @@ pub(crate) fn check_script(script: &[Step], settings: &Settings) -> Result<(), S
     for step in script {
         if step.at < before {
             return Err(ScenarioError(format!(
-                "script: `{step}` comes too late: write the lines in order of time"
+                "script: `{step}` is earlier than the step before it: sort the steps by time"
             )));
         }
         before = step.at;
         match needs_log(&step.fault) {
             Some(true) if settings.log.is_none() => {
                 return Err(ScenarioError(format!(
-                    "script: `{step}`: the nodes replicate no log: add a table [log]"
+                    "script: `{step}` requires a replicated log: add a [log] table"
                 )));
             }
             Some(false) if settings.log.is_some() => {
                 return Err(ScenarioError(format!(
-                    "script: `{step}`: the nodes replicate a log: use `propose`, or remove the table [log]"
+                    "script: `{step}` cannot change a replicated log: use `propose`, or remove the [log] table"
                 )));
             }
             _ => {}
@@ -228,7 +228,7 @@ pub(crate) fn check_script(script: &[Step], settings: &Settings) -> Result<(), S
         if let Some(node) = step.fault.missing_node(nodes) {
             let last = nodes.saturating_sub(1);
             return Err(ScenarioError(format!(
-                "script: `{step}`: there is no node {node}: they are 0 to {last}"
+                "script: `{step}`: there is no node {node}: use a node id from 0 to {last}"
             )));
         }
     }

@@ -122,7 +122,9 @@ fn wrong<T>(text: impl Into<String>) -> Result<T, ScenarioError> {
 
 fn lab(file: &File, test: Test) -> Result<Run, ScenarioError> {
     if file.nodes.is_some() || file.duration.is_some() || !file.script.is_empty() {
-        return wrong("lab3a: remove nodes, duration and script: the lab's tests have their own");
+        return wrong(
+            "lab3a: a lab test defines its own cluster and faults: remove nodes, duration and script",
+        );
     }
     let lab = Lab {
         protocol: protocol(file),
@@ -142,7 +144,7 @@ const fn protocol(file: &File) -> Protocol {
 fn script(file: &File) -> Result<Run, ScenarioError> {
     let settings = Box::new(settings(file)?);
     let Some(Span(duration)) = file.duration else {
-        return wrong("duration: it is missing: write how long the run takes, as in \"5s\"");
+        return wrong("duration is missing: set it to the length of the run, such as \"5s\"");
     };
     let lines = file.script.iter();
     let (script, terms): (Vec<_>, _) = lines.map(|Line(step, term)| (step.clone(), *term)).unzip();
@@ -182,10 +184,12 @@ fn settings(file: &File) -> Result<Settings, ScenarioError> {
     });
     if let Some(log) = log {
         if log.joining >= nodes {
-            return wrong("log.joining: it leaves no founding member: write a smaller number");
+            return wrong(
+                "log.joining: the cluster needs at least one initial member: use a number less than nodes",
+            );
         }
         if log.propose_every == Some(Duration::ZERO) {
-            return wrong("log.propose-every: write a duration above 0");
+            return wrong("log.propose-every: the interval must be greater than 0");
         }
     }
     if let Err(error) = Config::new(NodeId(0), options) {
@@ -193,7 +197,7 @@ fn settings(file: &File) -> Result<Settings, ScenarioError> {
     }
     let heartbeat_stretch = file.heartbeats_stretched.unwrap_or(1);
     if !(1..=1_000).contains(&heartbeat_stretch) {
-        return wrong("heartbeats-stretched: write 1 to 1000");
+        return wrong("heartbeats-stretched: the factor must be between 1 and 1000");
     }
     let settings = Settings {
         nodes,
@@ -222,6 +226,6 @@ fn conditions(network: &NetworkTable) -> Result<Conditions, ScenarioError> {
         (Some(_), Some(Span(delay))) => {
             Ok(conditions.with_stragglers(chance("straggling", network.straggling)?, delay))
         }
-        _ => wrong("network: write straggling and straggler-delay, or neither"),
+        _ => wrong("network: straggling and straggler-delay must be set together"),
     }
 }

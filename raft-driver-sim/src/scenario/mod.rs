@@ -113,7 +113,7 @@ impl Scenario {
                 let names: Vec<&str> = NAMED.iter().map(|(name, _)| *name).collect();
                 let names = names.join(", ");
                 Err(ScenarioError(format!(
-                    "there is no scenario `{name}`: give a file, or one of {names}"
+                    "there is no scenario `{name}`: use the path of a TOML file, or one of {names}"
                 )))
             }
         }
@@ -234,20 +234,20 @@ mod tests {
     fn an_error_names_the_key_and_the_remedy() {
         let with = |rest: &str| format!("title = \"x\"\nduration = \"1s\"\n{rest}");
         for (text, named) in [
-            ("title = \"x\"".to_owned(), "duration: it is missing"),
+            ("title = \"x\"".to_owned(), "duration is missing"),
             (with("colour = \"red\""), "colour"),
             (with("heartbeat = \"5\""), "50ms"),
             (with("heartbeat = \"400ms\""), "heartbeat_interval"),
             (with("nodes = 0"), "between 1 and 64"),
-            (with("script = [\"1s crash 3\"]"), "they are 0 to 2"),
+            (with("script = [\"1s crash 3\"]"), "from 0 to 2"),
             (with("script = [\"1s explode 1\"]"), "crash WHO"),
             (
                 with("script = [\"1s heal\", \"500ms heal\"]"),
-                "order of time",
+                "sort the steps by time",
             ),
             (with("[network]\nloss = \"120%\""), "network.loss"),
             (with("lab3a = \"many\""), "remove nodes"),
-            (with("script = [\"1s propose 1 1\"]"), "add a table [log]"),
+            (with("script = [\"1s propose 1 1\"]"), "add a [log] table"),
             (with("script = [\"1s log 1 7\"]\n[log]"), "use `propose`"),
             (with("[log]\njoining = 3"), "log.joining"),
         ] {

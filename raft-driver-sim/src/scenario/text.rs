@@ -70,8 +70,9 @@ impl FromStr for Fault {
                 parts.join(sign)
             });
         let words: Vec<&str> = tight.split_whitespace().collect();
-        parse_fault(&words)
-            .ok_or_else(|| ScenarioError(format!("`{text}` is not a fault: write one of {FORMS}")))
+        parse_fault(&words).ok_or_else(|| {
+            ScenarioError(format!("`{text}` is not a valid fault: use one of {FORMS}"))
+        })
     }
 }
 
@@ -173,8 +174,9 @@ impl FromStr for Nodes {
     type Err = ScenarioError;
 
     fn from_str(text: &str) -> Result<Self, ScenarioError> {
-        let remedy = "write leader, followers, all, or numbers such as 0,2";
-        parse_nodes(text).ok_or_else(|| ScenarioError(format!("`{text}` names no nodes: {remedy}")))
+        let remedy = "use leader, followers, all, or node ids such as 0,2";
+        parse_nodes(text)
+            .ok_or_else(|| ScenarioError(format!("`{text}` is not a set of nodes: {remedy}")))
     }
 }
 

@@ -38,7 +38,9 @@ pub(super) struct Percent(pub(super) u32);
 impl Percent {
     pub(super) fn chance(self) -> Result<Chance, ScenarioError> {
         if self.0 > 100 * PERCENT {
-            return Err(ScenarioError(format!("{self} is above 100%")));
+            return Err(ScenarioError(format!(
+                "{self} is not a probability: use at most 100%"
+            )));
         }
         Ok(Chance::millionths(self.0))
     }
@@ -111,7 +113,7 @@ impl FromStr for Spans {
         let (Span(from), Span(to)) = (from.trim().parse()?, to.trim().parse()?);
         if from > to {
             return Err(ScenarioError(format!(
-                "`{text}` is not a range: write the smaller end first"
+                "`{text}` is not a range: put the smaller value first"
             )));
         }
         Ok(Spans(from..=to))
@@ -133,7 +135,7 @@ impl FromStr for Percent {
             .map(Percent)
             .ok_or_else(|| {
                 ScenarioError(format!(
-                    "`{text}` is not a percentage: write one as in 10% or 0.5%"
+                    "`{text}` is not a percentage: write a number and a percent sign, as in 10% or 0.5%"
                 ))
             })
     }

@@ -108,15 +108,15 @@ impl fmt::Display for Failure {
             Failure::Violation(violation) => write!(f, "{violation}"),
             Failure::NoLeader { within, replay } => write!(
                 f,
-                "after all faults, the nodes agree on no leader within {within:?}; to repeat it: {replay}"
+                "after the faults ended, the nodes did not agree on a leader within {within:?}; to repeat it: {replay}"
             ),
             Failure::NotReplicated { within, replay } => write!(
                 f,
-                "after all faults, some members do not apply a new command within {within:?}; to repeat it: {replay}"
+                "after the faults ended, some members did not apply a new command within {within:?}; to repeat it: {replay}"
             ),
             Failure::LeaderLeft { leader, replay } => write!(
                 f,
-                "after all faults, the leader {leader} does not stay, or holds no lease; to repeat it: {replay}"
+                "after the faults ended, leader {leader} lost its leadership or held no lease; to repeat it: {replay}"
             ),
         }
     }

@@ -22,7 +22,7 @@ pub fn merge(recordings: Vec<Recording>) -> Result<Recording, RecordingError> {
     for (index, recording) in recordings.into_iter().enumerate() {
         let (Some(node), Some(start)) = (recording.header.node, recording.header.unix_time) else {
             return Err(RecordingError(format!(
-                "trace {}: it is not the trace of a real node, so it cannot be merged: view it alone",
+                "trace {}: only traces of real nodes can be merged: view this one separately",
                 index + 1
             )));
         };
@@ -56,7 +56,7 @@ pub fn merge(recordings: Vec<Recording>) -> Result<Recording, RecordingError> {
         }));
     }
     if voters.len() > Membership::MAX_MEMBERS {
-        let error = "the traces have too many voters: they belong to different clusters";
+        let error = "the traces have too many voters for one cluster: view each cluster separately";
         return Err(RecordingError(error.to_owned()));
     }
     records.sort_by_key(|record| record.t);

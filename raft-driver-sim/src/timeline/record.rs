@@ -180,7 +180,7 @@ impl Recording {
                 (Ok(record), Some(last)) => last.records.push(record),
                 (Err(cause), _) => {
                     let remedy =
-                        "if the trace is of another release, use the raft-sim of that release";
+                        "if another release wrote the trace, use the raft-sim of that release";
                     invalid = Some(error(&format!("{cause}: {remedy}")));
                 }
                 (Ok(_), None) => {}
@@ -210,13 +210,13 @@ fn parse_header(line: &str) -> Result<Header, String> {
         .map_err(|error| format!("this is not a trace header: {error}"))?;
     if header.raft_trace != TRACE_VERSION {
         return Err(format!(
-            "the trace has version {}, but this program reads version {TRACE_VERSION}",
+            "the trace has version {}, but this release reads version {TRACE_VERSION}",
             header.raft_trace
         ));
     }
     let most = Membership::MAX_MEMBERS;
     if !(1..=most).contains(&header.voters.len()) {
-        return Err(format!("voters: name 1 to {most}"));
+        return Err(format!("voters: the header must list 1 to {most} nodes"));
     }
     Ok(header)
 }

@@ -1,4 +1,4 @@
-//! `raft-sim bench`: the speed of the simulator.
+//! `raft-sim bench`: measures the speed of the simulator.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -8,13 +8,13 @@ use raft_driver_sim::{Chance, Conditions, Settings, World};
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// The seed of each world.
+    /// The seed for every simulated cluster.
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
-    /// Simulated seconds of each world.
+    /// How many seconds to simulate for each cluster.
     #[arg(long, value_name = "N", default_value_t = 2_000, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
-    /// The number of runs of each world. The fastest counts, because other work on the machine only slows a run.
+    /// How often to run each cluster. The fastest run is reported, because other load on the machine can only slow a run down.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     repeat: u32,
 }

@@ -1,4 +1,4 @@
-//! `raft-sim explore`.
+//! `raft-sim explore`: model-checks a small cluster, or takes a random walk through a larger one.
 
 use std::fs::{self, File};
 use std::io::{BufWriter, Write};
@@ -14,9 +14,9 @@ use serde_json::json;
 
 use crate::files::{self, in_file, quoted, read_json};
 
-/// The exit status of this subcommand, for its help.
-pub(crate) const EXIT_STATUS: &str = "Exit status: 0 the search or walk is complete without a violation, 1 a violation was found or \
-     replayed, 2 the command line or a file is wrong, 3 the search stopped at a limit without a violation.";
+/// The help text for the exit status of this subcommand.
+pub(crate) const EXIT_STATUS: &str = "Exit status: 0 if the search or walk completed without a violation, 1 if a violation was found \
+     or replayed, 2 for a usage or file error, 3 if the search reached --max-states or --memory without a violation.";
 
 const NOT_EXHAUSTED: u8 = 3;
 const WRONG: u8 = 2;
@@ -28,77 +28,78 @@ pub(crate) struct Arguments {
     /// The number of nodes.
     #[arg(long, value_name = "N", default_value_t = 3)]
     nodes: usize,
-    /// The last term. A node in it starts no election.
+    /// The highest term to explore. A node that has reached it starts no further election.
     #[arg(long, value_name = "N", default_value_t = 1)]
     terms: u64,
-    /// The number of heartbeat rounds that a leader starts in a term.
+    /// The maximum number of heartbeat rounds that a leader starts in one term.
     #[arg(long, value_name = "N", default_value_t = 1)]
     rounds: u64,
-    /// Replicate a log with at most this number of commands. Without it, the nodes only elect leaders.
+    /// Replicate a log with at most N commands. Without this option, the nodes only elect leaders.
     #[arg(long, value_name = "N")]
     entries: Option<u64>,
-    /// Nodes take snapshots and compact their logs.
+    /// Let nodes take snapshots and compact their logs.
     #[arg(long, requires = "entries")]
     snapshots: bool,
-    /// Change the members at most this number of times, 1 or 2.
+    /// Allow up to N membership changes (at most 2).
     #[arg(long, value_name = "N", default_value_t = 0, requires = "entries")]
     changes: u64,
-    /// Writes of the log take time, and votes, heartbeats and timers pass them.
+    /// Make log writes asynchronous, so that votes, heartbeats and timers can overtake them.
     #[arg(long, requires = "entries")]
     slow_log: bool,
-    /// Plain Raft: no pre-vote, leader stickiness, check-quorum, leases or transfers.
+    /// Use plain Raft: no pre-vote, leader stickiness, check-quorum, leases or leadership transfers.
     #[arg(long)]
     plain: bool,
-    /// Nodes do not crash.
+    /// Do not crash nodes.
     #[arg(long)]
     no_crash: bool,
-    /// Leaders are not asked to transfer leadership.
+    /// Do not request leadership transfers.
     #[arg(long)]
     no_transfer: bool,
-    /// Nodes are paused and resumed.
+    /// Also pause and resume nodes. A paused node votes but does not campaign.
     #[arg(long)]
     pause: bool,
-    /// Do not check that the cluster finds a leader again from every state.
+    /// Skip the liveness check, which verifies that the cluster can elect a leader from every state.
     #[arg(long)]
     no_dead_ends: bool,
-    /// Check also that the cluster finds a leader again with broken links.
+    /// Also check liveness on networks with broken links: one-way, two-way or every.
     #[arg(long, value_name = "KIND", value_parser = network)]
     network: Option<Kind>,
-    /// Search states separately that differ only in the names of the nodes.
+    /// Disable symmetry reduction, which merges states that differ only in their node ids.
     #[arg(long)]
     no_symmetry: bool,
-    /// Keep messages that can no longer change a node.
+    /// Keep obsolete messages, which can no longer affect any node, instead of discarding them.
     #[arg(long)]
     no_forget: bool,
     /// The number of threads [default: the number of cores].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1024))]
     threads: Option<u64>,
-    /// Accepted for older scripts. The hash function never changed a result.
+    /// Ignored, and accepted only so that older scripts keep working. The hash function does not affect results.
     #[arg(long = "sip-hash", hide = true)]
     _sip_hash: bool,
-    /// Stop the search at this number of states.
+    /// Stop the search after finding N states.
     #[arg(long, value_name = "N")]
     max_states: Option<u64>,
-    /// Stop the search when the states take this much memory.
+    /// Stop the search when the stored states use this many MiB of memory.
     #[arg(long, value_name = "MIB")]
     memory: Option<u64>,
-    /// Take this number of random steps instead of searching. Use it for a box that is too large for a search, such as
-    /// --nodes 5 --terms 20 --rounds 10.
+    /// Take this many random steps instead of searching exhaustively. Use it when the bounds are too large for a search, such as --nodes 5
+    /// --terms 20 --rounds 10.
     #[arg(long, value_name = "STEPS", conflicts_with_all = ["network", "no_symmetry", "no_forget", "max_states", "memory", "dump"])]
     walk: Option<u64>,
-    /// The seed of the random steps, or of the delays with --members. The number of threads does not change them.
+    /// The seed for --walk, or for the delays of --members. Results do not depend on the number of threads.
     #[arg(long, value_name = "N", default_value_t = 1, requires = "seeded")]
     seed: u64,
-    /// Print one JSON object.
+    /// Print the results as one JSON object.
     #[arg(long)]
     json: bool,
-    /// Write the graph, one JSON object a line. To compare it state by state, add --no-symmetry --no-forget.
+    /// Write the state graph to FILE, one JSON object per line. To compare it with another graph state by state, add --no-symmetry
+    /// --no-forget.
     #[arg(long, value_name = "FILE", value_parser = files::path())]
     dump: Option<PathBuf>,
-    /// The file for the trace of a violation.
+    /// Where to write the steps that lead to a violation.
     #[arg(long, value_name = "FILE", value_parser = files::path(), default_value = "raft-sim-violation.json")]
     trace: PathBuf,
-    /// Replay a trace instead of searching.
+    /// Replay the steps in a file that --trace wrote, instead of searching.
     #[arg(long, value_name = "FILE", value_parser = files::path(), exclusive = true)]
     replay: Option<PathBuf>,
     #[command(flatten)]
@@ -199,7 +200,7 @@ fn search(arguments: &Arguments) -> Result<ExitCode, String> {
     let report = report.map_err(|error| error.to_string())?;
     if arguments.json {
         let mut json = json!(report);
-        // The former names of `recoveries`.
+        // Aliases of `recoveries`, kept for existing scripts.
         let in_turn = |turn: usize| json!(report.recoveries.get(turn).unwrap_or(&0));
         json["recoveries_in_one_round"] = in_turn(0);
         json["recoveries_in_two_rounds"] = in_turn(1);
@@ -261,7 +262,7 @@ fn walk_for(arguments: &Arguments, steps: u64) -> Result<ExitCode, String> {
         let mut report = json!(walked);
         report["box"] = json!(bounds);
         report["seed"] = json!(seed);
-        // The former name of `runs`.
+        // An alias of `runs`, kept for existing scripts.
         report["lives"] = json!(walked.runs);
         say!("{report}");
     } else {
@@ -318,7 +319,7 @@ fn replay(file: &Path) -> Result<ExitCode, String> {
     }
 }
 
-/// Prints the steps, and returns whether an invariant breaks.
+/// Prints the steps, and returns whether they violate an invariant.
 fn print_trace(trace: &Trace) -> Result<bool, String> {
     let replayed = trace.replay().map_err(|error| error.to_string())?;
     say!("{}:", trace.bounds());

@@ -1,4 +1,4 @@
-//! Paths as people type them, and files as editors save them.
+//! File handling for the command line: expands `~` and variables in paths, and accepts text files with a byte order mark.
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,8 @@ pub(crate) fn path() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().map(|path| expanded(&path))
 }
 
-/// Expands `~` and `$NAME`, which a shell leaves in `--html=~/out.html` and in quotes. The longest beginning of the
-/// path that exists is taken literally, and so is a name that is no variable.
+/// Expands `~` and `$NAME`, which a shell leaves unexpanded in `--html=~/out.html` and inside quotes. The longest prefix of the path that
+/// exists is used literally, and so is a `$NAME` that is not set.
 fn expanded(path: &Path) -> PathBuf {
     let existing = path
         .ancestors()
@@ -29,7 +29,7 @@ fn expanded(path: &Path) -> PathBuf {
     format!("{start}{rest}").into()
 }
 
-/// The path as one argument of a printed command.
+/// Quotes a path so that a printed command can be pasted into a shell.
 pub(crate) fn quoted(path: &Path) -> String {
     let mut text = path.display().to_string();
     if text.starts_with('-') {
@@ -47,13 +47,13 @@ pub(crate) fn in_file(file: &Path, error: &dyn Display) -> String {
 pub(crate) fn read_text(file: &Path) -> Result<String, String> {
     let bytes = std::fs::read(file).map_err(|error| in_file(file, &error))?;
     let text = str::from_utf8(&bytes)
-        .map_err(|_| in_file(file, &"this is no text in UTF-8: save it in that encoding"))?;
+        .map_err(|_| in_file(file, &"the file is not valid UTF-8: save it as UTF-8"))?;
     Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
 pub(crate) fn read_json<T: DeserializeOwned>(file: &Path) -> Result<T, String> {
     serde_json::from_str(&read_text(file)?).map_err(|error| {
-        let remedy = "name a file that this release of raft-sim wrote";
+        let remedy = "use a file written by this version of raft-sim";
         in_file(file, &format!("{error}: {remedy}"))
     })
 }

@@ -1,4 +1,4 @@
-//! `raft-sim lab3a`, `lab3b`, `lab3c`, `lab3d` and `lab4`.
+//! `raft-sim lab3a`, `lab3b`, `lab3c`, `lab3d` and `lab4`: the tests of MIT 6.5840.
 
 use std::fmt::Write as _;
 use std::io;
@@ -11,23 +11,23 @@ use raft_driver_sim::lab::{Comparison, Distribution, Lab, Network, Part, Summary
 use raft_driver_sim::{Observation, Observer, Time, Trace};
 use serde_json::{Value, json};
 
-/// The default number of seeds of a comparison.
+/// The default number of seeds for `--compare`.
 const COMPARED: u64 = 200;
-/// The number of failed seeds with details.
+/// How many failed seeds are printed with their reason and replay command.
 const DETAILED_FAILURES: usize = 10;
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// The seed, or the first of several.
+    /// The seed, or the first seed with --runs.
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
-    /// Run N seeds and print distributions.
+    /// Run N consecutive seeds and print statistics.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     runs: Option<u64>,
     /// Run only this test.
     #[arg(long, value_parser = tests(Part::A))]
     test: Option<Test>,
-    /// Print one JSON object.
+    /// Print the results as one JSON object.
     #[arg(long)]
     json: bool,
     /// Write every event and action to standard error, one per line.
@@ -39,10 +39,10 @@ pub(crate) struct Arguments {
 pub(crate) struct Lab3a {
     #[command(flatten)]
     arguments: Arguments,
-    /// Use the lab's unreliable network: requests take 0 to 26 ms, and a tenth of requests and responses is lost.
+    /// Use the lab's unreliable network, which delays requests by 0 to 26 ms and drops 10 % of requests and responses.
     #[arg(long, conflicts_with = "compare")]
     unreliable: bool,
-    /// Compare with a write-up of the lab, with and without postponed elections (default: 200 seeds).
+    /// Compare the results with a write-up of the lab, with and without heartbeats resetting the election timer (200 seeds by default).
     #[arg(long, conflicts_with = "trace")]
     compare: bool,
 }
@@ -54,7 +54,7 @@ struct Tested {
     json: Value,
 }
 
-/// Reads a test of one part of the lab, by its name here or by that of its function in the lab.
+/// Parses the name of a test in one part of the lab. The name of the lab's Go function is accepted too.
 pub(crate) fn tests(part: Part) -> impl TypedValueParser<Value = Test> {
     let value = |test: &Test| {
         let value = PossibleValue::new(test.name()).alias(test.function());
@@ -67,7 +67,7 @@ pub(crate) fn tests(part: Part) -> impl TypedValueParser<Value = Test> {
     })
 }
 
-/// Lets the option `--test` take the tests of one part.
+/// Restricts `--test` to the tests of one part.
 pub(crate) fn only(part: Part) -> impl FnOnce(Arg) -> Arg {
     move |test| test.value_parser(tests(part))
 }
@@ -159,7 +159,8 @@ fn run_many(arguments: &Arguments, lab: &Lab, test: Test, runs: u64) -> Tested {
     }
 }
 
-/// The bytes that sealing would add to the counted messages. `Outcome` cannot gain this field, so the seeds run again.
+/// The bytes that encryption and authentication would add to the counted messages. Adding a field to the public `Outcome` would break its
+/// users, so the seeds are run a second time to count them.
 #[expect(deprecated, reason = "the field is as old as the constant")]
 fn seal_bytes(arguments: &Arguments, lab: &Lab, test: Test) -> Value {
     struct Responses(u64);
@@ -250,7 +251,7 @@ fn compare(arguments: &Arguments, tests: &[Test]) -> ExitCode {
         );
     } else {
         say!(
-            "{runs} seeds from {seed} on; our figures are medians, those of the document are single runs\n"
+            "{runs} seeds starting at {seed}; our rows are medians, the rows of the write-up (\"the document\") are single runs\n"
         );
         say!("{comparison}");
     }

@@ -1,6 +1,6 @@
-//! The command line of the simulator.
+//! The `raft-sim` binary: the command-line interface of the simulator.
 
-/// `println!` without a panic if the reader closes the pipe.
+/// Like `println!`, but exits instead of panicking when the reader closes the pipe.
 macro_rules! say {
     ($($argument:tt)*) => {
         $crate::write_line(format_args!($($argument)*))
@@ -25,7 +25,7 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 use raft_driver_sim::lab::Part;
 
-/// Raft in a simulated world. The same seed gives the same run on any machine.
+/// A deterministic simulator for Raft clusters. The same seed produces the same run on any machine.
 #[derive(Debug, Parser)]
 #[command(name = "raft-sim", version, after_help = EXIT_STATUS)]
 struct Arguments {
@@ -38,7 +38,7 @@ enum Command {
     /// Run the tests of MIT 6.5840 Lab 3A in simulated time: leader election.
     #[command(name = "lab3a", after_help = EXIT_STATUS)]
     Lab3a(lab::Lab3a),
-    /// Run the tests of MIT 6.5840 Lab 3B in simulated time: the log.
+    /// Run the tests of MIT 6.5840 Lab 3B in simulated time: log replication.
     #[command(name = "lab3b", after_help = EXIT_STATUS, mut_arg("test", lab::only(Part::B)))]
     Lab3b(lab::Arguments),
     /// Run the tests of MIT 6.5840 Lab 3C in simulated time: persistence.
@@ -47,36 +47,36 @@ enum Command {
     /// Run the tests of MIT 6.5840 Lab 3D in simulated time: log compaction.
     #[command(name = "lab3d", after_help = EXIT_STATUS, mut_arg("test", lab::only(Part::D)))]
     Lab3d(lab::Arguments),
-    /// Run the tests of Lab 4 (a key/value service).
+    /// Run the tests of MIT 6.5840 Lab 4 in simulated time: a key/value service.
     #[command(name = "lab4", after_help = EXIT_STATUS, mut_arg("test", lab::only(Part::Service)))]
     Lab4(lab::Arguments),
-    /// Run random clusters under random faults, and check that they recover.
+    /// Run random clusters under random faults, and check that they stay safe and recover.
     #[command(after_help = EXIT_STATUS)]
     Swarm(swarm::Arguments),
-    /// Search every reachable state of a small cluster, or with --members every fault in a scenario.
+    /// Model-check a small cluster. With --members, inject every fault at every point of a scenario.
     #[command(after_help = explore::EXIT_STATUS)]
     Explore(explore::Arguments),
-    /// Record a run and draw it.
+    /// Record one run and draw its timeline.
     #[command(after_help = run::EXIT_STATUS)]
     Run(run::Arguments),
-    /// Draw traces, also those of real nodes.
+    /// Draw the timeline of existing traces, from the simulator or from real nodes.
     #[command(after_help = run::EXIT_STATUS)]
     View(view::Arguments),
-    /// Run the known bad networks and machines, with plain Raft and with the defaults.
+    /// Compare plain Raft with the default protocol on known network and machine failures.
     #[command(after_help = EXIT_STATUS)]
     Scenarios(scenarios::Arguments),
-    /// Measure elections: failover, needless changes of the leader, messages, bad networks.
+    /// Benchmark elections: failover time, spurious leader changes, message counts and partial partitions.
     Scorecard(scorecard::Arguments),
-    /// Measure how many events a second the simulator handles on this machine.
+    /// Measure how many events per second the simulator processes on this machine.
     #[command(hide = true)]
     Bench(bench::Arguments),
 }
 
 const EXIT_STATUS: &str =
-    "Exit status: 0 all passed, 1 something failed, 2 the command line is wrong.";
+    "Exit status: 0 if every run passed, 1 if a run failed, 2 for a usage error.";
 
 fn main() -> ExitCode {
-    // clap ends the program with status 2 and a message if the command line is wrong.
+    // On a usage error, clap prints a message and exits with status 2.
     match Arguments::parse().command {
         Command::Lab3a(arguments) => lab::run_3a(&arguments),
         Command::Lab3b(arguments) => lab::run(&arguments, Part::B),

@@ -1,4 +1,4 @@
-//! `raft-sim swarm --members`.
+//! `raft-sim swarm --members`: random faults for complete nodes, with storage, snapshots and clients.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,10 +15,11 @@ use crate::files::{in_file, quoted, read_text};
 
 type Outcome = (Totals, Result<(), Failure>);
 
-/// A campaign of this many cluster-hours fails unless it reaches every marker. A shorter one may miss the rarest by chance.
+/// A campaign of at least this many cluster-hours fails unless it reaches every coverage marker. A shorter campaign may miss the rarest
+/// markers by chance.
 const FULL_CAMPAIGN_HOURS: f64 = 500.0;
 
-/// A kind of swarm.
+/// The workload and transport that a campaign tests.
 #[derive(Clone, Copy)]
 pub(crate) struct Mode {
     run: fn(u64, Option<&mut dyn Observer>) -> Outcome,
@@ -157,9 +158,9 @@ impl Campaign {
                 unreached.join(", ")
             ),
         }
-        for (promise, seeds) in &self.failed {
+        for (invariant, seeds) in &self.failed {
             say!(
-                "{promise} is broken in {} runs, first with seed {}",
+                "{invariant} is violated in {} runs, first with seed {}",
                 seeds.len(),
                 seeds[0]
             );
@@ -180,7 +181,7 @@ fn traced(trace: bool, run: impl FnOnce(Option<&mut dyn Observer>) -> Outcome) -
 }
 
 fn shrink(mode: Mode, seed: u64, file: &Path) -> Result<(), String> {
-    // If the failure is a panic, hundreds of runs would print it again.
+    // Shrinking repeats the run hundreds of times. If the failure is a panic, each of these runs would print it.
     let hook = panic::take_hook();
     panic::set_hook(Box::new(|_| {}));
     let script = (mode.shrink)(seed);
@@ -197,10 +198,10 @@ fn replay_command(file: &Path) -> String {
     format!("raft-sim swarm --members --replay {}", quoted(file))
 }
 
-/// Runs the file of a shrunk failure, and returns whether the run passes.
+/// Replays a shrunk failure from its file, and returns whether the run passes.
 pub(crate) fn replay(file: &Path, trace: bool, page: Option<&Path>) -> Result<bool, String> {
     let swarm = Swarm::from_script(&read_text(file)?).map_err(|error| {
-        let remedy = "name a file that `raft-sim swarm --members` of this release wrote";
+        let remedy = "use a file written by this version of `raft-sim swarm --members`";
         in_file(file, &format!("{error}: {remedy}"))
     })?;
     if let Some(page) = page {

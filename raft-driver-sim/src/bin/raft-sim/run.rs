@@ -1,4 +1,4 @@
-//! `raft-sim run`: records a run and draws it.
+//! `raft-sim run`: records a run and draws its timeline.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -14,48 +14,48 @@ use raft_driver_sim::timeline::{Recording, Timeline};
 use crate::files::{self, in_file, quoted, read_json, read_text};
 use crate::lab;
 
-/// The exit status of this subcommand and of `view`, for their help.
-pub(crate) const EXIT_STATUS: &str = "Exit status: 0 the files are written, 1 they are written and the run failed, 2 the command line \
-     or a file is wrong.";
+/// The help text for the exit status of this subcommand and of `view`.
+pub(crate) const EXIT_STATUS: &str = "Exit status: 0 if the files were written, 1 if they were written but the run failed, 2 for a \
+     usage or file error.";
 const WRONG: u8 = 2;
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     #[command(flatten)]
     source: Source,
-    /// The seed [default: that of the scenario, or 1].
+    /// The seed [default: the scenario's seed, or 1].
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
-    /// Use the unreliable network of the lab.
+    /// With --lab3a: use the lab's unreliable network.
     #[arg(long, requires = "lab3a")]
     unreliable: bool,
-    /// Use plain Raft.
+    /// With --row: use plain Raft instead of the default protocol.
     #[arg(long, requires = "row")]
     plain: bool,
     #[command(flatten)]
     output: Output,
 }
 
-/// The run.
+/// The run to record.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 struct Source {
-    /// A scenario: a name (see --list) or a TOML file.
+    /// Record a scenario: the name of a built-in one (see --list), or a TOML file.
     #[arg(long, value_name = "NAME|FILE", value_parser = files::path())]
     scenario: Option<PathBuf>,
-    /// The first twelve seconds of a row of `raft-sim scenarios`, such as S6.
+    /// Record the first twelve seconds of a fault from the table of `raft-sim scenarios`, such as S6.
     #[arg(long, value_name = "ID")]
     row: Option<String>,
-    /// The run of `raft-sim swarm --seed N`.
+    /// Record the run of `raft-sim swarm --seed N`.
     #[arg(long, requires = "seed")]
     swarm: bool,
-    /// A failure that `raft-sim swarm` wrote.
+    /// Record the run in a failure file that `raft-sim swarm` wrote.
     #[arg(long, value_name = "FILE", value_parser = files::path())]
     failure: Option<PathBuf>,
-    /// The run of `raft-sim lab3a --test TEST --seed N`.
+    /// Record the run of `raft-sim lab3a --test TEST --seed N`.
     #[arg(long, value_name = "TEST", value_parser = lab::tests(Part::A))]
     lab3a: Option<Test>,
-    /// A violation that `raft-sim explore` wrote.
+    /// Record the steps in a violation file that `raft-sim explore` wrote.
     #[arg(long, value_name = "FILE", value_parser = files::path())]
     explored: Option<PathBuf>,
     /// List the built-in scenarios.
@@ -66,16 +66,16 @@ struct Source {
 /// The files to write.
 #[derive(Debug, Args)]
 pub(crate) struct Output {
-    /// Write a page to walk through the run.
+    /// Write the timeline as an interactive HTML page.
     #[arg(long, value_name = "FILE", value_parser = files::path())]
     html: Option<PathBuf>,
-    /// Write a still picture.
+    /// Write the timeline as an SVG image.
     #[arg(long, value_name = "FILE", value_parser = files::path())]
     svg: Option<PathBuf>,
-    /// The time window of the still picture, such as 500ms..2s [default: that of the scenario, or the whole run].
+    /// The time window of the SVG image, such as 500ms..2s [default: the scenario's window, or the whole run].
     #[arg(long, value_name = "FROM..TO", requires = "svg")]
     window: Option<String>,
-    /// Write a trace: one JSON object a line (raft-driver-sim/docs/timelines.md).
+    /// Write a trace with one JSON object per line (see raft-driver-sim/docs/timelines.md).
     #[arg(long, value_name = "FILE", value_parser = files::path())]
     trace: Option<PathBuf>,
 }
@@ -92,7 +92,7 @@ pub(crate) fn run(arguments: &Arguments) -> ExitCode {
     finish(record(arguments), &arguments.output)
 }
 
-/// Writes the files and reports a failure of the run. The default window of the still picture is in nanoseconds.
+/// Writes the output files and reports whether the run failed. The range is the default window of the SVG image, in nanoseconds.
 pub(crate) fn finish(
     recorded: Result<(Recording, core::ops::Range<u64>), String>,
     output: &Output,

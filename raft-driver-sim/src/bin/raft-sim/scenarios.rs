@@ -1,4 +1,4 @@
-//! `raft-sim scenarios`.
+//! `raft-sim scenarios`: measures plain Raft and the default protocol on known network and machine failures.
 
 use std::process::ExitCode;
 
@@ -7,10 +7,10 @@ use raft_driver_sim::scenario::bad_networks::Table;
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// The number of seeds for each row.
+    /// The number of seeds to run for each row of the table.
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
-    /// Print one JSON object.
+    /// Print the results as one JSON object.
     #[arg(long)]
     json: bool,
 }

@@ -1,4 +1,4 @@
-//! `raft-sim scorecard`.
+//! `raft-sim scorecard`: benchmarks elections.
 
 use std::process::ExitCode;
 
@@ -9,13 +9,13 @@ use serde_json::json;
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// Measure the paper's plain Raft instead of the defaults.
+    /// Measure plain Raft, as in the paper, instead of the default protocol.
     #[arg(long)]
     plain: bool,
-    /// Use a tenth of the seeds or fewer.
+    /// Run at most a tenth of the seeds, for a quick but less precise result.
     #[arg(long)]
     quick: bool,
-    /// Print one JSON object, with the 95 % intervals of the figures.
+    /// Print the results as one JSON object, with 95 % confidence intervals.
     #[arg(long)]
     json: bool,
 }

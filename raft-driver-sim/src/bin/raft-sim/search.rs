@@ -1,4 +1,4 @@
-//! `raft-sim explore --members`.
+//! `raft-sim explore --members`: systematic fault injection for complete nodes.
 
 use std::fs;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use serde_json::json;
 
 use crate::files;
 
-/// The options of `explore` that describe a cluster of bare cores.
+/// The options of `explore` that apply only to model checking the core, and so conflict with `--members`.
 const CORE_OPTIONS: [&str; 19] = [
     "nodes",
     "terms",
@@ -38,12 +38,12 @@ const CORE_OPTIONS: [&str; 19] = [
 ];
 
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Whole members")]
+#[command(next_help_heading = "Complete nodes")]
 pub(crate) struct Members {
-    /// Search whole members with their files: replay small scenarios with every fault at every point.
+    /// Test complete nodes, including their storage: replay short scenarios with every kind of fault injected at every point.
     #[arg(long, conflicts_with_all = CORE_OPTIONS)]
     pub(crate) members: bool,
-    /// Search only these scenarios, such as failover,healing [default: all].
+    /// Run only these scenarios, such as failover,healing [default: all].
     #[arg(
         long,
         value_name = "NAMES",
@@ -51,7 +51,7 @@ pub(crate) struct Members {
         requires = "members"
     )]
     scenario: Vec<String>,
-    /// The number of faults in a run, at most.
+    /// The maximum number of faults in one run.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(..=3), requires = "members")]
     faults: u8,
     /// Inject only these kinds of faults, such as power-cut,partition [default: all].
@@ -62,10 +62,10 @@ pub(crate) struct Members {
         requires = "members"
     )]
     only: Vec<String>,
-    /// Make only the run with this plan, which a failure names.
+    /// Run only this fault plan. A failed search prints the plan that reproduces it.
     #[arg(long, value_name = "PLAN", requires = "scenario", conflicts_with_all = ["faults", "only"])]
     plan: Option<String>,
-    /// Write the timeline of a failure to this page.
+    /// If a run fails, write its timeline to this HTML file.
     #[arg(long, value_name = "FILE", value_parser = files::path(), requires = "members")]
     html: Option<PathBuf>,
 }
@@ -115,7 +115,7 @@ impl Members {
     }
 }
 
-/// Each thread takes one scenario at a time.
+/// Runs the searches in parallel, one scenario per thread at a time, and returns the outcomes in the order of `searches`.
 fn run_all(searches: &[Search], threads: usize) -> Vec<Outcome> {
     let next = AtomicUsize::new(0);
     let work = || {

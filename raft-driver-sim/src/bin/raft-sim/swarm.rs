@@ -1,4 +1,4 @@
-//! `raft-sim swarm`.
+//! `raft-sim swarm`: runs random clusters under random faults.
 
 use std::fs;
 use std::io;
@@ -16,40 +16,40 @@ use crate::members::{self, Campaign, Mode, explain};
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// The seed, or the first of several.
+    /// The seed, or the first seed with --runs or --hours.
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
-    /// Run N seeds.
+    /// Run N consecutive seeds.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     runs: u64,
-    /// Use N nodes. Default: the seed draws mostly 1 to 9, sometimes up to 64.
+    /// The number of nodes [default: chosen by the seed, usually 1 to 9 and sometimes up to 64].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=64))]
     nodes: Option<u64>,
     /// Write every event and action to standard error, one per line.
     #[arg(long)]
     trace: bool,
-    /// Print one JSON object.
+    /// Print the results as one JSON object.
     #[arg(long)]
     json: bool,
-    /// The file for the first failure, which is shortened first. Default: raft-sim-failure.json, or with --members raft-sim-failure.toml.
+    /// Where to write the first failing run, after shrinking it [default: raft-sim-failure.json, or raft-sim-failure.toml with --members].
     #[arg(long, value_name = "FILE", value_parser = files::path())]
     failure: Option<PathBuf>,
-    /// Repeat the run of such a file.
+    /// Replay the run in a file that --failure wrote.
     #[arg(long, value_name = "FILE", value_parser = files::path(), conflicts_with_all = ["seed", "runs", "nodes", "json", "failure", "hours", "wire", "kv"])]
     replay: Option<PathBuf>,
-    /// Run whole members, with files, snapshots and clients, in place of bare cores.
+    /// Simulate complete nodes, with storage, snapshots and clients, instead of only the Raft core.
     #[arg(long, conflicts_with = "nodes")]
     members: bool,
-    /// With --members: use the real transport. It needs a build with --features wire.
+    /// With --members: use the real transport protocol. Requires a build with --features wire.
     #[arg(long, requires = "members", conflicts_with = "kv")]
     wire: bool,
-    /// With --members: run seeds until N cluster-hours are simulated.
+    /// With --members: keep running seeds until N hours of cluster time have been simulated.
     #[arg(long, value_name = "N", requires = "members", conflicts_with = "runs")]
     hours: Option<u32>,
-    /// With --members: print the steps of one seed or file, and write its timeline to a page.
+    /// With --members: print the steps of one seed or replayed file, and write its timeline to this HTML file.
     #[arg(long, value_name = "FILE", value_parser = files::path(), requires = "members", conflicts_with_all = ["runs", "hours"])]
     html: Option<PathBuf>,
-    /// With --members: run the key/value store, with clients of Redis.
+    /// With --members: test the key/value store through the Redis protocol.
     #[arg(long, requires = "members", conflicts_with = "failure")]
     kv: bool,
 }
@@ -77,7 +77,7 @@ fn campaign_of_members(arguments: &Arguments) -> Result<bool, String> {
     let mode = if arguments.kv {
         Mode::STORE
     } else if arguments.wire {
-        Mode::WIRE.ok_or("--wire: this raft-sim lacks it: build it with --features wire")?
+        Mode::WIRE.ok_or("--wire is not in this build: rebuild with --features wire")?
     } else {
         Mode::LEDGER
     };
@@ -113,7 +113,7 @@ struct Sum {
     events: u64,
     leaderships: u64,
     simulated: Duration,
-    /// The longest recovery, as a share of its time limit.
+    /// The longest recovery, as a fraction of its time limit.
     recovery: f64,
     failed: Vec<u64>,
 }
@@ -199,7 +199,7 @@ fn cpu_time() -> Option<Duration> {
     Some(Duration::from_nanos(nanos))
 }
 
-/// Shortens a failing run, prints it and writes it to a file.
+/// Shrinks a failing run, prints it and writes it to a file.
 fn shrink(swarm: &Swarm, failure: &Failure, file: &Path) -> Result<(), String> {
     let mut shrunk = swarm.shrink(failure);
     shrunk.swarm.settings.replay = Some(format!("raft-sim swarm --replay {}", quoted(file)));

@@ -13,7 +13,7 @@ use crate::run::{Output, finish};
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// The traces of the nodes of a cluster (raft node --trace), or one trace of raft-sim.
+    /// The traces of a cluster's nodes (from raft node --trace), or a single trace from raft-sim.
     #[arg(required = true, value_name = "FILE", value_parser = files::path())]
     files: Vec<PathBuf>,
     #[command(flatten)]
