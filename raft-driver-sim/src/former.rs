@@ -1,4 +1,5 @@
-//! Former names, so that older programs still build. `raft-core/docs/compatibility.md` lists those that could not stay.
+//! Deprecated aliases, which keep code for earlier releases compiling. `raft-core/docs/compatibility.md` lists the names that could not be
+//! kept.
 #![allow(deprecated, reason = "the former names refer to each other")]
 #![allow(
     non_snake_case,
@@ -41,7 +42,7 @@ pub mod lab3a {
     use crate::lab::VARIANTS;
     pub use crate::lab::*;
 
-    /// The nonce and the tag of a sealed datagram.
+    /// The bytes that encryption and authentication add to a datagram: a nonce and a tag.
     pub const SEAL_BYTES: u64 = 40;
     pub type Failure = String;
     pub enum Variant {}

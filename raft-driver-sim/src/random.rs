@@ -1,4 +1,4 @@
-//! A seeded random generator with the same numbers on every machine.
+//! A seeded random generator that produces the same numbers on every machine, which is what makes runs reproducible.
 
 use core::convert::Infallible;
 
@@ -14,8 +14,8 @@ fn split_mix(state: &mut u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// The user of a generator. Each has its own stream, so that a change of one does not disturb the others: the network
-/// does not change the timers of nodes.
+/// Identifies an independent stream of random numbers. Each component has its own, so that a change to one component does not affect the
+/// others. For example, an extra message does not change any node's election timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stream {
     /// The network.
@@ -36,7 +36,7 @@ pub enum Stream {
     Script,
     /// A part of a random walk.
     Walk {
-        /// The number of the part.
+        /// The index of that part of the walk.
         stint: u64,
     },
 }
@@ -54,14 +54,14 @@ impl Stream {
     }
 }
 
-/// xoshiro256++ 1.0 (Blackman and Vigna), seeded with SplitMix64.
+/// A deterministic random generator: xoshiro256++ 1.0 (Blackman and Vigna), seeded with SplitMix64.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Random {
     state: [u64; 4],
 }
 
 impl Random {
-    /// The generator of one stream of a seed.
+    /// Creates the generator for one stream of a seed.
     pub fn new(seed: u64, stream: Stream) -> Self {
         let mut seeder = seed;
         seeder = split_mix(&mut seeder) ^ stream.number();
@@ -70,19 +70,19 @@ impl Random {
         }
     }
 
-    /// A number below `bound`, or 0 if `bound` is 0. (Lemire's multiplication, with a bias of at most bound / 2^64.)
+    /// Returns a number below `bound`, or 0 if `bound` is 0. It uses Lemire's multiplication, whose bias is at most `bound` / 2^64.
     #[inline]
     pub fn below(&mut self, bound: u64) -> u64 {
         ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
     }
 
-    /// A number from `from` to `to`, inclusive. `from` if `to` is smaller.
+    /// Returns a number from `from` to `to` inclusive, or `from` if `to` is smaller.
     #[inline]
     pub fn between(&mut self, from: u64, to: u64) -> u64 {
         from + self.below(to.saturating_sub(from).saturating_add(1))
     }
 
-    /// Whether an event of this chance happens. Draws no number if the chance is 0 or 1.
+    /// Returns true with the given probability. It consumes no random number if the probability is 0 or 1.
     #[inline]
     pub fn chance(&mut self, chance: Chance) -> bool {
         match chance.0 {
@@ -124,7 +124,8 @@ impl TryRng for Random {
     }
 }
 
-/// A probability in millionths. Integers round alike on every machine.
+/// A probability in millionths. It is an integer so that results are identical on every machine.
+#[doc(alias = "probability")]
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

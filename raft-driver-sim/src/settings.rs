@@ -1,4 +1,4 @@
-//! The settings of a world.
+//! The settings of a simulated cluster: its nodes, network, disks and log.
 
 use core::ops::RangeInclusive;
 use core::time::Duration;
@@ -9,38 +9,39 @@ use serde::{Deserialize, Serialize};
 
 use crate::random::Chance;
 
-/// A world before its seed. Its nodes have the ids 0 to `nodes` - 1, and all of them vote.
+/// The settings of a [`World`](crate::World), which together with a seed determine a run. The nodes have the ids 0 to `nodes` - 1. All of
+/// them are voters, except for those in [`LogOptions::joining`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
     /// The number of nodes, 1 to [`Membership::MAX_MEMBERS`](raft_core::Membership::MAX_MEMBERS). Default: 3.
     pub nodes: usize,
-    /// The configuration of all nodes without an entry in `node_options`.
+    /// The options of every node that has no entry in `node_options`.
     pub options: Options,
-    /// Nodes with a configuration of their own. Default: none. All nodes must follow one [`Protocol`].
+    /// Options for individual nodes. Default: none. All nodes must use the same [`Protocol`].
     pub node_options: BTreeMap<NodeId, Options>,
-    /// The network for requests ([`MessageKind::is_request`](raft_core::MessageKind::is_request)).
+    /// The network conditions for requests (see [`MessageKind::is_request`](raft_core::MessageKind::is_request)).
     pub requests: Conditions,
-    /// The network for responses.
+    /// The network conditions for responses.
     pub responses: Conditions,
-    /// The disks.
+    /// The behaviour of every node's disk.
     pub disk: DiskOptions,
     /// Whether and how the nodes replicate a log. Default: they only elect leaders.
     #[serde(default)]
     pub log: Option<LogOptions>,
-    /// Whether heartbeats and votes postpone elections (section 5.2 of the paper). Default: yes. If not, the drivers
-    /// disobey the core, and a running election timer keeps its deadline. Leases do not survive that, so use it with
+    /// Whether heartbeats and granted votes reset the election timer (section 5.2 of the paper). Default: yes. If false, the simulated
+    /// driver ignores those resets, and a running election timer keeps its deadline. That makes leases unsafe, so use it only with
     /// [`Protocol::Plain`].
     pub postponing: bool,
-    /// The factor by which drivers stretch the heartbeat interval. Default: 1. A larger one shows what happens above
-    /// T/3, which the core refuses.
+    /// A factor by which the simulated driver multiplies the heartbeat interval. Default: 1. Use it to see what happens when the interval
+    /// exceeds a third of the election timeout, which the core does not accept as a configuration.
     pub heartbeat_stretch: u32,
-    /// Whether all nodes draw the same random numbers. Default: no.
+    /// Whether all nodes get the same random numbers, and therefore the same election timeouts. Default: no.
     pub same_draws: bool,
-    /// Whether the checker looks at every step. Default: yes.
+    /// Whether invariants are checked after every step. Default: yes.
     pub check: bool,
     /// Whether [`Stats`](crate::Stats) counts bytes. Default: no.
     pub meter: bool,
-    /// The command that repeats a run. Violations print it.
+    /// The command that reproduces the run. It is included in the message of a violation.
     pub replay: Option<String>,
 }
 
@@ -65,7 +66,7 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// Sets the network for requests and responses.
+    /// Sets the same network conditions for requests and responses.
     #[must_use]
     pub fn with_conditions(mut self, conditions: Conditions) -> Self {
         self.requests = conditions;
@@ -73,7 +74,7 @@ impl Settings {
         self
     }
 
-    /// The configuration of a node.
+    /// Returns the options of a node.
     pub fn options_of(&self, node: NodeId) -> Options {
         *self.node_options.get(&node).unwrap_or(&self.options)
     }
@@ -103,20 +104,20 @@ pub(crate) fn lease(options: &Options) -> Option<Duration> {
     (options.protocol == Protocol::Standard).then_some(lease)
 }
 
-/// The conditions of a network. Messages with different delays overtake each other.
+/// The delays and faults of a network. Each message has its own delay, so messages can be reordered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Conditions {
     /// The shortest delay.
     pub delay_min: Duration,
     /// The longest delay. Delays are uniform between the two.
     pub delay_max: Duration,
-    /// The chance that a message is lost.
+    /// The probability that a message is lost.
     pub loss: Chance,
-    /// The chance that a message arrives twice. Each copy has its own delay.
+    /// The probability that a message is delivered twice. Each copy has its own delay.
     pub duplication: Chance,
-    /// The chance that a copy is a straggler.
+    /// The probability that a copy is a straggler, which is delayed for longer than `delay_max`.
     pub straggling: Chance,
-    /// The shortest delay of a straggler. `delay_max` if that is longer. Default: 0.
+    /// The shortest delay of a straggler. Values below `delay_max` are raised to it. Default: 0.
     #[serde(default)]
     pub straggler_delay_min: Duration,
     /// The longest delay of a straggler.
@@ -137,21 +138,21 @@ impl Conditions {
         }
     }
 
-    /// Sets the chance of loss.
+    /// Sets the probability that a message is lost.
     #[must_use]
     pub const fn with_loss(mut self, loss: Chance) -> Self {
         self.loss = loss;
         self
     }
 
-    /// Sets the chance of a duplicate.
+    /// Sets the probability that a message is delivered twice.
     #[must_use]
     pub const fn with_duplication(mut self, duplication: Chance) -> Self {
         self.duplication = duplication;
         self
     }
 
-    /// Sets the chance of stragglers and their longest delay.
+    /// Sets the probability of stragglers, and their longest delay.
     #[must_use]
     pub const fn with_stragglers(mut self, straggling: Chance, delay_max: Duration) -> Self {
         self.straggling = straggling;
@@ -167,20 +168,20 @@ impl Default for Conditions {
     }
 }
 
-/// A replicated log.
+/// How the nodes replicate and compact their log, and how clients load it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogOptions {
-    /// How many of the nodes, the last ones, are no founding members. They wait until they are added. Default: 0.
+    /// How many nodes, those with the highest ids, are not initial members. They wait until they are added. Default: 0.
     pub joining: usize,
-    /// After how many committed entries a node takes a snapshot. Default: never.
+    /// The number of committed entries between two snapshots. Default: no snapshots.
     pub snapshot_every: Option<u64>,
-    /// How many entries before its snapshot a node keeps. Default: 0.
+    /// How many entries that its snapshot covers a node keeps in its log. Default: 0.
     pub keep: u64,
-    /// How often clients propose a command to every node that leads. Default: never.
+    /// The interval at which clients send a command and a read to every node that believes it is the leader. Default: never.
     pub propose_every: Option<Duration>,
-    /// The longest sync of the log. Default: the same as [`Settings::disk`].
+    /// The longest duration of a log sync. Default: as in [`Settings::disk`].
     pub sync_max: Option<Duration>,
-    /// The size of a command, for [`Settings::meter`]. Default: 8.
+    /// The size of a command in bytes, for [`Settings::meter`]. Default: 8.
     pub command_bytes: u64,
 }
 
@@ -221,11 +222,11 @@ impl Default for DiskOptions {
 /// The behaviour of a node during a sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Syncing {
-    /// The node waits, like a driver with one thread.
+    /// The node blocks until the sync completes, like a single-threaded driver.
     Blocks,
-    /// The node takes events, and their actions wait for the sync.
+    /// The node keeps handling events, but the resulting actions wait for the sync.
     Pipelines,
-    /// The node goes on as if the write were durable. This breaks the contract of the core, like a disk that reports a
-    /// sync too early: the checker finds forgotten votes.
+    /// The node continues as if the write were already durable, like a disk that acknowledges a sync too early. This violates the core's
+    /// contract, so the checker will find lost votes.
     IsIgnored,
 }

@@ -1,4 +1,4 @@
-//! The time of the world, and the readings of the clocks in it.
+//! Simulated time and the readings of node clocks. They are separate types, so that code cannot confuse true time with a drifting clock.
 
 use core::fmt;
 use core::ops::{Add, AddAssign, Sub};
@@ -61,12 +61,12 @@ macro_rules! nanoseconds {
 }
 
 nanoseconds! {
-    /// The time of the world, in nanoseconds since it began. Nodes cannot see it.
+    /// Simulated time, in nanoseconds since the start of the run. Nodes cannot observe it: they have only their [`LocalTime`].
     Time
 }
 
 nanoseconds! {
-    /// A reading of a machine's monotonic clock, in nanoseconds. The clock goes on while the node is down.
+    /// A reading of a machine's monotonic clock, in nanoseconds. The clock keeps running while the node is down.
     LocalTime
 }
 

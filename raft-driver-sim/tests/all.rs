@@ -1,4 +1,4 @@
-//! All integration tests of this crate are one program: it is linked once, and its tests wait side by side.
+//! All integration tests of this crate are in one binary, so that they are linked once and run in parallel.
 
 mod cli;
 mod election_times;

@@ -1,4 +1,4 @@
-//! The program's exit status and its JSON.
+//! Tests of the exit status and the JSON output of `raft-sim`.
 #![cfg(feature = "cli")]
 
 use std::process::{Command, Output};

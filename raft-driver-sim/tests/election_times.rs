@@ -112,8 +112,8 @@ fn timeouts_have_their_computed_distribution() {
     }
 }
 
-/// All messages take d. The first candidate has the votes of all whose timeouts end more than d later. With a majority
-/// of m of n, it fails if n - m + 1 others time out within d: if number n - m + 2 does.
+/// Every message takes d. The first candidate gets the votes of all nodes that time out more than d after it. With a majority of m out of
+/// n, it loses if n - m + 1 others time out within d, that is, if the (n - m + 2)th node to time out does.
 #[test]
 fn split_votes_have_their_computed_frequency() {
     for (nodes, delay) in [(2, 0.1), (3, 0.2), (4, 0.2), (5, 0.3), (7, 0.4)] {

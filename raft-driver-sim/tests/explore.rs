@@ -1,7 +1,7 @@
-//! Searches of small boxes, and tests of the explorer.
+//! Exhaustive searches within small bounds, and tests of the explorer itself.
 //!
-//! `explore-counts.txt` has the number of states of each box. A changed number shows that the core behaves differently.
-//! Larger boxes take minutes and gigabytes:
+//! `explore-counts.txt` records the number of states for each set of bounds, so any change in the core's behaviour shows up as a changed
+//! count. Larger searches take minutes and gigabytes. Run them with
 //! `cargo test --release -p raft-driver-sim --test all explore:: -- --ignored --nocapture`.
 
 use raft_driver_sim::explore::{Bounds, Network, Options, Report, explore};
@@ -22,7 +22,7 @@ fn line(bounds: Bounds, report: &Report) -> String {
     )
 }
 
-/// Searches a box and compares it with the recorded counts.
+/// Runs a search and compares its counts with the recorded ones.
 fn compare(bounds: Bounds) {
     let options = Options {
         threads: std::thread::available_parallelism().map_or(1, usize::from),
@@ -32,7 +32,7 @@ fn compare(bounds: Bounds) {
     compare_line(&format!("{bounds}: "), &counted);
 }
 
-/// The same without recoveries, which need more states if there is a log.
+/// Like `compare`, but without the liveness check, which needs more states if there is a log.
 fn compare_safety(bounds: Bounds) {
     let options = Options {
         threads: std::thread::available_parallelism().map_or(1, usize::from),

@@ -1,4 +1,4 @@
-//! `raft-sim explore`: its exit status, its JSON and its files.
+//! Tests of the exit status, JSON output and files of `raft-sim explore`.
 #![cfg(feature = "cli")]
 
 use std::path::PathBuf;
@@ -104,7 +104,7 @@ fn a_walk_ends_with_its_counts_as_json() {
     }
 }
 
-// In plain Raft a node that does not hear the leader deposes it again and again.
+// In plain Raft, a node that cannot hear the leader keeps deposing it.
 #[test]
 fn a_violation_is_written_to_a_file_that_replays_it() {
     let trace = file("violation.json");
@@ -146,7 +146,7 @@ fn a_trace_is_replayed_step_by_step() {
     assert_eq!(output.status.code(), Some(0), "{printed}");
     assert!(printed.contains("node 0 Election timer fires"), "{printed}");
     assert!(printed.contains("term 1, voted for 0"), "{printed}");
-    // No node starts an election in the last term of the box.
+    // No node starts an election in the highest term that the bounds allow.
     steps.push(serde_json::json!({ "node": 0, "what": fires }));
     let output = write(&steps);
     assert_eq!(output.status.code(), Some(2));

@@ -1,4 +1,4 @@
-//! Input as people type and save it.
+//! Tests that `raft-sim` accepts realistic input: paths with `~` or spaces, Windows line endings, and irregular spacing.
 #![cfg(feature = "cli")]
 
 use std::fs;
@@ -109,7 +109,7 @@ fn an_existing_name_and_a_name_that_is_no_variable_stay_literal() {
 #[test]
 fn a_printed_command_runs_in_a_shell() {
     let (files, odd) = (Files::new(), "it's a (file).x");
-    // Like the trace of a real node, it then names no command.
+    // Remove the command from the trace, so that it resembles the trace of a real node.
     files.write(
         "trace",
         &files.read("trace").replace("\"command\":", "\"other\":"),

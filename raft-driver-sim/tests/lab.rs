@@ -1,4 +1,4 @@
-//! The tests of Lab 3 pass on many seeds.
+//! Runs the tests of MIT 6.5840 with many seeds.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Simulated nodes replicate a log. The checker of the world looks at every entry.
+//! Tests of log replication between simulated nodes. The world's checker verifies every entry.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ fn replicating(log: LogOptions) -> Settings {
     }
 }
 
-/// Proposes a command each 10 ms wherever the leader is. Returns how many commands were taken.
+/// Proposes a command to the current leader every 10 ms, and returns how many were accepted.
 fn load(world: &mut World, commands: u64) -> u64 {
     let mut taken = 0;
     for command in 0..commands {
@@ -41,7 +41,7 @@ fn every_node_applies_every_command() {
     let taken = load(&mut world, 100);
     world.run_for(SECOND).unwrap();
     assert_eq!(taken, 100);
-    // A leader's first entry is no command.
+    // The extra entry is the leader's no-op.
     assert_eq!(applied(&world), [101; 3]);
 }
 
@@ -84,8 +84,8 @@ fn logs_survive_crashes_loss_and_slow_disks() {
     }
 }
 
-// Entry i of leader 1 waits behind a write, while the entry i of the next leader replaces it in the log. Without it: node 5, which
-// still follows leader 1, gets the new entry under the old term.
+// A leader's message for entry i waits for a slow write, while the next leader replaces entry i in that node's log. If the message were
+// still sent, a node that follows the old leader would receive the new entry under the old term.
 #[test]
 fn a_former_leader_does_not_send_replaced_entries() {
     let mut replaced = 0;
@@ -109,7 +109,7 @@ fn a_former_leader_does_not_send_replaced_entries() {
         world.run_for(Duration::from_millis(20)).unwrap();
         world.partition(&[majority, &[former, last]]);
         let index = world.propose(former, &[2]).unwrap().index;
-        // The next leader replaces the entry before the disk has ended its first write.
+        // The next leader replaces the entry before the first write has completed.
         world.run_for(Duration::from_millis(550)).unwrap();
         world.heal_one_way(majority[0], former);
         world.inject(&NodeFault::Campaign.of(majority[0]));

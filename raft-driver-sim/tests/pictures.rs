@@ -256,7 +256,7 @@ fn replicating(seed: u64) -> World<Recorder> {
     for command in 0..600 {
         world.run_for(Duration::from_millis(10)).unwrap();
         for node in world.node_ids() {
-            // Only a leader takes it.
+            // Only a leader accepts the command.
             let _ = world.propose(node, &[command]);
         }
         let node = NodeId(command / 100 % 3);

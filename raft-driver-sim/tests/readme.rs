@@ -1,6 +1,6 @@
-//! The README's test of a state machine. The tests of the other driver compare these files with the page.
+//! Runs the README's example test of a state machine. The tests of `raft-driver-mio` check that these files match the README.
 
-/// The page takes the trait from the other driver, which this crate does not know.
+/// The README imports the trait through `raft-driver-mio`, which is not a dependency of this crate.
 mod raft_driver_mio {
     pub(super) use ::raft_replica;
 }

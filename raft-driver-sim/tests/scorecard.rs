@@ -1,4 +1,4 @@
-//! The scorecard: the claims of `raft-core/docs/comparison.md`, with fewer seeds.
+//! Checks the scorecard results in `raft-core/docs/comparison.md`, with fewer seeds.
 
 use std::sync::LazyLock;
 
@@ -49,7 +49,7 @@ fn failover_takes_little_more_than_a_timeout_also_where_a_third_of_all_messages_
         let quiet = row(&CARD, &format!("{nodes} nodes, 0 % loss"));
         assert_eq!(value(quiet, "leader changes, max"), 0.0);
         assert_eq!(value(quiet, "time without a leader (%)"), 0.0);
-        // Ten rounds a second, each of a message and an answer for every follower.
+        // Ten rounds per second, each with a request and a response for every follower.
         let messages = 20.0 * (nodes - 1) as f64 / nodes as f64;
         let counted = value(quiet, "messages a second and node");
         assert!((counted - messages).abs() < 0.2, "{quiet}");
@@ -74,7 +74,7 @@ fn every_bad_network_has_a_stable_leader_with_a_majority() {
         assert!(value(row, "terms grown") <= 2.0, "{row}");
     }
     assert_eq!(networks, 8);
-    // The measure can tell: plain Raft keeps a deaf leader, and a chain makes its leaders change.
+    // The measurement does detect problems: plain Raft keeps a leader that cannot receive, and changes leaders on a chain.
     let plain = Card::measure(&Ours(Protocol::Plain), SIZES);
     let deaf = row(&plain, "S7");
     assert_eq!(value(deaf, "available in the second half (%)"), 0.0);

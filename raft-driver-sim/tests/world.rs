@@ -134,7 +134,7 @@ fn the_checker_finds_a_disk_that_reports_a_sync_too_early() {
             .to_string()
             .ends_with("(seed 1); to repeat it: my-test --seed 1")
     );
-    // The world does not go on.
+    // The world does not advance past the violation.
     let stopped = world.now();
     assert_eq!(world.run_for(S), Err(violation));
     assert_eq!(world.now(), stopped);

@@ -1,8 +1,8 @@
-//! The interface between the playground's page and the simulator: C functions that take and return text.
+//! The WebAssembly interface between the playground's web page and the simulator: C functions that exchange text.
 //!
-//! The page calls [`input`] for memory, writes a scenario there and calls [`run`]. A function returns the length of its
-//! answer, which starts at [`output`]. An export without a mangled name counts as unsafe code, because another function
-//! could have the same name. This crate has no other unsafe code.
+//! The page calls [`input`] to allocate a buffer, writes a scenario into it and calls [`run`]. Each function that produces text returns its
+//! length, and the text starts at [`output`]. Rust treats an unmangled export as unsafe code, because another symbol could have the same
+//! name. This crate has no other unsafe code.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -23,7 +23,7 @@ fn texts() -> MutexGuard<'static, Texts> {
     TEXTS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Allocates the input and returns its address.
+/// Allocates an input buffer of `length` bytes and returns its address.
 #[unsafe(no_mangle)]
 pub extern "C" fn input(length: usize) -> usize {
     let mut texts = texts();
@@ -31,13 +31,13 @@ pub extern "C" fn input(length: usize) -> usize {
     texts.input.as_ptr() as usize
 }
 
-/// The address of the latest answer.
+/// Returns the address of the most recent output.
 #[unsafe(no_mangle)]
 pub extern "C" fn output() -> usize {
     texts().output.as_ptr() as usize
 }
 
-/// Runs the scenario file in the input. Answers with its timeline as JSON, or with an error.
+/// Runs the scenario in the input buffer. The output is its timeline as JSON, or an error message.
 #[unsafe(no_mangle)]
 pub extern "C" fn run() -> usize {
     let mut texts = texts();
@@ -49,7 +49,7 @@ pub extern "C" fn run() -> usize {
     texts.output.len()
 }
 
-/// Answers with the built-in scenario files: name, U+0001, text, separated by U+0000.
+/// Outputs the built-in scenarios, separated by U+0000. Each consists of its name, U+0001 and the text of its file.
 #[unsafe(no_mangle)]
 pub extern "C" fn scenarios() -> usize {
     let files = NAMED

@@ -1,4 +1,4 @@
-//! Checks of votes, leaderships, heartbeats and disks against the history of the world.
+//! Checks votes, leaderships, heartbeats and disk writes against everything that happened earlier in the run.
 
 use core::time::Duration;
 
@@ -9,7 +9,7 @@ use super::{Checker, Invariant, leases, transfer};
 use crate::settings::lease;
 use crate::time::{LocalTime, Time};
 
-/// A node writes `next` over `durable`.
+/// Checks a write of `next` over `durable`: the term must not decrease, and a vote must not change within its term.
 pub(crate) fn persists(
     checker: &mut Checker,
     time: Time,
@@ -30,7 +30,7 @@ pub(crate) fn persists(
     }
 }
 
-/// A node sends a message.
+/// Checks an outgoing message. Everything that it depends on must be durable, or a crash could make the sender contradict it.
 pub(crate) fn sent(
     checker: &mut Checker,
     time: Time,
@@ -61,7 +61,7 @@ pub(crate) fn sent(
             voted(checker, time, index, term, to);
             requires_vote(checker, time, index, durable, term, to);
         }
-        // The sender is still in the term before.
+        // A pre-vote request carries the next term, which the sender has not entered yet.
         Message::RequestPreVote(_) => term = Term(term.0.saturating_sub(1)),
         Message::HeartbeatResponse(response) => {
             let seen = &mut checker.seen[index];
@@ -90,7 +90,7 @@ pub(crate) fn sent(
     }
 }
 
-/// A leader sends a heartbeat, or entries.
+/// Checks a heartbeat or `AppendEntries` request: the sender won the term, and read its clock for the round before sending.
 fn round_sent(
     checker: &mut Checker,
     time: Time,
@@ -99,7 +99,7 @@ fn round_sent(
     announced: Duration,
 ) {
     let taken = lease(&checker.options[index]).unwrap_or_default();
-    // A leader that stands in takes no lease.
+    // A witness that leads temporarily takes no lease, and announces zero.
     if announced != taken && !announced.is_zero() {
         checker.violate(time, index, Invariant::OneLease, || {
             format!("it takes leases of {taken:?} and announces {announced:?}")
@@ -141,7 +141,7 @@ fn voted(checker: &mut Checker, time: Time, index: usize, term: Term, vote: Node
     }
 }
 
-/// A node gained leadership.
+/// Checks a newly elected leader: its term has no other leader, its own vote is durable, and no earlier lease is still in force.
 pub(crate) fn gained(
     checker: &mut Checker,
     time: Time,
@@ -178,7 +178,7 @@ pub(crate) fn gained(
     leases::none_disturbed(checker, time, index, term, clocks);
 }
 
-/// A node lost leadership. Its work may still need time to stop, unless a transfer said that it has stopped.
+/// Records a loss of leadership. The former leader's application may still need time to stop, unless a transfer declared it stopped.
 pub(crate) fn lost(
     checker: &mut Checker,
     time: Time,

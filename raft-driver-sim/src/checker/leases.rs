@@ -1,4 +1,4 @@
-//! Checks of leases. Each lease counts on the clock of its holder.
+//! Checks that leases never overlap. Each lease is measured on the clock of the leader that holds it.
 
 use core::time::Duration;
 
@@ -8,19 +8,19 @@ use super::{Checker, Invariant};
 use crate::settings::lease;
 use crate::time::{LocalTime, Time};
 
-/// The time after the start of a confirmed round in which no other node can lead, on the clock of the leader.
+/// How long after the start of a confirmed round no other node can become leader, measured on the leader's clock.
 ///
-/// A voter that answers the round does not vote for its T. With a drift of 1 % on both clocks, 99/101 of T remain.
-/// It answers only if this is at least the lease of the leader.
+/// A voter that acknowledges the round refuses to vote for its minimum election timeout T. With 1 % drift on both clocks, at least 99/101
+/// of T passes on the leader's clock. A voter acknowledges the round only if that covers the leader's lease.
 fn promised(checker: &Checker, index: usize) -> Duration {
     let promised = checker.shortest_timeout * 99 / 101;
     lease(&checker.options[index]).map_or(promised, |lease| lease.max(promised))
 }
 
-/// A majority confirmed a round of a leader. `ends` is the end of its lease on its own clock.
+/// Checks a round that a majority has confirmed. `ends` is the end of the lease on the leader's clock.
 ///
-/// This checks the whole time in which no other node can lead, not only the lease: the rest is for work to stop.
-/// The time begins only here, and clocks never go back, so one look at the other leaders is enough.
+/// This checks the whole period in which no other node may lead. That is longer than the lease, and the remainder gives the application
+/// time to stop. The period takes effect only now and clocks never go back, so it is enough to check the other leaders once.
 pub(crate) fn confirmed(
     checker: &mut Checker,
     time: Time,
@@ -32,7 +32,7 @@ pub(crate) fn confirmed(
     let promised = promised(checker, index);
     let seen = &mut checker.seen[index];
     let leading = seen.leading;
-    // A missing round began before the check-quorum window.
+    // A round that is not in the list began before the check-quorum window.
     let begun = checker.rounds[index]
         .iter()
         .rev()
@@ -61,7 +61,7 @@ pub(crate) fn confirmed(
     }
 }
 
-/// A node gained leadership. The work of all earlier leaders must have had time to stop.
+/// Checks that the applications of all earlier leaders have had time to stop when a new leader is elected.
 pub(super) fn none_disturbed(
     checker: &mut Checker,
     time: Time,

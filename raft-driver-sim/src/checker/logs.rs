@@ -1,4 +1,4 @@
-//! The invariants of replicated logs (Figure 3 of the paper).
+//! Checks the invariants of the replicated log (Figure 3 of the Raft paper).
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,7 +9,7 @@ use crate::time::Time;
 
 type Entry = raft_core::Entry<u64>;
 
-/// The number of committed entries that the checker remembers, so that long runs take no more memory.
+/// How many committed entries the checker remembers. The limit keeps its memory bounded in long runs.
 const MOST: usize = 1 << 16;
 
 /// The entries that any node has written or applied.
@@ -17,9 +17,9 @@ const MOST: usize = 1 << 16;
 pub(crate) struct Logs {
     /// Each entry, and the term of the entry before it.
     written: BTreeMap<(LogIndex, Term), (Entry, Term)>,
-    /// The last committed entry that is forgotten.
+    /// The last committed entry that was dropped from `committed`.
     forgotten: LogIndex,
-    /// The committed entries behind it. Each was committed in this term or earlier.
+    /// The committed entries after `forgotten`, each with a term in or before which it was committed.
     committed: VecDeque<(Entry, Term)>,
 }
 
@@ -81,7 +81,7 @@ pub(crate) fn wrote(
     }
 }
 
-/// A node tells the leader that its log equals the leader's up to an entry.
+/// Checks that a follower acknowledges only entries that are durable.
 pub(crate) fn acknowledged(
     checker: &mut Checker,
     time: Time,
@@ -135,7 +135,7 @@ pub(crate) fn committed(checker: &Checker) -> LogIndex {
     LogIndex(checker.logs.forgotten.0 + checker.logs.committed.len() as u64)
 }
 
-/// A read shows everything that was committed before it began.
+/// Checks that a read observes every entry that was committed before the read began.
 pub(crate) fn answered_read(
     checker: &mut Checker,
     time: Time,
@@ -150,7 +150,7 @@ pub(crate) fn answered_read(
     }
 }
 
-/// A snapshot holds committed entries only.
+/// Checks that an installed snapshot covers only committed entries.
 pub(crate) fn installed(checker: &mut Checker, time: Time, index: usize, position: LogPosition) {
     let committed = checker.logs.committed(position.index).copied();
     let known = position.index > checker.logs.forgotten;
@@ -161,9 +161,8 @@ pub(crate) fn installed(checker: &mut Checker, time: Time, index: usize, positio
     }
 }
 
-/// Leader completeness: "if a log entry is committed in a given term, then that entry will be present in the logs of the
-/// leaders for all higher-numbered terms." So nothing committed is ever lost. A leader of a lower term may lack the
-/// entry.
+/// Leader completeness: "if a log entry is committed in a given term, then that entry will be present in the logs of the leaders for all
+/// higher-numbered terms." This is why a committed entry is never lost. A leader of a lower term need not have the entry.
 pub(super) fn leader_completeness(checker: &mut Checker, time: Time, index: usize, state: &State) {
     let Some(log) = state.log() else {
         return;

@@ -1,7 +1,7 @@
-//! The checker of invariants. It sees every step and every action of every node.
+//! The invariant checker. It observes every step and every action of every node, and stops the run at the first violation.
 //!
-//! It keeps the votes and leaders of all terms. "No two nodes ever led in one term" finds bugs that "no two nodes lead
-//! in one term now" misses.
+//! It remembers the votes and leaders of all past terms. Checking that no term ever had two leaders finds bugs that a check of only the
+//! current leaders would miss.
 
 pub(crate) mod history;
 pub(crate) mod leases;
@@ -32,70 +32,70 @@ use self::transfer::Transfer;
 use crate::settings::Settings;
 use crate::time::{LocalTime, Time};
 
-/// A property that holds in every world, whatever its faults.
+/// A property that must hold in every run, whatever faults are injected.
+///
+/// T is the minimum election timeout, and L is the duration of a lease. Sections and figures are those of the Raft paper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Invariant {
-    /// At most one node ever leads, and sends heartbeats, in a term.
+    /// At most one node ever becomes leader, or sends heartbeats, in a given term.
     OneLeaderPerTerm,
     /// A voter votes for at most one candidate in a term.
     VoteOncePerTerm,
-    /// A majority of distinct voters voted for a leader in its term, and answered each round that it confirms.
+    /// A majority of distinct voters elected each leader, and acknowledged each heartbeat round that the leader treats as confirmed.
     QuorumBacked,
-    /// The term of a node never falls, not even across a restart. No message carries a higher term than its sender has
-    /// reached.
+    /// A node's term never decreases, even across a restart. No message carries a higher term than its sender has reached.
     TermMonotone,
-    /// The disk of a sender holds everything on which its message depends. A restarted node has the state of its disk.
+    /// Everything that a message depends on is durable before it is sent. A restarted node has exactly the state that is on its disk.
     Durability,
     /// A vote never changes within a term.
     VoteImmutable,
     /// The log of a candidate is at least as up-to-date as the logs of its voters (section 5.4.1).
     UpToDateGrant,
-    /// A pre-vote changes no term, vote, role or election timer.
+    /// Handling a pre-vote request does not change the receiver's term, vote, role or election timer.
     PreVotePure,
-    /// Roles and terms change only as in the paper and the thesis.
+    /// Roles and terms change only in the ways that the Raft paper and thesis allow.
     Transitions,
-    /// The core's own check of a state passes ([`State::check`]).
+    /// The core's own consistency check, [`State::check`], passes.
     State,
-    /// While its leader may be alive, a node ignores candidates, except in a leadership transfer.
+    /// A node ignores candidates while its leader may still be alive, except during a leadership transfer.
     Stickiness,
-    /// A leader steps down when no majority has answered for
-    /// [`Config::quorum_window`](raft_core::Config::quorum_window) of its clock.
+    /// A leader steps down when no majority has responded for [`Config::quorum_window`](raft_core::Config::quorum_window) on its clock.
     CheckQuorum,
-    /// Timers have the durations of the protocol, and only the events that the protocol names postpone an election.
+    /// Timers are set to the durations that the protocol specifies, and only the specified events reset the election timer.
     Timers,
-    /// A node gains leadership after the `Persist` of a step and loses it before. Each gain is followed by one loss.
+    /// Within a step, leadership is gained after the `Persist` action and given up before it. Gains and losses alternate.
     LeadershipOrder,
-    /// Two logs with an equal entry are equal up to it (Figure 3).
+    /// If two logs have an entry with the same index and term, they are identical up to that entry (Figure 3).
     LogMatching,
     /// No two nodes apply different entries at one index (Figure 3).
     StateMachineSafety,
     /// A leader has all entries that were committed in earlier terms (Figure 3).
     LeaderCompleteness,
-    /// No heartbeat waits for the disk of the log.
+    /// A heartbeat response never waits for a log write.
     PromptHeartbeats,
-    /// A read shows everything that was committed before it began (section 8).
+    /// A read observes everything that was committed before it began (section 8).
     LinearizableReads,
-    /// No two nodes hold a valid lease at once, and no node leads before the work of an earlier leader had time to
-    /// stop. That is T, less the drift of clocks, after its last confirmed round began, or T - L after it began a
+    /// No two nodes hold a valid lease at the same time, and no node becomes leader before an earlier leader's application has had time to
+    /// stop. That time ends T, less clock drift, after the start of the earlier leader's last confirmed round, or T - L after it started a
     /// transfer without `stopped`.
     OneLease,
 }
 
-/// An invariant that does not hold: a bug in the core or in the code around it.
+/// A violated invariant, which indicates a bug in the core or in the code that drives it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The world's time.
+    /// The simulated time of the violation.
     pub time: Time,
-    /// The node that broke the invariant.
+    /// The node that violated the invariant.
     pub node: NodeId,
-    /// The invariant.
+    /// The invariant that was violated.
     pub invariant: Invariant,
-    /// The observation.
+    /// What the checker observed.
     pub explanation: String,
-    /// The world's seed.
+    /// The seed of the run.
     pub seed: u64,
-    /// The command that repeats the run ([`Settings::replay`]).
+    /// The command that reproduces the run, from [`Settings::replay`].
     pub replay: Option<String>,
 }
 
@@ -115,7 +115,7 @@ impl fmt::Display for Violation {
 
 impl core::error::Error for Violation {}
 
-/// The state of a node after its last step, and its history.
+/// What the checker remembers about one node: its state after the last step, and the relevant parts of its history.
 #[derive(Clone, Copy, Debug)]
 struct Seen {
     term: Term,
@@ -123,25 +123,25 @@ struct Seen {
     kind: RoleKind,
     in_part_one: bool,
     paused: bool,
-    /// When this follower last promised not to vote: it heard its leader, granted a vote, or started.
+    /// When this follower last began to refuse votes, because it heard from its leader, granted a vote or started.
     contact: Option<LocalTime>,
-    /// The newest round of its term that reached this node.
+    /// The newest round that this node has received in its current term.
     heard: Round,
     /// The newest round of this leader when its check-quorum timer was last set.
     armed_at: Round,
     /// When the check-quorum timer of this leader was last set.
     quorum_since: LocalTime,
-    /// The term that it leads, by the actions carried out.
+    /// The term in which it is leader, according to the actions executed so far.
     leading: Option<Term>,
     /// The newest round for which this leader read its clock.
     round: Round,
     round_term: Term,
-    /// Until when, on its own clock, no other node may lead because this one led in that term. A crash does not end it,
-    /// because the work of the leader may go on.
+    /// A term that this node led, and the time on its clock until which no other node may lead. This survives a crash, because the leader's
+    /// application may keep running.
     undisturbed: Option<(Term, LocalTime)>,
-    /// The newest round that it answered as a follower, with its term. A crash does not change it.
+    /// The term and number of the newest round that it acknowledged as a follower. This survives a crash.
     answered: (Term, Round),
-    /// Whether it has decided to answer a heartbeat, and the answer has not left yet.
+    /// Whether it has produced a heartbeat response that has not been sent yet.
     owes_answer: bool,
 }
 
@@ -174,7 +174,7 @@ pub(crate) struct Checker {
     rounds: Vec<Rounds>,
     /// The leader of each term.
     leaders: BTreeMap<Term, usize>,
-    /// The vote of each voter in each term, by the messages that it sent.
+    /// The vote of each voter in each term, according to the messages that it sent.
     votes: BTreeMap<(Term, usize), NodeId>,
     /// The leadership transfer of each term.
     transfers: BTreeMap<Term, Transfer>,
@@ -216,12 +216,12 @@ impl Checker {
         self.violation.as_ref()
     }
 
-    /// Stops checking leases, because a clock drifts more than leases allow for.
+    /// Stops checking leases, because a clock has drifted more than leases tolerate.
     pub(crate) fn ignore_leases(&mut self) {
         self.check_leases = false;
     }
 
-    /// A node was restored from its disk.
+    /// Checks that a restarted node has the term and vote that are on its disk, and resets what the checker knows of its volatile state.
     pub(crate) fn restored(
         &mut self,
         time: Time,
@@ -253,7 +253,7 @@ impl Checker {
         });
     }
 
-    /// Records the first violation. Later ones are its consequences.
+    /// Records the first violation only, because later ones are usually its consequences.
     #[cold]
     fn violate(
         &mut self,

@@ -1,4 +1,4 @@
-//! Checks of a leader's rounds and of check-quorum.
+//! Checks a leader's heartbeat rounds, and that check-quorum makes it step down when it loses its majority.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -11,13 +11,13 @@ use crate::time::{LocalTime, Time};
 /// The rounds of a leader within the check-quorum window, and the time on its clock when each began.
 pub(super) type Rounds = VecDeque<(Round, LocalTime)>;
 
-/// The time after which a leader without answers from a majority steps down.
+/// How long a leader may go without responses from a majority before it must step down.
 pub(super) fn quorum_window(checker: &Checker, index: usize) -> Duration {
     let options = &checker.options[index];
     options.election_timeout * 2 + options.heartbeat_interval / 2
 }
 
-/// A leader started a round and read its clock.
+/// Records the time on the leader's clock at which a round starts, and checks that round numbers increase.
 pub(crate) fn round_started(
     checker: &mut Checker,
     time: Time,
@@ -54,8 +54,7 @@ pub(crate) fn round_started(
     rounds.push_back((round, local));
 }
 
-/// A node gains leadership or confirms a round in a step, and knows these members. A majority of them must have voted for
-/// it, or answered the round.
+/// Checks that a majority of the voters in `members` voted for a new leader, or acknowledged a confirmed round.
 pub(crate) fn majority(
     checker: &mut Checker,
     time: Time,
@@ -79,8 +78,8 @@ pub(crate) fn majority(
     }
 }
 
-/// Only a round that began after the check-quorum timer was last set may set it again: an answer to an older round
-/// says nothing about the present.
+/// Checks that the check-quorum timer is reset only by a round that began after the previous reset. A response to an older round does not
+/// show that the majority is still reachable.
 pub(super) fn quorum_renewed(checker: &mut Checker, time: Time, index: usize, step: &Step<'_>) {
     if step.state.role().kind() != RoleKind::Leader || !step.sets_election_timer() {
         return;
@@ -103,12 +102,12 @@ pub(super) fn quorum_renewed(checker: &mut Checker, time: Time, index: usize, st
     }
 }
 
-/// A node set its election timer. For a leader this is the check-quorum timer.
+/// Records that a node set its election timer, which for a leader is the check-quorum timer.
 pub(crate) fn election_timer_set(checker: &mut Checker, index: usize, local: LocalTime) {
     checker.seen[index].quorum_since = local;
 }
 
-/// A node has handled everything that was due.
+/// Checks a node that has nothing left to do: it owes no heartbeat response, and it has stepped down if it lost its majority.
 pub(crate) fn turn_ended(checker: &mut Checker, time: Time, index: usize, local: LocalTime) {
     let seen = checker.seen[index];
     if seen.owes_answer {

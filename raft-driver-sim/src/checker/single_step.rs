@@ -1,4 +1,4 @@
-//! The check of a single step without a history, for the explorer.
+//! Checks a single step in isolation. The explorer uses this, because its states have no history and no clocks.
 
 use raft_core::{Role, Round, State};
 
@@ -6,7 +6,7 @@ use super::{Checker, Invariant, Seen, Step, transfer, transitions};
 use crate::settings::Settings;
 use crate::time::Time;
 
-/// Checks a step from the state `before`. It assumes that clocks and other nodes agree with that state.
+/// Checks one step from the state `before`, assuming that clocks and the other nodes are consistent with that state.
 pub(crate) fn check_alone(
     settings: &Settings,
     index: usize,

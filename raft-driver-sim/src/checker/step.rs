@@ -1,4 +1,4 @@
-//! A step of a node, for the checks of single steps.
+//! One step of a node, with the queries that several checks share.
 
 use raft_core::{
     Action, Config, Event, Message, NodeId, Report, Role, RoleKind, Round, State, Term, Timer,
@@ -26,7 +26,7 @@ impl Step<'_> {
         }
     }
 
-    /// The sender, the term and the round of a received message of a leader.
+    /// If the step received a heartbeat or `AppendEntries` request: its sender, term and round.
     pub(super) fn leaders_round(&self) -> Option<(NodeId, Term, Round)> {
         match self.message()? {
             (from, Message::Heartbeat(request)) => Some((from, request.term, request.round)),
@@ -39,7 +39,7 @@ impl Step<'_> {
         matches!(self.event, Event::TimerFired { timer, .. } if *timer == which)
     }
 
-    /// Whether a leader gives up because no majority takes its entries.
+    /// Whether a leader steps down in this step because no majority accepts its entries.
     pub(super) fn finds_log_stalled(&self) -> bool {
         self.fired(Timer::Heartbeat) && self.state.role().kind() == RoleKind::Follower
     }
@@ -87,7 +87,7 @@ impl Step<'_> {
     }
 }
 
-/// An invariant that a step breaks, and the reason.
+/// An invariant that a step violates, and the reason.
 pub(super) struct Broken(pub(super) Invariant, pub(super) &'static str);
 
 pub(super) fn ensure(

@@ -1,4 +1,4 @@
-//! Tests of the checks of single steps. They show the checker steps of a real node, and falsified ones.
+//! Tests of the single-step checks. The checker must accept the steps of a real node, and reject falsified versions of them.
 
 use core::time::Duration;
 
@@ -48,7 +48,7 @@ pub(super) fn take(raft: &mut Node, event: Event) -> (Event, Vec<Action>) {
     (event, actions)
 }
 
-/// A checker with this node as node 0.
+/// A checker that tracks `raft` as node 0.
 pub(super) fn watching(raft: &Node, now: LocalTime) -> Checker {
     let state = raft.state();
     let mut checker = checker();

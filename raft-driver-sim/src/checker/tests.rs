@@ -1,4 +1,4 @@
-//! Tests of the checks of histories.
+//! Tests of the checks that depend on the history of a run.
 
 use core::time::Duration;
 

@@ -1,4 +1,7 @@
-//! Checks of timers: their durations, and the events that may postpone an election.
+//! Checks that timers have the right durations, and that only the permitted events reset the election timer.
+//!
+//! A follower's election timeout has two parts. During part one, which lasts T, it assumes that its leader is alive and refuses votes. Part
+//! two is random, and ends with a campaign. Leases are safe only if part one is never cut short.
 
 use core::time::Duration;
 
@@ -11,8 +14,8 @@ use super::step::{Broken, Step, ensure};
 use super::{Invariant, Seen};
 use crate::time::LocalTime;
 
-/// Whether the step receives a message of the leader with a new round. The checker counts the rounds itself, because a faulty node
-/// could forget them.
+/// Whether the step receives a new round from the current leader. The checker tracks rounds itself, because a faulty node could forget
+/// them.
 pub(super) fn hears_leader(before: &Seen, step: &Step<'_>) -> bool {
     step.leaders_round().is_some_and(|(from, term, round)| {
         step.state.current_term() == term
@@ -21,7 +24,7 @@ pub(super) fn hears_leader(before: &Seen, step: &Step<'_>) -> bool {
     })
 }
 
-/// The newest round of the node's term that reached the node.
+/// The newest round that the node has received in its current term.
 pub(super) fn heard(before: &Seen, step: &Step<'_>) -> Round {
     let term = step.state.current_term();
     let heard = if before.term == term {
@@ -35,7 +38,7 @@ pub(super) fn heard(before: &Seen, step: &Step<'_>) -> Round {
     }
 }
 
-/// Whether the leader that a pre-candidate followed answers its question in the same term.
+/// Whether a pre-candidate receives a pre-vote response in which the leader of its term says that it is still leading.
 pub(super) fn leader_answers(before: &Seen, step: &Step<'_>) -> bool {
     let Some((from, Message::RequestPreVoteResponse(response))) = step.message() else {
         return false;
@@ -55,8 +58,8 @@ fn grants_first_vote(before: &Seen, step: &Step<'_>) -> bool {
     }
 }
 
-/// Whether the first part of the timeout begins: with a heartbeat, an answer of the leader to a pre-candidate, the
-/// first grant of a vote in a term, or the end of a leadership by a higher term or a stalled log.
+/// Whether the step starts part one of the election timeout. That happens on a heartbeat, on the leader's response to a pre-candidate, on
+/// the first vote granted in a term, and when a leader steps down because of a higher term or a stalled log.
 fn leader_may_live(before: &Seen, step: &Step<'_>) -> bool {
     let was_leader = before.kind == RoleKind::Leader && step.state.current_term() > before.term;
     was_leader
@@ -66,7 +69,7 @@ fn leader_may_live(before: &Seen, step: &Step<'_>) -> bool {
         || (leader_answers(before, step) && step.state.in_part_one())
 }
 
-/// When a follower last promised not to vote. Candidates and leaders have no such promise.
+/// When a follower last began to refuse votes. `None` for the other roles.
 pub(super) fn contact(before: &Seen, step: &Step<'_>) -> Option<LocalTime> {
     match step.state.role() {
         Role::Follower(_) if leader_may_live(before, step) => Some(step.local),
@@ -75,8 +78,8 @@ pub(super) fn contact(before: &Seen, step: &Step<'_>) -> Option<LocalTime> {
     }
 }
 
-/// Figure 2, followers: only "receiving Heartbeat RPC from current leader or granting vote to candidate" postpones
-/// an election. Otherwise a node that keeps its role sets the timer only after it has fired.
+/// Checks the rule for followers in Figure 2: only a heartbeat from the current leader or granting a vote postpones an election. Apart from
+/// that, a node that keeps its role sets its election timer only after the timer has fired.
 pub(super) fn check_postponing(before: &Seen, after: &Seen, step: &Step<'_>) -> Result<(), Broken> {
     use RoleKind::{Candidate, Follower, Leader, PreCandidate};
     let sets = step.sets_election_timer();
@@ -94,7 +97,7 @@ pub(super) fn check_postponing(before: &Seen, after: &Seen, step: &Step<'_>) -> 
             }
             (PreCandidate, PreCandidate) => timed_out,
             (Candidate, Candidate) => after.term > before.term,
-            // Other checks look at changes of roles and at check-quorum.
+            // Role changes and check-quorum have their own checks.
             (Leader, _) | (_, Leader) => true,
             (Follower | Candidate, PreCandidate)
             | (Follower | PreCandidate, Candidate)
@@ -121,21 +124,21 @@ pub(super) fn check_postponing(before: &Seen, after: &Seen, step: &Step<'_>) -> 
     )
 }
 
-/// Whether a node with a log does not campaign now. A witness or a paused node does later if the others cannot, and a learner may be
-/// a voter by then.
+/// Whether a node with a log declines to campaign for now. A witness or paused node campaigns later if no other node can, and a learner may
+/// have become a voter by then.
 fn may_campaign_later(step: &Step<'_>) -> bool {
     let refuses = |action: &Action| matches!(action, Action::Report(Report::NoCampaign { .. }));
     step.state.log().is_some() && step.actions.iter().any(refuses)
 }
 
-/// Whether work may still run under the lease of a leader that hands over.
+/// Whether the step starts a leadership transfer while the application may still be running under the lease.
 fn transfers_unstopped(step: &Step<'_>) -> bool {
     let takes_lease = matches!(step.state.role(), Role::Leader(leader) if leader.takes_lease);
     let unstopped = step.begins_transfer().is_some_and(|it| !it.stopped);
     unstopped && takes_lease && step.config.lease().is_some()
 }
 
-/// Whether an action of the step may set the check-quorum timer: a confirmed round, an election, or a transfer.
+/// Whether the step may reset the check-quorum timer, because it confirms a round, wins an election or starts a transfer.
 fn renews_quorum(step: &Step<'_>) -> bool {
     if matches!(step.state.role(), Role::Leader(leader) if !leader.takes_lease) {
         return true;
@@ -152,7 +155,7 @@ fn renews_quorum(step: &Step<'_>) -> bool {
 pub(super) fn check_timers(options: &Options, step: &Step<'_>) -> Result<(), Broken> {
     let t = options.election_timeout;
     let heartbeat = options.heartbeat_interval;
-    // A step with two changes of role sets a timer twice. The last one counts.
+    // A step that changes the role twice sets a timer twice. Only the last setting takes effect.
     let mut newest = [None; 3];
     for action in step.actions {
         if let Action::Timer(TimerAction::Set { timer, after, .. }) = *action {
@@ -166,11 +169,11 @@ pub(super) fn check_timers(options: &Options, step: &Step<'_>) -> Result<(), Bro
         let random_part = |least| runs >= least && runs < least + t;
         let right = match (timer, step.state.role()) {
             (Timer::Heartbeat, _) => runs == heartbeat,
-            // The time between the ends of the lease and of the promise is for work to stop.
+            // The application gets T minus the lease to stop, as it would if the lease expired.
             (Timer::Repeat, Role::Leader(_)) if transfers_unstopped(step) => {
                 runs == t.saturating_sub(step.config.lease().unwrap_or(t))
             }
-            // It waits for its rival.
+            // A pre-candidate that grants a pre-vote backs off in favour of that rival.
             (Timer::Repeat, Role::PreCandidate(_)) if step.grants_a_pre_vote() => {
                 random_part(Duration::ZERO)
             }

@@ -1,4 +1,4 @@
-//! Checks of leadership transfers (thesis section 3.10).
+//! Checks leadership transfers (section 3.10 of the Raft thesis). A transfer bypasses leader stickiness, so only its target may use it.
 
 use core::time::Duration;
 
@@ -7,14 +7,14 @@ use raft_core::{NodeId, Term, TimeoutNow};
 use super::{Checker, Invariant, Step};
 use crate::time::Time;
 
-/// The transfer of a term. There is at most one.
+/// A leadership transfer. Each term has at most one.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Transfer {
     to: NodeId,
     stopped: bool,
-    /// The time that the work of the leader needs to stop. Zero if it has stopped.
+    /// How long the leader's application needs to stop. Zero if it has already stopped.
     pub(super) time_to_stop: Duration,
-    /// Whether the target received a `TimeoutNow`.
+    /// Whether a `TimeoutNow` was sent to the target.
     asked: bool,
 }
 
@@ -46,7 +46,7 @@ pub(super) fn transfer_begun(checker: &mut Checker, time: Time, index: usize, st
     }
 }
 
-/// Adds a transfer that began before the checker did.
+/// Registers a transfer that was already in progress when the checker was created.
 pub(super) fn transfer_under_way(checker: &mut Checker, term: Term, to: NodeId, stopped: bool) {
     let transfer = Transfer {
         to,
@@ -57,12 +57,12 @@ pub(super) fn transfer_under_way(checker: &mut Checker, term: Term, to: NodeId, 
     checker.transfers.insert(term, transfer);
 }
 
-/// Whether the leader of `term` asked a successor to take over in `next`.
+/// Whether the leader of `term` started a transfer to a successor that would lead in `next`.
 pub(super) fn hands_over(checker: &Checker, term: Term, next: Term) -> bool {
     term.next() == Some(next) && checker.transfers.contains_key(&term)
 }
 
-/// The transfer by which `index` may take over in `term`.
+/// The transfer, if any, that allows node `index` to become leader in `term`.
 pub(super) fn transfer_to(checker: &Checker, index: usize, term: Term) -> Option<&Transfer> {
     let before = Term(term.0.checked_sub(1)?);
     let transfer = checker.transfers.get(&before)?;
@@ -91,7 +91,7 @@ pub(super) fn asked_to_take_over(
     }
 }
 
-/// A node sent a vote request that overrides stickiness. Only the target of a transfer may do so.
+/// Checks a vote request that overrides leader stickiness. Only the target of a transfer may send one.
 pub(super) fn passes_stickiness(checker: &mut Checker, time: Time, index: usize, term: Term) {
     if transfer_to(checker, index, term).is_none() {
         checker.violate(time, index, Invariant::Stickiness, || {

@@ -1,4 +1,4 @@
-//! Checks of a single step: the change of state, and the order of its actions.
+//! Checks a single step: its state transition must have a legitimate cause, and its actions must be in a safe order.
 
 use raft_core::{Action, Event, Leadership, Message, Options, Protocol, RoleKind, Term, Timer};
 
@@ -7,7 +7,7 @@ use super::timers::{check_postponing, check_timers, contact, heard, hears_leader
 use super::{Checker, Invariant, Seen, logs, rounds, transfer};
 use crate::time::{LocalTime, Time};
 
-/// A node stepped an event.
+/// Checks a step, and updates what the checker remembers about the node.
 pub(crate) fn stepped(checker: &mut Checker, time: Time, index: usize, step: &Step<'_>) {
     let before = checker.seen[index];
     let state = step.state;
@@ -96,7 +96,7 @@ fn answers_heartbeat(step: &Step<'_>) -> bool {
     matches!(step.message(), Some((_, Message::Heartbeat(_)))) && step.actions.iter().any(is_answer)
 }
 
-/// Whether Figure 4 of the paper, with pre-vote before candidacy, allows this change.
+/// Whether this transition is allowed by Figure 4 of the paper, extended with a pre-vote phase before candidacy.
 fn may_change(before: &Seen, after: &Seen, step: &Step<'_>) -> bool {
     use RoleKind::{Candidate, Follower, Leader, PreCandidate};
     let plain = step.config.protocol() == Protocol::Plain;
@@ -106,7 +106,7 @@ fn may_change(before: &Seen, after: &Seen, step: &Step<'_>) -> bool {
     if after.term > before.term {
         let next = before.term.next() == Some(after.term);
         return match (before.kind, after.kind) {
-            // The term rule. A pre-vote request has a term that no node has reached.
+            // A node adopts any higher term that it sees, except that of a pre-vote request, which no node has entered yet.
             (_, Follower) => match (message, step.event) {
                 (Some(Message::RequestPreVote(_)), _) => false,
                 (Some(message), _) => message.term() == after.term,
@@ -155,12 +155,12 @@ fn may_change(before: &Seen, after: &Seen, step: &Step<'_>) -> bool {
     }
 }
 
-/// Whether a node gives up because there is no higher term.
+/// Whether a node abandons its campaign because it has reached the highest possible term.
 fn gives_up(step: &Step<'_>) -> bool {
     step.fired(Timer::Election) && step.state.current_term() == Term::MAX
 }
 
-/// Actions that take leadership follow the `Persist` of the step. The one that gives it up comes before.
+/// Checks that a node sends messages and acts as leader only after the step's `Persist`, and gives up leadership before it.
 fn check_order(actions: &[Action]) -> Result<(), Broken> {
     let is_persist = |action: &Action| matches!(action, Action::Persist(_));
     let Some(persist) = actions.iter().position(is_persist) else {
@@ -253,7 +253,7 @@ fn check_message(
     }
 }
 
-/// Whether the node promised not to vote, by its own state or by its clock.
+/// Whether the node must still refuse votes, according to either its own state or its clock.
 fn is_promised(before: &Seen, options: &Options, local: LocalTime) -> bool {
     before.in_part_one
         || before

@@ -1,10 +1,11 @@
-//! The audit of a finished search: were the [obsolete](super::obsolete) messages really useless in this core?
+//! Verifies after a search that the messages discarded as [obsolete](super::obsolete) really had no effect. A bug in the core could
+//! otherwise hide behind that reduction.
 //!
-//! For every local state that the search found, and every message to it:
+//! For every local state that the search found, and every message addressed to that node, the audit checks that:
 //!
-//! - a message that is certainly obsolete changes nothing and gets no response;
-//! - a message that is obsolete if the sender agrees causes no more than a refusal;
-//! - an obsolete message stays obsolete in every following local state.
+//! - a message that is unconditionally obsolete changes nothing and causes no response;
+//! - a message that is obsolete depending on the sender's state causes at most a refusal;
+//! - an obsolete message stays obsolete in every successor state.
 //!
 //! This is stricter than necessary, because some of these messages never reach these states.
 
@@ -13,7 +14,7 @@ use raft_core::Message;
 use super::outcome::Outcome;
 use super::tables::Tables;
 
-/// The error names a message that was not useless.
+/// Returns an error that names a discarded message with an effect, if there is one.
 pub(super) fn audit(tables: &Tables) -> Result<(), String> {
     for local in 0..tables.len() as u32 {
         let (key, obsolete) = (tables.key(local), tables.obsolete(local));

@@ -1,4 +1,4 @@
-//! The box: the bounds of a search.
+//! The bounds that keep the state space finite. A set of bounds is also called a box.
 
 use core::fmt;
 
@@ -7,33 +7,34 @@ use serde::{Deserialize, Serialize};
 
 use super::ExploreError;
 
-/// The bounds of a search, called its box. "No violation" is true for the box only.
+/// The bounds of a search, also called its box. A search that finds no violation says nothing about runs outside these bounds.
+#[doc(alias = "box")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bounds {
     /// The number of nodes, 1 to [`Bounds::MAX_NODES`]. Default: 3.
     pub nodes: usize,
-    /// The last term. A node in it starts no election. Default: 1.
+    /// The highest term. A node that has reached it starts no further election. Default: 1.
     pub terms: u64,
-    /// The number of heartbeat rounds that a leader starts in a term, at least 1. Default: 1.
+    /// The maximum number of heartbeat rounds that a leader starts in one term, at least 1. Default: 1.
     pub rounds: u64,
     /// The protocol. Default: [`Protocol::Standard`].
     pub protocol: Protocol,
-    /// Whether nodes crash, after any action, and restart. Default: yes.
+    /// Whether a node may crash after any action and restart. Default: yes.
     pub crashes: bool,
     /// Whether leaders are asked to transfer leadership. Plain Raft has no transfers. Default: yes.
     pub transfers: bool,
     /// Whether nodes are paused and resumed. Default: no.
     pub pauses: bool,
-    /// The number of commands in a log. Default: none, the nodes only elect leaders.
+    /// The maximum number of commands in a log. Default: `None`, which means that the nodes have no log and only elect leaders.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entries: Option<u64>,
     /// Whether nodes take snapshots and compact their logs. Default: no.
     #[serde(default)]
     pub snapshots: bool,
-    /// The number of changes of members in a log, at most 2. Default: 0.
+    /// The maximum number of membership changes in a log, at most 2. Default: 0.
     #[serde(default)]
     pub changes: u64,
-    /// Whether a write of the log takes time, so that votes, heartbeats and timers pass it. Default: no.
+    /// Whether log writes are asynchronous, so that votes, heartbeats and timers can overtake them. Default: no.
     #[serde(default)]
     pub slow_log: bool,
 }
@@ -92,7 +93,7 @@ impl Bounds {
                 return Err(ExploreError::Bounds(message));
             }
         }
-        // A snapshot would have to tell the members, and could arrive while another one is being installed.
+        // The model's snapshots carry no membership, and with a slow log one could arrive while another is being installed.
         if self.snapshots && (self.changes > 0 || self.slow_log) {
             let message = "snapshots: cannot be combined with membership changes or a slow log: explore them separately";
             return Err(ExploreError::Bounds(message.to_owned()));
@@ -105,7 +106,7 @@ impl Bounds {
         Ok((configs.map_err(invalid)?, members))
     }
 
-    /// Whether the rounds that voters answered have an effect: on a lease, or on a change of members.
+    /// Whether heartbeat acknowledgements have any effect, which they do on leases and on membership changes.
     pub(super) fn counts_answers(&self) -> bool {
         self.protocol == Protocol::Standard || self.changes > 0
     }

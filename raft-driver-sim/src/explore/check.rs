@@ -1,4 +1,4 @@
-//! Checks of a single step: those of the simulator, and the disk behind every action.
+//! Checks a single explored step. It applies the simulator's checks, and verifies that each action depends only on durable state.
 
 use raft_core::{
     Action, AppendEntries, AppendEntriesResponse, AppendResult, Config, Event, HardState,
@@ -55,7 +55,7 @@ const fn is_vote_request(message: &Message) -> bool {
     matches!(message, Message::RequestVote(_))
 }
 
-/// A node's disk while the node carries out the actions of a step.
+/// A node's disk while the node executes the actions of a step.
 #[derive(Clone)]
 pub(super) struct Disk {
     pub(super) me: NodeId,
@@ -64,8 +64,7 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    /// Carries out an action, and checks that the disk holds the state on which the action depends. `after` is the
-    /// node's state after the whole step.
+    /// Executes an action, and checks that the state it depends on is on disk. `after` is the node's state after the whole step.
     pub(super) fn carry_out(&mut self, action: &Action, after: &State) -> Result<(), String> {
         match *action {
             Action::Persist(next) => {
@@ -127,7 +126,7 @@ impl Disk {
     fn send(&self, to: NodeId, message: &Message, after: &State) -> Result<(), String> {
         let term = message.term();
         match message {
-            // Its term is the next one, in which no node is yet.
+            // A pre-vote request carries the next term, which no node has entered yet.
             Message::RequestPreVote(_) => return Ok(()),
             Message::RequestVote(_) | Message::Heartbeat(_) => {
                 self.depends_on_vote(message, term, self.me)?;
@@ -161,7 +160,7 @@ impl Disk {
         })
     }
 
-    /// Checks that a message shows a part of the leader's log, and no entry as committed that its own readers do not see.
+    /// Checks that a request matches the leader's log, and that its commit index is not ahead of what the leader itself has applied.
     fn shows(&self, request: &AppendEntries, after: &State) -> Result<(), String> {
         let committed = self.log.as_ref().map(|log| log.committed);
         ensure(committed >= Some(request.leader_commit), || {
@@ -176,7 +175,7 @@ impl Disk {
         })
     }
 
-    /// Checks that the disk holds the entries that an answer acknowledges.
+    /// Checks that the entries that a response acknowledges are on disk.
     fn answers(&self, response: &AppendEntriesResponse) -> Result<(), String> {
         let AppendResult::Matched { through } = response.result else {
             return Ok(());

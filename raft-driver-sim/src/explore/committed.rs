@@ -1,5 +1,5 @@
-//! Checks of the logs of a cluster (Figure 3 of the paper): log matching, state machine safety and leader completeness.
-//! They hold after every crash, too: a cluster keeps the last entry that any node saw committed.
+//! Checks log matching, state machine safety and leader completeness (Figure 3 of the paper) across the cluster. The global state includes
+//! the last entry that any node saw committed, so these checks also detect an entry that is lost in a crash.
 
 use raft_core::{LogIndex, LogPosition, Term};
 
@@ -7,7 +7,7 @@ use super::ensure::ensure;
 use super::key::{Key, KeyLog, is_majority};
 use super::outcome::{Claims, Written};
 
-/// The last entry that any node saw committed, packed. 0 if there is none.
+/// The position of the last entry that any node saw committed, packed as `term << 16 | index`. Zero if there is none.
 ///
 /// Its term is the term of the leader that committed it, because a leader commits only entries of its term directly.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -49,7 +49,7 @@ impl Committed {
         let last = self.position();
         let mut committed = self;
         if let Some(through) = written.committed {
-            // Up to the earlier of the two entries, the committed logs are equal.
+            // The two committed prefixes must agree up to the earlier of their last entries.
             let holder = logs.clone().find(|log| log.holds(last));
             let equal = if through.index > last.index {
                 log.holds(last)
@@ -64,7 +64,7 @@ impl Committed {
             committed = committed.max(Committed::at(through));
         }
         if claims.gained.is_some_and(|term| term > last.term) {
-            // Its own copy may not be on its disk yet.
+            // The new leader's own copy of the entry may not be on its disk yet.
             let index = last.index;
             let holds = index < log.base.index || log.term_in_memory(index.0) == Some(last.term);
             ensure(holds, || {
@@ -77,7 +77,7 @@ impl Committed {
         let last = committed.position();
         let holders = nodes.filter(|key| key.log.as_ref().is_some_and(|log| log.holds(last)));
         let holders = holders.fold(0, |mask, key| mask | 1 << key.me);
-        // By the members of a node that holds the entry.
+        // The majority is counted in the membership of a node that has the entry.
         let backed = |log: &KeyLog| log.holds(last) && is_majority(holders, log.voters);
         ensure(logs.clone().any(backed), || {
             format!("StateMachineSafety: no majority of the disks holds the committed {last:?}")

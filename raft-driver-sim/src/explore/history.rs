@@ -1,8 +1,8 @@
-//! Checks of the history: votes, leaders, confirmed rounds and leases. The nodes' local states and the set of all
-//! messages ever sent contain all that these checks need.
+//! Checks votes, leaders, confirmed rounds and leases against the history of the cluster. The nodes' local states and the set of all
+//! messages ever sent contain everything that these checks need.
 //!
-//! Together they imply that no term ever has two leaders: a leader has the votes of a majority, and no voter votes
-//! twice in a term.
+//! Together the checks imply that no term ever has two leaders: every leader has the votes of a majority, and no voter votes twice in a
+//! term.
 
 use raft_core::{Message, Round, Term};
 
@@ -25,7 +25,7 @@ pub(super) struct History<'a> {
 }
 
 impl History<'_> {
-    /// Checks the claims of the step that `node` took last.
+    /// Checks that the history justifies what `node` concluded in its last step.
     #[cold]
     pub(super) fn check(&self, node: usize, claims: &Claims) -> Result<(), String> {
         let Key { me, term, .. } = *self.nodes[node];
@@ -53,7 +53,7 @@ impl History<'_> {
         self.check_leases()
     }
 
-    /// Whether a majority, the node itself included, sent it such a message.
+    /// Whether the senders of such messages to `me`, together with `me`, form a majority.
     fn majority(&self, me: u8, wanted: impl Fn(&Message) -> bool) -> bool {
         let mut voters = 1_u8 << me;
         for Envelope { from, to, message } in &self.sent {
@@ -65,9 +65,9 @@ impl History<'_> {
         known.is_some_and(|key| is_majority(voters, key.voters(self.nodes.len())))
     }
 
-    /// Checks leases without a clock. A lease ends before the first voter of the majority that confirmed it is free to
-    /// vote for another leader. So no later leader may exist while all these voters keep their promise. This includes
-    /// the lease of a former leader, whose work may not have stopped yet. (A transfer ends the lease first.)
+    /// Checks leases without a clock. A lease expires before any voter of the majority that confirmed it is free to vote for another
+    /// leader. So no later leader may exist while all of these voters still refuse votes. This also covers the lease of a former leader,
+    /// whose application may not have stopped yet. A transfer is exempt, because it ends the lease first.
     fn check_leases(&self) -> Result<(), String> {
         for holder in &self.nodes {
             let Some(lease) = holder.held_lease() else {
@@ -94,7 +94,7 @@ impl History<'_> {
         Ok(())
     }
 
-    /// Whether another node leads or led in such a term.
+    /// Whether another node is or was leader in a term that satisfies `wanted`.
     fn other_leads(&self, me: u8, wanted: impl Fn(u64) -> bool) -> bool {
         let leads = |key: &&Key| key.me != me && key.leads() && wanted(key.term);
         let led = |sent: &Envelope| {

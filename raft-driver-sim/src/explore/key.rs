@@ -1,4 +1,5 @@
-//! The parts of a local state that distinguish it from others, as plain data in which nodes can be renamed.
+//! The key of a local state: the parts that determine a node's future behaviour, as plain data in which node ids can be permuted. The
+//! search treats local states with equal keys as the same state.
 
 use raft_core::{
     Action, Append, Cause, Leader, LogAction, LogIndex, LogPosition, MemberSet, Message, NodeId,
@@ -11,36 +12,35 @@ use super::bounds::Bounds;
 use super::log::{Entry, Log, appends};
 use super::step::change_renamed;
 
-/// A voter's promise not to vote against a leader whose round it answered. The promise ends with part one of the
-/// voter's timeout.
+/// A voter that acknowledges a leader's round refuses to vote for anyone else until part one of its election timeout ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub(super) struct Promise {
     pub(super) leader: u8,
     pub(super) term: u64,
-    /// The newest round answered.
+    /// The newest round that the voter acknowledged.
     pub(super) round: u64,
 }
 
-/// The lease of a former leader that learnt a higher term or crashed. The work under this lease may not have stopped
-/// yet. The lease ends with part one of the node's own timeout.
+/// The lease of a former leader that saw a higher term or crashed. Its application may still be running under this lease. The lease ends
+/// with part one of the node's own election timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 pub(super) struct Lease {
     pub(super) term: u64,
-    /// The round that a majority answered.
+    /// The round that a majority acknowledged.
     pub(super) round: u64,
-    /// The voters that answered it and the leader itself, a bit each.
+    /// A bit mask of the voters that acknowledged the round, including the leader.
     pub(super) voters: u8,
 }
 
-/// A local state. Two nodes with equal keys behave the same from now on, for every input in the box.
+/// Identifies a local state. Two nodes with equal keys behave identically from now on, for every input within the bounds.
 ///
-/// The key leaves out these parts of a state, because no input in the box depends on them:
-/// - the numbers of timers: an old number has no effect;
-/// - a leader's `last_to_answer`: it chooses the target of a transfer without a target, and the search names one;
-/// - a leader's `armed_at`: it decides whether a running timer is set again, and here it may fire at any time;
-/// - the rounds that voters answered, once no round is confirmed any more (in plain Raft and during a transfer);
-/// - the number of the pre-vote request: see [`Local::event`](super::local::Local::event);
-/// - the disk: it holds the hard state after every step, which is checked.
+/// The key omits these parts of a state, because no input within the bounds depends on them:
+/// - the sequence numbers of timers, because a stale number has no effect;
+/// - a leader's `last_to_answer`, which selects the target of a transfer that names none, whereas the search always names one;
+/// - a leader's `armed_at`, which decides whether a running timer is reset, whereas here a timer may fire at any time;
+/// - the rounds that voters acknowledged, when no further round can be confirmed (in plain Raft and during a transfer);
+/// - the nonce of the pre-vote request (see [`Local::event`](super::local::Local::event));
+/// - the disk, which is checked to equal the hard state after every step.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 pub(super) struct Key {
     pub(super) me: u8,
@@ -50,9 +50,9 @@ pub(super) struct Key {
     pub(super) round: u64,
     pub(super) role: KeyRole,
     pub(super) paused: bool,
-    /// The set timers, a bit each by `Timer::index`.
+    /// A bit mask of the armed timers, by `Timer::index`.
     pub(super) armed: u8,
-    /// Ascending.
+    /// Sorted, so that equal sets compare equal.
     pub(super) promises: Vec<Promise>,
     pub(super) lease: Option<Lease>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -64,30 +64,29 @@ pub(super) struct Key {
 pub(super) struct KeyLog {
     pub(super) base: LogPosition,
     pub(super) entries: Vec<Entry>,
-    /// A snapshot that contains more than the base.
+    /// The snapshot, if it extends beyond the base of the log.
     snapshot: Option<LogPosition>,
     /// The last entry that was reported as committed.
     pub(super) commit: LogIndex,
     /// The actions that wait for a slow log.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     waiting: Vec<Action>,
-    /// The members that vote, a bit each.
+    /// A bit mask of the voters.
     pub(super) voters: u8,
-    /// The last entry that equals this term's leader's, and the largest commit index of that leader.
+    /// The last entry known to match the current leader's log, and the highest commit index received from that leader.
     pub(super) leader: (LogIndex, LogIndex),
-    /// By node, a leader's knowledge of its log.
+    /// What a leader knows about each node's log, indexed by node.
     pub(super) followers: Vec<Follower>,
-    /// The successor that a leader brings up to date.
+    /// The target of a transfer that waits for its log to catch up.
     successor: Option<u8>,
 }
 
 /// A leader's knowledge of a follower's log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub(super) struct Follower {
-    /// The last entry that it is known to have. 0 if that is irrelevant for the next commit, for recoveries and for
-    /// transfers.
+    /// The last entry that the follower is known to have. Zero if it cannot affect the next commit, a liveness check or a transfer.
     matched: LogIndex,
-    /// The next entry to send, and how. None if there are no recoveries.
+    /// The next entry to send, and the send mode. `None` if liveness is not checked.
     next: Option<(LogIndex, SendMode)>,
 }
 
@@ -113,7 +112,7 @@ pub(super) enum KeyRole {
     },
 }
 
-/// A node's number, which is its id.
+/// A node id as a byte.
 pub(super) fn number(id: NodeId) -> u8 {
     u8::try_from(id.0).unwrap_or(u8::MAX)
 }
@@ -179,7 +178,7 @@ impl Key {
         }
     }
 
-    /// The same state after node `i` became node `image[i]`.
+    /// The same state with each node `i` renamed to `image[i]`.
     pub(super) fn renamed(&self, image: &[u8]) -> Key {
         let rename = |node: &mut u8| *node = image[usize::from(*node)];
         let rename_all = |set: &mut u8| {
@@ -250,7 +249,7 @@ impl Key {
         }
     }
 
-    /// The members that vote, as far as the node knows.
+    /// The voters in the node's current membership.
     pub(super) fn voters(&self, nodes: usize) -> u8 {
         let all = mask(|node| node < nodes);
         self.log.as_ref().map_or(all, |log| log.voters)
@@ -263,7 +262,7 @@ impl Key {
 }
 
 impl Key {
-    /// Whether another piece of the same message surely has the same effect.
+    /// Whether `piece` can be skipped, because another piece of the same message is certain to have the same effect.
     pub(super) fn ignores(&self, piece: &Message, whole: &Message) -> bool {
         let (Message::AppendEntries(piece), Message::AppendEntries(whole)) = (piece, whole) else {
             return false;
@@ -272,7 +271,7 @@ impl Key {
         piece.leader_commit < known.min(whole.leader_commit)
     }
 
-    /// Whether an answer of a node in this term may bring the next commit nearer.
+    /// Whether an acknowledgement of entry `through` by node `from`, in this term, can still contribute to a commit.
     pub(super) fn counts(&self, from: u8, through: LogIndex, bounds: &Bounds) -> bool {
         let Some(log) = &self.log else {
             return false;
@@ -301,7 +300,7 @@ impl Key {
 }
 
 impl KeyLog {
-    /// The term of an entry after all writes that wait.
+    /// The term of an entry once all pending writes have completed.
     pub(super) fn term_in_memory(&self, index: u64) -> Option<Term> {
         let appends = self.waiting.iter().rev().filter_map(appends);
         let covers = |append: &&Append| index > append.after.0;
@@ -329,7 +328,7 @@ impl KeyLog {
                 .membership()
                 .voters()
                 .fold(0, |mask, id| mask | 1 << id.0),
-            // A leader hears of no other leader in its term.
+            // A leader receives no entries from another leader in its own term.
             leader: leader.filter(|_| !leads).unwrap_or_default(),
             followers: match state.role() {
                 Role::Leader(leader) => followers(leader, raft, log),

@@ -1,4 +1,4 @@
-//! Networks with broken links.
+//! Network topologies with permanently broken links, for the liveness check.
 
 use core::fmt;
 
@@ -9,7 +9,7 @@ use super::bounds::Bounds;
 /// The working links. A link carries messages in one direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Links {
-    /// By sender, a bit for each receiver.
+    /// For each sender, a bit mask of the receivers that it can reach.
     receivers: [u8; Bounds::MAX_NODES],
 }
 
@@ -18,7 +18,7 @@ impl Links {
         Links::only(nodes, |_, _| true)
     }
 
-    /// The links that `works` chooses, given a sender and a receiver.
+    /// The links for which `works(sender, receiver)` is true.
     pub(super) fn only(nodes: usize, mut works: impl FnMut(usize, usize) -> bool) -> Links {
         let mut receivers = [0; Bounds::MAX_NODES];
         for (from, to) in pairs(nodes).filter(|(from, to)| works(*from, *to)) {
@@ -35,7 +35,7 @@ impl Links {
         self.carries(one, other) && self.carries(other, one)
     }
 
-    /// Whether a node can be elected: it exchanges messages with a majority, itself included.
+    /// Whether a node can be elected, which requires two-way links to enough nodes to form a majority with them.
     pub(super) fn can_elect(self, node: usize, nodes: usize) -> bool {
         let talks = |other: &usize| *other == node || self.both_ways(node, *other);
         (0..nodes).filter(talks).count() * 2 > nodes
@@ -63,19 +63,19 @@ impl fmt::Display for Links {
     }
 }
 
-/// A set of networks with broken links.
+/// A family of networks with broken links, on which liveness is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Network {
-    /// One node does not hear one other node, hears no node, or is heard by no node.
+    /// One link is broken in one direction, or one node cannot receive at all, or one node cannot send at all.
     OneWay,
-    /// All sets of links that work both ways, for at most 5 nodes. This includes chains, stars and isolated nodes.
+    /// Every combination of two-way links, for at most 5 nodes. This includes chains, stars and isolated nodes.
     TwoWay,
-    /// All sets of links, for at most 4 nodes.
+    /// Every combination of one-way links, for at most 4 nodes.
     Every,
 }
 
 impl Network {
-    /// All of them.
+    /// All variants.
     pub const ALL: [Network; 3] = [Network::OneWay, Network::TwoWay, Network::Every];
 
     /// The name on the command line.
@@ -87,7 +87,7 @@ impl Network {
         }
     }
 
-    /// All networks of this kind with a broken link in which a node can be elected. Empty if there are too many.
+    /// The networks of this family that have a broken link but can still elect a leader. Empty if there are too many to enumerate.
     pub(super) fn links(self, nodes: usize) -> Vec<Links> {
         let mut found: Vec<Links> = match self {
             Network::Every if nodes <= 4 => subsets(nodes, false),

@@ -1,4 +1,4 @@
-//! One node of the explored cluster.
+//! One node of the explored cluster: a real Raft core, plus the bookkeeping that the checks need. Its state is called a local state.
 
 use core::convert::Infallible;
 
@@ -14,8 +14,8 @@ use super::key::{Key, Lease, Promise, number};
 use super::log::Log;
 use super::step::Input;
 
-/// A generator that always draws 0. Only the durations of timers, which the explorer ignores, and the number of the
-/// first pre-vote request depend on it.
+/// A random generator that always returns 0. It affects only timer durations, which the explorer ignores, and the nonce of the first
+/// pre-vote request.
 #[derive(Clone, Debug)]
 pub(super) struct Zero;
 
@@ -36,7 +36,7 @@ impl rand_core::TryRng for Zero {
     }
 }
 
-/// A real node with its promises to leaders.
+/// A real node, with the leaders whose rounds it has acknowledged.
 #[derive(Clone, Debug)]
 pub(super) struct Local {
     pub(super) raft: Raft<Zero>,
@@ -100,14 +100,15 @@ impl Local {
         }
     }
 
-    /// The event of an input. A crash has none, and neither has a write.
+    /// Converts an input to an event of the core. A crash and a completed write have no event.
     ///
-    /// A real node numbers its pre-vote requests, from a random number at each start. The explorer's network carries
-    /// the requested term instead. A response about the term of the current request arrives with the number of that
-    /// request, any other with a different number. This loses no run: where a real node ignores a response that
-    /// counts here, the search also contains the run without this response. It adds runs in which a response to an
-    /// earlier request for the same term counts. The invariants hold in these runs too, and the number of restarts
-    /// needs no bound.
+    /// A real node gives each pre-vote request a nonce, counting from a random number after each restart. That would make the state space
+    /// infinite, so the explorer's network carries the requested term instead. A response for the term of the current request is delivered
+    /// with that request's nonce, and any other response with a different one.
+    ///
+    /// No real run is lost: where a real node would ignore a response that is accepted here, the search also contains the run in which that
+    /// response never arrives. Some runs are added, in which a response to an earlier request for the same term is accepted. The invariants
+    /// hold in those runs too, and the number of restarts needs no bound.
     pub(super) fn event(&self, input: &Input) -> Option<Event> {
         Some(match *input {
             Input::Crash | Input::Write => return None,
@@ -144,8 +145,8 @@ impl Local {
         })
     }
 
-    /// The node after a restart. Its promises survive the crash, because part one starts again. The lease survives
-    /// too, because the work under it may continue.
+    /// The node after a restart. It still refuses votes, because part one of its election timeout starts again. Its lease is kept too,
+    /// because the application may keep running under it.
     pub(super) fn restarted(&self, disk: &Disk, lease: Option<Lease>) -> Result<Local, String> {
         Ok(Local {
             promises: self.promises.clone(),
@@ -154,7 +155,7 @@ impl Local {
         })
     }
 
-    /// Notes the promise that a response to a leader's round makes.
+    /// If `message` acknowledges a leader's round, records that this node must now refuse votes.
     pub(super) fn promise(&mut self, to: NodeId, message: &Message) {
         let Message::HeartbeatResponse(response) = message else {
             return;
@@ -202,7 +203,7 @@ fn restore(config: &Config, members: &Membership, disk: &Disk) -> Result<Local, 
     })
 }
 
-/// In a box with snapshots the members never change.
+/// The event for a received snapshot. The membership is the current one, because snapshots are never combined with membership changes.
 pub(super) fn snapshot_received(raft: &Raft<Zero>, position: LogPosition) -> Event {
     let members = Box::new(raft.state().membership().clone());
     Event::SnapshotReceived { position, members }

@@ -1,7 +1,7 @@
-//! The log on the disk of an explored node.
+//! The model of an explored node's log on disk.
 //!
-//! An entry consists of its term and its change of members. A leader makes the entry of an index at most once in its term.
-//! So nothing else distinguishes two commands.
+//! An entry is only a term and an optional membership change. A leader creates at most one entry per index in its term, so index and term
+//! already identify a command.
 
 use raft_core::{
     Action, Append, AppendEntries, Change, Entries, LogAction, LogIndex, LogPosition, Membership,
@@ -22,22 +22,22 @@ pub(super) struct Entry {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Log {
-    /// The deleted entry before the others.
+    /// The last compacted entry, which precedes `entries`.
     pub(super) base: LogPosition,
-    /// The members as of the base.
+    /// The membership at `base`.
     members: Membership,
     pub(super) entries: Vec<Entry>,
     /// The end of the newest snapshot.
     pub(super) snapshot: LogPosition,
-    /// The last entry that was reported as committed. It is not on the disk.
+    /// The last entry that was reported as committed. This is volatile state.
     pub(super) committed: LogIndex,
-    /// What rests on unfinished writes of a slow log, and these writes. The first is a write.
+    /// The pending writes of a slow log, and the actions that depend on them. The first element is a write.
     pub(super) waiting: Vec<Action>,
-    /// Whether [keys](super::key::Key) tell what a leader sends next. Only recoveries depend on it.
+    /// Whether [keys](super::key::Key) include what a leader sends next. Only the liveness check depends on that.
     pub(super) exact: bool,
-    /// Whether the rounds that voters answered have an effect.
+    /// Whether heartbeat acknowledgements have any effect.
     pub(super) counts_answers: bool,
-    /// Whether leaders hand over, which depends on their successor's log.
+    /// Whether leadership transfers are explored. They depend on how far the target's log matches.
     pub(super) hands_over: bool,
 }
 
@@ -60,7 +60,7 @@ impl Log {
     pub(super) fn stored(&self) -> Result<StoredLog, String> {
         let mut log = StoredLog::behind(self.base, self.members.clone());
         if self.snapshot.index.0 > 0 {
-            // In a box with snapshots the members never change.
+            // Snapshots are never combined with membership changes.
             let found = log.with_snapshot(self.snapshot, self.members.clone());
             log = found.map_err(|error| format!("Durability: {error}"))?;
         }
@@ -90,14 +90,14 @@ impl Log {
         Some(LogPosition { term, index })
     }
 
-    /// The number of commands, without the first entry of each term and without changes of members.
+    /// The number of commands, which excludes membership changes and the no-op entry that starts each term.
     pub(super) fn commands(&self) -> u64 {
         let before = [self.base.term].into_iter();
         let before = before.chain(self.entries.iter().map(|entry| entry.term));
         let entries = self.entries.iter().zip(before);
         let commands =
             entries.filter(|(entry, before)| entry.term == *before && entry.change.is_none());
-        // Each term before the base has at most one first entry.
+        // Each term up to the base has at most one no-op entry.
         let compacted = self.base.index.0.saturating_sub(self.base.term.0);
         commands.count() as u64 + compacted
     }
@@ -114,7 +114,7 @@ impl Log {
         self.base = self.snapshot;
     }
 
-    /// Begins behind the newest snapshot.
+    /// Replaces the log with the newest snapshot.
     pub(super) fn install(&mut self, position: LogPosition) -> Result<(), String> {
         ensure(position == self.snapshot, || {
             format!(
@@ -127,8 +127,8 @@ impl Log {
         Ok(())
     }
 
-    /// Lets an action wait for the writes before it. An answer that another one covers is left out, and so are a leader's
-    /// entries, because its log is shown.
+    /// Queues an action behind the pending writes. A response that a queued one covers is dropped. So is a leader's `AppendEntries`,
+    /// because the explorer [publishes the whole log](super::ranges) instead.
     pub(super) fn wait(&mut self, action: Action) {
         let sent = |waiting: &Action| match (waiting, action) {
             (
@@ -153,7 +153,7 @@ impl Log {
         }
     }
 
-    /// Removes the first write that waits, with the actions before the next one.
+    /// Removes the oldest pending write, together with the actions that precede the next write.
     pub(super) fn next_write(&mut self) -> Vec<Action> {
         let next = self
             .waiting
@@ -164,12 +164,12 @@ impl Log {
         self.waiting.drain(..end).collect()
     }
 
-    /// The log after all writes that wait.
+    /// The log once all pending writes have completed.
     pub(super) fn in_memory(&self) -> Log {
         self.after(self.waiting.len())
     }
 
-    /// The part of the log that a leader may have sent. Entries may pass a write, but not the commit index that they carry.
+    /// The part of the log that a leader may have sent. Entries may overtake a pending write, but the commit index may not.
     pub(super) fn sent(&self) -> Log {
         let commits = |action: &Action| matches!(action, Action::Log(LogAction::Commit { .. }));
         let first = self.waiting.iter().position(commits);
@@ -223,7 +223,7 @@ impl Log {
         })
     }
 
-    /// The messages that show the whole log: one for each run of entries with the same term.
+    /// The messages that cover the whole log: one for each run of entries with the same term.
     pub(super) fn shown(&self, message: AppendEntries) -> Vec<AppendEntries> {
         let mut messages: Vec<AppendEntries> = Vec::new();
         if self.base.index > LogIndex(0) {

@@ -1,4 +1,4 @@
-//! The messages of a box, numbered, so that a set of messages is a row of bits.
+//! Numbers all distinct messages, so that a set of messages can be stored as a bit set.
 //!
 //! The network is the set of all messages ever sent. Each of them may arrive at any time, in any order, any number of
 //! times, or never. This covers loss, duplication, reordering and replay.
@@ -11,12 +11,12 @@ use serde::Serialize;
 use super::ranges::covers;
 use super::step::message_renamed;
 
-/// The size of a set of messages in words of 64 bits.
+/// The size of a message set, in 64-bit words.
 pub(super) const MAX_WORDS: usize = 16;
-/// The largest number of messages. A box with more does not fit into memory.
+/// The maximum number of distinct messages. A search with more would not fit into memory.
 pub(super) const MAX_MESSAGES: usize = 64 * MAX_WORDS;
 
-/// A set of messages, a bit each.
+/// A set of messages, with one bit per message.
 pub(super) type MessageSet = [u64; MAX_WORDS];
 
 /// A message with its sender and its receiver.
@@ -27,8 +27,8 @@ pub(super) struct Envelope {
     pub(super) message: Message,
 }
 
-/// The table of messages. A content is entered once for all pairs of a sender and a receiver, so the number of a
-/// message is `content * pairs + pair`.
+/// The table of messages. Each content is registered for all pairs of sender and receiver at once, so a message's number is
+/// `content * pairs + pair`.
 pub(super) struct Messages {
     nodes: usize,
     contents: Vec<Message>,
@@ -37,7 +37,7 @@ pub(super) struct Messages {
     received_by: Vec<MessageSet>,
     /// By message, the messages that [contradict](Envelope::contradicts) it.
     contradictions: Vec<Option<Box<MessageSet>>>,
-    /// By message about a log, the messages that [stand](covers) for it, and those for which it stands.
+    /// For each replication message: the messages that [cover](covers) it, and the messages that it covers.
     cover: Vec<Option<Box<[MessageSet; 2]>>>,
 }
 
@@ -89,12 +89,12 @@ impl Messages {
         }
     }
 
-    /// The number of a message, or `None` if there are too many.
+    /// Returns the number of a message, registering it if it is new. `None` if the table is full.
     pub(super) fn enter(&mut self, envelope: &Envelope) -> Option<usize> {
         let content = match self.numbers.get(&envelope.message) {
             Some(content) => *content,
             None => {
-                // A change of members names a node, so it is entered for all of them.
+                // A membership change names a node, so register one variant for each node.
                 for node in 0..self.nodes as u8 {
                     let renamed = message_renamed(envelope.message, &vec![node; self.nodes]);
                     if !self.numbers.contains_key(&renamed) {
@@ -107,7 +107,7 @@ impl Messages {
         Some(self.number(content, envelope.from, envelope.to))
     }
 
-    /// The number of message `number` after node `i` became node `image[i]`.
+    /// The number of the same message with each node `i` renamed to `image[i]`.
     pub(super) fn renamed(&self, number: usize, image: &[u8]) -> usize {
         let Envelope { from, to, .. } = self.get(number);
         let content = number / (self.nodes * (self.nodes - 1));
@@ -155,7 +155,7 @@ impl Messages {
 }
 
 impl Envelope {
-    /// Whether the two messages together show two leaders of a term, or two votes of one voter in a term.
+    /// Whether the two messages together prove that a term has two leaders, or that a voter voted twice in one term.
     pub(super) fn contradicts(&self, other: &Envelope) -> bool {
         if self.message.term() != other.message.term() {
             return false;

@@ -1,9 +1,10 @@
-//! The explorer: a search of every reachable state of a small cluster of real [`raft_core`] nodes, within
-//! [bounds](Bounds) on terms and rounds.
+//! A model checker that visits every reachable state of a small cluster of real [`raft_core`] nodes, within [bounds](Bounds) on the number
+//! of terms, heartbeat rounds and log entries.
 //!
-//! Any message ever sent may arrive at any time, any number of times, or never. Any set timer may fire at any time. A
-//! node may crash after any action and restart from its disk. Leaders are asked to transfer leadership, and nodes are
-//! paused. Every step and every state is checked, and from every state the cluster must find a leader again.
+//! Any message that was ever sent may arrive at any time, any number of times, or never. Any armed timer may fire at any time. A node may
+//! crash after any action and restart from its disk. Depending on the bounds, leaders are also asked to transfer leadership, and nodes are
+//! paused. Safety is checked for every step and every state. Liveness is checked too: from every state, the cluster must be able to elect a
+//! leader again.
 //!
 //! ```
 //! use raft_driver_sim::explore::{Bounds, Options, explore};
@@ -14,13 +15,14 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! In reading order:
-//! - `bounds`, `step`, `local` (one node), `log` (its log), `outcome` (takes a step), `key` (compares local states),
-//!   `check` (checks a step), `messages` and `ranges` (the network), `history` (checks votes, leaders and leases),
-//!   `committed` (checks logs), `recovery` and `links` (liveness);
-//! - the search: `tables` (remembered steps), `transitions`, `symmetry`, `obsolete` and `audit` (useless messages),
-//!   `store` and `search`, `graph`;
-//! - `run` (one run), `trace` and `record` (the steps to a violation), `walk` (random runs) and `shrink`.
+//! To read the source, follow this order:
+//!
+//! - The model: `bounds`, `step`, `local` (one node), `log` (its log), `outcome` (executes a step), `key` (compares local states), and
+//!   `messages` and `ranges` (the network).
+//! - The checks: `check` (one step), `history` (votes, leaders and leases), `committed` (logs), and `recovery` and `links` (liveness).
+//! - The search: `tables` (memoized steps), `transitions`, `symmetry`, `obsolete` and `audit` (discarding messages), `store`, `search` and
+//!   `graph`.
+//! - Single runs: `run`, `trace` and `record` (counterexamples), `walk` (random walks) and `shrink`.
 
 mod audit;
 mod bounds;
@@ -67,22 +69,23 @@ pub use crate::former::in_explore::*;
 
 use self::search::{End, Search};
 
-/// The options of a search. The default searches the whole box with one thread.
+/// How a search is performed. By default it is exhaustive, uses all reductions and runs on one thread.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     /// The number of threads.
     pub threads: usize,
-    /// Whether states that differ only in the names of the nodes are searched once.
+    /// Whether states that differ only in their node ids are treated as one state (symmetry reduction).
     pub symmetry: bool,
-    /// Whether messages that can no longer change a node are forgotten.
+    /// Whether messages that can no longer affect any node are discarded, which merges otherwise equal states.
     pub forget: bool,
-    /// Whether the cluster must find a leader again from every state, and commit a new entry if there is a log.
+    /// Whether liveness is checked: from every state, the cluster must be able to elect a leader and, if it has a log, commit a new entry.
+    #[doc(alias = "liveness")]
     pub dead_ends: bool,
-    /// Networks with broken links on which the cluster must find a leader again, too. Default: none.
+    /// Networks with broken links on which liveness is checked as well. Default: none.
     pub network: Option<Network>,
-    /// The search stops when it has found more states. Default: no limit.
+    /// Stops the search once it has found more states than this. Default: no limit.
     pub max_states: Option<u64>,
-    /// The search stops when the states take more bytes of memory. Default: no limit.
+    /// Stops the search once the stored states use more bytes than this. Default: no limit.
     pub memory: Option<u64>,
 }
 
@@ -103,39 +106,38 @@ impl Default for Options {
 /// The results of a search, or its progress.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
-    /// The box.
+    /// The bounds of the search.
     #[serde(rename = "box")]
     pub bounds: Bounds,
-    /// Whether the whole box was searched.
+    /// Whether every state within the bounds was visited.
     pub exhausted: bool,
-    /// The number of states. States that differ only in the names of the nodes count once.
+    /// The number of states. States that differ only in their node ids are counted once.
     pub states: u64,
-    /// The number of states under all names of the nodes.
+    /// The number of states without symmetry reduction.
     pub expanded_states: u64,
     /// The number of transitions from `states` to other states.
     pub transitions: u64,
-    /// The largest distance of a state from the first state, in transitions.
+    /// The greatest distance of any state from the initial state, in transitions.
     pub depth: usize,
     /// The number of different states of a single node.
     pub local_states: usize,
     /// The number of different messages, with their senders and receivers.
     pub messages: usize,
-    /// The number of recoveries with a leader in the first turn, in the second turn, and so on. A turn stands for the
-    /// election timeout.
+    /// How many liveness checks had a leader after one turn, after two turns, and so on. A turn represents one election timeout.
     pub recoveries: Vec<u64>,
-    /// The memory for the states.
+    /// The memory used by the stored states, in bytes.
     pub bytes: u64,
-    /// The duration of the search.
+    /// The wall-clock duration of the search.
     pub seconds: f64,
-    /// A shortest trace to a broken invariant.
+    /// A shortest counterexample, if an invariant is violated.
     pub violation: Option<Trace>,
 }
 
-/// Searches a box. Any thread may call `progress`, about once a second.
+/// Searches all states within `bounds`. `progress` is called about once per second, from any thread.
 ///
 /// # Errors
 ///
-/// [`ExploreError`] if the box cannot be searched.
+/// Returns [`ExploreError`] if the bounds are invalid or cannot be searched. A violation is not an error: see [`Report::violation`].
 pub fn explore(
     bounds: Bounds,
     options: Options,
@@ -144,11 +146,11 @@ pub fn explore(
     finish(Search::new(bounds, options)?, options, progress).map(|(report, _)| report)
 }
 
-/// Searches a box and writes its graph, one JSON object a line: the box, the states, the transitions.
+/// Like [`explore`], but also writes the state graph to `out`, one JSON object per line: the bounds, the states, then the transitions.
 ///
 /// # Errors
 ///
-/// [`ExploreError`] if the box cannot be searched or the graph cannot be written.
+/// Returns [`ExploreError`] if the bounds cannot be searched or the graph cannot be written.
 pub fn explore_graph(
     bounds: Bounds,
     options: Options,
@@ -176,31 +178,30 @@ fn finish(
     Ok((report, search))
 }
 
-/// Why a box cannot be searched, or a trace cannot be replayed.
+/// Why a search could not be performed, or a trace could not be replayed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ExploreError {
-    /// This bound is out of range.
+    /// A bound is out of range, or two bounds cannot be combined.
     Bounds(String),
-    /// A new node breaks this invariant.
+    /// A newly created node already violates the named invariant.
     Start(String),
-    /// The box has too many different messages.
+    /// The bounds allow too many distinct messages.
     TooManyMessages,
-    /// The network has no variant in which a node can be elected, or too many variants.
+    /// No network of this family can elect a leader with this number of nodes, or there are too many such networks to enumerate.
     Network {
-        /// The network.
+        /// The requested family of networks.
         network: Network,
         /// The number of nodes.
         nodes: usize,
     },
-    /// The search forgot a message that has an effect in this core, so its result is wrong. Set [`Options::forget`] to
-    /// false.
+    /// A message that was discarded as obsolete has an effect, so the result is invalid. Search again with [`Options::forget`] off.
     Forgotten(String),
     /// The graph cannot be written.
     Graph(String),
-    /// A step of the trace is impossible, because the trace was made by different code.
+    /// A step of the trace cannot be executed, because a different version of the code produced the trace.
     Impossible {
-        /// The number of the step, from 1.
+        /// The number of the step, starting at 1.
         step: usize,
     },
 }

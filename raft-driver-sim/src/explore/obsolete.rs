@@ -1,32 +1,31 @@
-//! Obsolete messages: they can no longer change any node, so the search forgets them. Two states that differ only in
-//! obsolete messages become one.
+//! Decides which messages are obsolete, which means that they can no longer affect any node. The search discards them, so that states that
+//! differ only in obsolete messages are merged.
 //!
-//! Terms never fall, because the disk holds the term after every step. So a message that a higher term makes useless
-//! stays useless. `T` is the last term of the box. A message is obsolete if
+//! Terms never decrease, because the term is durable after every step. So a message that a higher term has made obsolete stays obsolete. A
+//! message is obsolete in these cases, where "the last term" is the highest one that the bounds allow:
 //!
-//! - it refuses something, and its term is not above the receiver's: a refusal only teaches a term. A leader's refusal of
-//!   a pre-vote also tells a pre-candidate of the same term that the leader is alive;
-//! - it grants a pre-vote, and the receiver has reached the requested term;
-//! - it answers a round, and the receiver can no longer lead in that term, has started a transfer, or has counted this
-//!   answer and confirmed the round. Plain Raft confirms no rounds, so there it is always obsolete;
-//! - it is a TimeoutNow, and the receiver's term is above its own, or the next term is outside the box. (A paused
-//!   or removed receiver, which starts no election, still learns the term.)
-//! - it requests a pre-vote in a box without changes of members, the receiver has reached the requested term, and the
-//!   sender is in `T`. The receiver refuses, and the refusal cannot teach the sender a term;
-//! - it is a vote request or a heartbeat, the receiver's term is above its own, and the sender is in `T`: it only
-//!   causes a refusal;
-//! - it grants a vote, the receiver is not a candidate of that term any more, and the sender is in a higher term, so
-//!   that it cannot vote in that term again;
-//! - it is about a log, and the receiver's term is above its own, because [refusals](super::ranges) are not sent. An answer
-//!   is obsolete, too, if the receiver has committed the entries, or does not lead.
+//! - It is a refusal, and its term is not above the receiver's, because a refusal conveys only a term. The exception is a leader's refusal
+//!   of a pre-vote, which also tells a pre-candidate in the same term that the leader is alive.
+//! - It grants a pre-vote, and the receiver has reached the requested term.
+//! - It acknowledges a round, and the receiver can no longer lead in that term, has started a transfer, or has already counted this
+//!   acknowledgement and confirmed the round. Plain Raft confirms no rounds, so there it is always obsolete.
+//! - It is a `TimeoutNow`, and the receiver is in a higher term, or the next term is out of bounds. A paused or removed receiver starts no
+//!   election, but still learns the term from it.
+//! - It requests a pre-vote, membership changes are disabled, the receiver has reached the requested term, and the sender is in the last
+//!   term. The receiver refuses, and the refusal cannot raise the sender's term.
+//! - It is a vote request or heartbeat, the receiver is in a higher term, and the sender is in the last term. It causes only a refusal.
+//! - It grants a vote, the receiver is no longer a candidate in that term, and the sender is in a higher term, so that it cannot vote in
+//!   that term again.
+//! - It is a replication message, and the receiver is in a higher term, because the model [sends no refusals](super::ranges) for these. An
+//!   acknowledgement is also obsolete if the receiver has committed the entries or is not the leader.
 //!
-//! With two changes of members, a voter may leave and come back. Then its old answers to the leader count again.
+//! With two membership changes, a voter may leave and rejoin. Its old responses to the leader then become relevant again.
 //!
-//! The checks of the [history](super::history) lose nothing. They look for a candidate's votes, a leader's answers and a
-//! voter's second vote only while the candidate, the leader or the voter is in that term. They look for a heartbeat of
-//! a later leader, which has a higher term than the receiver.
+//! The [history](super::history) checks lose no information. They look for a candidate's votes, a leader's acknowledgements and a voter's
+//! second vote only while that node is in the same term. The heartbeats that they look for come from a later leader, whose term is higher
+//! than the receiver's.
 //!
-//! This argument assumes a correct core. So an [audit](super::audit) tests it at the end of every search.
+//! This argument assumes that the core is correct, so an [audit](super::audit) verifies it at the end of every search.
 
 use raft_core::{AppendResult, Message};
 
@@ -39,14 +38,14 @@ use super::messages::{Envelope, MAX_WORDS, MessageSet, Messages, contains, inser
 pub(super) struct Obsolete {
     /// These are obsolete whatever the other node's state is.
     certain: MessageSet,
-    /// These messages to the node are obsolete if the sender's state agrees.
+    /// These incoming messages are obsolete if they are also in the sender's `as_sender` set.
     as_receiver: MessageSet,
-    /// These messages from the node are obsolete if the receiver's state agrees.
+    /// These outgoing messages are obsolete if they are also in the receiver's `as_receiver` set.
     as_sender: MessageSet,
 }
 
 impl Obsolete {
-    /// Adds the messages from number `first` on.
+    /// Classifies the messages from number `first` onwards.
     pub(super) fn extend(&mut self, key: &Key, messages: &Messages, first: usize, bounds: &Bounds) {
         for number in first..messages.len() {
             let envelope = messages.get(number);
@@ -90,7 +89,7 @@ impl Obsolete {
         insert(&mut self.certain, message);
     }
 
-    /// The mask of the useful messages in a word of a set, given the judgement of every node.
+    /// A mask of the messages in one word of a set that are not obsolete, given the classification of every node.
     pub(super) fn useful<'a>(nodes: impl Iterator<Item = &'a Obsolete>, word: usize) -> u64 {
         let (mut certain, mut as_receiver, mut as_sender) = (0, 0, 0);
         for node in nodes {
@@ -109,7 +108,7 @@ enum Verdict {
     Obsolete,
 }
 
-/// The receiver's judgement.
+/// Classifies a message by the state of its receiver.
 fn by_receiver(key: &Key, envelope: &Envelope, bounds: &Bounds) -> Verdict {
     let past = key.term > envelope.message.term().0;
     let reached = key.term >= envelope.message.term().0;
@@ -117,7 +116,7 @@ fn by_receiver(key: &Key, envelope: &Envelope, bounds: &Bounds) -> Verdict {
         Message::RequestVote(_) | Message::Heartbeat(_) if past => {
             return Verdict::IfSenderAgrees;
         }
-        // With a log, the disk alone shows that a voter votes once.
+        // With a log, the check of the disk is enough to show that a voter votes only once.
         Message::RequestVote(_)
             if key.log.is_some()
                 && reached
@@ -126,7 +125,7 @@ fn by_receiver(key: &Key, envelope: &Envelope, bounds: &Bounds) -> Verdict {
         {
             return Verdict::IfSenderAgrees;
         }
-        // A leader answers a removed member with the entry that removes it.
+        // A leader responds to a removed member with the entry that removes it.
         Message::RequestPreVote(_) if bounds.changes > 0 => false,
         Message::RequestPreVote(_) if reached => return Verdict::IfSenderAgrees,
         Message::RequestVote(_) | Message::Heartbeat(_) | Message::RequestPreVote(_) => false,
@@ -186,7 +185,7 @@ fn by_receiver(key: &Key, envelope: &Envelope, bounds: &Bounds) -> Verdict {
     }
 }
 
-/// Whether the sender agrees that its message is obsolete.
+/// Whether the sender's state allows its message to be considered obsolete.
 fn by_sender(key: &Key, message: &Message, bounds: &Bounds) -> bool {
     match message {
         Message::RequestPreVote(_) | Message::RequestVote(_) | Message::Heartbeat(_) => {

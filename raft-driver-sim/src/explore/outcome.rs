@@ -1,5 +1,7 @@
-//! The possible ends of a step of one node. [`Local::outcomes`] is the only place that takes an explored step: searches
-//! remember its results in [tables](super::tables), [runs](super::run) call it for every step.
+//! Executes one step of one node and enumerates its outcomes: the completed step, and every distinct crash during it.
+//!
+//! [`Local::outcomes`] is the only code that executes an explored step. A search memoizes its results in [tables](super::tables), and a
+//! [run](super::run) calls it for every step.
 
 use raft_core::{
     Action, Append, AppendEntries, Change, Entries, Leadership, LogAction, LogIndex, LogPosition,
@@ -13,19 +15,19 @@ use super::local::Local;
 use super::log::{Log, appends};
 use super::step::{Crash, Input};
 
-/// One possible end of a step.
+/// One possible outcome of a step.
 #[derive(Clone, Debug)]
 pub(super) struct Outcome {
     pub(super) local: Local,
     /// The messages sent, with their receivers.
     pub(super) sent: Vec<(u8, Message)>,
-    /// The place where the node crashed, if it crashed during the step.
+    /// Where the node crashed, if it crashed during the step.
     pub(super) crash: Option<Crash>,
     pub(super) claims: Claims,
     pub(super) written: Written,
 }
 
-/// Claims of a completed step that the [history](super::history) must support.
+/// What a node concluded in a completed step. Each conclusion needs a majority, which the [history](super::history) must confirm.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Claims {
     /// The term whose leadership was gained.
@@ -39,13 +41,13 @@ pub(super) struct Claims {
 /// What a step did to the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Written {
-    /// Whether the disk holds another log than before.
+    /// Whether the log on disk changed.
     pub(super) changed: bool,
     /// The last entry that the step reported as committed.
     pub(super) committed: Option<LogPosition>,
 }
 
-/// A step under way.
+/// A step whose actions are being executed.
 struct Course<'a> {
     bounds: &'a Bounds,
     after: Local,
@@ -57,14 +59,13 @@ struct Course<'a> {
 }
 
 impl Local {
-    /// All possible ends of a step: first the completed step, then a crash after every prefix of its actions whose
-    /// effect differs from the shorter prefix. None if the input is impossible or the step leaves the box.
+    /// All outcomes of a step: first the completed step, then a crash after each prefix of its actions that has a different effect from the
+    /// next shorter prefix. Empty if the input is impossible or the step exceeds the bounds.
     ///
-    /// Consecutive sends of one message to several receivers count as one action. A crash between them has the same
-    /// effect as the loss of the others, which the search contains. Separate sends would also depend on the order of
-    /// the voters, and nodes would no longer be interchangeable.
+    /// A broadcast of one message counts as one action. A crash in the middle of it is equivalent to losing the remaining copies, which the
+    /// search covers anyway. Treating the sends separately would also depend on the order of the voters, which would break symmetry.
     ///
-    /// A crash during a write leaves any number of its entries, after the old ones were deleted.
+    /// A crash during a write leaves any prefix of the new entries on disk, after the conflicting old entries have been deleted.
     pub(super) fn outcomes(&self, input: &Input, bounds: &Bounds) -> Result<Vec<Outcome>, String> {
         if !self.accepts(input, bounds) {
             return Ok(Vec::new());
@@ -121,7 +122,7 @@ impl Local {
 }
 
 impl Course<'_> {
-    /// With a slow log, new writes wait, and so does what rests on them.
+    /// Executes the actions in order. With a slow log, new writes and the actions that depend on them are queued instead.
     fn carry_out_all(&mut self, actions: &[Action], slow_log: bool) -> Result<(), String> {
         let last_effect = actions.iter().rposition(has_effect).unwrap_or(0);
         for (index, action) in actions.iter().enumerate() {
@@ -144,7 +145,7 @@ impl Course<'_> {
         self.disk.finish(self.after.raft.state())
     }
 
-    /// Whether an action waits for a write. A leader sends entries before it writes them.
+    /// Queues an action if it has to wait for a write, and returns whether it did. A leader sends entries before it writes them.
     fn wait(&mut self, action: &Action) -> bool {
         let Some(log) = &mut self.disk.log else {
             return false;
@@ -160,8 +161,8 @@ impl Course<'_> {
         waits
     }
 
-    /// Adds the crashes before and during a write. With a log, other crashes are left out: they only lose messages, and any
-    /// message may be lost.
+    /// Adds the outcomes for a crash before and during a write. With a log, crashes elsewhere are omitted: they only lose messages, and any
+    /// message may be lost anyway.
     fn crash_before(&mut self, action: &Action, index: usize) -> Result<(), String> {
         match action {
             Action::Persist(_) | Action::Log(LogAction::InstallSnapshot { .. }) if index > 0 => {
@@ -172,7 +173,7 @@ impl Course<'_> {
         }
     }
 
-    /// A snapshot is on the disk before the core hears of it.
+    /// Writes a snapshot to disk, which happens before the core is told about it.
     fn store_snapshot(&mut self, input: &Input) -> Result<(), String> {
         let Some(log) = &mut self.disk.log else {
             return Ok(());
@@ -189,7 +190,7 @@ impl Course<'_> {
         Ok(())
     }
 
-    /// Adds the end in which the node crashes now.
+    /// Adds the outcome in which the node crashes at this point.
     fn crash(&mut self, after: usize, written: Option<u32>) -> Result<(), String> {
         if self.bounds.crashes {
             self.crashes.push(Outcome {
@@ -203,7 +204,7 @@ impl Course<'_> {
         Ok(())
     }
 
-    /// A leader sends entries before it writes them. A crash tears a write.
+    /// Adds the outcomes in which a crash tears a write. A leader has already sent the entries by then.
     fn crash_in_write(&mut self, append: &Append, index: usize) -> Result<(), String> {
         let Some(whole) = self.disk.log.clone() else {
             return Ok(());
@@ -228,7 +229,7 @@ impl Course<'_> {
         Ok(())
     }
 
-    /// Shows the log of a leader to all others.
+    /// Makes the leader's whole log available to all other nodes: see [`ranges`](super::ranges).
     fn show(&mut self, log: Option<Log>) {
         let Some(log) = log else {
             return;
@@ -256,18 +257,18 @@ impl Course<'_> {
         }
     }
 
-    /// Notes the effects of an action.
+    /// Records the effects of an action.
     fn note(&mut self, action: &Action) {
         match *action {
-            // The log is shown instead.
+            // The whole log is published instead.
             Action::Send {
                 message: Message::AppendEntries(_),
                 ..
             } => {}
             Action::Send { to, message } => {
                 self.sent.push((number(to), by_term(message)));
-                // With a log, a node answers the latest heartbeat again, also after its promise has ended. By then the lease of
-                // this round has ended, too.
+                // With a log, a node acknowledges the latest heartbeat again even after part one of its timeout has ended. That does not
+                // oblige it to refuse votes, because the lease of that round has expired by then.
                 if self.disk.log.is_none() || self.after.raft.state().in_part_one() {
                     self.after.promise(to, &message);
                 }
@@ -277,7 +278,7 @@ impl Course<'_> {
                 self.after.lease = None;
             }
             Action::Leadership(Leadership::Lost { reason, .. }) => {
-                // A transfer ends the lease. Without a majority for 2T it expired long ago.
+                // A transfer ends the lease. After 2T without a majority, the lease has long expired.
                 let lease: Option<Lease> = self.after.lease;
                 self.after.lease = lease.filter(|_| reason == LostReason::HigherTerm);
             }
@@ -301,7 +302,7 @@ impl Course<'_> {
 
     fn finish(mut self) -> Vec<Outcome> {
         if leads(self.after.raft.state()) {
-            // The role contains the lease of a current leader.
+            // The lease of a current leader is derived from its role.
             self.after.lease = None;
         }
         self.after.log = self.disk.log;
@@ -318,7 +319,7 @@ impl Course<'_> {
     }
 }
 
-/// Whether a state is outside the box. This includes a pre-vote for a term outside the box.
+/// Whether a state exceeds the bounds. That includes a pre-vote for a term that exceeds them.
 fn leaves(state: &State, bounds: &Bounds) -> bool {
     let term = state.current_term().0;
     let pre_vote = matches!(state.role(), Role::PreCandidate(_));
@@ -336,15 +337,15 @@ fn pre_vote_won(before: &State, input: &Input, after: &State) -> Option<u64> {
     won.then_some(before.current_term().0 + 1)
 }
 
-/// The message as the explorer's network carries it. A pre-vote request has the requested term as its number. A leader
-/// marks its response only if the sender of the request may be in its term, because the mark has no effect on others.
+/// Normalizes a message for the explorer's network. A pre-vote request uses the requested term as its nonce. A response keeps its `leading`
+/// flag only if the requester may be in the leader's term, because the flag has no effect on other nodes.
 pub(super) fn by_term(mut message: Message) -> Message {
     match &mut message {
         Message::RequestPreVote(request) => request.nonce = request.prospective_term.0,
         Message::RequestPreVoteResponse(response) => {
             response.leading &= response.nonce == response.term.0 + 1;
         }
-        // A leader that hears of a lower commit index repeats its own, which the network carries anyway.
+        // A lower commit index only makes the leader resend its own, which the network already holds.
         Message::HeartbeatResponse(response) => response.commit = LogIndex(0),
         _ => {}
     }
@@ -355,13 +356,13 @@ pub(super) fn by_term(mut message: Message) -> Message {
 fn has_effect(action: &Action) -> bool {
     match action {
         Action::Persist(_) | Action::Log(_) => true,
-        // The log is shown instead.
+        // The whole log is published instead.
         Action::Send { message, .. } => !matches!(message, Message::AppendEntries(_)),
         Action::Timer(_) | Action::Leadership(_) | Action::Report(_) => false,
     }
 }
 
-/// Whether the receiver is a member. It gets the entry that removes it only once that is committed.
+/// Whether the leader would send this message to `to`. Members get every entry, but get their own removal only once it is committed.
 fn is_shown(state: &State, to: u8, message: &AppendEntries) -> bool {
     let id = NodeId(to.into());
     if message.change == Some(Change::Remove(id)) {

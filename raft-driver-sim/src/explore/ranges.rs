@@ -1,19 +1,19 @@
-//! Messages about logs, as the explorer's network carries them.
+//! Models replication messages compactly. One message for each range of entries would make the state space far too large.
 //!
-//! A leader shows its whole log to all others as soon as it changes, and a follower may receive any piece of it: any range
-//! of entries, with any commit index that the leader had in this term. Likewise, an answer stands for all answers about
-//! fewer entries. So a newer message replaces the older ones, and the network holds few of them.
+//! Instead, a leader publishes its whole log to all other nodes whenever it changes. A follower may receive any piece of it: any range of
+//! entries, with any commit index that the leader has had in this term. Likewise, an acknowledgement covers all acknowledgements of fewer
+//! entries. A newer message therefore replaces the older ones that it covers, and the network holds only a few.
 //!
-//! This loses no run of a real cluster, because each message of the core is such a piece, which is checked. It adds runs:
-//! a real leader sends fewer pieces, and its knowledge of what to send next has no effect here. The invariants hold in
-//! these runs, too, because a driver may send a range in pieces, lose them, and repeat them.
+//! No run of a real cluster is lost, because the explorer checks that every message of the core is such a piece. Some runs are added: a
+//! real leader sends fewer pieces, and its record of what to send next has no effect here. The invariants must hold in those runs too,
+//! because a driver may split a range into pieces, lose them and resend them.
 
 use raft_core::{AppendEntries, AppendResult, Entries, LogIndex, LogPosition, Message, Term};
 
 use super::step::Input;
 
-/// Whether the network carries the message. A refusal tells a leader what to send next, and a higher term. The refusal of a
-/// heartbeat tells that term, too.
+/// Whether the model's network carries the message. It drops refusals of entries, which convey only what to send next and a higher term.
+/// The former has no effect here, and the refusal of a heartbeat conveys the latter.
 pub(super) fn is_carried(message: &Message) -> bool {
     match message {
         Message::AppendEntriesResponse(response) => {
@@ -23,10 +23,10 @@ pub(super) fn is_carried(message: &Message) -> bool {
     }
 }
 
-/// Whether a message stands for another one of the same sender and receiver.
+/// Whether `message` subsumes `other`, given that both have the same sender and receiver.
 pub(super) fn covers(message: &Message, other: &Message) -> bool {
     match (message, other) {
-        // An offer of a snapshot stands for the snapshot itself. The sender has only the newest.
+        // An offer of a snapshot represents the snapshot itself, and the sender keeps only the newest one.
         (Message::AppendEntries(offer), Message::AppendEntries(other))
             if offer.compacted && other.compacted =>
         {
@@ -71,7 +71,7 @@ fn position(range: &AppendEntries, index: u64) -> Option<LogPosition> {
     }
 }
 
-/// The piece with `count` entries behind the first `skipped` ones.
+/// The piece that has `count` entries, starting after the first `skipped` entries of `range`.
 pub(super) fn piece(range: &AppendEntries, skipped: u32, count: u32, commit: u64) -> Message {
     let index = range.prev_log.index.0 + u64::from(skipped);
     let term = if count == 0 {
@@ -88,7 +88,7 @@ pub(super) fn piece(range: &AppendEntries, skipped: u32, count: u32, commit: u64
     })
 }
 
-/// All messages for which a message stands.
+/// All messages that `message` covers.
 pub(super) fn pieces(message: &Message) -> Vec<Message> {
     match message {
         Message::AppendEntries(range) => {
@@ -119,7 +119,7 @@ pub(super) fn pieces(message: &Message) -> Vec<Message> {
     }
 }
 
-/// The arrival of the snapshot that a message offers.
+/// If the message offers a snapshot, the input that delivers it.
 pub(super) fn snapshot(message: &Message) -> Option<Input> {
     match message {
         Message::AppendEntries(offer) if offer.compacted => Some(Input::Snapshot {

@@ -1,4 +1,4 @@
-//! The trace of a violation as a recording, which can be drawn as a timeline.
+//! Converts a counterexample into a recording, so that it can be drawn as a timeline.
 
 use raft_core::{Action, Event, NodeId};
 
@@ -11,15 +11,15 @@ use super::trace::Trace;
 use crate::timeline::{Header, Record, Recording, What};
 use crate::world::ObservedFault;
 
-/// The time between two steps. A search has no clock.
+/// The time between two steps, in nanoseconds. It is arbitrary, because a search has no clock.
 const INTERVAL: u64 = 1_000_000;
 
 impl Trace {
-    /// The steps as a recording of a simulated world, without timers and leases.
+    /// Converts the steps into a recording that can be drawn. It shows no timers or leases, because a search has no clock.
     ///
     /// # Errors
     ///
-    /// [`ExploreError`] if the box is invalid, or a step of the trace is impossible.
+    /// Returns [`ExploreError`] if the bounds are invalid or a step cannot be executed.
     pub fn record(&self) -> Result<Recording, ExploreError> {
         let mut run = Run::new(self.bounds)?;
         let voters: Vec<NodeId> = (0..self.bounds.nodes as u64).map(NodeId).collect();
@@ -78,7 +78,7 @@ fn started(t: u64, local: &Local) -> Record {
     }
 }
 
-/// Adds the event of a step and the actions that the node carried out.
+/// Adds the records for a step's event, and for the actions that the node executed before any crash.
 fn stepped(t: u64, local: &Local, step: &Step, records: &mut Vec<Record>) {
     let Some(event) = local.event(&step.input) else {
         return;

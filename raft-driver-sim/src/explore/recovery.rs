@@ -1,29 +1,29 @@
-//! Liveness: from every state the cluster finds a leader again. A state without such a way is a dead end. This finds
-//! bugs that no safety check sees, because a cluster that never elects a leader breaks no invariant.
+//! The liveness check: from every state, the cluster must be able to elect a leader again. A state from which it cannot is a dead end. This
+//! finds bugs that the safety checks miss, because a cluster that never elects a leader violates no invariant.
 //!
-//! A recovery starts when all messages in flight are lost. From then on some links work and the others never do. Only a
-//! node that exchanges messages with a majority can win an election and stay the leader. For every such node, this must
-//! hold if its election timer is always the first to fire among the nodes that can win:
+//! A recovery starts by dropping all messages in flight. From then on, some links always work and the others never do. Only a node that can
+//! exchange messages with a majority can win an election and remain leader. For each such node, the check assumes that its election timer
+//! always fires first among the nodes that can win, and requires that:
 //!
-//! - within [`TURNS`] turns a leader's rounds are answered by a majority, or by all nodes if all links work;
-//! - this leader stays in the same term for [`STAYS`] more turns, although some nodes may not hear it.
+//! - within [`TURNS`] turns, a leader's rounds are acknowledged by a majority, or by all nodes if all links work;
+//! - that leader keeps its term for [`STAYS`] more turns, even if some nodes cannot hear it.
 //!
-//! The leader may be another node. If all links work, only the first node starts elections. So every node must be able to
-//! end the search for a leader alone. With broken links, the nodes that cannot win have the longest timeouts in a first
-//! trial and the shortest in a second.
+//! The leader need not be the chosen node. If all links work, only the chosen node starts elections, so every node must be able to bring
+//! about a leader on its own. With broken links there are two trials: the nodes that cannot win have the longest timeouts in the first, and
+//! the shortest in the second.
 //!
-//! In a real run, timeouts have random parts. The same node has the shortest of them in many successive turns with some
-//! probability above 0. So a real cluster finds a leader with probability 1 while the links stay as they are.
+//! In a real cluster, timeouts are random, so there is a nonzero probability that one node has the shortest timeout for many turns in a
+//! row. A real cluster therefore elects a leader with probability 1 as long as the links do not change.
 //!
-//! A turn stands for T. First, heartbeats and unanswered requests are sent, and all messages arrive that the links
-//! carry. Then the timers fire that were set long enough ago: part one of a timeout and a transfer after one turn,
-//! check-quorum (2T and half a heartbeat interval) after three. Part two takes no turn for a fast node and one for a
-//! slow node, a candidacy one and two.
+//! A turn represents T, the minimum election timeout. First, heartbeats and retransmissions are sent, and all messages on working links are
+//! delivered. Then the timers that are due fire. Part one of an election timeout and a transfer each take one turn, and check-quorum (2T
+//! plus half a heartbeat interval) takes three. Part two takes no turn on a fast node and one on a slow node. A candidacy takes one turn on
+//! a fast node and two on a slow node.
 //!
-//! Why seven turns suffice: a node that cannot win may still become the leader with votes that it already has and others
-//! that reach it one way. Its candidacy lasts two turns, and voters may become free in the second. It leads for three
-//! more turns without a majority. Its last followers are free in the sixth turn. In the seventh, the chosen node has won
-//! and a majority answers it. Refusals and requests teach it higher terms during these turns.
+//! Seven turns are enough for the worst case. A node that cannot win may still become leader, with votes that it already has and votes that
+//! reach it over one-way links. Its candidacy lasts two turns, and voters may become free to vote in the second. It then leads for three
+//! turns without a majority, so its last followers are free to vote in the sixth turn. In the seventh, the chosen node has won and a
+//! majority acknowledges it. It learns any higher terms from refusals and requests along the way.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::{Mutex, PoisonError};
@@ -36,15 +36,15 @@ use super::bounds::Bounds;
 use super::links::Links;
 use super::local::{Zero, snapshot_received};
 
-/// The longest time without a leader, in turns.
+/// How many turns the cluster may take to elect a leader.
 pub(super) const TURNS: usize = 7;
-/// The number of turns for which the leader must stay.
+/// How many more turns the leader must then keep its term.
 const STAYS: usize = 4;
-/// More turns than a trial has.
+/// A timeout that is longer than any trial, in turns.
 const NEVER: u8 = 100;
-/// How often part two of a node's timeout may start in a turn: once for each higher term that a refusal teaches.
+/// How often the fastest node may time out in one turn: once for each higher term that it learns from a refusal.
 const TERMS: usize = 3;
-/// The number of messages after which a cluster is considered unable to become quiet.
+/// A cluster that exchanges this many messages without a timer firing is considered to be in a loop.
 const MAX_MESSAGES: usize = 100_000;
 
 /// A state from which a cluster does not recover.
@@ -54,7 +54,7 @@ pub(super) struct DeadEnd {
     pub(super) links: Links,
 }
 
-/// Tries recoveries and counts them.
+/// Runs the liveness check, and counts how many turns the recoveries take.
 pub(super) struct Recovery {
     networks: Vec<Links>,
     /// The nodes' local states from which recoveries were tried.
@@ -84,7 +84,7 @@ impl Recovery {
         if new { self.try_all(&nodes()) } else { Ok(()) }
     }
 
-    /// Lets every node that can win recover the cluster, on every network.
+    /// Tries a recovery on every network, with each node that can win as the fastest node.
     pub(super) fn try_all(&self, nodes: &[Raft<Zero>]) -> Result<(), DeadEnd> {
         let mut turns = [0; TURNS];
         for links in &self.networks {
@@ -112,7 +112,7 @@ impl Recovery {
     }
 }
 
-/// The turn, from 0, in which the cluster has a leader again. It is the later of the two trials.
+/// The turn, counted from 0, in which the cluster has a leader again. With two trials, it is the later of the two.
 fn find_leader(nodes: &[Raft<Zero>], links: Links, first: usize) -> Result<usize, String> {
     let cannot_win: Vec<usize> = (0..nodes.len())
         .filter(|node| !links.can_elect(*node, nodes.len()))
@@ -125,8 +125,8 @@ fn find_leader(nodes: &[Raft<Zero>], links: Links, first: usize) -> Result<usize
     Ok(turn.max(second))
 }
 
-/// Whether a node is a voter by the most up-to-date log. A node that was removed and does not know it would disturb plain Raft
-/// for ever (thesis section 4.2.3), so it starts no election here.
+/// Whether a node is a voter according to the most up-to-date log. A node that does not know that it was removed would disrupt plain Raft
+/// forever (section 4.2.3 of the thesis), so here it starts no election.
 fn votes(nodes: &[Raft<Zero>], node: usize) -> bool {
     let latest = nodes.iter().max_by_key(|node| node.state().last_log());
     latest.is_some_and(|latest| {
@@ -136,7 +136,7 @@ fn votes(nodes: &[Raft<Zero>], node: usize) -> bool {
     })
 }
 
-/// Whether the log of a node lets it win among the voters that it knows.
+/// Whether a node's log is up-to-date enough to win among the voters in its own membership.
 fn wins(nodes: &[Raft<Zero>], node: usize) -> bool {
     let candidate = nodes[node].state();
     let voters = candidate.membership().voters();
@@ -144,8 +144,8 @@ fn wins(nodes: &[Raft<Zero>], node: usize) -> bool {
     voters.clone().filter(behind).count() * 2 > voters.count()
 }
 
-/// Whether a recovery must succeed with this node as the fastest. A node that cannot win teaches its term to the others, but
-/// not to a node that it takes for removed. That one would always be a term behind.
+/// Whether a recovery must succeed with this node as the fastest. A node that cannot win passes its term on to the others, but not to a
+/// node that it believes to be removed, which would then always be one term behind.
 fn starts(nodes: &[Raft<Zero>], node: usize) -> bool {
     let voters = |node: &Raft<Zero>| node.state().membership().voters().collect::<Vec<_>>();
     let agree = nodes
@@ -162,7 +162,7 @@ struct Trial<'a> {
     first: usize,
     /// Nodes that are even faster.
     faster: &'a [usize],
-    /// By node, the number of its election timer, and the number of turns since it was set.
+    /// For each node, the sequence number of its election timer and the number of turns since the timer was set.
     ages: [(Option<u64>, u8); Bounds::MAX_NODES],
 }
 
@@ -200,7 +200,7 @@ impl<'a> Trial<'a> {
         Err(self.fails(&format!("there is no leader after {TURNS} turns")))
     }
 
-    /// Lets the leader commit a new entry, which its followers must learn within a turn.
+    /// Proposes an entry. The leader must commit it, and its followers must learn that within one turn.
     fn commit(&mut self, leader: usize) -> Result<(), String> {
         if self.nodes[leader].state().log().is_none() {
             return Ok(());
@@ -316,7 +316,7 @@ impl<'a> Trial<'a> {
         let fast = node == self.first || self.faster.contains(&node);
         let slow = match self.links == Links::all(self.nodes.len()) {
             _ if fast => 0,
-            // Then only the fastest node starts elections.
+            // If all links work and the fastest node can win, no other node starts an election.
             true if wins(&self.nodes, self.first) => NEVER,
             _ => 1,
         };
@@ -334,7 +334,7 @@ impl<'a> Trial<'a> {
         Ok(())
     }
 
-    /// The leader whose latest round has enough answers, and its term.
+    /// The leader whose latest round has enough acknowledgements, and its term.
     fn leader(&self) -> Option<(usize, u64)> {
         let nodes = self.nodes.len();
         let leads = |node: &usize| {
@@ -342,7 +342,7 @@ impl<'a> Trial<'a> {
             let Role::Leader(leader) = state.role() else {
                 return false;
             };
-            // It is about to lose this term, as somebody asked.
+            // A leader with a transfer in progress is about to step down on request.
             let pending = leader
                 .replication
                 .as_ref()

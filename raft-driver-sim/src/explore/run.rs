@@ -1,5 +1,5 @@
-//! A single run: nodes, the messages that they sent, and checked steps one after the other. A run has no tables, so it
-//! has no bound on its length. Replays and random walks are runs.
+//! Executes and checks one sequence of steps, for replays and random walks. Unlike a search, a run uses no tables, so its length is
+//! unlimited.
 
 use raft_core::Raft;
 
@@ -16,7 +16,7 @@ use super::step::{Input, Step};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Effect {
-    /// The step is impossible here, or leaves the box.
+    /// The step cannot be executed in this state, or exceeds the bounds.
     Impossible,
     Nothing,
     Change {
@@ -31,7 +31,7 @@ pub(super) struct Run {
     pub(super) bounds: Bounds,
     pub(super) nodes: Vec<Local>,
     pub(super) keys: Vec<Key>,
-    /// By receiver, all messages ever sent to it, without repetitions. The oldest is the first.
+    /// For each node, the distinct messages ever sent to it, oldest first.
     pub(super) received: Vec<Vec<Envelope>>,
     committed: Committed,
 }
@@ -53,7 +53,7 @@ impl Run {
         self.nodes.iter().map(|node| node.raft.clone()).collect()
     }
 
-    /// Takes a step. The error is the invariant that the step breaks.
+    /// Executes a step. The error describes the invariant that it violates.
     pub(super) fn take(&mut self, step: &Step) -> Result<Effect, String> {
         let node = usize::from(step.node);
         if !self.is_possible(step) {
@@ -99,7 +99,7 @@ impl Run {
         Ok(Effect::Change { claims, sent })
     }
 
-    /// Whether the node exists, and a received message was sent.
+    /// Whether the node exists and, if the step delivers a message, whether that message was sent.
     fn is_possible(&self, step: &Step) -> bool {
         let Some(received) = self.received.get(usize::from(step.node)) else {
             return false;

@@ -1,4 +1,4 @@
-//! The search: breadth first, level by level, so that no shorter trace leads to the violation that it finds first.
+//! The breadth-first search. It completes one level before starting the next, so the first counterexample is a shortest one.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -21,18 +21,18 @@ const CHUNK: usize = 128;
 const CHECK_LIMITS: Duration = Duration::from_millis(100);
 const REPORT: Duration = Duration::from_secs(1);
 
-/// A broken invariant, and the state in which it was found.
+/// A violation, and the state in which it was found.
 #[derive(Clone, Debug)]
 pub(super) struct Found {
     pub(super) state: Global,
-    /// The transition that breaks it. `None` if the state is a dead end.
+    /// The transition that violates an invariant. `None` if the state is a dead end.
     pub(super) taken: Option<Taken>,
     pub(super) what: String,
     /// The links of the recovery that failed.
     pub(super) links: Option<Links>,
 }
 
-/// The end of a search.
+/// Why a search stopped.
 #[derive(Clone, Debug)]
 pub(super) enum End {
     Exhausted,
@@ -44,7 +44,7 @@ pub(super) enum End {
 /// Why a level was not completed.
 #[derive(Clone, Debug)]
 enum Stop {
-    /// The rows are too short for the messages.
+    /// The rows of the store must be widened to hold newly discovered messages.
     Widen,
     End(Result<End, ExploreError>),
 }
@@ -188,7 +188,7 @@ impl Search {
             stopped: AtomicBool::new(false),
             stop: Mutex::new(None),
         };
-        // The scope passes on a panic of a thread.
+        // The scope propagates a panic in any thread.
         std::thread::scope(|scope| {
             for _ in 1..self.options.threads.clamp(1, chunks.len()) {
                 scope.spawn(|| self.work(&level, progress));
@@ -315,8 +315,8 @@ impl Search {
     }
 }
 
-/// The number of words that the local states take in a row: one for every two nodes. The last committed entry takes as much
-/// room as a node.
+/// The number of words that the local states occupy in a row, at two nodes per word. The last committed entry needs as much space as a
+/// node.
 fn local_words(bounds: &Bounds) -> usize {
     (bounds.nodes + usize::from(bounds.entries.is_some())).div_ceil(2)
 }

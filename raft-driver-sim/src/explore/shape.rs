@@ -1,4 +1,5 @@
-//! The former kinds of `raft-sim explore --network`. Each is a part of a [`Network`](super::Network), which cannot gain variants.
+//! Named topologies that `raft-sim explore --network` accepts for compatibility. Each is a subset of a [`Network`](super::Network). They
+//! are a separate type because adding variants to that public enum would break its users.
 
 use std::io;
 
@@ -7,7 +8,7 @@ use super::recovery::Recovery;
 use super::search::Search;
 use super::{Bounds, ExploreError, Options, Report, finish, graph};
 
-/// Whether a link works, by the number of nodes, the sender and the receiver.
+/// A topology: whether a link works, given the number of nodes, the sender and the receiver.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct Shape(fn(usize, usize, usize) -> bool);
@@ -27,7 +28,7 @@ impl Shape {
         }))
     }
 
-    /// The shape with its nodes in every order, if it has a broken link and a node that can be elected.
+    /// All permutations of this topology that have a broken link and can still elect a leader.
     fn links(self, nodes: usize) -> Vec<Links> {
         let place = |order: usize, node: usize| order / nodes.pow(node as u32) % nodes;
         let mut found: Vec<Links> = (0..nodes.pow(nodes as u32))
@@ -47,7 +48,7 @@ impl Shape {
         found
     }
 
-    /// Searches with this shape in place of [`Options::network`].
+    /// Searches with this topology instead of [`Options::network`].
     pub fn explore(
         self,
         bounds: Bounds,

@@ -1,4 +1,4 @@
-//! Shortens the trace of a random walk: most of its steps are not needed for the violation.
+//! Shrinks the counterexample of a random walk, in which most steps are irrelevant to the violation.
 
 use raft_core::{AppendResult, Message};
 
@@ -6,7 +6,7 @@ use super::run::{Effect, Run};
 use super::step::{Input, Step};
 use super::trace::Trace;
 
-/// Removes groups of steps while the same invariant breaks: first halves, at last single steps.
+/// Removes ever smaller groups of steps, down to single steps, as long as the same invariant is violated.
 pub(super) fn shrink(mut best: Trace) -> Trace {
     let mut size = best.len();
     while size > 0 {
@@ -30,8 +30,8 @@ pub(super) fn shrink(mut best: Trace) -> Trace {
     best
 }
 
-/// Takes the possible steps until the same invariant breaks as in `wanted`. Without a removed election the terms are
-/// lower. So the latest similar message replaces a message that was never sent.
+/// Executes those steps that are possible, and returns them if they violate the same invariant as `wanted`. Removing an election lowers all
+/// later terms, so a message that is no longer sent is replaced with the latest similar one.
 fn attempt<'a>(wanted: &Trace, steps: impl Iterator<Item = &'a Step>) -> Option<Trace> {
     let mut run = Run::new(wanted.bounds).ok()?;
     let mut taken = Vec::new();

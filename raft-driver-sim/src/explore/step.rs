@@ -1,4 +1,4 @@
-//! A step: an input to a node, and whether the node crashes while it carries out the actions.
+//! A step of the model: an input to one node, and optionally a crash while the node executes the resulting actions.
 
 use core::fmt;
 
@@ -16,11 +16,11 @@ pub(super) enum Input {
     Resume,
     /// A client proposes an entry.
     Propose,
-    /// The node takes a snapshot of all that is committed, and compacts its log.
+    /// The node takes a snapshot of everything committed, and compacts its log.
     Compact,
     /// The oldest write of a slow log is complete.
     Write,
-    /// The node has fetched a snapshot.
+    /// The node has received a snapshot.
     Snapshot {
         position: LogPosition,
     },
@@ -69,7 +69,7 @@ impl Input {
             .chain(changes.map(Input::Change))
     }
 
-    /// The same input after node `i` became node `image[i]`.
+    /// The same input with each node `i` renamed to `image[i]`.
     pub(super) fn renamed(self, image: &[u8]) -> Input {
         let name = |node: u8| image[usize::from(node)];
         match self {
@@ -91,7 +91,7 @@ impl Input {
     }
 }
 
-/// The message after node `i` became node `image[i]`.
+/// The same message with each node `i` renamed to `image[i]`.
 pub(super) fn message_renamed(mut message: Message, image: &[u8]) -> Message {
     if let Message::AppendEntries(request) = &mut message {
         request.change = request.change.map(|change| change_renamed(change, image));
@@ -108,13 +108,13 @@ pub(super) fn change_renamed(change: Change, image: &[u8]) -> Change {
     }
 }
 
-/// The place in a step where a node crashes.
+/// The point in a step at which a node crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Crash {
-    /// The number of actions that the node carried out before.
+    /// The number of actions that were executed before the crash.
     #[serde(rename = "crashed_after")]
     pub(super) after: usize,
-    /// The next action writes entries, and this number of them is on the disk.
+    /// If the crash tears a log write: how many of its entries reached the disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) written: Option<u32>,
 }
@@ -129,7 +129,7 @@ pub(super) struct Step {
 }
 
 impl Step {
-    /// The same step after node `i` became node `image[i]`.
+    /// The same step with each node `i` renamed to `image[i]`.
     pub(super) fn renamed(&self, image: &[u8]) -> Step {
         Step {
             node: image[usize::from(self.node)],

@@ -1,13 +1,14 @@
-//! The set of all states found: a row of words for each state, in 64 parts with a lock each.
+//! The set of visited states. Each state is a row of words. The set is split into 64 parts, each with its own lock, so that threads rarely
+//! contend.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 const PARTS: usize = 64;
-/// The number of rows in a block. Rows are kept in blocks, so that the set grows without a copy.
+/// The number of rows in a block. Allocating in blocks lets the set grow without copying rows.
 const BLOCK: usize = 1 << 12;
 
-/// The hash of a row. Rows are compared word for word, so equal hashes lose no state. Zeros at the end do not count,
-/// so that rows can be widened.
+/// Hashes a row. Rows are also compared word for word, so a collision cannot lose a state. Trailing zeros are ignored, so widening a row
+/// does not change its hash.
 fn hash(row: &[u64]) -> u64 {
     let end = row.iter().rposition(|word| *word != 0).map_or(0, |i| i + 1);
     row[..end].iter().fold(0x243f_6a88_85a3_08d3, |hash, word| {
@@ -35,7 +36,7 @@ impl Number {
     }
 }
 
-/// States with consecutive places, to be expanded by one thread.
+/// A range of consecutive states in one part, which one thread expands.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Chunk {
     part: usize,
@@ -44,23 +45,23 @@ pub(super) struct Chunk {
 }
 
 struct Part {
-    /// Rows of `width` words, followed by the number of the state from which the state was found.
+    /// Rows of `width` words, each followed by the number of its parent state.
     blocks: Vec<Vec<u64>>,
     len: usize,
-    /// A hash table with open addressing. A slot is 0 if free. Otherwise it has the lower half of the hash above the
-    /// place plus 1.
+    /// A hash table with open addressing. A free slot is 0. Any other holds the low 32 bits of the hash in its upper half, and the row's
+    /// index plus 1 in its lower half.
     slots: Vec<u64>,
-    /// The places of the current level.
+    /// The range of rows in the current level of the search.
     level: (usize, usize),
-    /// The number of states that the rows represent, all names of the nodes counted.
+    /// The number of states that the rows represent without symmetry reduction.
     represented: u64,
 }
 
-/// The number of states that wait for a part before they are added.
+/// How many states are buffered for a part before they are inserted.
 const WAITING: usize = 48;
 
-/// States to be added, by part. Adding many at once lets the processor load their slots from memory in parallel, and
-/// these loads take most of the time.
+/// States waiting to be inserted, grouped by part. Cache misses on the hash table dominate the search, and inserting in batches lets the
+/// processor overlap them.
 pub(super) struct Batch {
     parts: Vec<Waiting>,
 }
@@ -68,7 +69,7 @@ pub(super) struct Batch {
 #[derive(Default)]
 struct Waiting {
     rows: Vec<u64>,
-    /// The hash, the state from which the state was found, and the number of states that it represents.
+    /// For each row: its hash, its parent state, and the number of states that it represents.
     origins: Vec<(u64, Number, u32)>,
 }
 
@@ -176,7 +177,7 @@ impl Store {
         }
     }
 
-    /// The row of a state, and the number of the state from which it was found. The first state has its own number.
+    /// The row of a state, and the number of its parent. The initial state is its own parent.
     pub(super) fn get(&self, number: Number) -> (Vec<u64>, Number) {
         let part = self.lock(number.part());
         let row = part.row(number.place(), self.width);
@@ -225,7 +226,7 @@ impl Part {
         &self.blocks[place / BLOCK][at..=at + width]
     }
 
-    /// The place of a row, or the free slot for it.
+    /// The index of a row, or else the free slot in which to insert it.
     fn find(&self, row: &[u64], hash: u64) -> Result<usize, usize> {
         let mask = self.slots.len() - 1;
         let tag = hash & 0xffff_ffff;
@@ -252,7 +253,7 @@ impl Part {
         waiting.origins.clear();
     }
 
-    /// Reads the slots and then the rows that `insert` will need, so that the processor loads them in parallel.
+    /// Prefetches the slots and then the rows that `insert` will need.
     fn load(&self, waiting: &Waiting, width: usize) {
         let mask = self.slots.len() - 1;
         let mut slots = [0; WAITING];

@@ -1,5 +1,5 @@
-//! Symmetry: renaming the nodes of a state does not change its future. Of all states that differ only in the names of
-//! the nodes, the search keeps one.
+//! Symmetry reduction. Permuting the node ids of a state does not change its behaviour, so the search stores only one representative of all
+//! states that differ only in their node ids.
 
 use super::bounds::Bounds;
 use super::committed::Committed;
@@ -29,7 +29,7 @@ pub(super) struct Permutations {
     list: Vec<Permutation>,
     /// `local state * permutations + permutation`: the renamed local state.
     locals: Vec<u32>,
-    /// `second * permutations + first`: the permutation that has the effect of both.
+    /// Indexed by `second * permutations + first`: the composition of the two permutations.
     composed: Vec<u32>,
 }
 
@@ -91,8 +91,7 @@ impl Permutations {
         }
     }
 
-    /// Adds new local states, which are `first` and the following numbers. `orbit` has a local state renamed by every
-    /// permutation, and contains all of them.
+    /// Registers new local states, numbered from `first`. `orbit` lists one of them under every permutation, which yields all of them.
     pub(super) fn add_locals(&mut self, first: u32, orbit: &[u32]) {
         let count = self.list.len();
         let end = orbit.iter().max().map_or(first, |last| last + 1);
@@ -104,7 +103,7 @@ impl Permutations {
         }
     }
 
-    /// The representative of all states that differ from `state` only in the names of the nodes, and their number.
+    /// The representative of all states that differ from `state` only in their node ids, and the number of these states.
     pub(super) fn canonical(&self, state: &Global) -> (Global, u32) {
         if self.list.len() == 1 {
             return (*state, 1);

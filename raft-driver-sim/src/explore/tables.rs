@@ -1,5 +1,5 @@
-//! The tables of a search. Each local state and each message has a number, and every step of a local state is taken
-//! once and remembered.
+//! Memoizes the steps of local states. Many global states share a local state, so each local state and message gets a number, and each step
+//! is executed only once.
 
 use std::collections::HashMap;
 
@@ -22,7 +22,7 @@ use super::{ExploreError, Options};
 pub(super) struct Transition {
     pub(super) local: u32,
     pub(super) sends: Box<[u32]>,
-    /// Which of the messages arrived, if the message stands for several.
+    /// Which piece was delivered, if the message covers several.
     pub(super) piece: u16,
     pub(super) crash: Option<Crash>,
     pub(super) claims: Claims,
@@ -30,7 +30,7 @@ pub(super) struct Transition {
 }
 
 impl Transition {
-    /// Whether two messages that a message stands for have the same effect.
+    /// Whether two different pieces of one message have the same effect.
     fn equals(&self, other: &Transition) -> bool {
         self.piece != other.piece
             && (self.local, &self.sends) == (other.local, &other.sends)
@@ -41,7 +41,7 @@ impl Transition {
 /// Why a step could not be added.
 #[derive(Clone, Debug)]
 pub(super) enum Failure {
-    /// The step breaks this invariant. The number tells which of the messages arrived.
+    /// The step violates an invariant. The number identifies the piece of the message that was delivered.
     Violation(String, u16),
     TooManyMessages,
 }
@@ -171,7 +171,7 @@ impl Tables {
         (self.inputs.len() + message) as u32
     }
 
-    /// The inputs of a number: one, or all messages for which a message stands.
+    /// The inputs that a number represents: a single input, or every piece of a message.
     pub(super) fn pieces(&self, number: u32) -> Vec<Input> {
         let number = number as usize;
         if let Some(input) = self.inputs.get(number) {
@@ -195,7 +195,7 @@ impl Tables {
         }
     }
 
-    /// Takes a step without remembering it.
+    /// Executes a step without memoizing it.
     pub(super) fn outcomes(&self, local: u32, input: &Input) -> Result<Vec<Outcome>, String> {
         let mut outcomes = self.entry(local).local.outcomes(input, &self.bounds)?;
         for outcome in &mut outcomes {
@@ -204,7 +204,7 @@ impl Tables {
         Ok(outcomes)
     }
 
-    /// Takes a step and remembers its effects.
+    /// Executes a step and memoizes its effects.
     pub(super) fn fill(&mut self, local: u32, number: u32) -> Result<(), Failure> {
         if self.look_up(local, number).is_some() {
             return Ok(());
@@ -303,8 +303,8 @@ impl Tables {
         self.permutations.renamed_local(local, number.unwrap_or(0))
     }
 
-    /// The number of a local state. A new state is entered under all names of the nodes. `make` takes the same steps
-    /// with renamed nodes, and the core must behave in the same way.
+    /// Returns the number of a local state. A new state is registered under every permutation of the node ids. `make` repeats the step with
+    /// permuted ids, which also checks that the core behaves symmetrically.
     fn enter(
         &mut self,
         local: Local,

@@ -1,4 +1,4 @@
-//! Tests of the reduction that forgets obsolete messages, against searches that keep them.
+//! Tests that discarding obsolete messages is sound, by comparing with searches that keep them.
 
 use std::collections::HashSet;
 
@@ -35,7 +35,7 @@ fn futures(
     }
 }
 
-/// All states of a box.
+/// All states within the bounds.
 fn states(bounds: Bounds, options: Options) -> (Tables, Vec<Global>) {
     let mut search = Search::new(bounds, options).expect("the box can be searched");
     assert!(matches!(search.run(&|_| {}), Ok(End::Exhausted)));

@@ -1,4 +1,4 @@
-//! The trace of a violation: the steps that lead to it. A trace is printed, written to a file and replayed.
+//! Counterexamples: the steps that lead to a violation, in a form that can be printed, saved and replayed.
 
 use core::fmt;
 
@@ -18,7 +18,8 @@ use super::symmetry::Global;
 use super::tables::Tables;
 use super::transitions::{Interrupt, Taken, successors};
 
-/// The steps from new nodes to a violation. It can be written as JSON and read back (serde).
+/// A counterexample: the steps from the initial state to a violation. It can be saved and loaded with serde.
+#[doc(alias = "counterexample")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trace {
     pub(super) bounds: Bounds,
@@ -34,12 +35,12 @@ pub struct Trace {
 pub struct Replayed {
     /// A description of each step.
     pub lines: Vec<String>,
-    /// The broken invariant, if there is one.
+    /// A description of the violation, if the replay reproduced one.
     pub violation: Option<String>,
 }
 
 impl Trace {
-    /// The box.
+    /// The bounds of the search that found the violation.
     pub fn bounds(&self) -> &Bounds {
         &self.bounds
     }
@@ -49,20 +50,20 @@ impl Trace {
         self.steps.len()
     }
 
-    /// Whether the first state is a violation.
+    /// Whether the trace has no steps, which means that the initial state is already a violation.
     pub fn is_empty(&self) -> bool {
         self.steps.is_empty()
     }
 
-    /// The broken invariant.
+    /// A description of the violation.
     pub fn violation(&self) -> &str {
         &self.violation
     }
 
     /// The trace of a violation that a search found.
     ///
-    /// The search renames the nodes of every state. So this repeats the transitions with fixed names, and then gives
-    /// the nodes the names that they have in the violation. The order of a node's messages depends on the names.
+    /// The search permutes the node ids of every state. So this repeats the transitions with fixed ids, and then applies the permutation
+    /// that yields the violating state. That matters because the order of a node's messages depends on the ids.
     pub(super) fn to(search: &Search, found: &Found) -> Trace {
         let mut tables = search.tables_mut();
         let mut state = tables.initial;
@@ -99,11 +100,11 @@ impl Trace {
         Recovery::new(vec![self.links.unwrap_or(all)])
     }
 
-    /// Repeats the steps with the same checks.
+    /// Replays the steps with the same checks as the search.
     ///
     /// # Errors
     ///
-    /// [`ExploreError`] if the box is invalid, or a step of the trace is impossible.
+    /// Returns [`ExploreError`] if the bounds are invalid or a step cannot be executed.
     pub fn replay(&self) -> Result<Replayed, ExploreError> {
         let mut run = Run::new(self.bounds)?;
         let mut lines = Vec::new();
@@ -145,7 +146,7 @@ fn path(search: &Search, tables: &Tables, last: &Global) -> Vec<Global> {
     }
 }
 
-/// The transition from a state to one that is `wanted` except for the names of the nodes.
+/// The transition from `state` to a state that equals `wanted` up to a permutation of the node ids.
 fn transition(tables: &mut Tables, state: &Global, wanted: &Global) -> Option<(Taken, Global)> {
     loop {
         let mut found = None;
@@ -161,7 +162,7 @@ fn transition(tables: &mut Tables, state: &Global, wanted: &Global) -> Option<(T
     }
 }
 
-/// The changed nodes and the new messages, a line each.
+/// Describes each changed node and each new message on a line of its own.
 fn changes(before: &[Key], after: &[Key], sent: &[Envelope]) -> String {
     let mut text = String::new();
     for (node, (before, after)) in before.iter().zip(after).enumerate() {

@@ -1,4 +1,4 @@
-//! The transitions from a state of the cluster, found in the tables.
+//! Enumerates and checks the transitions from a global state, using the memoized steps in the tables.
 
 use super::history::{History, contradiction};
 use super::messages::{contains, insert, members};
@@ -12,7 +12,7 @@ use super::tables::Tables;
 pub(super) struct Taken {
     pub(super) node: u8,
     pub(super) input: u32,
-    /// Which of the messages arrives, if the message stands for several.
+    /// Which piece is delivered, if the message covers several.
     pub(super) piece: u16,
     pub(super) crash: Option<Crash>,
 }
@@ -30,9 +30,9 @@ impl Taken {
 /// Why the transitions of a state could not all be listed.
 #[derive(Clone, Debug)]
 pub(super) enum Interrupt {
-    /// The tables lack the step of this local state with this input.
+    /// This step has not been memoized yet.
     Missing { local: u32, input: u32 },
-    /// A transition breaks an invariant.
+    /// A transition violates an invariant.
     Violation { taken: Taken, what: String },
 }
 

@@ -1,9 +1,9 @@
-//! Random walks: runs of random steps in boxes that are too large for a search, with the same checks.
+//! Random walks, which apply the same checks to bounds that are too large for an exhaustive search.
 //!
-//! A walk consists of parts with a generator each, so the number of threads does not change it. A part consists of runs.
-//! A run ends after [`RUN`] steps, or when nothing has changed for long. Every run draws weights for its kinds of steps.
-//! So an old message or a crash, which is rare in one run, is frequent in another. From some states and from the last
-//! state of a run, every node must be able to recover the cluster.
+//! A walk is divided into parts, each with its own random generator, so the result does not depend on the number of threads. A part
+//! consists of runs from the initial state. A run ends after [`RUN`] steps, or when nothing has changed for a while. Each run chooses its
+//! own weights for the kinds of steps, so that stale messages or crashes are rare in one run and frequent in another. Liveness is checked
+//! from a sample of the states, and from the last state of each run.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -29,7 +29,7 @@ const PART: u64 = 20_000;
 const RUN: usize = 1000;
 /// A run ends after this many draws without a change.
 const IDLE: usize = 200;
-/// On average, one of so many changes is followed by recoveries.
+/// Liveness is checked after one in this many state changes, on average.
 const RECOVER: u64 = 128;
 /// The number of a node's latest messages that count as recent.
 const RECENT: u64 = 8;
@@ -39,11 +39,12 @@ const RECENT: u64 = 8;
 pub struct Walk {
     /// The number of steps.
     pub steps: u64,
-    /// The same seed takes the same steps.
+    /// The seed. The same seed produces the same steps.
     pub seed: u64,
-    /// The number of threads. It does not change the steps.
+    /// The number of threads, which does not affect the steps.
     pub threads: usize,
-    /// Whether every node must be able to recover the cluster.
+    /// Whether liveness is checked: with any node timing out first, the cluster must elect a leader again.
+    #[doc(alias = "liveness")]
     pub dead_ends: bool,
 }
 
@@ -54,7 +55,7 @@ pub struct Walked {
     pub steps: u64,
     /// The number of steps that changed a node or sent a new message.
     pub changes: u64,
-    /// The number of runs.
+    /// The number of runs, each of which starts from the initial state.
     pub runs: u64,
     /// The number of elections won.
     pub elections: u64,
@@ -62,21 +63,21 @@ pub struct Walked {
     pub confirmations: u64,
     /// The number of crashes.
     pub crashes: u64,
-    /// The number of recoveries.
+    /// The number of successful liveness checks.
     pub recoveries: u64,
-    /// The highest term.
+    /// The highest term reached.
     pub term: u64,
-    /// The duration.
+    /// The wall-clock duration of the walk.
     pub seconds: f64,
-    /// A trace to a broken invariant, without the steps that it does not need.
+    /// A shrunk counterexample, if an invariant is violated.
     pub violation: Option<Trace>,
 }
 
-/// Takes a random walk in a box. Any thread may call `progress`, about once a second.
+/// Takes a random walk within `bounds`. `progress` is called about once per second, from any thread.
 ///
 /// # Errors
 ///
-/// [`ExploreError`] if the box is invalid.
+/// Returns [`ExploreError`] if the bounds are invalid.
 pub fn walk(
     bounds: Bounds,
     walk: Walk,
@@ -120,8 +121,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Walker {
-    /// Takes one part after the other. All parts before the first violation are completed, so that the result does not
-    /// depend on the threads.
+    /// Runs parts until none is left. All parts before the first violation are completed, so the result does not depend on thread timing.
     fn work(&self, progress: &(dyn Fn(&Walked) + Sync)) {
         loop {
             let number = self.next.fetch_add(1, Ordering::Relaxed);
@@ -226,7 +226,7 @@ impl Part<'_> {
         self.recover(&run, &steps)
     }
 
-    /// Lets every node recover the cluster, with all links and with random ones.
+    /// Checks liveness, both with all links working and with a random subset of them.
     fn recover(&mut self, run: &Run, steps: &[Step]) -> Result<(), Box<Trace>> {
         if !self.walker.walk.dead_ends {
             return Ok(());
@@ -310,8 +310,8 @@ impl Weights {
         }
     }
 
-    /// A random step, or `None` if the drawn kind of step is impossible. `arrived` has the number of messages that
-    /// arrived at each node or were skipped.
+    /// A random step, or `None` if the chosen kind of step is impossible. `arrived` counts the messages that were delivered to each node or
+    /// skipped.
     fn step(&self, random: &mut Random, run: &Run, arrived: &mut [usize]) -> Option<Step> {
         let node = random.below(arrived.len() as u64) as usize;
         let mut input = self.input(random, run, node, &mut arrived[node])?;
@@ -352,7 +352,7 @@ impl Weights {
             return Some(self.log_inputs[draw(random, &weights)].0);
         }
         match draw(random, &self.kinds) {
-            // The oldest message that did not arrive: it arrives, or it is lost or delayed.
+            // The oldest undelivered message either arrives, or is skipped as lost or delayed.
             kind @ (0 | 1) => {
                 *arrived += usize::from(*arrived < received.len());
                 receive((*arrived as u64).checked_sub(1).filter(|_| kind == 0)?)

@@ -1,4 +1,4 @@
-//! Lab 3B: the log.
+//! The tests of Lab 3B: log replication.
 
 use core::time::Duration;
 
@@ -8,7 +8,7 @@ use super::harness::Harness;
 use super::{ELECTION, LONG_COMMAND};
 use crate::world::Observer;
 
-/// The number of attempts of a test that needs a term without an election.
+/// How often a test that needs an undisturbed term is attempted.
 const ATTEMPTS: usize = 5;
 
 pub(super) fn basic_agree<O: Observer>(lab: &mut Harness<O>) -> Result<(), String> {
@@ -118,7 +118,7 @@ pub(super) fn fail_no_agree<O: Observer>(lab: &mut Harness<O>) -> Result<(), Str
     Ok(())
 }
 
-/// Repeats a test of the RPC count until no election disturbs it. The test returns whether that is so.
+/// Repeats a test until it runs without an election interfering, which the test reports by returning true.
 fn in_one_term<O: Observer>(
     lab: &mut Harness<O>,
     mut test: impl FnMut(&mut Harness<O>) -> Result<bool, String>,
@@ -225,7 +225,7 @@ pub(super) fn count<O: Observer>(lab: &mut Harness<O>) -> Result<(), String> {
             "too many or few RPCs ({elected}) to elect initial leader"
         ));
     }
-    // In order, each answer commits one entry. Out of order, most entries are refused and then repeated together.
+    // With ordered delivery, each response commits one entry. With reordering, most entries are rejected and then resent together.
     if lab.world.seed() % 2 == 1 {
         lab.deliver_in_order();
     }

@@ -1,10 +1,11 @@
-//! The commands that the servers apply, with the checks of the lab's `config.go`.
+//! Tracks the commands that servers apply, and checks that all apply the same commands in the same order, as the lab's `config.go` does.
 
 use raft_core::LogIndex;
 
 use crate::world::Entry;
 
-/// The state machines of all servers. The lab numbers commands, not entries, because a leader's first entry is no command.
+/// The state machines of all servers. Commands are numbered separately from entries, because the no-op entry of a new leader is not a
+/// command.
 #[derive(Debug, Default)]
 pub(super) struct Applied {
     /// Each committed entry: its command, and the number of commands up to it.

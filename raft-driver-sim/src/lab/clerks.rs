@@ -1,4 +1,4 @@
-//! The clients of Lab 4, which the lab calls clerks. Each has a session, and gives its requests to any member.
+//! The clients of Lab 4, which the lab calls clerks. Each has a client session, and may send its requests to any server.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -14,10 +14,10 @@ use crate::linearizable::Operation;
 use crate::random::Random;
 use crate::time::Time;
 
-/// A clerk asks the next server after this time without an answer.
+/// How long a clerk waits for a response before it tries the next server.
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// Takes the latest answer, and returns the next command. None at the end.
+/// Given the result of the previous command, returns the next command, or `None` to finish.
 pub(super) type Script = Box<dyn FnMut(&str, &mut Random) -> Result<Option<Command>, String>>;
 
 /// A clerk. It runs one command at a time.
@@ -25,9 +25,9 @@ struct Clerk {
     session: Session<Store>,
     nonce: u64,
     servers: Vec<NodeId>,
-    /// The server that it asks.
+    /// The index of the server that it currently uses.
     asks: usize,
-    /// The number of its latest alarm. Earlier ones are void.
+    /// The number of its latest alarm. Earlier alarms are ignored.
     alarm: u64,
     /// The command that it begins at the next alarm.
     next: Option<Command>,
@@ -58,7 +58,7 @@ pub(super) struct Service<'a> {
     pub(super) random: Random,
     /// How long a clerk with a script waits between two commands.
     pub(super) pause: Duration,
-    /// All operations, by their places in the log. In another order, their check may take hours.
+    /// All operations in log order. Checking linearizability can take hours if they are in another order.
     pub(super) history: BTreeMap<usize, Operation<Command, String>>,
     places: BTreeMap<(SessionId, u64), usize>,
     pub(super) leaders_lost: u64,
@@ -129,7 +129,7 @@ impl<'a> Service<'a> {
         self.clerks[clerk].servers = servers.into_iter().collect();
     }
 
-    /// A clerk that runs its script beside the test.
+    /// Starts a clerk that runs its script concurrently with the test.
     pub(super) fn spawn(&mut self, script: Script) -> Result<usize, String> {
         let clerk = self.clerk(self.cluster.node_ids());
         self.clerks[clerk].script = Some(script);
@@ -142,13 +142,13 @@ impl<'a> Service<'a> {
         clerk.running.is_none() && clerk.next.is_none()
     }
 
-    /// Begins a command beside the test.
+    /// Starts a command without waiting for its result.
     pub(super) fn begin(&mut self, clerk: usize, command: Command) {
         self.clerks[clerk].next = Some(command);
         self.set_alarm(clerk, Duration::ZERO);
     }
 
-    /// Runs a command to its end, and returns the answer.
+    /// Runs a command to completion and returns its result.
     pub(super) fn call(&mut self, clerk: usize, command: Command) -> Result<String, String> {
         self.begin(clerk, command);
         self.wait_for(&[clerk], super::LIMIT)?;
@@ -199,7 +199,7 @@ impl<'a> Service<'a> {
         self.schedule(after, Event::Alarm { clerk, number });
     }
 
-    /// Sends a message over the network between clerks and servers, which is like that between servers.
+    /// Sends a message between a clerk and a server, with the same loss and delay as between servers.
     fn send(&mut self, event: Event) {
         let [requests, responses] = self.network.conditions();
         let conditions = match event {
@@ -231,7 +231,7 @@ impl<'a> Service<'a> {
         Ok(())
     }
 
-    /// The clerk begins its next command, or asks another server.
+    /// Starts the clerk's next command, or retries the current one on another server.
     fn wake(&mut self, clerk: usize) {
         let now = self.cluster.now();
         let it = &mut self.clerks[clerk];
@@ -255,7 +255,7 @@ impl<'a> Service<'a> {
         }
     }
 
-    /// A server answers the clerks that have asked it.
+    /// Sends a server's results to the clerks that are waiting for them.
     fn respond(&mut self, server: NodeId) {
         for outcome in self.cluster.outcomes().to_vec() {
             if let Outcome::Answered {

@@ -1,4 +1,4 @@
-//! Clients that run beside a test.
+//! Clients that run concurrently with a test of Lab 3.
 
 use core::time::Duration;
 
@@ -6,17 +6,17 @@ use super::commands::{Next, One};
 use super::harness::{Beside, Harness};
 use crate::world::Observer;
 
-/// The times in milliseconds between the looks of a churning client.
+/// The intervals at which a churn client polls for its command, in milliseconds.
 const PAUSES: [u64; 5] = [10, 20, 50, 100, 200];
 
-/// A client beside the test.
+/// A client that runs concurrently with the test.
 pub(super) enum Client {
-    /// Gives one command to the cluster.
+    /// Submits one command.
     One(One),
-    /// Gives commands to the cluster until the test stops it.
+    /// Submits commands until the test stops it.
     Churn {
         number: u64,
-        /// The latest command, its number, and how often the client has looked for it.
+        /// The latest command, its number, and how often the client has polled for it.
         started: Option<(u64, usize, usize)>,
     },
 }
@@ -53,7 +53,7 @@ fn churn<O: Observer>(
     if lab.stops_clients {
         return None;
     }
-    // Several servers may take it for their own leader. The client believes the last one.
+    // Several servers may believe that they are the leader. The client uses the last one that accepts the command.
     let command = lab.draw();
     let servers = lab.world.node_ids();
     let taken = servers.filter_map(|server| lab.start(server, command));

@@ -8,17 +8,17 @@ use super::harness::Harness;
 use crate::time::Time;
 use crate::world::Observer;
 
-/// For how long `one` tries.
+/// How long `one` keeps trying.
 const TRIES_FOR: Duration = Duration::from_secs(10);
-/// For how long it waits for a leader that has taken the command.
+/// How long `one` waits for a leader to commit a command that it accepted.
 const WAITS_FOR: Duration = Duration::from_secs(2);
-/// The time between two looks of `one`.
+/// The polling interval of `one`.
 const POLL: Duration = Duration::from_millis(20);
-/// The number of looks of `wait`.
+/// How often `wait` polls before it fails.
 const LOOKS: usize = 30;
 
 impl<O: Observer> Harness<O> {
-    /// `Start`: gives a command to a server. A leader returns the number of the command, and its term.
+    /// `Start`: submits a command to a server. A leader returns the number of the command and its own term.
     pub(super) fn start(&mut self, server: NodeId, command: u64) -> Option<(usize, Term)> {
         let position = self.world.propose(server, &[command]).ok()?;
         let applied = self.world.applied(server);
@@ -53,7 +53,7 @@ impl<O: Observer> Harness<O> {
         }
     }
 
-    /// `one`: gives a command to a leader until so many servers have applied it. Returns its number.
+    /// `one`: submits a command to a leader, retrying until `servers` servers have applied it. Returns the command's number.
     pub(super) fn one(&mut self, command: u64, servers: usize) -> Result<usize, String> {
         self.run_one(One::new(self.world.now(), command, servers))
     }
@@ -64,7 +64,7 @@ impl<O: Observer> Harness<O> {
         self.one(command, servers)
     }
 
-    /// `one` without retry: the first leader that takes the command must commit it.
+    /// `one` without retries: the first leader that accepts the command must commit it.
     pub(super) fn one_once(&mut self, command: u64, servers: usize) -> Result<usize, String> {
         let one = One::new(self.world.now(), command, servers);
         self.run_one(One {
@@ -82,7 +82,7 @@ impl<O: Observer> Harness<O> {
         }
     }
 
-    /// `wait`: waits until so many servers have applied a command, and returns it. `None` if a server has left `term`.
+    /// `wait`: waits until `servers` servers have applied a command, and returns it. `None` if a server has moved past `term`.
     pub(super) fn wait(
         &mut self,
         number: usize,
@@ -119,7 +119,7 @@ pub(super) struct One {
     until: Time,
     /// The server that was asked last.
     asked: u64,
-    /// The number of the command at a leader that has taken it, and the end of the wait for it.
+    /// The number that a leader gave the command, and the deadline for committing it.
     started: Option<(usize, Time)>,
 }
 

@@ -1,4 +1,5 @@
-//! The value of postponed elections: a write-up of this lab has two measurements, which stand beside ours.
+//! Measures the effect of resetting the election timer on heartbeats and votes ("postponing" elections). Our results are listed next to
+//! those of a write-up of the lab, which the table calls "the document".
 
 use core::fmt;
 
@@ -30,21 +31,21 @@ pub(crate) enum Source {
     Ours(Protocol, bool),
 }
 
-/// The document's single runs with and without postponed elections: RPCs, bytes, highest term.
+/// The write-up's single runs with and without postponed elections: RPCs, bytes and highest term.
 const DOCUMENT: [(Test, [[u32; 3]; 2]); 3] = [
     (Test::Initial, [[100, 25_276, 1], [198, 48_454, 22]]),
     (Test::Reelection, [[166, 32_837, 8], [250, 49_785, 23]]),
     (Test::Many, [[786, 150_094, 13], [1_980, 411_222, 72]]),
 ];
 
-/// A row of the table.
+/// The results of one variant on one test.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Row {
     /// The test.
     pub test: Test,
     /// The implementation, and whether elections are postponed.
     pub variant: &'static str,
-    /// The number of runs. The figures are medians of them.
+    /// The number of runs. `rpcs`, `bytes` and `terms` are medians over these runs.
     pub runs: usize,
     /// RPCs of a run.
     pub rpcs: f64,
@@ -54,19 +55,19 @@ pub struct Row {
     pub terms: f64,
     /// The highest term of all runs.
     pub most_terms: f64,
-    /// The number of failed runs. The document does not tell its own.
+    /// The number of failed runs. `None` for the write-up, which does not report it.
     pub failed_runs: Option<usize>,
 }
 
-/// The whole table.
+/// A comparison of this implementation with a write-up of the lab, with and without heartbeats resetting the election timer.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Comparison {
-    /// Each variant of each test.
+    /// One row for each variant of each test.
     pub rows: Vec<Row>,
 }
 
 impl Comparison {
-    /// Runs each variant of each test with all seeds. The document has the tests of Lab 3A only.
+    /// Runs each variant of each test with all seeds. Tests outside Lab 3A are skipped, because the write-up does not cover them.
     pub fn run(tests: &[Test], seeds: impl IntoIterator<Item = u64> + Clone) -> Self {
         let documented = DOCUMENT.iter().filter(|(test, _)| tests.contains(test));
         let all = documented.flat_map(|line| VARIANTS.map(|variant| (line, variant)));

@@ -1,4 +1,4 @@
-//! Lab 3A: leader election.
+//! The tests of Lab 3A: leader election.
 
 use core::time::Duration;
 
@@ -9,7 +9,7 @@ use super::harness::Harness;
 use crate::world::Observer;
 
 pub(super) fn initial_election<O: Observer>(lab: &mut Harness<O>) -> Result<(), String> {
-    // Is a leader elected?
+    // A leader is elected.
     lab.check_one_leader()?;
     // Sleep a bit so that the followers learn of the election, then compare their terms.
     lab.sleep(Duration::from_millis(50))?;
@@ -17,7 +17,7 @@ pub(super) fn initial_election<O: Observer>(lab: &mut Harness<O>) -> Result<(), 
     if from == Term(0) {
         return Err("the term is 0, but should be at least 1".to_owned());
     }
-    // Do leader and term stay the same without failures?
+    // Without failures, the leader and the term stay the same.
     lab.sleep(ELECTION * 2)?;
     let to = lab.check_terms()?;
     if from != to {

@@ -1,4 +1,4 @@
-//! The lab's `config.go`: connections of servers, and checks.
+//! The test harness for Lab 3, modelled on the lab's `config.go`. It connects, disconnects and crashes servers, and provides the checks.
 
 use core::time::Duration;
 
@@ -17,9 +17,9 @@ const LOOKS: usize = 10;
 /// What a test does to a server.
 pub(super) type Change<O> = fn(&mut Harness<O>, NodeId);
 
-/// A client that runs beside a test.
+/// A client that runs concurrently with a test.
 pub(super) trait Beside<O> {
-    /// The time until its next step. `None` at its end.
+    /// Takes a step, and returns the time until the next one, or `None` when it has finished.
     fn step(&mut self, lab: &mut Harness<O>) -> Result<Option<Duration>, String>;
 }
 
@@ -33,7 +33,7 @@ pub(super) struct Harness<O> {
     /// The first exceeded limit that did not end the test.
     pub(super) failure: Option<String>,
     connected: Vec<bool>,
-    /// The clients beside the test, each with the time of its next step.
+    /// The concurrent clients, each with the time of its next step.
     clients: Vec<(Time, Box<dyn Beside<O>>)>,
     /// Tells the churning clients to stop.
     pub(super) stops_clients: bool,
@@ -104,7 +104,7 @@ impl<O: Observer> Harness<O> {
         &self.world.observer().0.applied
     }
 
-    /// The server that is so many places behind another one in the ring.
+    /// The server whose id is `places` higher, wrapping around.
     pub(super) fn next(&self, server: NodeId, places: u64) -> NodeId {
         NodeId((server.0 + places) % self.connected.len() as u64)
     }
@@ -149,8 +149,8 @@ impl<O: Observer> Harness<O> {
         stats.request_bytes + stats.response_bytes
     }
 
-    /// `checkOneLeader`: looks for a leader up to ten times, every half second. There must not be two leaders in a
-    /// term. An old leader that was replaced does not count.
+    /// `checkOneLeader`: polls for a leader up to ten times, about every half second, and returns the one with the highest term. Fails if a
+    /// term has two leaders.
     pub(super) fn check_one_leader(&mut self) -> Result<NodeId, String> {
         for _ in 0..LOOKS {
             let wait = 450 + self.random.below(100);
@@ -171,7 +171,7 @@ impl<O: Observer> Harness<O> {
         Err("expected one leader, got none".to_owned())
     }
 
-    /// `checkTerms`: all connected servers are in one term, on the unreliable network within T.
+    /// `checkTerms`: all connected servers are in the same term. On the unreliable network they get up to T to converge.
     pub(super) fn check_terms(&mut self) -> Result<Term, String> {
         let patience = match self.network {
             Network::Reliable => Duration::ZERO,
@@ -271,7 +271,7 @@ impl<O: Observer> Harness<O> {
         self.world.set_conditions(requests, responses);
     }
 
-    /// All messages take the same time from now on, so none passes another.
+    /// Gives all further messages the same delay, so that none is reordered.
     pub(super) fn deliver_in_order(&mut self) {
         let (mut requests, mut responses) = self.world.conditions();
         requests.delay_min = requests.delay_max;
@@ -298,7 +298,7 @@ impl<O: Observer> Harness<O> {
             .filter(|node| self.is_connected(*node))
     }
 
-    /// The time without a leader counts while a majority can communicate.
+    /// Updates the start of the wait for a leader. Only time during which a majority can communicate counts against the limit.
     fn mark_time(&mut self) {
         let majority = self.connected().count() > self.connected.len() / 2;
         if let Some((_, since)) = &mut self.awaited {

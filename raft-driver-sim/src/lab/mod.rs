@@ -1,28 +1,27 @@
 //! The tests of MIT 6.5840 Lab 3 (Raft) and Lab 4 (a key/value service on it) in simulated time.
 //!
-//! The tests follow the lab's `test_test.go` and `config.go` of 2024, on a network like its `labrpc`:
+//! The tests follow the 2024 versions of the lab's `test_test.go` and `config.go`, on a network modelled on its `labrpc`:
 //!
-//! - A request and its response are messages. A request to or from a disconnected server is lost, and so is the
-//!   response of a disconnected server. The core needs no notice of that.
-//! - A message takes 20 to 100 µs on [`Network::Reliable`], where the lab has only the delays of goroutines and
-//!   encoding. Two candidates split the vote if they begin within one round trip, so a network ten times slower has ten
-//!   times as many split votes.
-//! - [`Network::Unreliable`] adds 0 to 26 ms to requests, and loses a tenth of the requests and responses. There a test
-//!   of Lab 3A waits for up to T until all terms agree, because a server may miss the first heartbeat.
-//! - A heartbeat comes every 100 ms, the shortest interval that the lab allows, and T is 300 ms.
+//! - Requests and responses are separate messages. A request to or from a disconnected server is lost, and so is the response of a
+//!   disconnected server. The core does not need to be notified of that.
+//! - On [`Network::Reliable`], a message takes 20 to 100 µs, which represents the lab's delays for goroutines and encoding. Two candidates
+//!   split the vote if they start within one round trip, so a network that is ten times slower has ten times as many split votes.
+//! - [`Network::Unreliable`] adds 0 to 26 ms to requests, and drops 10 % of requests and responses. A server may then miss the first
+//!   heartbeat, so the tests of Lab 3A wait up to one election timeout for all terms to agree.
+//! - The heartbeat interval is 100 ms, the shortest that the lab allows. The minimum election timeout is 300 ms.
 //!
-//! The limits are those of the lab: a leader within five seconds, one leader per term, at most ten heartbeat rounds per
-//! second, 120 seconds per test. A change of term without a failure, for which the lab prints a warning, fails the test.
-//! All servers apply the same commands in the same order, without gaps. The checker looks at every step.
+//! The lab's limits apply: a leader within five seconds, one leader per term, at most ten heartbeat rounds per second, and 120 seconds per
+//! test. A term change without a failure, which is only a warning in the lab, fails the test. All servers must apply the same commands in
+//! the same order, without gaps. In addition, the simulator checks its invariants after every step.
 //!
-//! The lab numbers entries. These tests number commands, because a leader begins its term with an entry that has none.
+//! The lab numbers log entries. These tests number commands instead, because a leader starts its term with a no-op entry.
 //!
-//! The servers of Lab 4 are [whole members](crate::cluster). Their entries travel in ordered channels, where a loss is a delay. A log
-//! may exceed the lab's 8,000 bytes once the snapshot has more than 2,000, because a member compacts at twice that size.
-//! The clients are [sessions](raft_replica::Session) on the same network. They wait for 15 ms between two operations, so
-//! that they run about as many as in the lab's sample output.
+//! The servers of Lab 4 are [complete nodes](crate::cluster). They replicate entries over ordered streams, where packet loss appears as
+//! delay. A node compacts its log at twice the size of its snapshot, so a log may exceed the lab's limit of 8,000 bytes once the snapshot
+//! exceeds 2,000 bytes. The clients are [sessions](raft_replica::Session) on the same network. They wait 15 ms between operations, so that
+//! they perform about as many as in the lab's sample output.
 //!
-//! As in the lab, RPCs are sent requests, and bytes are those of sent requests and delivered responses, encoded by
+//! As in the lab, the RPC count is the number of requests sent. The byte count covers requests sent and responses delivered, as encoded by
 //! [`raft_core::wire`].
 
 mod agreement;
@@ -60,9 +59,9 @@ pub use outcome::Outcome;
 pub use summary::{Distribution, FailedRun, Summary};
 pub use test::{Part, Test};
 
-/// The time between two rounds of heartbeats: ten a second.
+/// The heartbeat interval, which gives ten rounds per second.
 pub const HEARTBEAT: Duration = Duration::from_millis(100);
-/// T, the election timeout.
+/// The minimum election timeout, T.
 pub const ELECTION_TIMEOUT: Duration = Duration::from_millis(300);
 /// The time limit for a new leader, while a majority can communicate.
 pub const LEADER_WITHIN: Duration = Duration::from_secs(5);
@@ -111,7 +110,7 @@ pub struct Lab {
     pub network: Network,
     /// The protocol. Default: [`Protocol::Standard`].
     pub protocol: Protocol,
-    /// Whether heartbeats and votes postpone elections. Default: they do. In Lab 4 they always do.
+    /// Whether heartbeats and granted votes reset the election timer. Default: yes. Lab 4 ignores this and always resets it.
     pub postponing: bool,
 }
 
@@ -146,7 +145,7 @@ impl Lab {
         recording
     }
 
-    /// The command that repeats a run.
+    /// The `raft-sim` command that reproduces a run.
     pub fn replay(&self, test: Test, seed: u64) -> String {
         let network = match self.network {
             Network::Reliable => "",
@@ -159,7 +158,7 @@ impl Lab {
         )
     }
 
-    /// Some tests need the unreliable network.
+    /// The network for a test. Some tests always use the unreliable one.
     fn network_of(&self, test: Test) -> Network {
         match test {
             Test::UnreliableAgree

@@ -1,4 +1,4 @@
-//! The outcome of a test.
+//! The outcome of one run of a test, printed in the lab's format.
 
 use core::fmt;
 use core::time::Duration;
@@ -14,7 +14,7 @@ pub struct Outcome {
     pub test: Test,
     /// The seed.
     pub seed: u64,
-    /// The reason of a failure.
+    /// Why the test failed, or `None` if it passed.
     pub failure: Option<String>,
     /// The simulated duration.
     #[serde(rename = "seconds", serialize_with = "seconds")]
@@ -25,15 +25,15 @@ pub struct Outcome {
     pub rpcs: u64,
     /// The bytes of sent requests and of delivered responses.
     pub bytes: u64,
-    /// Committed commands. Lab 3A has none.
+    /// The number of committed commands. Always zero in Lab 3A.
     pub commits: u64,
     /// The highest term.
     pub terms: u64,
     /// The number of disconnected leaders.
     pub leaders_lost: u64,
-    /// Terms beyond one, and one for each lost leader. Split votes and needless elections cause them.
+    /// The number of terms beyond the minimum, which is one plus one for each lost leader. Split votes and spurious elections add to it.
     pub excess_terms: u64,
-    /// The time to each leader, from the moment at which a majority could communicate.
+    /// How long each election took, measured from the moment at which a majority could communicate.
     #[serde(rename = "seconds_to_leader", serialize_with = "all_seconds")]
     pub to_leader: Vec<Duration>,
 }

@@ -1,4 +1,4 @@
-//! Lab 3C: persistence.
+//! The tests of Lab 3C: persistence.
 
 use core::time::Duration;
 
@@ -35,7 +35,7 @@ pub(super) fn persist1<O: Observer>(lab: &mut Harness<O>) -> Result<(), String> 
     Ok(())
 }
 
-/// The cluster goes on with two servers that were away and one that restarts.
+/// The cluster makes progress with two servers that were disconnected and one that restarts.
 pub(super) fn persist2<O: Observer>(lab: &mut Harness<O>) -> Result<(), String> {
     let mut commands = 11..;
     let mut next = || commands.next().unwrap_or_default();
@@ -59,7 +59,7 @@ pub(super) fn persist2<O: Observer>(lab: &mut Harness<O>) -> Result<(), String> 
     Ok(())
 }
 
-/// The leader and a follower crash, and the leader restarts beside a server that was away.
+/// The leader and a follower crash, and the leader restarts together with a server that was disconnected.
 pub(super) fn persist3<O: Observer>(lab: &mut Harness<O>) -> Result<(), String> {
     lab.one(101, 3)?;
     let leader = lab.check_one_leader()?;
@@ -78,8 +78,8 @@ pub(super) fn persist3<O: Observer>(lab: &mut Harness<O>) -> Result<(), String> 
     Ok(())
 }
 
-/// Figure 8 of the paper: leaders crash soon after they have taken a command, so their successors find entries of old terms.
-/// On the unreliable network they are cut off instead, and most responses are late from the 200th round on.
+/// Figure 8 of the paper: leaders crash soon after accepting a command, so their successors find uncommitted entries from old terms. On the
+/// unreliable network they are disconnected instead, and most responses are delayed from round 200 on.
 pub(super) fn figure8<O: Observer>(lab: &mut Harness<O>, network: Network) -> Result<(), String> {
     lab.one_random(1)?;
     for round in 0..1_000 {

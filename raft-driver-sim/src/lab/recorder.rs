@@ -1,4 +1,4 @@
-//! The elections, heartbeat rounds and applied commands of a test.
+//! Observes a test, to time its elections, enforce the heartbeat limit and check the applied commands.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -27,7 +27,7 @@ impl Observer for Recorder {
         match observation {
             Observation::Action(Action::Leadership(Leadership::Gained { term, .. })) => {
                 self.elected.push((time, *term));
-                // Each leadership counts alone, because its first round comes with the election.
+                // Count each leadership separately, because its first round is sent immediately on election.
                 self.rounds_of(node).clear();
             }
             Observation::Action(Action::Leadership(Leadership::RoundStarted { .. })) => {

@@ -1,4 +1,4 @@
-//! Lab 4: a key/value service on the log.
+//! The tests of Lab 4: a key/value service on top of the log.
 
 use core::cell::Cell;
 use core::time::Duration;
@@ -195,12 +195,12 @@ fn generic(service: &mut Service<'_>, clients: u64, troubles: &[Trouble]) -> Res
     Ok(())
 }
 
-/// What a client appends. The value has it once.
+/// The unique text of one append, which must occur in the value exactly once.
 fn piece(client: u64, number: u64) -> String {
     format!("x {client} {number} y")
 }
 
-/// The only client of a key knows its value.
+/// A client with a key of its own, so that it knows what each read must return.
 fn own_key(client: u64, stops: Rc<Cell<bool>>, count: Rc<Cell<u64>>) -> Script {
     let mut value = String::new();
     let (mut begins, mut reads) = (true, false);
@@ -240,7 +240,7 @@ fn share_keys(client: u64, clients: u64, stops: Rc<Cell<bool>>, count: Rc<Cell<u
     })
 }
 
-/// `checkClntAppends`: the value has everything that a client has appended once, and in order.
+/// `checkClntAppends`: everything that a client appended occurs in the value exactly once, and in order.
 fn check_appends(value: &str, client: u64, count: u64) -> Result<(), String> {
     let mut behind = 0;
     for number in 0..count {
@@ -258,8 +258,8 @@ fn check_appends(value: &str, client: u64, count: u64) -> Result<(), String> {
     Ok(())
 }
 
-/// A member lets its log grow to twice the size of its snapshot, so that it does not write a large state over and over. The lab's
-/// limit applies to the rest.
+/// Checks that logs are compacted. A member lets its log grow to twice the size of its snapshot, to avoid rewriting a large state too
+/// often. The lab's limit applies to the rest.
 fn check_log_size(service: &Service<'_>) -> Result<(), String> {
     let cluster = &service.cluster;
     for server in cluster.node_ids() {

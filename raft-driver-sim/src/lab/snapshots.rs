@@ -1,4 +1,4 @@
-//! Lab 3D: log compaction.
+//! The tests of Lab 3D: log compaction.
 
 use super::harness::{Change, Harness};
 use crate::world::Observer;
@@ -10,7 +10,7 @@ const STATE_BYTES: u64 = 128;
 /// An entry on a disk: term, kind, length, checksum, and a command of 8 bytes.
 const ENTRY_BYTES: u64 = 8 + 1 + 4 + 4 + 8;
 
-/// `snapcommon`: one server after the other misses enough commands for a snapshot, if there is a fault.
+/// `snapcommon`: with a fault, one server after another misses so many commands that it needs a snapshot.
 pub(super) fn snapshots<O: Observer>(
     lab: &mut Harness<O>,
     fault: Option<Change<O>>,
@@ -43,7 +43,7 @@ pub(super) fn snapshots<O: Observer>(
     Ok(())
 }
 
-/// The number of commands for half a snapshot to one and a half.
+/// A random number of commands, between half and one and a half snapshot intervals.
 fn draw_commands<O: Observer>(lab: &mut Harness<O>) -> u64 {
     super::SNAPSHOT_EVERY / 2 + lab.random.below(super::SNAPSHOT_EVERY)
 }
@@ -66,7 +66,7 @@ fn restart_all<O: Observer>(lab: &mut Harness<O>) {
     lab.each(lab.world.node_ids(), Harness::revive);
 }
 
-/// All servers restart from a snapshot and the log behind it.
+/// All servers restart from a snapshot and the log entries after it.
 pub(super) fn all_crash<O: Observer>(lab: &mut Harness<O>) -> Result<(), String> {
     lab.one_random(3)?;
     for _ in 0..5 {

@@ -1,4 +1,4 @@
-//! The key/value store of Lab 4, and its model for the checker of histories.
+//! The key/value store of Lab 4, and its sequential model for the linearizability checker.
 
 use std::collections::BTreeMap;
 
@@ -66,7 +66,7 @@ impl StateMachine for Store {
     }
 }
 
-/// Checks the operations of each key alone.
+/// Checks that the history is linearizable. Keys are independent, so each is checked separately.
 pub(super) fn check(history: Vec<Operation<Command, String>>) -> Result<(), String> {
     let mut by_key: BTreeMap<String, Vec<Operation<What, String>>> = BTreeMap::new();
     for operation in history {

@@ -1,4 +1,4 @@
-//! Runs a test.
+//! Sets up the cluster for a test, runs its steps and collects the outcome.
 
 use super::harness::Harness;
 use super::recorder::Recorder;
@@ -16,7 +16,7 @@ pub(super) fn run<O: Observer>(lab: &Lab, test: Test, seed: u64, mut observer: O
     (in_time(outcome), observer)
 }
 
-/// Members run faster if they make no trace.
+/// Runs a test without an observer. This is faster in Lab 4, where members then produce no trace.
 pub(super) fn run_unobserved(lab: &Lab, test: Test, seed: u64) -> Outcome {
     match test.part() {
         Part::Service => in_time(service::run(lab, test, seed, None)),

@@ -1,4 +1,4 @@
-//! The outcomes of a test over many seeds.
+//! Statistics for a test that was run with many seeds.
 
 use core::time::Duration;
 
@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::{Lab, Outcome, Test};
 
-/// The distribution of some values. Without values, all fields are zero.
+/// A summary of the distribution of some values. All fields are zero if there are no values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Distribution {
     /// The smallest.
@@ -24,7 +24,7 @@ impl Distribution {
     pub fn of(values: impl IntoIterator<Item = f64>) -> Self {
         let mut values: Vec<f64> = values.into_iter().collect();
         values.sort_unstable_by(f64::total_cmp);
-        // The nearest rank, so that each figure is one of the values.
+        // Use the nearest-rank method, so that each percentile is a value that occurred.
         let rank = |percent: usize| {
             let rank = (values.len() * percent).div_ceil(100).max(1);
             values.get(rank - 1).copied().unwrap_or_default()
@@ -47,13 +47,13 @@ pub struct Summary {
     pub runs: usize,
     /// The failed runs.
     pub failures: Vec<FailedRun>,
-    /// Seconds to a leader, of all elections.
+    /// The time to elect a leader, in seconds, over all elections.
     pub seconds_to_leader: Distribution,
     /// The highest term of a run.
     pub terms: Distribution,
-    /// Terms of a run beyond one, and one for each lost leader.
+    /// The [excess terms](Outcome::excess_terms) of a run.
     pub excess_terms: Distribution,
-    /// The number of runs with such terms, that is, with split votes.
+    /// The number of runs with excess terms, which indicate split votes.
     pub runs_with_excess_terms: usize,
     /// Sent requests of a run.
     pub rpcs: Distribution,
@@ -70,9 +70,9 @@ pub struct Summary {
 pub struct FailedRun {
     /// The seed.
     pub seed: u64,
-    /// The reason.
+    /// Why the run failed.
     pub failure: String,
-    /// The command that repeats the run.
+    /// The command that reproduces the run.
     pub replay: String,
 }
 

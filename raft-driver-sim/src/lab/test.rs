@@ -1,4 +1,4 @@
-//! The tests of Lab 3 and Lab 4, by their names.
+//! The list of the tests of Lab 3 and Lab 4, with their names and cluster sizes.
 
 use core::fmt;
 
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub enum Part {
     /// Lab 3A: leader election.
     A,
-    /// Lab 3B: the log.
+    /// Lab 3B: log replication.
     B,
     /// Lab 3C: persistence.
     C,
@@ -26,7 +26,7 @@ impl Part {
         all.filter(|test| test.part() == self).collect()
     }
 
-    /// Its command of `raft-sim`.
+    /// The `raft-sim` subcommand that runs this part.
     pub const fn command(self) -> &'static str {
         match self {
             Part::A => "lab3a",
@@ -48,7 +48,8 @@ impl fmt::Display for Part {
     }
 }
 
-/// Each line: a test, its name here, its part, its function in `test_test.go`, its title there, and its servers.
+/// Defines [`Test`]. Each line has the variant, its name for `--test`, its part, its function and title in `test_test.go`, and the number
+/// of servers.
 macro_rules! tests {
     ($($test:ident $name:literal $part:ident $function:literal $title:literal $servers:literal)*) => {
         /// The tests of Lab 3 and Lab 4.

@@ -1,5 +1,5 @@
-//! Known bad networks and machines, and what plain Raft and the defaults make of them. `scenarios/bad-networks.toml` is
-//! the list.
+//! Measures how plain Raft and the default protocol behave under known network and machine failures. The failures are listed in
+//! `scenarios/bad-networks.toml`.
 
 use core::fmt;
 use core::time::Duration;
@@ -16,22 +16,22 @@ use crate::time::Time;
 use crate::timeline::Recording;
 use crate::world::{Observer, World};
 
-/// T of all networks.
+/// The minimum election timeout in all of these scenarios.
 pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_millis(150);
-/// The fault begins at the first moment after this that has a leader.
+/// The fault starts as soon as there is a leader after this time.
 const BEGIN: Duration = Duration::from_secs(2);
 pub(crate) const MEASURED: Duration = Duration::from_secs(60);
 const RECORDED: Duration = Duration::from_secs(12);
 /// The time between two samples.
 const SAMPLE: Duration = Duration::from_millis(10);
 
-/// A network, or a machine, that is known to trouble elections.
+/// A network or machine failure that is known to disrupt elections.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct BadNetwork {
-    /// Its number, such as `S6`.
+    /// Its identifier, such as `S6`.
     pub id: String,
-    /// What is wrong with it.
+    /// A short description of the failure.
     pub title: String,
     /// The number of nodes.
     pub nodes: usize,
@@ -53,44 +53,44 @@ pub struct BadNetwork {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Best {
-    /// The leader stays.
+    /// The leader keeps its leadership.
     LeaderStays,
-    /// Another leader is elected and stays. An attempt may fail now and then.
+    /// One new leader is elected and keeps its leadership. An election attempt may occasionally fail.
     ReplacedOnce,
-    /// Nobody can lead, and the term stays.
+    /// No node can become leader, and the term does not increase.
     NoLeader,
-    /// Nobody can lead, and candidates try again and again.
+    /// No node can become leader, and candidates keep increasing the term.
     NoLeaderAndNewTerms,
 }
 
-/// The outcome of a protocol on a bad network: means over the seeds.
+/// How a protocol behaves under one failure, averaged over the seeds. Each run is observed for 60 seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Outcome {
-    /// The share of the second half in which a leader could exchange messages with a majority, in percent.
+    /// The percentage of the second half of the run during which a leader could exchange messages with a majority.
     pub available: f64,
-    /// The number of leaders elected after the fault.
+    /// The number of leaders elected after the fault started.
     pub changes: f64,
-    /// The number of leaders elected in the second half.
+    /// The number of leaders elected in the second half of the run.
     pub late_changes: f64,
-    /// The growth of the highest term.
+    /// How much the highest term increased.
     pub terms: f64,
 }
 
-/// A row of the table.
+/// The outcomes of both protocols under one failure.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Row {
-    /// The network.
+    /// The failure.
     #[serde(flatten)]
     pub network: BadNetwork,
     /// The outcome of plain Raft.
     pub plain: Outcome,
-    /// The outcome of the defaults.
+    /// The outcome of the default protocol.
     pub defaults: Outcome,
-    /// Whether the defaults are as good as the best known outcome.
+    /// Whether the default protocol matches the best known outcome.
     pub as_good: bool,
 }
 
-/// All bad networks, with their outcomes.
+/// The outcomes for all known failures. It is displayed as a Markdown table.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Table {
     /// The number of seeds for each row.
@@ -100,7 +100,7 @@ pub struct Table {
 }
 
 impl BadNetwork {
-    /// The whole list.
+    /// Returns all known failures.
     pub fn all() -> Vec<BadNetwork> {
         #[derive(Deserialize)]
         struct File {
@@ -111,11 +111,11 @@ impl BadNetwork {
         file.network
     }
 
-    /// Returns the network with this number.
+    /// Returns the failure with this identifier, ignoring case.
     ///
     /// # Errors
     ///
-    /// [`ScenarioError`] lists the numbers.
+    /// Returns a [`ScenarioError`] that lists the valid identifiers if there is no such failure.
     pub fn find(id: &str) -> Result<BadNetwork, ScenarioError> {
         let all = Self::all();
         let ids: Vec<&str> = all.iter().map(|network| network.id.as_str()).collect();
@@ -169,8 +169,8 @@ impl BadNetwork {
         .with_conditions(Conditions::delay(delay).with_loss(loss.unwrap_or(Chance::NEVER)))
     }
 
-    /// Runs a world until the fault begins. Returns the script of the next `duration`, with the true names of the
-    /// nodes.
+    /// Runs a world until the fault starts. Returns the script for the next `duration`, with node ids mapped so that the script's node 0 is
+    /// the leader.
     fn start<O: Observer>(
         &self,
         world: &mut World<O>,
@@ -271,7 +271,7 @@ fn is_available(world: &World) -> bool {
 }
 
 impl Outcome {
-    /// Whether it is as good as the best known one.
+    /// Whether this outcome is at least as good as `best`.
     pub fn is_as_good_as(&self, best: Best) -> bool {
         let (available, changes, terms) = match best {
             Best::LeaderStays => (100.0, 0.0, 0.0),
@@ -287,7 +287,7 @@ impl Outcome {
 }
 
 impl Table {
-    /// Measures all bad networks with so many seeds.
+    /// Measures all known failures with the seeds 1 to `seeds`.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! Faults as data: the swarm draws them, scenario files and the swarm's failures hold them as text.
+//! Faults as plain data, so that the swarm can generate and shrink them, and files can store them as text.
 
 use core::ops::RangeInclusive;
 use core::time::Duration;
@@ -11,7 +11,7 @@ use crate::random::Chance;
 use crate::settings::Settings;
 use crate::world::ClockRate;
 
-/// A fault and its time. Its text form is `1.5s crash leader`.
+/// A fault and the time at which it is injected. Its text form is `1.5s crash leader`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Step {
@@ -21,7 +21,7 @@ pub struct Step {
     pub fault: Fault,
 }
 
-/// A set of nodes. The leader, the one of the highest term, is looked up when the fault happens.
+/// The nodes that a fault affects. The leader is the one with the highest term at the moment when the fault is injected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Nodes {
     /// These nodes.
@@ -34,63 +34,63 @@ pub enum Nodes {
     All,
 }
 
-/// A fault of a [`World`](crate::World), or the end of one.
+/// A fault to inject into a [`World`](crate::World), or the repair of one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// Each of these nodes has this fault.
+    /// Applies a fault to each of these nodes.
     Node(Nodes, NodeFault),
-    /// Links between two sets of nodes lose all messages, or none.
+    /// Cuts or heals the links between two sets of nodes.
     Link {
         /// The senders.
         from: Nodes,
         /// The receivers.
         to: Nodes,
-        /// Whether this holds in the other direction, too.
+        /// Whether the reverse direction is affected too.
         both_ways: bool,
-        /// Whether messages are lost.
+        /// True to cut the links, false to heal them.
         cut: bool,
     },
-    /// No link is cut any more.
+    /// Heals all links.
     HealAll,
-    /// Messages arrive within a group only.
+    /// Partitions the network, so that messages are delivered only within each group.
     Partition(Vec<Vec<NodeId>>),
-    /// Messages arrive between these pairs of nodes only.
+    /// Cuts all links except those between these pairs of nodes.
     Links(Vec<(NodeId, NodeId)>),
-    /// The delay of messages.
+    /// Sets the range of message delays.
     Delay(RangeInclusive<Duration>),
-    /// The share of messages that is lost.
+    /// Sets the probability that a message is lost.
     Loss(Chance),
-    /// The share of messages that arrives twice.
+    /// Sets the probability that a message is delivered twice.
     Duplication(Chance),
 }
 
-/// A fault of one node. Most are methods of [`World`](crate::World).
+/// A fault or request for one node. Most variants correspond to a method of [`World`](crate::World).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeFault {
-    /// The machine stops.
+    /// The machine loses power, and unsynced writes may be lost.
     Crash,
-    /// The machine stops after so many more actions.
+    /// The machine loses power after this many more actions.
     CrashAfter(u32),
-    /// The process stops.
+    /// The process is killed, but the machine keeps running.
     Kill,
     /// The node starts from its disk, if it is down.
     Restart,
     /// The process is suspended.
     Pause,
-    /// The process is suspended after so many more actions.
+    /// The process is suspended after this many more actions.
     PauseAfter(u32),
-    /// The process goes on.
+    /// A suspended process resumes.
     Resume,
     /// All links of the node are cut.
     Isolate,
-    /// The node is asked to hand leadership over.
+    /// The node is asked to transfer leadership.
     Transfer {
-        /// The successor. Default: the core chooses.
+        /// The successor, or `None` to let the core choose.
         to: Option<NodeId>,
-        /// Whether the work of this leader has ended.
+        /// Whether the leader's application has already stopped its work.
         stopped: bool,
     },
-    /// The clock leaps until the election timer has run out and the node campaigns.
+    /// The node's clock jumps forward until its election timer expires, so that it campaigns.
     Campaign,
     /// The node votes, but does not campaign.
     ForbidCampaigns,
@@ -98,33 +98,34 @@ pub enum NodeFault {
     AllowCampaigns,
     /// The clock runs at this rate.
     Clock(ClockRate),
-    /// The log grows to this index in the highest term of the world, unless it ends later.
+    /// The end of the log advances to this index in the cluster's highest term, unless it is already later. Only for nodes that replicate
+    /// no log.
     Log(LogIndex),
-    /// Writes take so long.
+    /// Sets how long disk writes take.
     Disk(RangeInclusive<Duration>),
-    /// Writes to the log take so long, but writes of the state do not.
+    /// Sets how long log writes take, without affecting writes of the term and vote.
     LogDisk(RangeInclusive<Duration>),
-    /// Clients propose so many commands to the node.
+    /// Clients propose this many commands to the node.
     Propose(u32),
     /// The node takes a snapshot.
     Compact {
-        /// The number of entries before the snapshot that stay in the log.
+        /// How many entries that the snapshot covers are kept in the log.
         keep: u64,
     },
-    /// The node is asked to change the members.
+    /// The node is asked to change the membership.
     Change(Change),
 }
 
 impl NodeFault {
-    /// The fault of a single node.
+    /// Returns the [`Fault`] that applies this to one node.
     pub fn of(self, node: NodeId) -> Fault {
         Fault::Node(Nodes::These(vec![node]), self)
     }
 }
 
 impl Fault {
-    /// The same fault with other names for nodes. `None` if it names nodes, and `rename` drops all of them or one that
-    /// it needs.
+    /// Returns the same fault with node ids mapped by `rename`. The result is `None` if `rename` drops all of the affected nodes, or a node
+    /// that the fault cannot do without.
     pub fn renamed(&self, mut rename: impl FnMut(NodeId) -> Option<NodeId>) -> Option<Fault> {
         fn set(nodes: &Nodes, rename: &mut impl FnMut(NodeId) -> Option<NodeId>) -> Option<Nodes> {
             let Nodes::These(nodes) = nodes else {
@@ -173,7 +174,7 @@ impl Fault {
         })
     }
 
-    /// The first node that it names and a world of this size lacks.
+    /// The first node that the fault refers to but that does not exist in a world of this size.
     pub(crate) fn missing_node(&self, nodes: usize) -> Option<NodeId> {
         let mut missing = None;
         self.renamed(|node| {
@@ -186,7 +187,7 @@ impl Fault {
     }
 }
 
-/// Whether a fault needs a world with a replicated log, or one without it.
+/// `Some(true)` if a fault requires a replicated log, `Some(false)` if it requires a world without one, and `None` if either will do.
 fn needs_log(fault: &Fault) -> Option<bool> {
     match fault {
         Fault::Node(_, NodeFault::Log(_)) => Some(false),
@@ -201,7 +202,7 @@ fn needs_log(fault: &Fault) -> Option<bool> {
     }
 }
 
-/// Checks that the steps are in order of time, name nodes of the world, and fit its log.
+/// Checks that the steps are sorted by time, refer to existing nodes, and match whether the world replicates a log.
 pub(crate) fn check_script(script: &[Step], settings: &Settings) -> Result<(), ScenarioError> {
     let nodes = settings.nodes;
     let mut before = Duration::ZERO;

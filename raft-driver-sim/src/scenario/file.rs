@@ -1,4 +1,4 @@
-//! The file format of scenarios: `docs/scenario-files.md`.
+//! Parses and validates scenario files, whose format is described in `docs/scenario-files.md`.
 
 use core::time::Duration;
 
@@ -39,7 +39,7 @@ struct File {
     script: Vec<Line>,
 }
 
-/// A step, and the term of the former form `log WHO TERM.INDEX`, for which [`NodeFault::Log`] has no room.
+/// A step, plus the term if it uses the older form `log WHO TERM.INDEX`. The public [`NodeFault::Log`] has no field for the term.
 #[derive(Deserialize)]
 #[serde(try_from = "String")]
 struct Line(Step, Option<Term>);

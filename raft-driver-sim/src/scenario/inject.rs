@@ -9,7 +9,7 @@ use crate::time::Time;
 use crate::world::{Observer, World};
 
 impl<O: Observer> World<O> {
-    /// Runs a script, whose steps are in order of time, up to its last step.
+    /// Injects the steps of a script at their times after `begin`, and returns after the last one. The steps must be sorted by time.
     ///
     /// # Errors
     ///
@@ -131,7 +131,7 @@ impl<O: Observer> World<O> {
         }
     }
 
-    /// The clock of a follower leaps by its election timer, once for each part of the timeout.
+    /// Advances a follower's clock until its election timer fires, once for each of the two parts of its timeout.
     fn campaign(&mut self, node: NodeId) {
         for _ in 0..2 {
             let follows = self

@@ -1,4 +1,4 @@
-//! Scenarios: a world, and a script of faults with their times. `docs/scenario-files.md` describes the files.
+//! Scenarios: the settings of a cluster together with a timed script of faults. `docs/scenario-files.md` describes the file format.
 
 pub mod bad_networks;
 mod fault;
@@ -27,7 +27,7 @@ use units::Spans;
 
 macro_rules! named {
     ($($name:literal),* $(,)?) => {
-        /// The names and files of the built-in scenarios.
+        /// The built-in scenarios, as pairs of a name and the text of the file.
         pub const NAMED: &[(&str, &str)] = &[
             $(($name, include_str!(concat!("../../scenarios/", $name, ".toml")))),*
         ];
@@ -56,16 +56,16 @@ named![
     "repaired-log",
 ];
 
-/// A world and a script, or a test of Lab 3A.
+/// A cluster with a script of faults, or a test of Lab 3A.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Scenario {
-    /// The title of its pictures.
+    /// The title of its timeline.
     pub title: String,
-    /// What the reader of a picture should notice.
+    /// What to look for in its timeline.
     pub about: String,
     /// The default seed.
     pub seed: u64,
-    /// The time window of the still picture, in nanoseconds.
+    /// The time window of the SVG image, in nanoseconds.
     pub picture: Range<u64>,
     run: Run,
 }
@@ -82,7 +82,7 @@ enum Run {
     Lab(Lab, Test),
 }
 
-/// An error in a scenario, and its remedy.
+/// An error in a scenario. Its message says how to fix it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScenarioError(String);
 
@@ -101,11 +101,11 @@ impl From<ConfigError> for ScenarioError {
 }
 
 impl Scenario {
-    /// Returns one of [`NAMED`].
+    /// Returns the built-in scenario with this name from [`NAMED`].
     ///
     /// # Errors
     ///
-    /// [`ScenarioError`] lists the names.
+    /// Returns a [`ScenarioError`] that lists the valid names if there is no such scenario.
     pub fn named(name: &str) -> Result<Self, ScenarioError> {
         match NAMED.iter().find(|(known, _)| *known == name) {
             Some((_, file)) => Self::parse(file),
@@ -119,16 +119,16 @@ impl Scenario {
         }
     }
 
-    /// Reads the text of a scenario file.
+    /// Parses the text of a scenario file.
     ///
     /// # Errors
     ///
-    /// [`ScenarioError`] names the key, the problem and the remedy.
+    /// Returns a [`ScenarioError`] that names the invalid key and says how to fix it.
     pub fn parse(text: &str) -> Result<Self, ScenarioError> {
         file::parse(text)
     }
 
-    /// Runs the scenario and records everything. `command` is the command line that repeats the run.
+    /// Runs the scenario and records it. `command` is stored in the recording as the command that reproduces the run.
     pub fn record(&self, seed: u64, command: &str) -> Recording {
         let mut recording = match &self.run {
             Run::Lab(lab, test) => lab.record(*test, seed),
@@ -153,7 +153,7 @@ impl Scenario {
         recording
     }
 
-    /// The settings and the script. A test of the lab has none.
+    /// Returns the settings and the script, or `None` for a lab test.
     pub fn script(&self) -> Option<(&Settings, &[Step])> {
         match &self.run {
             Run::Lab(..) => None,
@@ -164,20 +164,20 @@ impl Scenario {
     }
 }
 
-/// Reads a duration, such as `50ms`, `1.5s` or `1m30s`.
+/// Parses a duration, such as `50ms`, `1.5s` or `1m30s`.
 ///
 /// # Errors
 ///
-/// [`ScenarioError`] shows how to write one.
+/// Returns a [`ScenarioError`] with examples if the text is not a duration.
 pub fn duration(text: &str) -> Result<Duration, ScenarioError> {
     text.parse().map(|Span(duration)| duration)
 }
 
-/// Reads a window of time, such as `500ms..2s`, in nanoseconds.
+/// Parses a time window, such as `500ms..2s`, into nanoseconds.
 ///
 /// # Errors
 ///
-/// [`ScenarioError`] shows how to write one.
+/// Returns a [`ScenarioError`] if either end is not a duration, or the window ends before it starts.
 pub fn window(text: &str) -> Result<Range<u64>, ScenarioError> {
     text.parse()
         .map(|Spans(range)| nanos(*range.start())..nanos(*range.end()))
@@ -198,7 +198,7 @@ pub(crate) fn record<E: fmt::Display>(
     recording
 }
 
-/// The notes of a recording: the steps of the script that were carried out.
+/// The annotations of a recording: one for each step of the script that was executed.
 pub(crate) fn notes(begin: Time, script: &[Step], recording: &Recording) -> Vec<(u64, String)> {
     let times = script.iter().map(|step| {
         let at = begin + step.at;

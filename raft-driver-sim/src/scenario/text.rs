@@ -1,4 +1,4 @@
-//! The text form of faults.
+//! Parses and prints faults. A printed fault parses back to the same value, so failure files can store faults as text.
 
 use core::fmt;
 use core::str::FromStr;
@@ -9,7 +9,7 @@ use super::units::{Percent, Span, Spans};
 use super::{Fault, NodeFault, Nodes, ScenarioError, Step};
 use crate::world::ClockRate;
 
-/// The most words in the time of a step: `1 h 2 m 3 s 4 ms`.
+/// The maximum number of words in the time of a step, as in `1 h 2 m 3 s 4 ms`.
 const TIME_WORDS: usize = 8;
 
 const FORMS: &str = "crash WHO [after N], kill WHO, restart WHO, pause WHO [after N], resume WHO, isolate WHO, \
@@ -62,7 +62,7 @@ impl FromStr for Fault {
     type Err = ScenarioError;
 
     fn from_str(text: &str) -> Result<Self, ScenarioError> {
-        // A list or a range is one word, however it is spaced.
+        // Remove the spaces inside lists, ranges and percentages, so that each is one word.
         let tight = [",", "..", "%"]
             .iter()
             .fold(text.replace('|', " | "), |text, sign| {
@@ -129,7 +129,7 @@ fn parse_node_fault(verb: &str, rest: &[&str]) -> Option<NodeFault> {
             stopped: false,
         },
         ("campaign", []) => NodeFault::Campaign,
-        // `keep` and `let` are the former words.
+        // `keep` and `let` are accepted for compatibility with older scenario files.
         ("forbid-campaigns" | "keep", []) => NodeFault::ForbidCampaigns,
         ("allow-campaigns" | "let", []) => NodeFault::AllowCampaigns,
         ("clock", [rate]) => {

@@ -1,4 +1,4 @@
-//! The text form of durations, ranges and percentages.
+//! Parses and prints durations, ranges and percentages. It uses only integers, so a scenario means the same on every machine.
 
 use core::fmt;
 use core::ops::RangeInclusive;
@@ -31,7 +31,7 @@ pub(crate) struct Span(pub(crate) Duration);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Spans(pub(super) RangeInclusive<Duration>);
 
-/// A share of one in millionths, such as `10%` or `0.5%`. A clock rate may exceed 100 %.
+/// A fraction in millionths, written as `10%` or `0.5%`. It may exceed 100 % for a clock rate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Percent(pub(super) u32);
 
@@ -46,7 +46,7 @@ impl Percent {
     }
 }
 
-/// A number with up to nine decimals times `unit`. Integers only, so that all machines round alike.
+/// Multiplies a decimal number with up to nine decimal places by `unit`, without floating point.
 fn times(number: &str, unit: u64) -> Option<u64> {
     let (whole, decimals) = number.split_once('.').unwrap_or((number, "0"));
     let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());

@@ -1,10 +1,10 @@
-//! The network of the scorecard: steps of 1 ms.
+//! The scorecard's simulated network, which advances in steps of 1 ms and works with any [`Contender`].
 
 use crate::random::{Chance, Random, Stream};
 
 use super::{Contender, Node};
 
-/// The messages that a node sends.
+/// Collects the messages that a node sends.
 #[derive(Debug)]
 pub struct Outbox<M> {
     messages: Vec<(usize, M)>,
@@ -156,7 +156,7 @@ impl<N: Node> Arena<N> {
         self.outbox.messages = messages;
     }
 
-    /// Notes a change of leadership.
+    /// Records a change of leadership, and checks that no term has two leaders.
     fn note(&mut self, index: usize) {
         let Some(node) = &self.nodes[index] else {
             return;

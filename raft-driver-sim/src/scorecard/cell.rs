@@ -1,4 +1,4 @@
-//! A figure with its confidence interval.
+//! Measured values with 95 % confidence intervals.
 
 use core::fmt;
 
@@ -7,18 +7,18 @@ use serde::Serialize;
 /// The quantile of the normal distribution that leaves 2.5 % on each side.
 const Z: f64 = 1.96;
 
-/// A figure of the card.
+/// One measured value of a [`Card`](super::Card), with its 95 % confidence interval.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Cell {
     /// Its name, with its unit.
     pub name: &'static str,
-    /// The figure.
+    /// The measured value.
     pub value: f64,
-    /// The lower end of its 95 % interval.
+    /// The lower bound of the confidence interval.
     pub low: f64,
-    /// The upper end of it.
+    /// The upper bound of the confidence interval.
     pub high: f64,
-    /// Whether more is better; otherwise less is.
+    /// True if higher values are better, false if lower values are.
     pub more_is_better: bool,
 }
 
@@ -38,7 +38,7 @@ impl Cell {
         }
     }
 
-    /// A quantile of some samples, by their order: its interval is that of the binomial distribution.
+    /// A quantile of the samples. The ranks that bound its confidence interval follow from the binomial distribution.
     pub(super) fn quantile(name: &'static str, samples: &[f64], quantile: f64) -> Cell {
         let mut sorted = samples.to_vec();
         sorted.sort_by(f64::total_cmp);
@@ -60,8 +60,8 @@ impl Cell {
         }
     }
 
-    /// The largest of some samples. Its interval begins at the fourth largest: of samples that are drawn again from these, one
-    /// set in twenty (e^-3) lacks the three above it.
+    /// The maximum of the samples. Its interval starts at the fourth largest, because a bootstrap resample misses the three largest with a
+    /// probability of about 5 % (e^-3).
     pub(super) fn max(name: &'static str, samples: &[f64]) -> Cell {
         let mut sorted = samples.to_vec();
         sorted.sort_by(|a, b| b.total_cmp(a));
@@ -75,7 +75,7 @@ impl Cell {
         }
     }
 
-    /// Which share of the samples is true, in percent. More of it is better.
+    /// The percentage of samples that are true. Higher is better.
     pub(super) fn share(name: &'static str, samples: impl Iterator<Item = bool>) -> Cell {
         let percent: Vec<f64> = samples
             .map(|holds| if holds { 100.0 } else { 0.0 })
@@ -86,7 +86,7 @@ impl Cell {
         }
     }
 
-    /// Whether this figure is the better one, by however little.
+    /// Whether this value is better than `other`, ignoring the confidence intervals.
     pub(super) fn beats(&self, other: &Cell) -> bool {
         if self.more_is_better {
             self.value > other.value
@@ -104,7 +104,7 @@ impl Cell {
 }
 
 impl fmt::Display for Cell {
-    /// The figure, with about three significant digits.
+    /// Formats the value with about three significant digits.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let decimals = match self.value {
             value if value == value.round() => 0,

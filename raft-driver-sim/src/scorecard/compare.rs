@@ -1,4 +1,4 @@
-//! Two cards side by side.
+//! Compares two scorecards. A difference counts only if the confidence intervals do not overlap.
 
 use core::fmt;
 
@@ -9,37 +9,37 @@ use super::{Card, Cell};
 /// The result of comparing two cells.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Verdict {
-    /// The intervals do not overlap, and ours is the better one.
+    /// Ours is better, and the confidence intervals do not overlap.
     Better,
-    /// The intervals overlap: with other seeds it might be the other way round.
+    /// The confidence intervals overlap, so other seeds might reverse the order.
     Same,
-    /// The intervals do not overlap, and theirs is the better one.
+    /// Theirs is better, and the confidence intervals do not overlap.
     Worse,
 }
 
-/// A cell of ours beside one of theirs.
+/// The comparison of one measured value between two cards.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Judged {
     /// The cluster and the network.
     pub row: String,
-    /// Ours.
+    /// Our value.
     pub ours: Cell,
-    /// Theirs.
+    /// Their value.
     pub theirs: Cell,
-    /// Which is better.
+    /// How ours compares with theirs.
     pub verdict: Verdict,
-    /// How many times ours is better: theirs divided by ours, or the reverse where more is better.
+    /// The factor by which ours is better: theirs divided by ours, or the inverse if higher is better.
     pub factor: f64,
 }
 
-/// Two cards, cell by cell.
+/// The comparison of two cards. It is displayed as a Markdown table.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Comparison {
     /// The name of our card.
     pub ours: String,
     /// The name of their card.
     pub theirs: String,
-    /// All cells that both have.
+    /// The comparison of each cell that both cards have.
     pub cells: Vec<Judged>,
 }
 
@@ -60,7 +60,7 @@ pub fn compare(ours: &Card, theirs: &Card) -> Comparison {
     }
 }
 
-/// A card of the best cells of several: harder to beat than any one setting.
+/// Combines several cards into one with the best value of each cell, which is harder to beat than any single configuration.
 pub fn best(name: &str, cards: &[Card]) -> Card {
     let rows = match cards {
         [] => Vec::new(),

@@ -1,14 +1,14 @@
-//! The four measurements of a cluster: cold start, crash, steady state, needless elections.
+//! The four measurements of a cluster: cold start, failover, steady-state traffic and spurious elections.
 
 use super::arena::Arena;
 use super::{Cell, Contender, Node, Row, Sizes};
 use crate::random::{Random, Stream};
 
-/// How long a leader is waited for before the contender counts as stuck, in milliseconds.
+/// How long to wait for a leader before giving up, in milliseconds.
 const PATIENCE: u64 = 600_000;
-/// How long after the first leader anything else begins, in milliseconds.
+/// How long the cluster runs after its first election before a measurement starts, in milliseconds.
 const SETTLE: u64 = 2_000;
-/// The crash comes at any moment between two heartbeats, in milliseconds.
+/// The crash is delayed by a random time below this many milliseconds, so that it falls anywhere between two heartbeats.
 const PHASE: u64 = 100;
 
 pub(super) fn row<C: Contender>(contender: &C, sizes: Sizes, nodes: usize, loss: u32) -> Row {

@@ -1,13 +1,12 @@
-//! The scorecard: how well a library elects leaders, on one simple network that any library can be put on.
+//! An election benchmark that can compare Raft libraries, by running each on the same simple simulated network.
 //!
-//! Time goes in steps of 1 ms; in each, due messages are delivered in the order of sending, then every live node is told that
-//! a millisecond has passed. A message takes 1 to 5 ms, uniform and each on its own, so that messages overtake each other, and is
-//! lost with a given chance. A heartbeat every 100 ms, T = 300 ms: timeouts are drawn from [300, 600) ms. Disks take no time. Each
-//! seed is one network.
+//! Time advances in steps of 1 ms. In each step, the messages that are due are delivered in the order in which they were sent, and then
+//! every live node is ticked. Each message is lost with a given probability, or else delayed by a uniformly random 1 to 5 ms, so messages
+//! can be reordered. The heartbeat interval is 100 ms, and election timeouts are drawn from [300, 600) ms. Disk writes take no time. The
+//! seed determines all losses and delays.
 //!
-//! [`Ours`] is `raft-core`; another library takes part by a [`Contender`] of its own (`peers/scorecard` has crate `raft`). The
-//! cells have the intervals in which they would fall again with other seeds, so that a [comparison](compare) does not take
-//! chance for a difference.
+//! [`Ours`] measures `raft-core`. To measure another library, implement [`Contender`] for it, as `peers/scorecard` does for the `raft`
+//! crate. Every value has a confidence interval, so that a [comparison](compare) does not mistake noise for a difference.
 
 mod arena;
 mod cell;
@@ -28,61 +27,60 @@ use core::fmt;
 
 use serde::Serialize;
 
-/// T of all contenders, in milliseconds: the shortest election timeout. The longest is just under twice as long.
+/// The minimum election timeout that all contenders must use, in milliseconds. The maximum is just under twice as long.
 pub const ELECTION_TIMEOUT: u64 = 300;
-/// The time between two heartbeats of all contenders, in milliseconds.
+/// The heartbeat interval that all contenders must use, in milliseconds.
 pub const HEARTBEAT_INTERVAL: u64 = 100;
 
-/// A library that elects leaders, and how it is set up.
+/// A Raft library to be measured, together with its configuration.
 pub trait Contender {
-    /// One node of it.
+    /// The library's node type.
     type Node: Node;
 
     /// Its name in the table.
     fn name(&self) -> String;
 
-    /// A node that starts for the first time: number `index` of `nodes`, all voters. Its random numbers come from `seed`
-    /// if it can be seeded.
+    /// Creates node `index` of a new cluster of `nodes` voters. If the library can be seeded, it should use `seed`.
     fn node(&self, nodes: usize, index: usize, seed: u64) -> Self::Node;
 }
 
 /// A node of a [`Contender`].
 pub trait Node {
-    /// Its messages.
+    /// The library's message type.
     type Message;
 
-    /// A millisecond has passed.
+    /// Advances the node's time by one millisecond.
     fn tick(&mut self, outbox: &mut Outbox<Self::Message>);
 
-    /// A message of node number `from` arrives.
+    /// Delivers a message from node `from`.
     fn receive(&mut self, from: usize, message: Self::Message, outbox: &mut Outbox<Self::Message>);
 
-    /// The term that it is in.
+    /// The node's current term.
     fn term(&self) -> u64;
 
-    /// Whether it leads.
+    /// Whether the node is the leader.
     fn leads(&self) -> bool;
 
-    /// How many bytes a message takes, encoded as the library encodes it, without framing.
+    /// The size of a message in the library's own encoding, without framing.
     fn bytes(message: &Self::Message) -> u64;
 }
 
-/// How many seeds each part of the card takes.
+/// The sample sizes and durations of the measurements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Sizes {
-    /// Crashes of a leader, and as many cold starts.
+    /// The number of leader crashes, and also of cold starts.
     pub crashes: u64,
-    /// Quiet clusters of which messages and bytes are counted.
+    /// The number of idle clusters whose messages and bytes are counted.
     pub steady: u64,
-    /// How long each of them is watched, in simulated seconds.
+    /// How long each idle cluster runs, in simulated seconds.
     pub steady_seconds: u64,
-    /// Clusters in which nobody crashes, of which elections are counted.
+    /// The number of clusters without crashes whose spurious elections are counted.
     pub spurious: u64,
-    /// How long each of them is watched, in simulated seconds.
+    /// How long each of those clusters runs, in simulated seconds.
     pub spurious_seconds: u64,
-    /// Clusters on each bad network.
+    /// The number of clusters on each bad network.
     pub bad: u64,
-    /// How long each of them is watched, in simulated seconds. The second half counts.
+    /// How long each of those clusters runs, in simulated seconds. Availability and leader changes are measured in the second half.
     pub bad_seconds: u64,
 }
 
@@ -98,7 +96,7 @@ impl Sizes {
         bad_seconds: 60,
     };
 
-    /// A tenth or less, to see whether it works.
+    /// At most a tenth of [`Sizes::FULL`], for a quick check.
     pub const QUICK: Sizes = Sizes {
         crashes: 100,
         steady: 2,
@@ -110,10 +108,10 @@ impl Sizes {
     };
 }
 
-/// The results of a contender.
+/// The scorecard of one contender.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Card {
-    /// The contender.
+    /// The name of the contender.
     pub name: String,
     /// One row for each cluster and network.
     pub rows: Vec<Row>,
@@ -124,7 +122,7 @@ impl Card {
     ///
     /// # Panics
     ///
-    /// If two nodes ever lead in one term: such a contender has no card.
+    /// Panics if two nodes ever lead in the same term.
     pub fn measure<C: Contender>(contender: &C, sizes: Sizes) -> Card {
         let mut rows = Vec::new();
         for nodes in [3, 5, 7] {

@@ -1,32 +1,32 @@
-//! Known bad networks: links that are cut for good while everybody runs.
+//! Partial partitions that are known to disrupt elections. The links stay cut for the rest of the run.
 
 use super::arena::Arena;
 use super::measure::settled;
 use super::{Cell, Contender, Node, Row, Sizes};
 
-/// A bad network. Node 0 is the leader when it begins.
+/// A partial partition. Node 0 is the leader when it starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BadNetwork {
-    /// 0, 1 and 2 reach each other; 3 reaches only 1, and 4 only 0 (Howard and Abraham 2020).
+    /// Nodes 0, 1 and 2 are fully connected. Node 3 reaches only node 1, and node 4 only node 0 (Howard and Abraham 2020).
     Edges,
-    /// 0 reaches only 1; 1, 2 and 3 reach each other; 4 is dead.
+    /// Node 0 reaches only node 1. Nodes 1, 2 and 3 are fully connected, and node 4 is down.
     Bridge,
-    /// 0 to 1 to 2 (Cloudflare's outage of November 2020).
+    /// Node 1 reaches nodes 0 and 2, which cannot reach each other (as in Cloudflare's outage of November 2020).
     Chain,
-    /// All reach 1 and nobody else.
+    /// Every other node reaches only node 1.
     Star,
-    /// 1 reaches all but 0, which reaches nobody; the others reach only 1.
+    /// Node 0 is isolated, and nodes 2 to 4 reach only node 1.
     StarWithoutLeader,
-    /// 0 can send, but hears nobody.
+    /// Node 0 can send but not receive.
     DeafLeader,
-    /// 0 hears the others, but cannot send.
+    /// Node 0 can receive but not send.
     MuteLeader,
-    /// 2 can send, but hears nobody.
+    /// Node 2 can send but not receive.
     DeafFollower,
 }
 
 impl BadNetwork {
-    /// All of them.
+    /// All variants.
     pub const ALL: [BadNetwork; 8] = [
         BadNetwork::Edges,
         BadNetwork::Bridge,
@@ -103,7 +103,7 @@ impl BadNetwork {
         ]
     }
 
-    /// Cuts the links; the leader takes the part of node 0, and node 0 that of the leader.
+    /// Cuts the links, with the actual leader and node 0 swapping roles in the topology.
     fn begin<N: Node>(self, arena: &mut Arena<N>, leader: usize) {
         let nodes = arena.nodes.len();
         let part = |index: usize| match index {

@@ -1,4 +1,4 @@
-//! `raft-core` on the scorecard's network.
+//! Adapts `raft-core` to the scorecard's [`Contender`] interface.
 
 use core::time::Duration;
 
@@ -10,7 +10,7 @@ use raft_core::{
 use super::{Contender, ELECTION_TIMEOUT, HEARTBEAT_INTERVAL, Node, Outbox};
 use crate::random::{Random, Stream};
 
-/// `raft-core`.
+/// The [`Contender`] for `raft-core`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ours(
     /// The default protocol, or plain Raft.
@@ -108,7 +108,7 @@ impl Node for OurNode {
         self.raft.state().role().kind() == RoleKind::Leader
     }
 
-    /// The message of crate `raft` names its sender and receiver, so one byte for each is added here.
+    /// Messages of the `raft` crate include their sender and receiver, so one byte is added for each to keep the comparison fair.
     fn bytes(message: &Message) -> u64 {
         wire::encode(message, &mut [0; wire::MAX_LEN]).len() as u64 + 2
     }

@@ -1,4 +1,4 @@
-//! A row of the card: one cluster on one network.
+//! A row of a scorecard.
 
 use core::fmt;
 
@@ -6,19 +6,19 @@ use serde::Serialize;
 
 use super::Cell;
 
-/// The cells of one cluster on one network.
+/// The measurements for one cluster size on one network.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Row {
     /// The cluster and the network.
     pub title: String,
     /// Whether the network loses messages.
     pub is_lossy: bool,
-    /// The figures.
+    /// The measured values.
     pub cells: Vec<Cell>,
 }
 
 impl Row {
-    /// The cell of a name.
+    /// Returns the cell with this name.
     pub fn cell(&self, name: &str) -> Option<&Cell> {
         self.cells.iter().find(|cell| cell.name == name)
     }

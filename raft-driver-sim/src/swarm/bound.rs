@@ -1,4 +1,5 @@
-//! The time limit for an election after the faults, derived from the timing.
+//! Derives the time limits for the recovery phase from the timing of the cluster. The limits are tight enough to expose a liveness bug, but
+//! a correct cluster almost never exceeds them.
 
 use core::time::Duration;
 
@@ -7,25 +8,25 @@ use raft_core::NodeId;
 use super::Swarm;
 use crate::world::{Observer, World};
 
-/// The chance that correct nodes exceed the limit: 10^-9.
+/// The accepted probability that a correct cluster exceeds the election time limit.
 const CHANCE: f64 = 1e-9;
 
 impl Swarm {
-    /// The time within which all nodes must follow one leader, after the faults and their effects have ended.
+    /// The time within which all nodes must follow one leader, once the faults and their after-effects have ended.
     ///
-    /// Let D be the longest delay and S the longest sync without faults. A node whose timeout ends leads after at most
-    /// w = 4 D + 2 S (pre-vote, its own `Persist`, votes with theirs), if no other node campaigns meanwhile. Nodes with
-    /// a shorter log can only refuse it, and so can witnesses where no log lets them stand in.
+    /// Let T be the minimum election timeout, D the longest message delay and S the longest sync in the recovery phase. A node that times
+    /// out becomes leader within w = 4 D + 2 S, unless another node campaigns in the meantime. That covers the pre-vote, the candidate's
+    /// own write, and the vote with the voters' writes. Nodes with a shorter log can only refuse it, and so can witnesses in a cluster
+    /// without a log, where they never campaign.
     ///
-    /// Another node campaigns meanwhile only if its timeout ends less than w after the first. The timeouts are uniform
-    /// in [0, T) from some moment on. The two smallest of m such numbers are more than w apart with chance (1 - w/T)^m.
-    /// So an attempt fails with chance p <= 1 - (1 - w/T)^m, and the next one begins less than 2T later. k attempts in
-    /// a row fail with chance p^k; k is chosen so that this is 10^-9. If the nodes have different T, the shortest
-    /// counts for the chance and the longest for the time.
+    /// Another node campaigns in the meantime only if it times out less than w after the first. From some moment on, the timeouts are
+    /// uniform in [0, T). The two smallest of m such values are more than w apart with probability (1 - w/T)^m. So an attempt fails with
+    /// probability p <= 1 - (1 - w/T)^m, and the next attempt starts less than 2T later. The bound allows k attempts, where p^k is at most
+    /// 10^-9. If the nodes have different values of T, the shortest is used for the probability and the longest for the time.
     ///
-    /// Three times are added. An old leader that no majority answers may stay for 2T and half a heartbeat interval. One
-    /// attempt may be lost to a node in a higher term. The news of the election takes D, or an interval and D to a node
-    /// that was a candidate.
+    /// Three delays are added to that. An old leader without a majority may remain for 2T plus half a heartbeat interval. One attempt may
+    /// fail because another node is in a higher term. Finally, followers learn of the new leader after D, or after a heartbeat interval
+    /// plus D if they were candidates.
     pub fn recovery_bound(&self) -> Duration {
         let quiet = self.quiet_settings();
         let t = quiet.longest_timeout();
@@ -44,11 +45,11 @@ impl Swarm {
 
     /// The time within which all members must apply a new command of the leader.
     ///
-    /// A follower finds the last entry that it has in common with the leader by one exchange for each term, and then takes
-    /// the log in pieces. A piece has as many entries as the window, of one term, or a single change of members. An exchange
-    /// takes two delays, and a sync that may wait for another. While a follower catches up, clients add up to as much again.
-    /// A follower that needs a snapshot hears of it with a heartbeat, loads it in four delays, and is asked again with the
-    /// next one. The last heartbeat tells the commit index.
+    /// A follower needs one exchange per term to find the last entry that it shares with the leader, and then receives the log in batches.
+    /// A batch is at most one window of entries from one term, or a single membership change. An exchange takes two message delays and a
+    /// sync, which may have to wait for another sync. While a follower catches up, clients may double the length of the log. A follower
+    /// that needs a snapshot learns that from a heartbeat, receives the snapshot within four delays, and is probed again with the next
+    /// heartbeat. A final heartbeat delivers the commit index.
     pub(super) fn replication_bound<O: Observer>(
         &self,
         world: &World<O>,
@@ -64,7 +65,7 @@ impl Swarm {
     }
 }
 
-/// The number of attempts that all fail with less than [`CHANCE`]. `window` is w/T.
+/// The number of attempts for which the probability that all fail is below [`CHANCE`]. `window` is w/T.
 fn attempts(window: f64, campaigners: usize) -> u32 {
     if campaigners <= 1 {
         return 1;

@@ -1,4 +1,4 @@
-//! Draws the run of a seed.
+//! Generates the settings and the faults of a run from its seed.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -12,20 +12,20 @@ use crate::settings::{Conditions, DiskOptions, LogOptions, Settings, Syncing};
 use crate::time::nanos;
 use crate::world::ClockRate;
 
-/// The duration of the faults, in election timeouts. Large clusters get less, because they exchange more messages.
+/// The length of the fault phase, in election timeouts. It is shortened for large clusters, which take longer to simulate.
 const FAULTY: u32 = 120;
-/// The largest usual number of nodes.
+/// The largest cluster size that is generated frequently.
 const USUAL_NODES: u64 = 9;
 
-/// Draws a fault. The last argument is a random node.
+/// Generates a fault. The last argument is a random node.
 type Draw = fn(&mut Random, &Settings, NodeId) -> Fault;
 
-/// Ends of faults, which every seed has.
+/// Repairs, which are enabled for every seed.
 const ENDS: [Draw; 5] = [restart, heal, restart, heal, |random, settings, _| {
     Fault::Node(some_nodes(random, settings), NodeFault::Resume)
 }];
 
-/// Faults that a seed may lack.
+/// Kinds of faults, of which each seed enables about half.
 const FAULTS: [Draw; 13] = [
     |_, _, node| NodeFault::Crash.of(node),
     |_, _, node| NodeFault::Kill.of(node),
@@ -61,7 +61,7 @@ const FAULTS: [Draw; 13] = [
     },
 ];
 
-/// Faults of a replicated log, and work for it.
+/// Faults and client load for a cluster with a replicated log.
 const LOG_FAULTS: [Draw; 3] = [
     |random, _, _| {
         Fault::Node(
@@ -74,13 +74,13 @@ const LOG_FAULTS: [Draw; 3] = [
         NodeFault::Compact { keep }.of(node)
     },
     |random, settings, node| {
-        // Longer than 2T is a disk that hangs.
+        // A sync of more than 2T simulates a disk that hangs.
         let most = settings.options.election_timeout * 3;
         NodeFault::LogDisk(Duration::ZERO..=between(random, Duration::ZERO, most)).of(node)
     },
 ];
 
-/// The nodes that clients and operators ask: mostly the leader, sometimes everybody, so that an old leader is asked, too.
+/// The nodes that receive a request. Usually that is the leader, but sometimes it is every node, which includes deposed leaders.
 fn asked(random: &mut Random) -> Nodes {
     match random.chance(Chance::percent(70)) {
         true => Nodes::Leader,
@@ -88,7 +88,7 @@ fn asked(random: &mut Random) -> Nodes {
     }
 }
 
-/// Most changes are refused, for example because the node is no learner.
+/// Requests a random membership change. Most are refused, for example because the node to promote is not a learner.
 fn change_members(random: &mut Random, _: &Settings, node: NodeId) -> Fault {
     let change = [Change::AddLearner, Change::Promote, Change::Remove][random.below(3) as usize];
     Fault::Node(asked(random), NodeFault::Change(change(node)))
@@ -96,9 +96,9 @@ fn change_members(random: &mut Random, _: &Settings, node: NodeId) -> Fault {
 
 const HALF: Chance = Chance::percent(50);
 
-/// The log of an embedder grows.
+/// Advances the end of a log that the application replicates itself.
 fn grow_log(random: &mut Random, settings: &Settings, node: NodeId) -> Fault {
-    // A witness with the longest log would keep all others from leading.
+    // A witness with the longest log would prevent every other node from being elected.
     let node = if settings.options_of(node).witness {
         NodeId(0)
     } else {
@@ -174,7 +174,7 @@ fn between(random: &mut Random, from: Duration, to: Duration) -> Duration {
     Duration::from_nanos(random.between(nanos(from), nanos(to)))
 }
 
-/// Draws the number of nodes: one cluster in thirty has more than nine, and one in ninety has the most.
+/// Chooses the number of nodes. One cluster in thirty has more than nine, and one in ninety has the maximum.
 fn draw_size(random: &mut Random) -> usize {
     let most = Membership::MAX_MEMBERS as u64;
     let size = match random.below(90) {
@@ -185,8 +185,8 @@ fn draw_size(random: &mut Random) -> usize {
     size as usize
 }
 
-/// Each node's own options: election timeouts of T to 2T, heartbeats of up to T/3, and leases that the election
-/// timeouts of a majority exceed, as they must for a leader to stay.
+/// Chooses options for each node: an election timeout between T and 2T, a heartbeat interval of up to T/3, and a lease. The lease is
+/// shorter than the election timeouts of a majority, because otherwise a leader could not keep its leadership.
 fn draw_node_options(
     random: &mut Random,
     nodes: usize,
@@ -207,7 +207,7 @@ fn draw_node_options(
     if differ && usual.protocol == Protocol::Standard {
         let mut timeouts: Vec<Duration> = all.iter().map(|o| o.election_timeout).collect();
         timeouts.sort_unstable();
-        // A follower that does not honour a lease takes no entries.
+        // A follower that cannot honour the lease accepts no entries, so with a log the lease must suit every node.
         let of_majority = timeouts[if log { 0 } else { (nodes - 1) / 2 }];
         for options in &mut all {
             let longest = options.election_timeout.min(of_majority) * 99 / 101;
@@ -233,7 +233,7 @@ fn draw_log(random: &mut Random, nodes: usize, options: &mut Options) -> Option<
         options.window = 2 + random.below(20) as u32;
         options.uncommitted = 1 + random.below(50) as u32;
     }
-    // Plain Raft changes no members, because removed nodes would disturb the others (thesis section 4.2.3).
+    // Plain Raft gets no membership changes, because removed nodes would disrupt the others (section 4.2.3 of the thesis).
     let joins = options.protocol == Protocol::Standard && random.chance(HALF);
     let joining = if joins { random.below(nodes as u64) } else { 0 };
     let snapshots = random.chance(HALF);
@@ -274,7 +274,7 @@ fn draw_settings(random: &mut Random, seed: u64, asked: Option<usize>, drawn: us
     let mut conditions = Conditions::delay(slowest / 10..=slowest)
         .with_loss(faulty(random, 30))
         .with_duplication(faulty(random, 20));
-    // Without stragglers the faults are over at once, and what they left is seen.
+    // Half of the runs have no stragglers. Their recovery phase starts at once, before the effects of the faults can fade.
     if random.chance(Chance::percent(50)) {
         conditions = conditions.with_stragglers(faulty(random, 10), t * STRAGGLE);
     }

@@ -1,10 +1,11 @@
-//! Random clusters under random faults. A seed draws the nodes, the network and a script of faults.
+//! Randomized testing of the Raft core. A seed determines the nodes, the network and a script of faults.
 //!
-//! A seed has about half of all kinds of faults ("swarm testing"), so that a run without partitions finds more about
-//! crashes. Then all faults end, and the cluster must elect a leader within a [bound](Swarm::recovery_bound) and keep
-//! it. If the nodes replicate a log, every member must apply a new command within another bound.
+//! Each seed enables only about half of the kinds of faults ("swarm testing"), because a run without partitions, for example, explores
+//! crashes more deeply. This fault phase is followed by a recovery phase without faults, in which the cluster must elect a leader within a
+//! [time limit](Swarm::recovery_bound) and keep it. If the nodes replicate a log, every member must also apply a new command within a
+//! second time limit.
 //!
-//! A run is plain data. It can be written to a file, repeated, and [shortened](Swarm::shrink) while it still fails.
+//! A run is plain data, so it can be saved to a file, replayed, and [shrunk](Swarm::shrink) to a smaller run that still fails.
 
 mod bound;
 mod draw;
@@ -33,27 +34,27 @@ use crate::world::{Observer, Stats, World};
 
 /// The longest delay of a straggler, in election timeouts.
 const STRAGGLE: u32 = 10;
-/// The time for which the leader must stay after the faults, in election timeouts.
+/// How long the leader must keep its leadership in the recovery phase, in election timeouts.
 const STAY: u32 = 10;
 
-/// A run of a random cluster.
+/// The complete description of one randomized run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Swarm {
     /// The seed of the network, the disks and the timers.
     pub seed: u64,
-    /// The world during the faults.
+    /// The settings during the fault phase.
     pub settings: Settings,
-    /// The faults, in order of time.
+    /// The faults, sorted by time.
     pub steps: Vec<Step>,
-    /// The duration of the faults.
+    /// The length of the fault phase.
     pub duration: Duration,
 }
 
-/// The outcome of a passed run.
+/// Statistics of a run that passed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Passed {
-    /// The time until all members followed one leader, or until all of them had applied a new command, as a share of its time
-    /// limit. It is the larger one of the two.
+    /// How much of its time limit the recovery used, as a fraction. This is the larger of two values: one for all members to follow one
+    /// leader, and one for all members to apply a new command.
     pub recovery: f64,
     /// The simulated duration of the whole run.
     pub simulated: Duration,
@@ -61,36 +62,36 @@ pub struct Passed {
     pub stats: Stats,
 }
 
-/// The failure of a run.
+/// Why a run failed.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Failure {
-    /// An invariant does not hold.
+    /// An invariant was violated.
     Violation(Violation),
-    /// After the faults, the nodes do not agree on a leader.
+    /// The nodes did not agree on a leader in the recovery phase.
     NoLeader {
         /// The time limit.
         within: Duration,
-        /// The command that repeats the run.
+        /// The command that reproduces the run.
         replay: String,
     },
-    /// After the faults, some members do not apply a new command of the leader.
+    /// Some members did not apply a new command in the recovery phase.
     NotReplicated {
         /// The time limit.
         within: Duration,
-        /// The command that repeats the run.
+        /// The command that reproduces the run.
         replay: String,
     },
-    /// After the faults, the leader did not stay, or it holds no lease.
+    /// The leader of the recovery phase lost its leadership, or held no lease.
     LeaderLeft {
         /// The leader.
         leader: NodeId,
-        /// The command that repeats the run.
+        /// The command that reproduces the run.
         replay: String,
     },
 }
 
 impl Failure {
-    /// Whether both failures are of one kind, and of one invariant if they are violations.
+    /// Whether both failures are of the same kind and, if they are violations, concern the same invariant.
     pub fn is_like(&self, other: &Failure) -> bool {
         match (self, other) {
             (Failure::Violation(a), Failure::Violation(b)) => a.invariant == b.invariant,
@@ -131,21 +132,21 @@ impl From<Violation> for Failure {
 }
 
 impl Swarm {
-    /// Draws the run of a seed.
+    /// Generates the run for a seed.
     pub fn new(seed: u64) -> Self {
         draw::draw(seed, None)
     }
 
-    /// Draws the run of a seed with this number of nodes.
+    /// Generates the run for a seed, with a given number of nodes.
     pub fn with_nodes(seed: u64, nodes: usize) -> Self {
         draw::draw(seed, Some(nodes))
     }
 
-    /// Checks the settings and the steps of a run from a file.
+    /// Validates the settings and steps. Call this on a run that was loaded from a file.
     ///
     /// # Errors
     ///
-    /// [`ScenarioError`] names an invalid option, or a step with a node that does not exist.
+    /// Returns a [`ScenarioError`] that names an invalid option or step.
     pub fn check(&self) -> Result<(), ScenarioError> {
         World::new(&self.settings, self.seed)?;
         scenario::check_script(&self.steps, &self.settings)
@@ -155,7 +156,7 @@ impl Swarm {
     ///
     /// # Errors
     ///
-    /// [`Failure`]: a violated invariant, or no stable leader after the faults.
+    /// Returns a [`Failure`] if an invariant is violated or the cluster does not recover.
     ///
     /// # Panics
     ///
@@ -223,8 +224,8 @@ impl Swarm {
         })
     }
 
-    /// The leader that all members follow, if it holds a lease. Plain Raft has none. A witness that stands in does not count: it
-    /// leads only until another voter has the log. Operators may have removed all of those.
+    /// The leader that all members follow, provided that it holds a lease (except in plain Raft, which has no leases). A witness leads only
+    /// until a regular voter has caught up, so it is accepted only if all regular voters have been removed.
     fn settled_leader<O: Observer>(&self, world: &World<O>) -> Option<NodeId> {
         let leader = world.agreed_leader()?;
         let state = world.state(leader)?;
@@ -238,8 +239,8 @@ impl Swarm {
         is_settled.then_some(leader)
     }
 
-    /// Proposes a command until the leader takes it, and waits until every member has applied it. Returns the time that this
-    /// took, as a share of its limit.
+    /// Proposes a command until the leader accepts it, and waits until every member has applied it. Returns the time taken, as a fraction
+    /// of its limit.
     fn replicate<O: Observer>(&self, world: &mut World<O>, leader: NodeId) -> Result<f64, Failure> {
         let begin = world.now();
         let within = self.replication_bound(world, leader);
@@ -269,9 +270,9 @@ impl Swarm {
         Ok(share(world.now() - begin, within))
     }
 
-    /// The time for which the faults have effects after their end: all earlier messages arrive, slow syncs end, and the
-    /// leader's next round is answered. Before that, a follower that has heard nothing for almost 2T may seem to follow
-    /// the leader.
+    /// How long the faults can still have effects after they end: until all earlier messages have arrived, slow syncs have completed and
+    /// the leader's next round is acknowledged. Before that, a follower may appear to follow the leader although it has heard nothing for
+    /// almost 2T and is about to campaign.
     fn aftermath(&self) -> Duration {
         let quiet = self.quiet_settings();
         let syncs = self.steps.iter().filter_map(|step| match &step.fault {
@@ -282,7 +283,7 @@ impl Swarm {
         let sync = syncs.fold(self.settings.disk.sync_max, Duration::max);
         let sync = sync.max(own.unwrap_or_default());
         let round = quiet.longest_heartbeat() + quiet.requests.delay_max * 2;
-        // A leader with a log waits up to T until the target of a transfer has the log.
+        // A leader with a log waits up to T for the target of a transfer to catch up.
         let transfer = match self.settings.log {
             Some(_) => quiet.longest_timeout() + round,
             None => Duration::ZERO,
@@ -302,7 +303,7 @@ impl Swarm {
         delay(&self.settings.requests).max(delay(&self.settings.responses))
     }
 
-    /// The world after the faults. Nothing is lost, and nothing takes longer than a hundredth of T.
+    /// The settings for the recovery phase: no message is lost, and no message or sync takes longer than T/100.
     fn quiet_settings(&self) -> Settings {
         let mut settings = self.settings.clone();
         let t = settings.options.election_timeout;

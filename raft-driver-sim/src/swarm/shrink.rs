@@ -1,4 +1,4 @@
-//! Shortens a failing run: fewer faults, fewer nodes, less time.
+//! Shrinks a failing run to fewer faults, fewer nodes and less time, so that a person can follow it.
 
 use core::time::Duration;
 
@@ -8,27 +8,27 @@ use crate::scenario::Step;
 use crate::settings::{DiskOptions, LogOptions, Settings};
 use crate::time::Time;
 
-/// The most runs that the search may take.
+/// The maximum number of runs that shrinking may try.
 const MOST_RUNS: u32 = 4_000;
-/// The number of seeds to try after a change of the world, which changes all random numbers.
+/// How many seeds to try after changing the settings. Such a change shifts all random numbers, so the original seed may stop failing.
 const SEEDS: u64 = 16;
 
-/// A shortened run.
+/// The result of [`Swarm::shrink`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Shrunk {
-    /// The run.
+    /// The smallest failing run that was found.
     pub swarm: Swarm,
     /// Its failure.
     pub failure: Failure,
-    /// The number of runs that the search took.
+    /// The number of runs that were tried.
     pub runs: u32,
 }
 
 impl Swarm {
-    /// Searches a shorter run with a [similar](Failure::is_like) failure. `failure` is the failure of this run.
+    /// Searches for a smaller run with a [similar](Failure::is_like) failure. `failure` must be the failure of this run.
     ///
-    /// It removes everything after the failure, then steps in ever smaller groups, nodes, and faults of the network and
-    /// the disks, and then shortens the pauses. It repeats this until nothing more can go.
+    /// It first removes everything after the failure. It then removes ever smaller groups of steps, removes nodes, turns off network and
+    /// disk faults, and shortens the gaps between steps. This repeats until nothing more can be removed.
     pub fn shrink(&self, failure: &Failure) -> Shrunk {
         let mut search = Search {
             best: self.clone(),
@@ -182,7 +182,7 @@ impl Search {
         }
     }
 
-    /// Shortens the pause before each step and before the end.
+    /// Shortens the gap before each step and before the end.
     fn shorter(&mut self) {
         for index in 0..=self.best.steps.len() {
             for share in [0, 1, 2] {
@@ -195,7 +195,7 @@ impl Search {
     }
 }
 
-/// The run with `share` quarters of the pause before the step `index`, or before the end.
+/// The same run with the gap before step `index`, or before the end, reduced to `share` quarters of its length.
 fn sooner(swarm: &Swarm, index: usize, share: u32) -> Swarm {
     let mut swarm = swarm.clone();
     let before = index

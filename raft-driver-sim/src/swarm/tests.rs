@@ -1,4 +1,4 @@
-//! Tests of drawn runs. Disks that lie about their syncs make runs fail.
+//! Tests of generating and shrinking runs. Failures are provoked with disks that acknowledge syncs too early.
 
 use core::time::Duration;
 use std::collections::BTreeSet;

@@ -1,4 +1,4 @@
-//! Makes a timeline from a recording.
+//! Builds a timeline from a recording, by turning its point events into spans for roles, timers, leases and writes.
 
 use std::collections::BTreeMap;
 
@@ -299,7 +299,7 @@ impl Builder<'_> {
         }
     }
 
-    /// The node's process ends.
+    /// Closes all open spans of a node whose process has exited.
     fn end_node(&mut self, index: usize, t: u64) {
         for timer in Timer::ALL {
             self.end_timer(index, t, timer, false);

@@ -1,4 +1,4 @@
-//! The times of a leader's valid lease.
+//! Computes the periods during which a leader's lease is valid.
 
 use core::time::Duration;
 

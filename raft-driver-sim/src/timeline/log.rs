@@ -1,4 +1,4 @@
-//! The history of a node's log.
+//! Reconstructs how a node's log changed over time from the states in a recording.
 
 use raft_core::{Log, LogIndex, LogPosition};
 use serde::Serialize;
@@ -10,19 +10,19 @@ use super::Span;
 pub struct LogHistory {
     /// The positions of the log over time.
     pub positions: Vec<Positions>,
-    /// The entries, by the time at which the log got them.
+    /// The entries, sorted by the time at which they were appended.
     pub entries: Vec<Batch>,
-    /// The snapshots and the changes of members.
+    /// Snapshots and membership changes.
     pub marks: Vec<Mark>,
 }
 
-/// The positions of a log between two of its changes. They are indexes of entries.
+/// The key indexes of a log during a period in which they did not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Positions {
-    /// The time with these positions.
+    /// The period during which these indexes applied.
     #[serde(flatten)]
     pub span: Span,
-    /// The last entry that is left only in a snapshot.
+    /// The last entry that was compacted into a snapshot.
     pub base: u64,
     /// The last committed entry.
     pub committed: u64,
@@ -32,10 +32,10 @@ pub struct Positions {
     pub last: u64,
 }
 
-/// Entries that a log got together and lost together.
+/// Consecutive entries of one term that were appended together and removed together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Batch {
-    /// The time in the log.
+    /// The period during which they were in the log.
     #[serde(flatten)]
     pub span: Span,
     /// The index of the first entry.
@@ -44,20 +44,21 @@ pub struct Batch {
     pub last: u64,
     /// The term of the entries.
     pub term: u64,
-    /// Whether the node deleted the entries because the leader's log has others.
+    /// Whether the entries were truncated because they conflicted with the leader's log.
     pub cut: bool,
 }
 
-/// A snapshot or a change of members.
+/// A label for a snapshot or a membership change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Mark {
     /// The time.
     pub t: u64,
-    /// The event.
+    /// A description of the event.
     pub text: String,
 }
 
-/// The last entry of this term from `first` to `last`, if `first` is one. A log may hold billions of entries.
+/// The last entry of `term` between `first` and `last`, or `None` if `first` has another term. This is a binary search, because a log may
+/// hold billions of entries.
 fn last_of_term(log: &Log, term: u64, first: u64, last: u64) -> Option<u64> {
     let is_of_term = |index| log.term_at(LogIndex(index)).is_some_and(|it| it.0 == term);
     if !is_of_term(first) {
@@ -75,17 +76,17 @@ fn last_of_term(log: &Log, term: u64, first: u64, last: u64) -> Option<u64> {
     Some(known)
 }
 
-/// Follows the log of a running node.
+/// Tracks the log of a running node.
 #[derive(Default)]
 pub(super) struct LogTracker {
     positions: Option<Positions>,
     last: LogPosition,
-    /// The entries of the log, the first one first.
+    /// The entries currently in the log, in order.
     entries: Vec<Batch>,
 }
 
 impl LogTracker {
-    /// Notes the state of the log, and returns the entries that the node deleted.
+    /// Records the state of the log, and returns the entries that were truncated since the last call.
     pub(super) fn update(&mut self, t: u64, log: &Log, history: &mut LogHistory) -> Vec<Batch> {
         if !log.has_base() {
             return Vec::new();
@@ -121,7 +122,7 @@ impl LogTracker {
         cut
     }
 
-    /// The entries up to `base` are left only in a snapshot.
+    /// Removes the entries up to `base`, which were compacted into a snapshot.
     fn compact(&mut self, t: u64, base: u64, history: &mut LogHistory) {
         for batch in &mut self.entries {
             if batch.first <= base {
@@ -189,7 +190,7 @@ impl LogTracker {
         }
     }
 
-    /// The node's process ends.
+    /// Closes all open spans when the node's process exits.
     pub(super) fn end(&mut self, t: u64, history: &mut LogHistory) {
         self.end_positions(t, history);
         for mut batch in core::mem::take(self).entries {

@@ -1,4 +1,4 @@
-//! Merges the traces of several nodes.
+//! Merges the traces of real nodes into one recording. Their clocks differ, so times are adjusted to keep causes before effects.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
@@ -7,12 +7,12 @@ use raft_core::{Action, Event, Membership, Message, NodeId};
 use super::record::{Record, Recording, RecordingError, What};
 use crate::world::ObservedFault;
 
-/// Merges the traces of the nodes of one cluster. Each trace starts at its Unix time, corrected so that no message
-/// arrives before it was sent. Several traces of one node are its successive runs.
+/// Merges the traces of the nodes of one cluster. Each trace is placed at its Unix start time, and then shifted so that no message arrives
+/// before it was sent. Several traces of one node are treated as successive runs of its process.
 ///
 /// # Errors
 ///
-/// [`RecordingError`] if a trace is missing or does not fit.
+/// Returns [`RecordingError`] if there is no trace, if one of several traces is not from a real node, or if there are too many voters.
 pub fn merge(recordings: Vec<Recording>) -> Result<Recording, RecordingError> {
     let recordings = match <[Recording; 1]>::try_from(recordings) {
         Ok([single]) => return Ok(single),
@@ -74,7 +74,7 @@ fn correct_clocks(records: &mut [Record], voters: &[NodeId]) {
     let mut corrections: HashMap<NodeId, i128> = voters.iter().map(|voter| (*voter, 0)).collect();
     for _ in voters {
         for ((from, to), delay) in &delays {
-            // A message takes at least a nanosecond, so that its record follows that of its sending.
+            // Allow at least one nanosecond per message, so that its receipt sorts after its sending.
             let limit = corrections[to] + delay - 1;
             let sender = corrections.entry(*from).or_default();
             *sender = (*sender).min(limit);

@@ -6,7 +6,7 @@ use raft_core::{AppendResult, Message, NodeId};
 
 use super::{Arrow, text};
 
-/// A sender, a receiver and a message. Messages have no numbers, so this identifies them.
+/// A sender, a receiver and a message. Messages carry no unique id, so they are matched by these three.
 pub(super) type Envelope = (NodeId, NodeId, Message);
 
 #[derive(Default)]
@@ -38,7 +38,7 @@ impl Messages {
         });
     }
 
-    /// Notes the arrival time of the message just sent. A second call adds a duplicate.
+    /// Records the arrival time of the message that was just sent. A second call adds a duplicate.
     pub(super) fn arrives(&mut self, envelope: Envelope, t: u64, arrives: u64) {
         let latest = |messages: &Self| messages.in_flight.get(&envelope)?.back().copied();
         let is_new =
@@ -50,7 +50,7 @@ impl Messages {
         self.list[index].ends = Some(arrives);
     }
 
-    /// Notes the loss of a message at its arrival, or else of the latest message without an arrival.
+    /// Marks as lost the copy that arrives at `t`, or else the latest copy whose arrival time is unknown.
     pub(super) fn lost(&mut self, envelope: Envelope, t: u64) {
         let Some(queue) = self.in_flight.get_mut(&envelope) else {
             return;
@@ -67,7 +67,7 @@ impl Messages {
         }
     }
 
-    /// Notes that the receiver handled a message in a moment: the equal message that arrived first.
+    /// Records that the receiver handled a message in `moment`. Among identical copies, the one that arrived first is chosen.
     pub(super) fn taken(&mut self, envelope: Envelope, t: u64, moment: u32) {
         let arrived = |index: usize| self.list[index].ends.unwrap_or(self.list[index].sent);
         let first = self.in_flight.get_mut(&envelope).and_then(|queue| {

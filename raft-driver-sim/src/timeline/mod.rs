@@ -1,5 +1,5 @@
-//! Recordings and their pictures. A [`Recording`] has everything that happened in a run. A [`Timeline`] is made from it,
-//! and is drawn as a page to walk through ([`Timeline::page`]) or as a still picture ([`Timeline::svg`]).
+//! Records runs and draws them. A [`Recording`] holds everything that happened in a run. A [`Timeline`] is built from it, and can be
+//! rendered as an interactive HTML page ([`Timeline::page`]) or as an SVG image ([`Timeline::svg`]).
 //!
 //! ```
 //! use std::time::Duration;
@@ -35,14 +35,14 @@ pub use merge::merge;
 pub use raft_core::trace::{Header, TRACE_VERSION};
 pub use record::{Record, Recorder, Recording, RecordingError, What, header_of};
 
-/// The data of a picture. Times are in nanoseconds since the start of the recording.
+/// A run, prepared for drawing. All times are in nanoseconds since the start of the recording.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Timeline {
     /// The header of the recording.
     pub header: Header,
     /// The end of the recording.
     pub end: u64,
-    /// A lane for each voter.
+    /// One horizontal lane for each voter.
     pub lanes: Vec<Lane>,
     /// The messages, ordered by the time of sending.
     pub messages: Vec<Arrow>,
@@ -62,22 +62,22 @@ impl Timeline {
     }
 }
 
-/// The lane of a node.
+/// Everything that is drawn for one node. This is unrelated to a member's job lanes.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Lane {
     /// The node.
     pub node: NodeId,
-    /// Whether the recording has events of this node. Otherwise only messages of other nodes tell of it.
+    /// Whether the recording has events of this node. If not, the node is known only from the messages of other nodes.
     pub traced: bool,
-    /// The roles. The node was down between two spans that do not touch.
+    /// The node's roles over time. A gap between two spans means that the node was down.
     pub roles: Vec<RoleSpan>,
     /// The timers.
     pub timers: Vec<Bar>,
-    /// The times of a valid lease.
+    /// The periods during which the node held a valid lease.
     pub leases: Vec<Span>,
-    /// The times of disk writes.
+    /// The periods during which a disk write was in progress.
     pub writes: Vec<Span>,
-    /// The times when the process was suspended.
+    /// The periods during which the process was suspended.
     pub pauses: Vec<Span>,
     /// The log.
     pub log: LogHistory,
@@ -92,7 +92,7 @@ pub struct Span {
     pub to: u64,
 }
 
-/// A role in a term.
+/// A period that a node spent in one role and term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct RoleSpan {
     /// The time in this role and term.
@@ -104,10 +104,10 @@ pub struct RoleSpan {
     pub term: u64,
 }
 
-/// A running timer.
+/// One arming of a timer, drawn as a bar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Bar {
-    /// The time until the timer fired, was set again or was cancelled.
+    /// The period from setting the timer until it fired, was reset or was cancelled.
     #[serde(flatten)]
     pub span: Span,
     /// The time at which the timer was due.
@@ -118,7 +118,7 @@ pub struct Bar {
     pub fired: bool,
 }
 
-/// A message.
+/// A message, drawn as an arrow from its sender to its receiver.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Arrow {
     /// The sender.
@@ -139,14 +139,14 @@ pub struct Arrow {
     pub refuses: bool,
     /// The number of log entries in the message.
     pub entries: u32,
-    /// The index of the moment in which the receiver handled the message.
+    /// The index in [`Timeline::moments`] of the moment in which the receiver handled the message.
     pub taken: Option<u32>,
 }
 
 /// A cut link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Cut {
-    /// The time without messages.
+    /// The period during which the link was cut.
     #[serde(flatten)]
     pub span: Span,
     /// The sender of the lost messages.
@@ -155,20 +155,20 @@ pub struct Cut {
     pub receiver: NodeId,
 }
 
-/// An event with its effects, or a fault.
+/// One step of the timeline: an event together with its effects, or a fault.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Moment {
     /// The time.
     pub t: u64,
     /// The node.
     pub node: NodeId,
-    /// The event or fault.
+    /// A description of the event or fault.
     pub what: String,
     /// The kind of the received message, if the event is a message.
     pub kind: Option<MessageKind>,
     /// The change of role, term or leader, if there was one.
     pub change: Option<Change>,
-    /// The actions.
+    /// Descriptions of the resulting actions.
     pub actions: Vec<String>,
     /// The state of the node, in the order of [`Timeline::fields`], if it changed.
     pub state: Option<Vec<String>>,

@@ -1,4 +1,4 @@
-//! The timeline as a single HTML page that needs no network.
+//! Renders a timeline as a self-contained HTML page, which works offline.
 
 use super::Timeline;
 
@@ -17,10 +17,10 @@ const SCRIPTS: [&str; 8] = [
 ];
 
 impl Timeline {
-    /// A page to walk through the run.
+    /// Renders the timeline as a self-contained, interactive HTML page.
     pub fn page(&self) -> String {
         let title = self.header.title.as_deref().unwrap_or("A run of Raft");
-        // In one pass, so that the user's text is never searched for placeholders.
+        // Substitute in a single pass, so that text from the user is never searched for placeholders.
         let mut parts = PAGE.split("{{");
         let mut page = parts.next().unwrap_or_default().to_owned();
         for part in parts {
@@ -35,7 +35,7 @@ impl Timeline {
         page
     }
 
-    /// The data for the scripts of the page. It contains no `<`, so it can be part of an HTML page.
+    /// The timeline as JSON. Every `<` is escaped, so the text can be embedded in an HTML page.
     pub fn json(&self) -> String {
         // A timeline contains only types that JSON can represent.
         let json = serde_json::to_string(self).unwrap_or_default();
@@ -43,7 +43,7 @@ impl Timeline {
     }
 }
 
-/// The text for HTML and SVG.
+/// Escapes text for HTML and SVG.
 pub(super) fn escaped(text: &str) -> String {
     text.replace('&', "&amp;")
         .replace('<', "&lt;")

@@ -1,4 +1,4 @@
-//! Recordings in memory and in files: a header line, then a record for each event. `docs/timelines.md` describes the format.
+//! Recordings in memory and in trace files. A file has a header line followed by one record per line, as described in `docs/timelines.md`.
 
 use core::fmt;
 use std::io::{BufRead, Write};
@@ -12,14 +12,14 @@ use crate::world::{Observation, ObservedFault, Observer};
 
 /// The content of a record.
 pub type What = raft_core::trace::What<ObservedFault>;
-/// A line of a trace after the first.
+/// One line of a trace, other than the header.
 pub type Record = raft_core::trace::Record<ObservedFault>;
 
-/// The header of a recording of a world.
+/// Returns the header for a recording of a world with these settings and this seed.
 ///
 /// # Panics
 ///
-/// If no world can have these settings.
+/// Panics if the settings are invalid.
 pub fn header_of(settings: &Settings, seed: u64) -> Header {
     let voters = (0..settings.nodes as u64).map(NodeId);
     let config = Config::new(NodeId(0), settings.options).expect("valid settings");
@@ -32,12 +32,12 @@ pub fn header_of(settings: &Settings, seed: u64) -> Header {
     }
 }
 
-/// A trace in memory.
+/// A trace in memory: everything that happened in one run.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Recording {
-    /// The first line.
+    /// The description of the run, which is the first line of a trace file.
     pub header: Header,
-    /// The other lines, ordered by time.
+    /// The records, sorted by time.
     pub records: Vec<Record>,
 }
 
@@ -60,7 +60,7 @@ impl Recorder {
         core::mem::take(&mut self.records)
     }
 
-    /// The recording of a run that ended at `end`.
+    /// Returns the recording of a run that ended at `end`.
     pub fn finish(self, mut header: Header, end: Time) -> Recording {
         header.notes.extend(self.notes);
         Recording {
@@ -116,7 +116,7 @@ impl Observer for Recorder {
     }
 }
 
-/// An error in a trace, with its line, or in a set of traces to be merged.
+/// An error in reading a trace, with its line number, or in merging traces.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordingError(pub(crate) String);
 
@@ -129,11 +129,11 @@ impl fmt::Display for RecordingError {
 impl core::error::Error for RecordingError {}
 
 impl Recording {
-    /// Writes one JSON object a line.
+    /// Writes the recording as a trace file, with one JSON object per line.
     ///
     /// # Errors
     ///
-    /// The first error of writing.
+    /// Returns the first error of the writer.
     pub fn write(&self, mut out: impl Write) -> std::io::Result<()> {
         serde_json::to_writer(&mut out, &self.header)?;
         for record in &self.records {
@@ -144,12 +144,12 @@ impl Recording {
         out.flush()
     }
 
-    /// Reads all traces of a file. A node that restarts appends a new trace, perhaps after a line that was cut off when
-    /// the node was killed.
+    /// Reads all traces in a file. A node appends a new trace each time it restarts. The last line of a trace may be incomplete, because
+    /// the node may have been killed while writing it.
     ///
     /// # Errors
     ///
-    /// [`RecordingError`] names the line.
+    /// Returns a [`RecordingError`] if the file is empty or has an invalid line, whose number it reports.
     pub fn read_all(input: impl BufRead) -> Result<Vec<Self>, RecordingError> {
         let mut all: Vec<Self> = Vec::new();
         // An invalid line is an error unless it is the last of its trace.

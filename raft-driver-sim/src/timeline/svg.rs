@@ -1,4 +1,4 @@
-//! The timeline as a still picture. Text is readable at a width of 800 pixels.
+//! Renders a timeline as an SVG image whose text is readable at a width of 800 pixels.
 
 use core::fmt::Write as _;
 use core::ops::Range;
@@ -38,7 +38,7 @@ struct Drawing<'a> {
 }
 
 impl Timeline {
-    /// A still picture of a time window, in nanoseconds.
+    /// Renders a time window, given in nanoseconds, as an SVG image.
     pub fn svg(&self, window: Range<u64>) -> String {
         let window = window.start..window.end.min(self.end).max(window.start + 1);
         let cuts = self.cut_rows(&window);
@@ -279,8 +279,7 @@ impl Drawing<'_> {
             (source, target + lane)
         };
         let (x0, mut x1) = (self.x(arrow.sent), self.x(ends));
-        // The trace of a real node does not tell when its message was lost. Without the receiver's trace, its arrival
-        // is unknown too.
+        // The trace of a real node does not record when its message was lost. Without the receiver's trace, the arrival is unknown too.
         let traced = |lane: &Lane| lane.node == arrow.to && lane.traced;
         let traced = self.timeline.lanes.iter().any(traced);
         let unknown = traced && ends == arrow.sent && arrow.taken.is_none();
@@ -380,7 +379,7 @@ const fn message_class(arrow: &Arrow) -> &'static str {
     }
 }
 
-/// A round distance between at most ten marks.
+/// A round interval between axis ticks, such that `span` has at most ten intervals.
 fn tick(span: u64) -> u64 {
     let powers = (0..).map(|power| 10_u64.pow(power));
     let mut steps = powers.flat_map(|power| [power, 2 * power, 5 * power]);

@@ -1,4 +1,4 @@
-//! Events, actions and states as text.
+//! Describes events, actions and states in words, for the labels and the side panel of a timeline.
 
 use raft_core::{
     Action, Append, AppendResult, Cause, Change, Event, Leader, Leadership, Log, LogAction,

@@ -1,11 +1,11 @@
-//! The proposals and reads of simulated clients.
+//! Proposals and reads from simulated clients.
 
 use raft_core::{Event, LogPosition, NodeId, ProposalRefusal};
 
 use super::{Observer, World, driver, step};
 use crate::checker::logs;
 
-/// Proposes commands at a node that runs.
+/// Proposes commands to a node. A node that cannot handle events right now refuses as if it were not the leader.
 pub(super) fn propose(
     world: &mut World<impl Observer>,
     node: NodeId,
@@ -27,7 +27,7 @@ pub(super) fn propose(
     Ok(proposed)
 }
 
-/// Begins a read, and notes the last entry that it must show.
+/// Starts a read, and records the last committed entry, which the read must observe.
 pub(super) fn read(world: &mut World<impl Observer>, node: NodeId) -> bool {
     let index = world.index(node);
     let local = world.local_now(index);

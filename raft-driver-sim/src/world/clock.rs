@@ -1,4 +1,4 @@
-//! The clock of a machine. It may drift, leap and stop.
+//! The clock of a simulated machine, which can drift, jump forward and stop.
 
 use core::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::time::{LocalTime, Time};
 pub struct ClockRate(u32);
 
 impl ClockRate {
-    /// The rate of a true clock.
+    /// The rate of an accurate clock.
     pub const TRUE: ClockRate = ClockRate(1_000_000);
     /// The rate of a stopped clock.
     pub const STOPPED: ClockRate = ClockRate(0);
@@ -27,7 +27,7 @@ impl ClockRate {
         self.0
     }
 
-    /// Whether the drift is at most 1 %, which leases allow for.
+    /// Whether the drift is at most 1 %, which is what leases tolerate.
     pub const fn is_within_lease_drift(self) -> bool {
         self.0 >= 990_000 && self.0 <= 1_010_000
     }
@@ -42,7 +42,7 @@ pub(crate) struct Clock {
 }
 
 impl Clock {
-    /// A true clock that shows `shown` at time 0.
+    /// An accurate clock that reads `shown` at time 0.
     pub(crate) fn new(shown: LocalTime) -> Self {
         Clock {
             rate: ClockRate::TRUE,

@@ -1,5 +1,5 @@
-//! The disk of a machine. Synced writes survive a crash. An unsynced write may survive it, and a restarted process may
-//! read it from the page cache.
+//! The simulated disk that holds a node's term and vote. Synced writes always survive a crash, and an unsynced write may or may not. After
+//! only the process is killed, its successor may read an unsynced write from the page cache.
 
 use core::ops::RangeInclusive;
 use core::time::Duration;
@@ -15,7 +15,7 @@ use crate::time::nanos;
 pub(crate) struct Disk {
     pub(crate) options: DiskOptions,
     pub(crate) durable: HardState,
-    /// The end of the embedder's log, which is always durable.
+    /// The end of the log that the application replicates itself. It is always durable.
     pub(crate) last_log: LogPosition,
     unsynced: Option<HardState>,
     pub(super) random: Random,
@@ -66,7 +66,7 @@ impl Disk {
         self.is_syncing() && self.options.syncing == Syncing::Blocks
     }
 
-    /// The process stops. An unsynced write is in the page cache or was never written.
+    /// Simulates killing the process. An unsynced write either stays in the page cache or was never issued.
     pub(crate) fn kill(&mut self) {
         if self.random.chance(Chance::percent(50)) {
             self.unsynced = None;
@@ -86,7 +86,7 @@ impl Disk {
         }
     }
 
-    /// The machine stops. An unsynced write is lost or complete, because a file is replaced atomically.
+    /// Simulates a power loss. An unsynced write is either lost or complete, because the file is replaced atomically.
     pub(crate) fn crash(&mut self) {
         if let Some(hard_state) = self.unsynced.take()
             && self.random.chance(Chance::percent(50))

@@ -1,4 +1,4 @@
-//! The driver of a simulated node: the loop around [`raft_core::Node`], with the checker beside it.
+//! The driver of a simulated node: the event loop around [`raft_core::Node`]. It reports every action to the checker.
 
 use raft_core::{Action, Event, Leadership, Message, Next, NodeId, Timer, TimerAction};
 
@@ -8,8 +8,8 @@ use super::{World, replicate, step};
 use crate::checker::{history, leases, rounds};
 use crate::time::LocalTime;
 
-/// Lets a node do everything that it can do now. Pending actions come before events, and due timers before
-/// messages.
+/// Runs a node until it has nothing more to do at the current time. Pending actions are executed before new events are handled, and due
+/// timers before messages.
 pub(super) fn serve(world: &mut World<impl Observer>, index: usize) {
     loop {
         carry_out_pending(world, index);
@@ -21,7 +21,7 @@ pub(super) fn serve(world: &mut World<impl Observer>, index: usize) {
         let Some(process) = machine.process.as_mut() else {
             return;
         };
-        // It falls silent until its log is written, so that another node is elected.
+        // A node with a stalled log handles no events until the write completes, so that another node can be elected.
         if process.node.is_stalled(local) {
             return;
         }
@@ -50,7 +50,7 @@ pub(super) fn serve(world: &mut World<impl Observer>, index: usize) {
     schedule_wake(world, index);
 }
 
-/// Gives a node an event that is neither a message nor a timer, and lets the node act on it.
+/// Delivers an event that is neither a message nor a timer, and runs the node.
 pub(super) fn tell(world: &mut World<impl Observer>, index: usize, event: Event) {
     let local = world.local_now(index);
     if world.machines[index].process.is_some() {
@@ -90,7 +90,7 @@ fn carry_out_pending(world: &mut World<impl Observer>, index: usize) {
                 replicate::write_log(world, index, &append, entries)
             }
             Some(Next::Sync) => replicate::sync_log(world, index),
-            // A node that waits too long for its disk falls silent.
+            // The node is waiting for its disk, or has nothing to do.
             Some(Next::Wait(_)) | None => return,
         }
     }
@@ -227,8 +227,8 @@ pub(super) fn lose(world: &mut World<impl Observer>, from: usize, to: usize, mes
     world.observe(from, Observation::Lost { to, message });
 }
 
-/// Schedules a wake-up at the node's next deadline. An earlier wake-up stays in the queue: it costs less than
-/// taking one out at each heartbeat.
+/// Schedules a wake-up for the node's next deadline. An earlier wake-up is left in the queue, because a spurious wake-up is cheaper than
+/// removing one on every heartbeat.
 pub(super) fn schedule_wake(world: &mut World<impl Observer>, index: usize) {
     let machine = &mut world.machines[index];
     let process = machine.process.as_ref();

@@ -1,4 +1,4 @@
-//! The events of a world: a process starts, or something in the queue is due.
+//! Handles the events of a world: process starts, and the entries of the event queue as they become due.
 
 use raft_core::{Event, Node, NodeId, RoleKind};
 
@@ -94,7 +94,7 @@ pub(super) fn start(world: &mut World<impl Observer>, index: usize) {
     }
 }
 
-/// Clients ask every node that leads, or still believes so.
+/// Sends a command and a read to every node that believes it is the leader.
 fn clients_propose(world: &mut World<impl Observer>) {
     let Some(every) = world.settings.log.and_then(|log| log.propose_every) else {
         return;
@@ -104,7 +104,7 @@ fn clients_propose(world: &mut World<impl Observer>) {
             .role(node)
             .is_some_and(|role| role.kind() == RoleKind::Leader)
         {
-            // These clients do not try again.
+            // These clients do not retry.
             let _ = world.propose_next(node, 1);
             clients::read(world, node);
         }
@@ -140,7 +140,7 @@ fn snapshot_arrives(world: &mut World<impl Observer>, from: usize, to: usize, st
     driver::tell(world, to, Event::SnapshotReceived { position, members });
 }
 
-/// The newest snapshot of a running node. If it has none, it takes one.
+/// The snapshot that a running node sends to a follower. If it has none yet, it takes one.
 fn lend_snapshot(world: &mut World<impl Observer>, index: usize) -> Option<Snapshot> {
     let machine = &world.machines[index];
     if machine.process.is_none() || machine.paused {
@@ -149,7 +149,7 @@ fn lend_snapshot(world: &mut World<impl Observer>, index: usize) -> Option<Snaps
     if machine.log.as_ref()?.snapshot.is_none() {
         replicate::compact(world, NodeId(index as u64), u64::MAX);
     }
-    // The next round asks for the entries behind the snapshot.
+    // Keep the entries after the snapshot until the next round, in which the follower will need them.
     let until = world.now + 2 * world.machines[index].config.heartbeat_interval();
     let log = world.machines[index].log.as_mut()?;
     let snapshot = log.snapshot.clone()?;

@@ -12,9 +12,10 @@ use super::observer::{ObservedFault, Observer};
 use super::{World, driver, events};
 use crate::settings::{Conditions, DiskOptions, Settings};
 
-/// Faults. They take effect at once. A fault that does not apply, such as the crash of a stopped node, does nothing.
+/// Fault injection. Faults take effect immediately. A fault that does not apply, such as crashing a node that is already down, has no
+/// effect.
 impl<O: Observer> World<O> {
-    /// Stops the machine. The disk keeps synced writes only; an unfinished write may be there afterwards or not.
+    /// Cuts the machine's power. Synced writes survive, and a write in progress may or may not survive.
     pub fn crash(&mut self, node: NodeId) {
         let index = self.index(node);
         let ran = self.stop(index);
@@ -28,7 +29,7 @@ impl<O: Observer> World<O> {
         }
     }
 
-    /// Stops the process. The machine goes on, and the next process syncs every write that it reads.
+    /// Kills the process while the machine keeps running. The next process syncs any unsynced write that it reads.
     pub fn kill(&mut self, node: NodeId) {
         let index = self.index(node);
         if self.stop(index) {
@@ -37,7 +38,7 @@ impl<O: Observer> World<O> {
         }
     }
 
-    /// Crashes the node after so many more actions, perhaps in the middle of a step.
+    /// Crashes the node after this many more actions, which may be in the middle of a step.
     pub fn crash_after_actions(&mut self, node: NodeId, actions: u32) {
         self.interrupt(node, actions, true);
     }
@@ -51,7 +52,7 @@ impl<O: Observer> World<O> {
         }
     }
 
-    /// Suspends the process. Its clock goes on, and messages wait in the socket's buffer.
+    /// Suspends the process. Its clock keeps running, and incoming messages wait in the socket buffer.
     pub fn pause(&mut self, node: NodeId) {
         let index = self.index(node);
         let machine = &mut self.machines[index];
@@ -61,12 +62,12 @@ impl<O: Observer> World<O> {
         }
     }
 
-    /// Suspends the process after so many more actions.
+    /// Suspends the process after this many more actions.
     pub fn pause_after_actions(&mut self, node: NodeId, actions: u32) {
         self.interrupt(node, actions, false);
     }
 
-    /// Continues a suspended process. It handles due timers first, then the waiting messages.
+    /// Resumes a suspended process. It handles due timers first, and then the waiting messages.
     pub fn resume(&mut self, node: NodeId) {
         let index = self.index(node);
         if core::mem::take(&mut self.machines[index].paused) {
@@ -75,8 +76,7 @@ impl<O: Observer> World<O> {
         }
     }
 
-    /// Sets the rate of the node's clock. Beyond the drift that leases allow for, the checker ignores leases from now
-    /// on.
+    /// Sets the rate of the node's clock. If the drift exceeds what leases tolerate, leases are not checked for the rest of the run.
     pub fn set_clock_rate(&mut self, node: NodeId, rate: ClockRate) {
         let index = self.index(node);
         self.fault(index, ObservedFault::ClockRate(rate));
@@ -89,7 +89,7 @@ impl<O: Observer> World<O> {
         driver::schedule_wake(self, index);
     }
 
-    /// Moves the node's clock forward. The checker ignores leases from now on.
+    /// Moves the node's clock forward. Leases are not checked for the rest of the run.
     pub fn leap_clock(&mut self, node: NodeId, by: Duration) {
         let index = self.index(node);
         self.fault(index, ObservedFault::ClockLeap(by));
@@ -106,7 +106,7 @@ impl<O: Observer> World<O> {
         self.machines[index].disk.options = options;
     }
 
-    /// Sets the duration of the next syncs of the node's log. `None` takes that of [`World::set_disk`].
+    /// Sets how long future syncs of the node's log take. With `None`, they take as long as set by [`World::set_disk`].
     pub fn set_log_disk(&mut self, node: NodeId, sync: Option<RangeInclusive<Duration>>) {
         let index = self.index(node);
         if let Some(log) = &mut self.machines[index].log {
@@ -114,7 +114,7 @@ impl<O: Observer> World<O> {
         }
     }
 
-    /// Sets the end of the node's log, durably. The caller must keep the logs of the world consistent.
+    /// Durably sets the last position of a log that the application replicates itself. The caller must keep the nodes' logs consistent.
     pub fn set_log_tail(&mut self, node: NodeId, last_log: LogPosition) {
         let index = self.index(node);
         self.fault(index, ObservedFault::LogTail(last_log));
@@ -122,7 +122,7 @@ impl<O: Observer> World<O> {
         driver::tell(self, index, Event::LogTailMoved(last_log));
     }
 
-    /// Asks the node to hand leadership over ([`Event::TransferLeadership`]).
+    /// Asks the node to transfer leadership (see [`Event::TransferLeadership`]).
     pub fn transfer_leadership(&mut self, node: NodeId, to: Option<NodeId>, stopped: bool) {
         let index = self.index(node);
         driver::tell(self, index, Event::TransferLeadership { to, stopped });
@@ -182,7 +182,7 @@ impl<O: Observer> World<O> {
         }
     }
 
-    /// Cuts all links but those within a group. A node without a group is isolated.
+    /// Cuts all links between groups, and heals those within each group. A node that is in no group is isolated.
     pub fn partition(&mut self, groups: &[&[NodeId]]) {
         for a in self.node_ids() {
             for b in self.node_ids() {
@@ -201,8 +201,8 @@ impl<O: Observer> World<O> {
         }
     }
 
-    /// Ends all faults: every node runs, may campaign and has a true clock; disks and links are as `settings` says.
-    /// Messages under way may still be late.
+    /// Ends all faults. Afterwards every node is running, may campaign and has an accurate clock, and disks and links behave as in
+    /// `settings`. Messages that are already in flight keep their delays.
     pub fn end_faults(&mut self, settings: &Settings) {
         self.heal_all();
         self.set_conditions(settings.requests, settings.responses);
@@ -228,13 +228,13 @@ impl<O: Observer> World<O> {
         self.end_faults(settings)
     }
 
-    /// Sets the conditions of requests and responses on all links without conditions of their own.
+    /// Sets the network conditions for requests and responses, on all links that have no conditions of their own.
     pub fn set_conditions(&mut self, requests: Conditions, responses: Conditions) {
         self.network.requests = requests;
         self.network.responses = responses;
     }
 
-    /// Sets the conditions of one link in one direction. `None` restores the general ones.
+    /// Sets the conditions of one link in one direction. `None` restores the network-wide conditions.
     pub fn set_link_conditions(
         &mut self,
         from: NodeId,
@@ -245,7 +245,7 @@ impl<O: Observer> World<O> {
         self.network.set_conditions(from, to, conditions);
     }
 
-    /// Ends the process, and returns whether it ran.
+    /// Stops the process, and returns whether it was running.
     fn stop(&mut self, index: usize) -> bool {
         let machine = &mut self.machines[index];
         let ran = machine.process.take().is_some();

@@ -1,4 +1,4 @@
-//! The log on a machine's disk, with the bytes and the code of a real one. A crash tears an unfinished write at any byte.
+//! The log on a simulated disk. It uses the real storage code and file format, so a crash can tear a write at any byte.
 
 use core::ops::RangeInclusive;
 use core::time::Duration;
@@ -12,10 +12,11 @@ use crate::time::Time;
 /// An entry of a simulated log.
 pub type Entry = raft_core::Entry<u64>;
 
-/// The commands beside a message.
+/// The commands that accompany an `AppendEntries` message.
 pub(crate) type Batch = Vec<Option<u64>>;
 
-/// A longer segment gets a successor. Many logs of a simulation are longer, and deletes leave whole files behind.
+/// The size at which a new segment is started. It is small, so that many simulated logs have several segments and deletions affect whole
+/// files.
 const SEGMENT: u64 = 1 << 12;
 const CLUSTER: &str = "simulated";
 const WORKS: &str = "a disk in memory works";
@@ -41,15 +42,15 @@ pub(crate) struct LogDisk {
     syncing: LogIndex,
     /// Entries to delete after the current sync.
     deleted: Option<(LogPosition, Membership)>,
-    /// The duration of a sync. None if the log is on the disk of the state.
+    /// How long a sync takes. `None` if the log shares the disk of the term and vote.
     pub(crate) sync: Option<RangeInclusive<Duration>>,
     pub(crate) snapshot: Option<Snapshot>,
-    /// The last entry of a snapshot that another node loads, and how long the log keeps all entries behind it.
+    /// The last entry of a snapshot that was sent to another node, and the time until which the entries after it must not be compacted.
     pub(crate) lent: Option<(LogIndex, Time)>,
 }
 
 impl LogDisk {
-    /// An empty log. A founder knows the members.
+    /// An empty log. `members` is the initial membership, or `None` for a node that joins later.
     pub(crate) fn new(
         node: NodeId,
         members: Option<Membership>,
@@ -70,7 +71,7 @@ impl LogDisk {
         }
     }
 
-    /// What a process reads.
+    /// The log as the running process sees it, including unsynced writes.
     pub(crate) fn written(&self) -> &MemoryLog<u64> {
         &self.written
     }
@@ -103,7 +104,7 @@ impl LogDisk {
         LogIndex(self.written.base().index.0 + self.written.entries().len() as u64)
     }
 
-    /// The machine stops. Any part of the unfinished write is on the disk.
+    /// Simulates a power loss, which a random prefix of the unsynced bytes survives.
     pub(crate) fn crash(&mut self, random: &mut Random) {
         let files = self.disk.files_mut();
         let left = random.below(files.unsynced() + 1);
@@ -111,7 +112,7 @@ impl LogDisk {
         self.read();
     }
 
-    /// Reads the log for a new process. This syncs what a killed one has written.
+    /// Opens the log for a new process. This syncs whatever a killed process had written.
     pub(crate) fn open(&mut self) -> StoredLog {
         self.read();
         self.written.stored().expect("a node wrote this log")

@@ -1,4 +1,4 @@
-//! A simulated machine and the process that it runs.
+//! A simulated machine and its process. The machine holds what survives a restart, and the process holds what does not.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -52,15 +52,15 @@ pub(crate) struct Process {
     pub(crate) applied: LogIndex,
     /// Reads that wait, each with the last entry that was committed when it arrived.
     pub(crate) reads: VecDeque<(Read, LogIndex)>,
-    /// Whether a snapshot is on its way.
+    /// Whether a snapshot transfer to this node is in progress.
     pub(crate) fetching: bool,
-    /// The term that this node leads, by the actions that were carried out.
+    /// The term in which this node is leader, according to the actions executed so far.
     pub(crate) leading: Option<Term>,
     pub(crate) inbox: VecDeque<(usize, Message, Option<Batch>)>,
     /// The duration that the election timer was last set to.
     pub(crate) election_set_to: Duration,
-    /// The numbers of election timers that heartbeats and votes set. A driver that does not postpone elections ignores
-    /// these deadlines.
+    /// The sequence numbers of election timers that were set by heartbeats and votes. With [`Settings::postponing`] off, the driver ignores
+    /// their deadlines.
     postponed: Vec<u64>,
 }
 
@@ -78,7 +78,7 @@ impl Process {
         }
     }
 
-    /// Puts a message into the inbox. Returns whether there was room.
+    /// Puts a message into the inbox. Returns false if the inbox is full.
     pub(crate) fn accept(&mut self, from: usize, message: Message, entries: Option<Batch>) -> bool {
         let has_room = self.inbox.len() < INBOX;
         if has_room {
@@ -108,7 +108,7 @@ impl Process {
         }
     }
 
-    /// Takes the next action. The settings may tell the driver to disobey a timer.
+    /// Returns the next action. Depending on the settings, the deadline of a timer is changed to simulate a faulty driver.
     pub(crate) fn next_action(
         &mut self,
         now: LocalTime,
@@ -162,7 +162,7 @@ impl Machine {
         id: NodeId,
         members: &Membership,
     ) -> Result<Machine, ConfigError> {
-        // Clocks show different times, so that code that compares them fails.
+        // Each clock starts at a different value, to expose code that compares the clocks of different nodes.
         let shown = LocalTime::from_nanos((index as u64 + 1) * 1_000_000_007);
         Ok(Machine {
             config: Config::new(id, settings.options_of(id))?,
@@ -182,7 +182,7 @@ impl Machine {
         })
     }
 
-    /// Whether the process can carry out its next action.
+    /// Whether the process can execute its next action.
     pub(crate) fn can_act(&self) -> bool {
         self.process.is_some()
             && !self.paused
@@ -190,12 +190,12 @@ impl Machine {
             && !self.waits_for_log()
     }
 
-    /// Whether a process with one thread syncs its log.
+    /// Whether a single-threaded process is blocked in a log sync.
     fn waits_for_log(&self) -> bool {
         self.log_syncs && self.disk.options.syncing == Syncing::Blocks
     }
 
-    /// Whether the process can take the next event.
+    /// Whether the process can handle its next event.
     pub(crate) fn can_step(&self) -> bool {
         self.process.is_some() && !self.paused && !self.disk.holds_events() && !self.waits_for_log()
     }

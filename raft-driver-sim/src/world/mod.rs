@@ -1,4 +1,5 @@
-//! The simulated world: machines, a network, and a queue of events.
+//! A discrete-event simulation of Raft cores, with their machines and network. Every random choice derives from the seed, and simultaneous
+//! events run in the order in which they were scheduled, so a run can be reproduced exactly.
 
 mod clients;
 mod clock;
@@ -39,9 +40,9 @@ pub use stats::Stats;
 pub use trace::Trace;
 pub(crate) use trace::write_message;
 
-/// A deterministic simulation of a cluster. The [crate's documentation](crate) has an example.
+/// A deterministic simulation of a cluster of Raft cores. The [crate documentation](crate) has an example.
 ///
-/// Methods with a [`NodeId`] panic if the world has no such node.
+/// Methods that take a [`NodeId`] panic if the world has no such node.
 #[derive(Debug)]
 pub struct World<O = ()> {
     now: Time,
@@ -58,22 +59,22 @@ pub struct World<O = ()> {
 }
 
 impl World<()> {
-    /// Makes a world and starts all nodes at time 0.
+    /// Creates a world and starts all nodes at time 0.
     ///
     /// # Errors
     ///
-    /// [`ConfigError`] if no node can have these settings.
+    /// Returns [`ConfigError`] if the settings are invalid.
     pub fn new(settings: &Settings, seed: u64) -> Result<Self, ConfigError> {
         Self::observed(settings, seed, ())
     }
 }
 
 impl<O: Observer> World<O> {
-    /// [`World::new`] with an [`Observer`].
+    /// Like [`World::new`], with an [`Observer`] that receives everything that happens.
     ///
     /// # Errors
     ///
-    /// [`ConfigError`] if no node can have these settings.
+    /// Returns [`ConfigError`] if the settings are invalid.
     pub fn observed(settings: &Settings, seed: u64, observer: O) -> Result<Self, ConfigError> {
         let ids: Vec<NodeId> = (0..settings.nodes as u64).map(NodeId).collect();
         let joining = settings.log.map_or(0, |log| log.joining);
@@ -114,7 +115,7 @@ impl<O: Observer> World<O> {
     ///
     /// # Errors
     ///
-    /// The first [`Violation`] of an invariant. The world stops there.
+    /// Returns the first [`Violation`] of an invariant. The world does not advance past it.
     pub fn run_until(&mut self, time: Time) -> Result<(), Violation> {
         self.run_until_or(time, |_| false).map(|_| ())
     }
@@ -161,12 +162,12 @@ impl<O: Observer> World<O> {
         &self.observer
     }
 
-    /// The observer, for changes.
+    /// A mutable reference to the observer.
     pub fn observer_mut(&mut self) -> &mut O {
         &mut self.observer
     }
 
-    /// Ends the world and returns the observer.
+    /// Consumes the world and returns the observer.
     pub fn into_observer(self) -> O {
         self.observer
     }
@@ -184,12 +185,12 @@ impl<O: Observer> World<O> {
             .observe(self.now, NodeId(index as u64), observation);
     }
 
-    /// Proposes commands at a node, and returns the position of the last one. It is committed when an entry at this index is
-    /// applied that has this term. The nodes need [`Settings::log`].
+    /// Proposes commands to a node, and returns the log position of the last one. The commands are committed once an entry with that index
+    /// and term is applied. Requires [`Settings::log`].
     ///
     /// # Errors
     ///
-    /// The reason for a refusal. A node that is down or suspended refuses as one that does not lead.
+    /// Returns the reason if the node refuses. A node that is down or suspended refuses as if it were not the leader.
     pub fn propose(
         &mut self,
         node: NodeId,
@@ -198,19 +199,19 @@ impl<O: Observer> World<O> {
         clients::propose(self, node, commands)
     }
 
-    /// Begins a linearizable read at a node. The checker compares its answer with everything that was committed before. Returns
-    /// whether the node takes the read; a new leader may still refuse it later.
+    /// Starts a linearizable read on a node, and returns whether the node accepted it. A newly elected leader may still reject it later.
+    /// The checker verifies that the read observes everything that was committed before it started.
     pub fn read(&mut self, node: NodeId) -> bool {
         clients::read(self, node)
     }
 
-    /// Lets a node take a snapshot of everything that it has applied, and delete its log up to `keep` entries before it. The
-    /// log keeps the entries behind a snapshot that another node has just loaded.
+    /// Makes a node take a snapshot of everything that it has applied, and compact its log except for the last `keep` entries that the
+    /// snapshot covers. Entries that follow a snapshot just sent to another node are kept too.
     pub fn compact(&mut self, node: NodeId, keep: u64) {
         replicate::compact(self, node, keep)
     }
 
-    /// Asks a node to change the members ([`Event::ChangeMembers`]).
+    /// Asks a node to change the membership (see [`Event::ChangeMembers`]).
     pub fn change_members(&mut self, node: NodeId, change: Change) {
         let index = self.index(node);
         let event = Event::ChangeMembers {
@@ -220,7 +221,7 @@ impl<O: Observer> World<O> {
         driver::tell(self, index, event);
     }
 
-    /// Proposes that many commands, each with a number of its own. The result is that of [`World::propose`].
+    /// Proposes `count` commands with unique values. The result is as for [`World::propose`].
     pub(crate) fn propose_next(
         &mut self,
         node: NodeId,
@@ -238,7 +239,7 @@ impl<O: Observer> World<O> {
         log.written().entry(index).copied()
     }
 
-    /// The entries in a node's log, without those that were deleted after a snapshot.
+    /// The entries in a node's log, excluding those that were compacted.
     pub fn entries(&self, node: NodeId) -> impl Iterator<Item = &Entry> {
         let log = self.machines[self.index(node)].log.as_ref();
         log.into_iter().flat_map(|log| log.written().entries())
@@ -260,7 +261,7 @@ impl<O: Observer> World<O> {
         process.map_or(LogIndex(0), |process| process.applied)
     }
 
-    /// The world's time.
+    /// The current simulated time.
     pub fn now(&self) -> Time {
         self.now
     }
@@ -287,12 +288,12 @@ impl<O: Observer> World<O> {
             .map(|process| process.node.raft().state())
     }
 
-    /// The state on a node's disk.
+    /// The term and vote that are durable on a node's disk.
     pub fn durable(&self, node: NodeId) -> HardState {
         self.machines[self.index(node)].disk.durable
     }
 
-    /// The end of a node's log.
+    /// The last log position that was set with [`World::set_log_tail`].
     pub fn last_log(&self, node: NodeId) -> LogPosition {
         self.machines[self.index(node)].disk.last_log
     }
@@ -330,7 +331,7 @@ impl<O: Observer> World<O> {
         self.machines[self.index(node)].paused
     }
 
-    /// The term that a node leads, by the actions that it has carried out. Another node may lead a higher term already.
+    /// The term in which a node is leader, according to the actions that it has executed. Another node may already lead a higher term.
     pub fn leading(&self, node: NodeId) -> Option<Term> {
         self.process(node).and_then(|process| process.leading)
     }
@@ -342,13 +343,13 @@ impl<O: Observer> World<O> {
             .max_by_key(|(_, term)| *term)
     }
 
-    /// The term of the lease that a node holds by its own clock.
+    /// The term of a node's lease, if the lease is valid according to the node's own clock.
     pub fn lease(&self, node: NodeId) -> Option<Term> {
         let now = self.local_time(node);
         self.process(node)?.node.lease().valid_at(now)
     }
 
-    /// The leader that all members follow, learners included. All of them run and are in its term.
+    /// The leader, if all members including learners are running, are in its term and follow it.
     pub fn agreed_leader(&self) -> Option<NodeId> {
         let (leader, term) = self.leader()?;
         self.state(leader)?
@@ -365,7 +366,7 @@ impl<O: Observer> World<O> {
             .then_some(leader)
     }
 
-    /// The highest term of all nodes. Stopped nodes count with the state of their disks.
+    /// The highest term of any node. For a node that is down, the term on its disk is used.
     pub fn highest_term(&self) -> Term {
         self.node_ids()
             .map(|node| match self.state(node) {

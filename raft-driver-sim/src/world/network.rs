@@ -64,7 +64,7 @@ impl Network {
         self.link(from, to).conditions = conditions;
     }
 
-    /// Draws the delay of bytes in an ordered channel. A loss costs a round trip more.
+    /// Chooses the delay of data on an ordered stream. A lost packet is retransmitted, which adds one round trip.
     pub(crate) fn stream_delay(&mut self, from: usize, to: usize) -> Duration {
         let conditions = self.link(from, to).conditions.unwrap_or(self.requests);
         let trips = if self.random.chance(conditions.loss) {
@@ -76,7 +76,7 @@ impl Network {
         Duration::from_nanos(self.random.between(least, most)) * trips
     }
 
-    /// Draws the delays of the copies of a message as it is sent. A later cut does not affect messages under way.
+    /// Chooses the delays of the copies of a message when it is sent. Cutting the link later does not affect messages in flight.
     #[inline]
     pub(crate) fn copies(&mut self, from: usize, to: usize, message: &Message) -> Copies {
         self.copies_of(from, to, message.kind().is_request())

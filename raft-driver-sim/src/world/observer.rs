@@ -1,4 +1,4 @@
-//! Observers of a running world.
+//! The interface through which traces, recorders and tests observe a running world.
 
 use core::time::Duration;
 
@@ -8,16 +8,16 @@ use serde::{Deserialize, Serialize};
 use super::{ClockRate, Entry};
 use crate::time::Time;
 
-/// An event, an action, a loss or a fault at a node.
+/// Something that happens at a node: an event, an action, a lost message or a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Observation<'a> {
-    /// The node steps an event.
+    /// The node handles an event.
     Event(&'a Event),
-    /// The state after that step, or after a restore.
+    /// The node's state after handling an event, or after starting.
     State(&'a State),
-    /// The driver carries out an action. For a `Persist`, the write begins.
+    /// The driver executes an action. For a `Persist`, this is the start of the write.
     Action(&'a Action),
-    /// A slow write is durable.
+    /// A write of the term and vote that was not instantaneous has become durable.
     Synced,
     /// The state machine applies a committed entry.
     Applied {
@@ -26,12 +26,12 @@ pub enum Observation<'a> {
         /// The entry.
         entry: &'a Entry,
     },
-    /// The state machine loads a snapshot in place of its state.
+    /// The state machine replaces its state with a snapshot.
     Loaded {
         /// The last entry that the snapshot covers.
         position: LogPosition,
     },
-    /// A copy of a message is on its way and will arrive.
+    /// A copy of a message is in flight and will arrive.
     InFlight {
         /// The receiver.
         to: NodeId,
@@ -40,14 +40,14 @@ pub enum Observation<'a> {
         /// The time of its arrival.
         arrives: Time,
     },
-    /// A message was lost on the way, or its receiver was down or had no room.
+    /// A message was lost in the network, or its receiver was down or had a full socket buffer.
     Lost {
         /// The receiver.
         to: NodeId,
         /// The message.
         message: &'a Message,
     },
-    /// A fault of the node begins or ends.
+    /// A fault of the node starts or ends.
     Fault(ObservedFault),
 }
 
@@ -55,19 +55,19 @@ pub enum Observation<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ObservedFault {
-    /// The machine stops.
+    /// The machine loses power.
     Crash,
-    /// The process stops, the machine goes on.
+    /// The process is killed, but the machine keeps running.
     Kill,
     /// The node starts from its disk.
     Restart,
     /// The process is suspended.
     Pause,
-    /// The process goes on.
+    /// The process resumes.
     Resume,
     /// The clock changes its rate.
     ClockRate(ClockRate),
-    /// The clock leaps forward.
+    /// The clock jumps forward.
     ClockLeap(Duration),
     /// The link to another node is cut.
     Cut {
@@ -79,11 +79,11 @@ pub enum ObservedFault {
         /// The receiver.
         to: NodeId,
     },
-    /// The end of the log moves.
+    /// The last position of a log that the application replicates itself changes.
     LogTail(LogPosition),
 }
 
-/// Sees every observation in a world, in order. `()` ignores them.
+/// Receives every observation in a world, in order. The observer `()` ignores them all.
 ///
 /// To test your own system under faults, write a model of it as an observer:
 ///
@@ -124,7 +124,7 @@ pub enum ObservedFault {
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub trait Observer {
-    /// Takes an observation at `node`.
+    /// Called for each observation, with the time and the node at which it happened.
     fn observe(&mut self, time: Time, node: NodeId, observation: Observation<'_>);
 }
 

@@ -1,4 +1,4 @@
-//! The event queue of a world.
+//! The event queue of a world. Its order is total, so that runs are deterministic.
 
 use core::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -11,14 +11,14 @@ use crate::time::Time;
 /// An event of the world.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Due {
-    /// A message arrives, with entries of the log or without.
+    /// A message arrives, possibly with log entries.
     Delivery {
         from: usize,
         to: usize,
         message: Message,
         entries: Option<Batch>,
     },
-    /// The newest snapshot of a node arrives, if the process that asked for it still runs.
+    /// A node's newest snapshot arrives, if the process that requested it is still running.
     Snapshot { from: usize, to: usize, starts: u32 },
     /// A sync of the log is done, if the process has not stopped since.
     LogSynced { node: usize, starts: u32 },
@@ -30,7 +30,7 @@ pub(crate) enum Due {
     Propose,
 }
 
-/// A small heap entry. Messages are kept beside the heap.
+/// A compact heap entry. Messages are stored outside the heap, so that heap operations stay cheap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Entry {
     Delivery { from: u8, to: u8, slot: u32 },

@@ -1,4 +1,4 @@
-//! The part of a simulated driver that replicates a log: writes, snapshots and a state machine.
+//! The replication side of the simulated driver: log writes, snapshots, and applying entries.
 
 use core::time::Duration;
 
@@ -93,7 +93,8 @@ pub(super) fn write_log(
     }
 }
 
-/// The entries that a node acknowledges are on its disk. Another leader may have replaced them since, but not in this term.
+/// Checks that the entries that a node acknowledges are durable. Responses from earlier terms are skipped, because another leader may have
+/// replaced those entries since.
 pub(super) fn check_acknowledged(
     world: &mut World<impl Observer>,
     index: usize,
@@ -167,7 +168,7 @@ pub(super) fn carry_out_log(world: &mut World<impl Observer>, index: usize, acti
     }
 }
 
-/// Answers the reads that are ready.
+/// Serves the reads that are ready.
 pub(super) fn answer_reads(world: &mut World<impl Observer>, index: usize) {
     let Some(process) = &mut world.machines[index].process else {
         return;
@@ -186,7 +187,7 @@ pub(super) fn answer_reads(world: &mut World<impl Observer>, index: usize) {
     }
 }
 
-/// Applies committed entries in order, and takes a snapshot now and then.
+/// Applies committed entries in order, and takes a snapshot when one is due.
 fn apply(world: &mut World<impl Observer>, index: usize, through: LogIndex) {
     let machine = &mut world.machines[index];
     let (Some(log), Some(process)) = (&machine.log, &mut machine.process) else {
@@ -229,7 +230,7 @@ fn apply(world: &mut World<impl Observer>, index: usize, through: LogIndex) {
     }
 }
 
-/// The transfer of a snapshot takes as long as four messages.
+/// Starts a snapshot transfer, which takes as long as four messages.
 fn fetch_snapshot(world: &mut World<impl Observer>, to: usize, from: usize) {
     let starts = world.machines[to].starts;
     let can_fetch = from < world.machines.len() && !installs_snapshot(world, to);
@@ -244,7 +245,7 @@ fn fetch_snapshot(world: &mut World<impl Observer>, to: usize, from: usize) {
     }
 }
 
-/// Whether a snapshot waits to replace the log. Another one would replace it in the meantime.
+/// Whether a received snapshot is waiting to replace the log. No other snapshot may arrive until then, because it would overwrite this one.
 pub(super) fn installs_snapshot(world: &World<impl Observer>, index: usize) -> bool {
     let Machine { log, process, .. } = &world.machines[index];
     let state = process.as_ref().map(|process| process.node.raft().state());
@@ -252,7 +253,7 @@ pub(super) fn installs_snapshot(world: &World<impl Observer>, index: usize) -> b
     known != log.as_ref().map(|log| log.written().base())
 }
 
-/// The entries beside a message. A leader reads them when it sends the message.
+/// The entries that accompany a message, which the leader reads from its log when sending. Fails if the log no longer has them.
 pub(super) fn entries_of(
     world: &World<impl Observer>,
     index: usize,

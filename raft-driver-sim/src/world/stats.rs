@@ -5,17 +5,17 @@ use raft_core::{Message, MessageKind, wire};
 /// Counters since the world began.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
-    /// Events of the world: arrivals, wake-ups and finished syncs.
+    /// Simulation events processed, such as message arrivals, wake-ups and completed syncs.
     pub events: u64,
-    /// Steps of nodes.
+    /// Events handled by nodes.
     pub steps: u64,
-    /// Delivered messages, with duplicates.
+    /// Messages delivered, including duplicates.
     pub delivered: u64,
     /// Messages lost on the way or because the receiver was down.
     pub lost: u64,
-    /// Duplicates.
+    /// Messages that the network duplicated.
     pub duplicated: u64,
-    /// Answered reads.
+    /// Reads served.
     pub reads: u64,
     /// Leaders elected.
     pub leaderships: u64,
@@ -53,7 +53,7 @@ impl Stats {
         .sum()
     }
 
-    /// The number of responses that arrived, with their duplicates.
+    /// The number of responses delivered, including duplicates.
     pub fn responses_delivered(&self) -> u64 {
         self.responses_delivered
     }

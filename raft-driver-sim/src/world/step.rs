@@ -20,7 +20,7 @@ pub(super) fn step(
     }
 }
 
-/// Checks and shows a step.
+/// Passes a completed step to the checker and the observer.
 pub(super) fn stepped(
     world: &mut World<impl Observer>,
     index: usize,

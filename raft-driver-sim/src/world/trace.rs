@@ -1,4 +1,4 @@
-//! A trace with one line for each observation.
+//! A plain-text trace with one line per observation, for reading or comparing runs.
 
 use std::io::Write;
 
@@ -7,9 +7,10 @@ use raft_core::{Action, AppendResult, Event, LogPosition, Message, NodeId};
 use super::{Observation, ObservedFault, Observer};
 use crate::time::Time;
 
-/// Writes one line for each event, action, loss and fault: the time in seconds, the node, and the observation.
+/// An [`Observer`] that writes one line for each event, action, lost message and fault. A line has the time in seconds, the node and the
+/// observation.
 ///
-/// The same settings and the same seed give the same bytes on any machine.
+/// The same settings and seed produce exactly the same output on any machine.
 #[derive(Debug)]
 pub struct Trace<W> {
     out: W,
@@ -26,7 +27,7 @@ impl<W: Write> Trace<W> {
     ///
     /// # Errors
     ///
-    /// The first error of the writer. The trace ends there.
+    /// Returns the first error of the writer. Nothing was written after that error.
     pub fn finish(self) -> std::io::Result<W> {
         match self.error {
             Some(error) => Err(error),

@@ -1,4 +1,4 @@
-//! The Rust names and the scenario words of 1482e25.
+//! Tests that deprecated Rust names and scenario keywords keep working.
 #![expect(deprecated, reason = "these names are under test")]
 
 use std::time::Duration;
@@ -23,7 +23,7 @@ fn a_script_has_its_former_words() {
         recorded("'0s keep all', '1s let 2'"),
         recorded("'0s forbid-campaigns all', '1s allow-campaigns 2'")
     );
-    // The cluster is in term 1 by then, which `log 1 7` would take.
+    // The cluster is in term 1 by then, which is the term that `log 1 7` would use.
     let end = LogPosition {
         term: Term(0),
         index: LogIndex(7),

@@ -1,4 +1,4 @@
-//! No option and no JSON field of `raft-sim` goes. The lists have those of all releases, and only grow.
+//! Tests that `raft-sim` keeps every option and JSON field that was ever released. The lists must only grow.
 
 use crate::cli::{json, raft_sim};
 
@@ -54,7 +54,7 @@ fn a_former_kind_of_network_is_searched_alone() {
 fn a_seal_is_counted_for_each_request_and_each_response() {
     let printed = json(&words("lab3a --test initial --json"));
     let field = |name| printed["tests"][0][name].as_u64().expect("a number");
-    // The last two responses may be on their way.
+    // The last two responses may still be in flight.
     let most = 2 * 40 * field("rpcs");
     assert!(
         (most - 80..=most).contains(&field("seal_bytes")),

@@ -1,4 +1,4 @@
-//! Machines: crashes, pauses, clocks, disks.
+//! Elections under machine failures: crashes, pauses, clock drift and slow disks.
 
 use std::time::Duration;
 

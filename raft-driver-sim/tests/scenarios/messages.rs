@@ -1,4 +1,4 @@
-//! Lost, late and repeated messages, different logs, and leadership transfers.
+//! Elections with lost, delayed and duplicated messages, with differing logs, and with leadership transfers.
 
 use std::time::Duration;
 
@@ -118,7 +118,7 @@ fn only_nodes_with_the_newest_log_ever_lead() {
 
 #[test]
 fn a_transfer_costs_one_term_and_less_than_a_timeout() {
-    // Work under a lease of 0.8 T has the rest of T to stop.
+    // With a lease of 0.8 T, the application gets the remaining 0.2 T to stop.
     for (stopped, least) in [(true, Duration::ZERO), (false, T / 5)] {
         for seed in SEEDS {
             let mut scene = Scene::new(5, seed);

@@ -1,4 +1,4 @@
-//! Known bad networks and machines.
+//! Tests of elections under known network and machine failures.
 //!
 //! T is 150 ms, a heartbeat comes every T/10, and messages take 1 to 10 ms. The fault begins at 2 s. Node 0 is the
 //! leader at that time.
@@ -36,7 +36,7 @@ impl Observer for Elections {
 /// A world with a leader, at 2 s.
 struct Scene {
     world: World<Elections>,
-    /// The true ids of the nodes 0, 1 and so on.
+    /// Maps the node numbers of the test, in which 0 is the initial leader, to actual node ids.
     names: Vec<NodeId>,
     began: Time,
     term: Term,
@@ -103,8 +103,7 @@ impl Scene {
         self.world.highest_term().0 - self.term.0
     }
 
-    /// Runs for 40 s and tells how many leaders were elected in the second half of it, and whether there was
-    /// one with a valid lease all that time.
+    /// Runs for 40 s. Returns how many leaders were elected in the last 20 s, and whether some node held a valid lease throughout them.
     fn second_half(&mut self) -> (usize, bool) {
         self.run(20 * S);
         let half = self.world.now();

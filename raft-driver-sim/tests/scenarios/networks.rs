@@ -1,4 +1,4 @@
-//! Links that come and go, and even partitions. The table test covers the other bad networks.
+//! Elections with flapping links and even partitions. The test in `table.rs` covers the other network failures.
 
 use super::{MS, S, SEEDS, Scene};
 

@@ -1,4 +1,4 @@
-//! The published table of what happens on known bad networks and machines.
+//! Checks the published table of outcomes under known network and machine failures.
 
 use raft_driver_sim::scenario::bad_networks::Table;
 

@@ -1,4 +1,4 @@
-//! The logs in a still picture: a row for each entry, or an area if there are many.
+//! Draws the logs in an SVG image, with one row per entry, or as a solid area if there are too many entries.
 
 use core::ops::Range;
 
@@ -38,7 +38,7 @@ pub(super) struct Rows {
 }
 
 impl Rows {
-    /// The entries that the logs got or lost in a time window. All lanes show the same ones.
+    /// The entries that any log gained or lost in a time window. All lanes show the same entries.
     pub(super) fn of(timeline: &Timeline, window: &Range<u64>) -> Self {
         let logs = || timeline.lanes.iter().map(|lane| &lane.log);
         let shows = |positions: &&Positions| {
@@ -180,7 +180,7 @@ impl Drawing<'_> {
         }
     }
 
-    /// The labels of the messages about the log, where there is room.
+    /// Draws the labels of replication messages, where they fit without overlapping.
     pub(super) fn labels(&mut self) {
         let about_log = |arrow: &&Arrow| {
             matches!(
