@@ -84,7 +84,7 @@ pub mod pathologies {
     pub type UnknownRow = crate::scenario::ScenarioError;
     pub static ALL: LazyLock<Vec<Pathology>> = LazyLock::new(Pathology::all);
     pub const ELECTION_TIMEOUT: Duration = bad_networks::ELECTION_TIMEOUT;
-    pub const WATCHED: Duration = bad_networks::MEASURED;
+    pub const WATCHED: Duration = bad_networks::MEASURED_DURATION;
 }
 
 impl BadNetwork {

@@ -7,7 +7,7 @@ pub(crate) fn raft_sim(arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_raft-sim"))
         .args(arguments)
         .output()
-        .expect("the program starts")
+        .expect("raft-sim starts")
 }
 
 pub(crate) fn json(arguments: &[&str]) -> serde_json::Value {
@@ -16,7 +16,7 @@ pub(crate) fn json(arguments: &[&str]) -> serde_json::Value {
 }
 
 #[test]
-fn the_suite_ends_with_pass_and_status_0() {
+fn the_suite_prints_pass_and_exits_with_status_0() {
     let output = raft_sim(&["lab3a", "--seed", "7"]);
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(0));
@@ -25,7 +25,7 @@ fn the_suite_ends_with_pass_and_status_0() {
 }
 
 #[test]
-fn a_wrong_command_line_is_named_and_ends_with_status_2() {
+fn a_usage_error_names_the_argument_and_exits_with_status_2() {
     for (arguments, named) in [
         (vec!["lab3a", "--runs", "0"], "--runs"),
         (vec!["lab3a", "--test", "3b"], "--test"),
@@ -49,7 +49,7 @@ fn a_wrong_command_line_is_named_and_ends_with_status_2() {
 }
 
 #[test]
-fn json_is_one_object_with_what_the_lines_say() {
+fn json_output_is_one_object_with_the_results() {
     let one = json(&["lab3a", "--seed", "3", "--test", "initial", "--json"]);
     assert_eq!(one["passed"], true);
     assert_eq!(one["tests"][0]["peers"], 3);
@@ -107,7 +107,7 @@ fn a_run_is_recorded_drawn_and_drawn_again_from_its_trace() {
 }
 
 #[test]
-fn the_swarm_says_what_it_ran_and_repeats_a_file_that_holds_a_run() {
+fn the_swarm_reports_its_runs_and_replays_a_saved_run() {
     let swarm = json(&[
         "swarm", "--seed", "5", "--runs", "3", "--nodes", "5", "--json",
     ]);
@@ -149,7 +149,7 @@ fn the_swarm_says_what_it_ran_and_repeats_a_file_that_holds_a_run() {
 }
 
 #[test]
-fn a_row_of_the_table_of_bad_networks_is_drawn_with_and_without_the_rules() {
+fn a_bad_network_is_drawn_with_the_default_protocol_and_with_plain_raft() {
     let leaderships = |more: &[&str]| {
         let arguments = [&["run", "--row", "S3"], more].concat();
         let output = raft_sim(&arguments);

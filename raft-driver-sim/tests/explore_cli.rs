@@ -9,7 +9,7 @@ fn explore(arguments: &[&str]) -> Output {
         .arg("explore")
         .args(arguments)
         .output()
-        .expect("the program starts")
+        .expect("raft-sim starts")
 }
 
 fn file(name: &str) -> PathBuf {
@@ -17,7 +17,7 @@ fn file(name: &str) -> PathBuf {
 }
 
 #[test]
-fn a_clean_box_ends_with_status_0_and_its_counts_as_json() {
+fn a_clean_search_exits_with_status_0_and_prints_its_counts() {
     let output = explore(&["--plain", "--nodes", "2", "--json"]);
     assert_eq!(output.status.code(), Some(0));
     let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("a JSON object");
@@ -37,14 +37,14 @@ fn a_plan_for_whole_members_makes_one_run() {
 }
 
 #[test]
-fn a_search_that_stops_at_a_limit_ends_with_status_3() {
+fn a_search_that_stops_at_a_limit_exits_with_status_3() {
     let output = explore(&["--terms", "2", "--max-states", "100"]);
     assert_eq!(output.status.code(), Some(3));
     assert!(String::from_utf8_lossy(&output.stdout).contains("not exhausted"));
 }
 
 #[test]
-fn an_error_ends_with_status_2_and_names_the_option_or_file() {
+fn an_error_exits_with_status_2_and_names_the_option_or_file() {
     let missing = file("no-such-trace.json");
     let missing = missing.to_str().expect("a name in Unicode");
     for (arguments, named) in [
@@ -85,7 +85,7 @@ fn the_graph_has_a_line_for_each_state_and_each_transition() {
 }
 
 #[test]
-fn a_walk_ends_with_its_counts_as_json() {
+fn a_walk_prints_its_counts_as_json() {
     let walk = [
         "--nodes", "4", "--terms", "9", "--rounds", "5", "--walk", "30000",
     ];

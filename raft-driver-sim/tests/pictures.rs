@@ -9,10 +9,10 @@ use raft_driver_sim::timeline::{Lane, Recorder, Recording, RoleSpan, Timeline, h
 use raft_driver_sim::{LogOptions, Settings, World};
 
 /// Set this variable to draw the pictures again.
-const UPDATE: &str = "RAFT_SIM_UPDATE_PICTURES";
+const UPDATE_VARIABLE: &str = "RAFT_SIM_UPDATE_PICTURES";
 
 /// The scenarios with pictures in the documentation.
-const DRAWN: [&str; 9] = [
+const DRAWN_SCENARIOS: [&str; 9] = [
     "election",
     "leader-crash",
     "heartbeats-too-slow",
@@ -34,15 +34,16 @@ fn timeline(name: &str) -> (Timeline, Scenario) {
 }
 
 fn leaders(timeline: &Timeline) -> Vec<(u64, u64)> {
-    let reigns = |lane: &Lane| {
+    let leaderships = |lane: &Lane| {
         let node = lane.node.0;
         let led = lane
             .roles
             .iter()
-            .filter(|reign| reign.role == RoleKind::Leader);
-        led.map(move |reign| (reign.term, node)).collect::<Vec<_>>()
+            .filter(|role_span| role_span.role == RoleKind::Leader);
+        led.map(move |role_span| (role_span.term, node))
+            .collect::<Vec<_>>()
     };
-    let mut leaders: Vec<(u64, u64)> = timeline.lanes.iter().flat_map(reigns).collect();
+    let mut leaders: Vec<(u64, u64)> = timeline.lanes.iter().flat_map(leaderships).collect();
     leaders.sort_unstable();
     leaders
 }
@@ -50,17 +51,17 @@ fn leaders(timeline: &Timeline) -> Vec<(u64, u64)> {
 #[test]
 fn the_pictures_are_up_to_date() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/pictures");
-    for name in DRAWN {
+    for name in DRAWN_SCENARIOS {
         let (timeline, scenario) = timeline(name);
         let drawn = timeline.svg(scenario.picture.clone());
         let file = directory.join(format!("{name}.svg"));
-        if std::env::var_os(UPDATE).is_some() {
+        if std::env::var_os(UPDATE_VARIABLE).is_some() {
             std::fs::write(&file, &drawn).expect("the directory is there");
         }
         let kept = std::fs::read_to_string(&file).unwrap_or_default();
         assert!(
             kept == drawn,
-            "{} is out of date: draw it again with {UPDATE}=1 cargo test -p raft-driver-sim --test all pictures::",
+            "{} is out of date: draw it again with {UPDATE_VARIABLE}=1 cargo test -p raft-driver-sim --test all pictures::",
             file.display()
         );
     }
@@ -92,12 +93,12 @@ fn a_crash_ends_the_role_the_timers_and_the_lease() {
     assert!(
         lane.roles
             .iter()
-            .any(|reign| reign.span.to == crash && reign.role == RoleKind::Leader)
+            .any(|role_span| role_span.span.to == crash && role_span.role == RoleKind::Leader)
     );
     assert!(
         lane.roles
             .iter()
-            .all(|reign| reign.span.to <= crash || reign.span.from >= back)
+            .all(|role_span| role_span.span.to <= crash || role_span.span.from >= back)
     );
     assert!(
         lane.timers
@@ -160,14 +161,14 @@ fn every_received_message_was_sent_before() {
 fn messages_on_a_cut_link_are_lost() {
     let (timeline, _) = timeline("one-way-cut");
     assert_eq!(timeline.cuts.len(), 2);
-    let answers = timeline.messages.iter().filter(|message| {
+    let responses = timeline.messages.iter().filter(|message| {
         let deaf = timeline
             .cuts
             .iter()
             .any(|cut| (cut.sender, cut.receiver) == (message.from, message.to));
         message.kind == MessageKind::HeartbeatResponse && deaf && message.sent > 1_000_000_000
     });
-    let early: Vec<bool> = answers.take(4).map(|message| message.lost).collect();
+    let early: Vec<bool> = responses.take(4).map(|message| message.lost).collect();
     assert_eq!(early, [true; 4]);
 }
 
@@ -177,7 +178,7 @@ fn the_page_has_its_command_and_needs_no_network() {
     let page = timeline.page();
     assert!(page.contains("raft-sim run --scenario leader-crash --seed 7"));
     assert!(!page.contains("{{"), "a placeholder is left");
-    for fetched in [
+    for external in [
         "src=",
         "href=\"http",
         "@import",
@@ -185,7 +186,7 @@ fn the_page_has_its_command_and_needs_no_network() {
         "fetch(",
         "XMLHttpRequest",
     ] {
-        assert!(!page.contains(fetched), "{fetched}");
+        assert!(!page.contains(external), "{external}");
     }
     let data = page
         .split("id=\"data\">")
@@ -201,15 +202,17 @@ fn the_page_has_its_command_and_needs_no_network() {
 
 /// The leader of the highest term at a time in nanoseconds.
 fn leads_at(timeline: &Timeline, t: u64) -> Option<u64> {
-    let reigns = |lane: &Lane| {
+    let leaderships = |lane: &Lane| {
         let node = lane.node.0;
-        let now = |reign: &&RoleSpan| {
-            reign.role == RoleKind::Leader && (reign.span.from..reign.span.to).contains(&t)
+        let now = |role_span: &&RoleSpan| {
+            role_span.role == RoleKind::Leader
+                && (role_span.span.from..role_span.span.to).contains(&t)
         };
         let led = lane.roles.iter().filter(now);
-        led.map(move |reign| (reign.term, node)).collect::<Vec<_>>()
+        led.map(move |role_span| (role_span.term, node))
+            .collect::<Vec<_>>()
     };
-    let leaders = timeline.lanes.iter().flat_map(reigns);
+    let leaders = timeline.lanes.iter().flat_map(leaderships);
     leaders.max().map(|(_, node)| node)
 }
 

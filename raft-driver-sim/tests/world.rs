@@ -80,9 +80,12 @@ fn the_network_does_not_change_the_timers_of_nodes() {
         world.observer().0
     };
     let slow = Conditions::delay(MS..=9 * MS).with_loss(Chance::percent(50));
-    let calm = Settings::default();
-    assert!(first(&calm).is_some());
-    assert_eq!(first(&calm), first(&calm.clone().with_conditions(slow)));
+    let fault_free = Settings::default();
+    assert!(first(&fault_free).is_some());
+    assert_eq!(
+        first(&fault_free),
+        first(&fault_free.clone().with_conditions(slow))
+    );
 }
 
 #[test]

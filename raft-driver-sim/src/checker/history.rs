@@ -52,7 +52,7 @@ pub(crate) fn sent(
         }
         Message::RequestVote(request) => {
             if request.leadership_transfer {
-                transfer::passes_stickiness(checker, time, index, term);
+                transfer::overrides_stickiness(checker, time, index, term);
             }
             voted(checker, time, index, term, me);
             requires_vote(checker, time, index, durable, term, me);
@@ -65,13 +65,13 @@ pub(crate) fn sent(
         Message::RequestPreVote(_) => term = Term(term.0.saturating_sub(1)),
         Message::HeartbeatResponse(response) => {
             let seen = &mut checker.seen[index];
-            seen.owes_answer = false;
+            seen.owes_response = false;
             if response.success {
-                seen.answered = seen.answered.max((response.term, response.round));
+                seen.acknowledged = seen.acknowledged.max((response.term, response.round));
             }
         }
         Message::TimeoutNow(request) => {
-            transfer::asked_to_take_over(checker, time, index, to, &request)
+            transfer::timeout_now_sent(checker, time, index, to, &request)
         }
         Message::RequestVoteResponse(_)
         | Message::AppendEntriesResponse(_)
@@ -175,7 +175,7 @@ pub(crate) fn gained(
             format!("it leads in term {term} and assumes that its predecessor has stopped")
         });
     }
-    leases::none_disturbed(checker, time, index, term, clocks);
+    leases::check_predecessors_stopped(checker, time, index, term, clocks);
 }
 
 /// Records a loss of leadership. The former leader's application may still need time to stop, unless a transfer declared it stopped.
@@ -194,8 +194,8 @@ pub(crate) fn lost(
             .get(&term)
             .map(|transfer| transfer.time_to_stop);
         let at_the_latest = local + time_to_stop.unwrap_or(checker.options[index].election_timeout);
-        seen.undisturbed = seen
-            .undisturbed
+        seen.exclusive_until = seen
+            .exclusive_until
             .map(|(led, ends)| (led, ends.min(at_the_latest)));
     }
     let led = seen.leading.take();

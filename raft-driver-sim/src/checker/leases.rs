@@ -12,9 +12,9 @@ use crate::time::{LocalTime, Time};
 ///
 /// A voter that acknowledges the round refuses to vote for its minimum election timeout T. With 1 % drift on both clocks, at least 99/101
 /// of T passes on the leader's clock. A voter acknowledges the round only if that covers the leader's lease.
-fn promised(checker: &Checker, index: usize) -> Duration {
-    let promised = checker.shortest_timeout * 99 / 101;
-    lease(&checker.options[index]).map_or(promised, |lease| lease.max(promised))
+fn exclusive_period(checker: &Checker, index: usize) -> Duration {
+    let exclusive_period = checker.shortest_timeout * 99 / 101;
+    lease(&checker.options[index]).map_or(exclusive_period, |lease| lease.max(exclusive_period))
 }
 
 /// Checks a round that a majority has confirmed. `ends` is the end of the lease on the leader's clock.
@@ -29,7 +29,7 @@ pub(crate) fn confirmed(
     ends: Option<LocalTime>,
     clocks: impl Fn(usize) -> LocalTime,
 ) {
-    let promised = promised(checker, index);
+    let exclusive_period = exclusive_period(checker, index);
     let seen = &mut checker.seen[index];
     let leading = seen.leading;
     // A round that is not in the list began before the check-quorum window.
@@ -37,11 +37,11 @@ pub(crate) fn confirmed(
         .iter()
         .rev()
         .find(|(begun, _)| *begun == round);
-    let undisturbed = begun.map(|(_, at)| *at + promised);
+    let exclusive_until = begun.map(|(_, at)| *at + exclusive_period);
     let length = lease(&checker.options[index]).unwrap_or_default();
     let latest_end = begun.map(|(_, at)| *at + length);
-    if let Some(until) = undisturbed {
-        seen.undisturbed = Some((term, until));
+    if let Some(until) = exclusive_until {
+        seen.exclusive_until = Some((term, until));
     }
     if leading != Some(term) {
         checker.violate(time, index, Invariant::LeadershipOrder, || {
@@ -54,15 +54,15 @@ pub(crate) fn confirmed(
             format!("its lease lasts longer than {length:?} from the beginning of round {round}")
         });
     }
-    if undisturbed.is_some_and(|until| local < until) {
+    if exclusive_until.is_some_and(|until| local < until) {
         for other in (0..checker.seen.len()).filter(|other| *other != index) {
-            not_disturbed(checker, time, index, term, other, None, &clocks);
+            check_no_overlap(checker, time, index, term, other, None, &clocks);
         }
     }
 }
 
 /// Checks that the applications of all earlier leaders have had time to stop when a new leader is elected.
-pub(super) fn none_disturbed(
+pub(super) fn check_predecessors_stopped(
     checker: &mut Checker,
     time: Time,
     index: usize,
@@ -70,11 +70,11 @@ pub(super) fn none_disturbed(
     clocks: impl Fn(usize) -> LocalTime,
 ) {
     for other in (0..checker.seen.len()).filter(|other| *other != index) {
-        not_disturbed(checker, time, index, term, other, Some(term), &clocks);
+        check_no_overlap(checker, time, index, term, other, Some(term), &clocks);
     }
 }
 
-fn not_disturbed(
+fn check_no_overlap(
     checker: &mut Checker,
     time: Time,
     index: usize,
@@ -83,7 +83,7 @@ fn not_disturbed(
     below: Option<Term>,
     clocks: &impl Fn(usize) -> LocalTime,
 ) {
-    let Some((other_term, until)) = checker.seen[other].undisturbed else {
+    let Some((other_term, until)) = checker.seen[other].exclusive_until else {
         return;
     };
     let counts = checker.check_leases && below.is_none_or(|below| other_term < below);

@@ -10,7 +10,7 @@ use crate::time::Time;
 type Entry = raft_core::Entry<u64>;
 
 /// How many committed entries the checker remembers. The limit keeps its memory bounded in long runs.
-const MOST: usize = 1 << 16;
+const MAX_REMEMBERED_ENTRIES: usize = 1 << 16;
 
 /// The entries that any node has written or applied.
 #[derive(Clone, Debug, Default)]
@@ -31,7 +31,7 @@ impl Logs {
 
     fn commit(&mut self, entry: Entry, term: Term) {
         self.committed.push_back((entry, term));
-        if self.committed.len() > MOST {
+        if self.committed.len() > MAX_REMEMBERED_ENTRIES {
             self.committed.pop_front();
             self.forgotten = LogIndex(self.forgotten.0 + 1);
             while let Some(first) = self.written.first_entry()
@@ -136,7 +136,7 @@ pub(crate) fn committed(checker: &Checker) -> LogIndex {
 }
 
 /// Checks that a read observes every entry that was committed before the read began.
-pub(crate) fn answered_read(
+pub(crate) fn read_served(
     checker: &mut Checker,
     time: Time,
     index: usize,

@@ -117,7 +117,7 @@ impl core::error::Error for Violation {}
 
 /// What the checker remembers about one node: its state after the last step, and the relevant parts of its history.
 #[derive(Clone, Copy, Debug)]
-struct Seen {
+struct NodeRecord {
     term: Term,
     voted_for: Option<NodeId>,
     kind: RoleKind,
@@ -138,16 +138,16 @@ struct Seen {
     round_term: Term,
     /// A term that this node led, and the time on its clock until which no other node may lead. This survives a crash, because the leader's
     /// application may keep running.
-    undisturbed: Option<(Term, LocalTime)>,
+    exclusive_until: Option<(Term, LocalTime)>,
     /// The term and number of the newest round that it acknowledged as a follower. This survives a crash.
-    answered: (Term, Round),
+    acknowledged: (Term, Round),
     /// Whether it has produced a heartbeat response that has not been sent yet.
-    owes_answer: bool,
+    owes_response: bool,
 }
 
-impl Default for Seen {
+impl Default for NodeRecord {
     fn default() -> Self {
-        Seen {
+        NodeRecord {
             term: Term(0),
             voted_for: None,
             kind: RoleKind::Follower,
@@ -160,9 +160,9 @@ impl Default for Seen {
             leading: None,
             round: Round(0),
             round_term: Term(0),
-            undisturbed: None,
-            answered: (Term(0), Round(0)),
-            owes_answer: false,
+            exclusive_until: None,
+            acknowledged: (Term(0), Round(0)),
+            owes_response: false,
         }
     }
 }
@@ -170,7 +170,7 @@ impl Default for Seen {
 /// The checker of one world.
 #[derive(Clone, Debug)]
 pub(crate) struct Checker {
-    seen: Vec<Seen>,
+    seen: Vec<NodeRecord>,
     rounds: Vec<Rounds>,
     /// The leader of each term.
     leaders: BTreeMap<Term, usize>,
@@ -193,7 +193,7 @@ impl Checker {
     pub(crate) fn new(settings: &Settings, seed: u64) -> Self {
         let options: Vec<Options> = settings.all_options().collect();
         Checker {
-            seen: vec![Seen::default(); settings.nodes],
+            seen: vec![NodeRecord::default(); settings.nodes],
             rounds: vec![Rounds::new(); settings.nodes],
             leaders: BTreeMap::new(),
             votes: BTreeMap::new(),
@@ -236,14 +236,14 @@ impl Checker {
             });
         }
         let seen = &mut self.seen[index];
-        *seen = Seen {
+        *seen = NodeRecord {
             term: state.current_term(),
             voted_for: state.voted_for(),
             in_part_one: state.in_part_one(),
             contact: Some(local),
-            undisturbed: seen.undisturbed,
-            answered: seen.answered,
-            ..Seen::default()
+            exclusive_until: seen.exclusive_until,
+            acknowledged: seen.acknowledged,
+            ..NodeRecord::default()
         };
     }
 

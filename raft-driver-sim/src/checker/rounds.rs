@@ -65,7 +65,7 @@ pub(crate) fn majority(
     let me = NodeId(index as u64);
     let counts = |voter: usize| match *change {
         Leadership::Gained { term, .. } => checker.votes.get(&(term, voter)) == Some(&me),
-        Leadership::Confirmed { term, round } => checker.seen[voter].answered >= (term, round),
+        Leadership::Confirmed { term, round } => checker.seen[voter].acknowledged >= (term, round),
         Leadership::RoundStarted { .. } | Leadership::Lost { .. } => true,
     };
     let voters = members.voters().map(|id| id.0 as usize);
@@ -110,7 +110,7 @@ pub(crate) fn election_timer_set(checker: &mut Checker, index: usize, local: Loc
 /// Checks a node that has nothing left to do: it owes no heartbeat response, and it has stepped down if it lost its majority.
 pub(crate) fn turn_ended(checker: &mut Checker, time: Time, index: usize, local: LocalTime) {
     let seen = checker.seen[index];
-    if seen.owes_answer {
+    if seen.owes_response {
         checker.violate(time, index, Invariant::PromptHeartbeats, || {
             "a heartbeat response is delayed although no write of the hard state is pending"
                 .to_owned()

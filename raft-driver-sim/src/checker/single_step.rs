@@ -2,7 +2,7 @@
 
 use raft_core::{Role, Round, State};
 
-use super::{Checker, Invariant, Seen, Step, transfer, transitions};
+use super::{Checker, Invariant, NodeRecord, Step, transfer, transitions};
 use crate::settings::Settings;
 use crate::time::Time;
 
@@ -14,19 +14,19 @@ pub(crate) fn check_alone(
     step: &Step<'_>,
 ) -> Result<(), (Invariant, String)> {
     let mut checker = Checker::new(settings, 0);
-    let mut seen = Seen {
+    let mut seen = NodeRecord {
         term: before.current_term(),
         voted_for: before.voted_for(),
         kind: before.role().kind(),
         in_part_one: before.in_part_one(),
         paused: before.paused(),
         heard: before.round(),
-        ..Seen::default()
+        ..NodeRecord::default()
     };
     if let Role::Leader(leader) = before.role() {
         seen.armed_at = leader.armed_at;
         if let Some(transfer) = leader.transfer {
-            transfer::transfer_under_way(
+            transfer::transfer_in_progress(
                 &mut checker,
                 before.current_term(),
                 transfer.to,

@@ -90,7 +90,7 @@ fn candidate(term: u64, index: u64) -> Event {
     }
 }
 
-fn answer(raft: &mut Node, from: u64, message: Message) -> (Event, Vec<Action>) {
+fn receive(raft: &mut Node, from: u64, message: Message) -> (Event, Vec<Action>) {
     let from = NodeId(from);
     take(raft, Event::Receive { from, message })
 }
@@ -110,12 +110,12 @@ pub(super) fn leader() -> Node {
         }),
         vote(1),
     ] {
-        let _ = answer(&mut raft, 1, message);
+        let _ = receive(&mut raft, 1, message);
     }
     raft
 }
 
-fn follows(round: u64) -> Message {
+fn heartbeat_response(round: u64) -> Message {
     Message::HeartbeatResponse(HeartbeatResponse {
         term: Term(1),
         success: true,
@@ -133,7 +133,7 @@ fn finds_an_old_round_that_sets_the_check_quorum_timer() {
         let _ = fire(&mut raft, Timer::Heartbeat);
     }
     // The timer is set again after three rounds.
-    let seen = answer(&mut raft, 1, follows(1));
+    let seen = receive(&mut raft, 1, heartbeat_response(1));
     let step = Step {
         event: &seen.0,
         actions: &seen.1,
@@ -143,7 +143,7 @@ fn finds_an_old_round_that_sets_the_check_quorum_timer() {
     };
     transitions::stepped(&mut checker, NOW, 0, &step);
     assert_eq!(broken(&checker), None);
-    let (event, mut actions) = answer(&mut raft, 1, follows(3));
+    let (event, mut actions) = receive(&mut raft, 1, heartbeat_response(3));
     let verdict = |actions: &[Action]| {
         let seen = (event.clone(), actions.to_vec());
         show(checker.clone(), &raft, raft.state(), seen, at(110))
@@ -248,7 +248,7 @@ fn finds_a_pre_vote_while_the_leader_may_be_alive() {
     assert_eq!(verdict(at(499)), Some(Invariant::Stickiness));
 }
 
-fn beats(round: u64) -> Message {
+fn heartbeat_request(round: u64) -> Message {
     Message::Heartbeat(heartbeat(1, round))
 }
 
@@ -256,7 +256,7 @@ fn beats(round: u64) -> Message {
 fn finds_an_old_heartbeat_that_postpones_an_election() {
     let mut raft = follower();
     let before = watching(&raft, at(0));
-    let seen = answer(&mut raft, 1, beats(5));
+    let seen = receive(&mut raft, 1, heartbeat_request(5));
     let state = raft.state();
     assert_eq!(show(before, &raft, state, seen.clone(), at(10)), None);
     for heard in [5, 6] {
@@ -271,7 +271,7 @@ fn finds_an_old_heartbeat_that_postpones_an_election() {
 fn finds_a_heartbeat_that_does_not_postpone_the_election() {
     let mut raft = follower();
     let before = watching(&raft, at(0));
-    let (event, mut actions) = answer(&mut raft, 1, beats(5));
+    let (event, mut actions) = receive(&mut raft, 1, heartbeat_request(5));
     actions.retain(|action| !matches!(action, Action::Timer(TimerAction::Set { .. })));
     let verdict = show(before, &raft, raft.state(), (event, actions), at(10));
     assert_eq!(verdict, Some(Invariant::Timers));
@@ -295,12 +295,12 @@ fn finds_a_repeated_vote_that_postpones_an_election() {
 #[test]
 fn finds_other_events_that_postpone_an_election() {
     let mut raft = follower();
-    let _ = answer(&mut raft, 1, beats(5));
+    let _ = receive(&mut raft, 1, heartbeat_request(5));
     let before = watching(&raft, at(0));
     for event in [
         Event::Receive {
             from: NodeId(1),
-            message: follows(5),
+            message: heartbeat_response(5),
         },
         Event::Receive {
             from: NodeId(1),

@@ -188,7 +188,7 @@ fn finds_a_round_without_a_start_time() {
 fn confirm(checker: &mut Checker, ends: LocalTime) {
     elect(checker, 1);
     rounds::round_started(checker, NOW, 0, Term(1), Round(1), at(0));
-    checker.seen[2].answered = (Term(1), Round(1));
+    checker.seen[2].acknowledged = (Term(1), Round(1));
     leases::confirmed(checker, NOW, 0, (Term(1), Round(1)), Some(ends), |_| at(10));
 }
 
@@ -206,7 +206,7 @@ fn finds_two_leases_on_different_clocks() {
     let mut checker = checker();
     confirm(&mut checker, at(400));
     checker.seen[1].leading = Some(Term(2));
-    checker.seen[2].answered = (Term(2), Round(1));
+    checker.seen[2].acknowledged = (Term(2), Round(1));
     rounds::round_started(&mut checker, NOW, 1, Term(2), Round(1), at(1_390));
     let confirmed = (Term(2), Round(1));
     let mut early = checker.clone();
@@ -288,7 +288,7 @@ fn finds_a_round_that_half_of_the_voters_confirm() {
     }
     gains(&mut checker, 0, 1, at(0));
     rounds::round_started(&mut checker, NOW, 0, Term(1), Round(1), at(0));
-    let answer = Message::HeartbeatResponse(HeartbeatResponse {
+    let response = Message::HeartbeatResponse(HeartbeatResponse {
         term: Term(1),
         success: true,
         round: Round(1),
@@ -301,7 +301,7 @@ fn finds_a_round_that_half_of_the_voters_confirm() {
             NOW,
             voter,
             NodeId(0),
-            &answer,
+            &response,
             &disk(1, Some(0)),
         );
     }
@@ -314,7 +314,14 @@ fn finds_a_round_that_half_of_the_voters_confirm() {
     };
     rounds::majority(&mut half, NOW, 0, &members, &confirmed);
     assert_eq!(broken(&half), Some(Invariant::QuorumBacked));
-    history::sent(&mut checker, NOW, 6, NodeId(0), &answer, &disk(1, Some(0)));
+    history::sent(
+        &mut checker,
+        NOW,
+        6,
+        NodeId(0),
+        &response,
+        &disk(1, Some(0)),
+    );
     rounds::majority(&mut checker, NOW, 0, &members, &confirmed);
     assert_eq!(broken(&checker), None);
 }
@@ -353,7 +360,7 @@ fn finds_a_restart_without_the_state_of_the_disk() {
 }
 
 #[test]
-fn finds_a_leader_that_no_majority_answers() {
+fn finds_a_leader_that_stays_without_a_majority() {
     let mut checker = checker();
     checker.seen[0].kind = raft_core::RoleKind::Leader;
     rounds::election_timer_set(&mut checker, 0, at(100));

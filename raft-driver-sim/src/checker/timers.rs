@@ -11,12 +11,12 @@ use raft_core::{
 };
 
 use super::step::{Broken, Step, ensure};
-use super::{Invariant, Seen};
+use super::{Invariant, NodeRecord};
 use crate::time::LocalTime;
 
 /// Whether the step receives a new round from the current leader. The checker tracks rounds itself, because a faulty node could forget
 /// them.
-pub(super) fn hears_leader(before: &Seen, step: &Step<'_>) -> bool {
+pub(super) fn receives_new_round(before: &NodeRecord, step: &Step<'_>) -> bool {
     step.leaders_round().is_some_and(|(from, term, round)| {
         step.state.current_term() == term
             && step.state.leader() == Some(from)
@@ -25,7 +25,7 @@ pub(super) fn hears_leader(before: &Seen, step: &Step<'_>) -> bool {
 }
 
 /// The newest round that the node has received in its current term.
-pub(super) fn heard(before: &Seen, step: &Step<'_>) -> Round {
+pub(super) fn heard(before: &NodeRecord, step: &Step<'_>) -> Round {
     let term = step.state.current_term();
     let heard = if before.term == term {
         before.heard
@@ -39,7 +39,7 @@ pub(super) fn heard(before: &Seen, step: &Step<'_>) -> Round {
 }
 
 /// Whether a pre-candidate receives a pre-vote response in which the leader of its term says that it is still leading.
-pub(super) fn leader_answers(before: &Seen, step: &Step<'_>) -> bool {
+pub(super) fn leader_responds(before: &NodeRecord, step: &Step<'_>) -> bool {
     let Some((from, Message::RequestPreVoteResponse(response))) = step.message() else {
         return false;
     };
@@ -49,7 +49,7 @@ pub(super) fn leader_answers(before: &Seen, step: &Step<'_>) -> bool {
         && step.state.leader() == Some(from)
 }
 
-fn grants_first_vote(before: &Seen, step: &Step<'_>) -> bool {
+fn grants_first_vote(before: &NodeRecord, step: &Step<'_>) -> bool {
     match step.message() {
         Some((from, Message::RequestVote(request))) => {
             step.grants_a_vote() && (before.term, before.voted_for) != (request.term, Some(from))
@@ -60,19 +60,19 @@ fn grants_first_vote(before: &Seen, step: &Step<'_>) -> bool {
 
 /// Whether the step starts part one of the election timeout. That happens on a heartbeat, on the leader's response to a pre-candidate, on
 /// the first vote granted in a term, and when a leader steps down because of a higher term or a stalled log.
-fn leader_may_live(before: &Seen, step: &Step<'_>) -> bool {
+fn starts_part_one(before: &NodeRecord, step: &Step<'_>) -> bool {
     let was_leader = before.kind == RoleKind::Leader && step.state.current_term() > before.term;
     was_leader
         || (before.kind == RoleKind::Leader && step.finds_log_stalled())
-        || hears_leader(before, step)
+        || receives_new_round(before, step)
         || grants_first_vote(before, step)
-        || (leader_answers(before, step) && step.state.in_part_one())
+        || (leader_responds(before, step) && step.state.in_part_one())
 }
 
 /// When a follower last began to refuse votes. `None` for the other roles.
-pub(super) fn contact(before: &Seen, step: &Step<'_>) -> Option<LocalTime> {
+pub(super) fn contact(before: &NodeRecord, step: &Step<'_>) -> Option<LocalTime> {
     match step.state.role() {
-        Role::Follower(_) if leader_may_live(before, step) => Some(step.local),
+        Role::Follower(_) if starts_part_one(before, step) => Some(step.local),
         Role::Follower(_) => before.contact,
         Role::PreCandidate(_) | Role::Candidate(_) | Role::Leader(_) => None,
     }
@@ -80,10 +80,14 @@ pub(super) fn contact(before: &Seen, step: &Step<'_>) -> Option<LocalTime> {
 
 /// Checks the rule for followers in Figure 2: only a heartbeat from the current leader or granting a vote postpones an election. Apart from
 /// that, a node that keeps its role sets its election timer only after the timer has fired.
-pub(super) fn check_postponing(before: &Seen, after: &Seen, step: &Step<'_>) -> Result<(), Broken> {
+pub(super) fn check_postponing(
+    before: &NodeRecord,
+    after: &NodeRecord,
+    step: &Step<'_>,
+) -> Result<(), Broken> {
     use RoleKind::{Candidate, Follower, Leader, PreCandidate};
     let sets = step.sets_election_timer();
-    let begins_part_one = after.kind == Follower && leader_may_live(before, step);
+    let begins_part_one = after.kind == Follower && starts_part_one(before, step);
     let timed_out = step.fired(Timer::Election);
     let may_set = begins_part_one
         || match (before.kind, after.kind) {

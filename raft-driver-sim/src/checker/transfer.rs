@@ -47,7 +47,7 @@ pub(super) fn transfer_begun(checker: &mut Checker, time: Time, index: usize, st
 }
 
 /// Registers a transfer that was already in progress when the checker was created.
-pub(super) fn transfer_under_way(checker: &mut Checker, term: Term, to: NodeId, stopped: bool) {
+pub(super) fn transfer_in_progress(checker: &mut Checker, term: Term, to: NodeId, stopped: bool) {
     let transfer = Transfer {
         to,
         stopped,
@@ -58,7 +58,7 @@ pub(super) fn transfer_under_way(checker: &mut Checker, term: Term, to: NodeId, 
 }
 
 /// Whether the leader of `term` started a transfer to a successor that would lead in `next`.
-pub(super) fn hands_over(checker: &Checker, term: Term, next: Term) -> bool {
+pub(super) fn started_transfer(checker: &Checker, term: Term, next: Term) -> bool {
     term.next() == Some(next) && checker.transfers.contains_key(&term)
 }
 
@@ -69,7 +69,7 @@ pub(super) fn transfer_to(checker: &Checker, index: usize, term: Term) -> Option
     (transfer.asked && transfer.to == NodeId(index as u64)).then_some(transfer)
 }
 
-pub(super) fn asked_to_take_over(
+pub(super) fn timeout_now_sent(
     checker: &mut Checker,
     time: Time,
     index: usize,
@@ -92,7 +92,7 @@ pub(super) fn asked_to_take_over(
 }
 
 /// Checks a vote request that overrides leader stickiness. Only the target of a transfer may send one.
-pub(super) fn passes_stickiness(checker: &mut Checker, time: Time, index: usize, term: Term) {
+pub(super) fn overrides_stickiness(checker: &mut Checker, time: Time, index: usize, term: Term) {
     if transfer_to(checker, index, term).is_none() {
         checker.violate(time, index, Invariant::Stickiness, || {
             format!("it overrides stickiness in term {term}, but no leader asked it to take over")

@@ -10,13 +10,13 @@ use super::tests::{NOW, at, broken, vote};
 use super::{Checker, Invariant, Step, history, leases, rounds, transitions};
 
 /// Node 0 leads term 1. Its round of 0 ms is confirmed, and it begins a transfer to node 1 at 20 ms.
-fn hands_over(stopped: bool) -> Checker {
+fn start_transfer(stopped: bool) -> Checker {
     let mut raft = leader();
     let mut checker = watching(&raft, at(0));
     checker.leaders.insert(Term(1), 0);
     checker.seen[0].leading = Some(Term(1));
     rounds::round_started(&mut checker, NOW, 0, Term(1), Round(1), at(0));
-    checker.seen[2].answered = (Term(1), Round(1));
+    checker.seen[2].acknowledged = (Term(1), Round(1));
     leases::confirmed(
         &mut checker,
         NOW,
@@ -51,7 +51,7 @@ fn disk(vote: u64) -> HardState {
     }
 }
 
-fn ask(checker: &mut Checker, to: u64, stopped: bool) {
+fn send_timeout_now(checker: &mut Checker, to: u64, stopped: bool) {
     let term = Term(1);
     let request = Message::TimeoutNow(TimeoutNow { term, stopped });
     history::sent(checker, NOW, 0, NodeId(to), &request, &disk(0));
@@ -85,11 +85,11 @@ fn take_over(mut checker: Checker, predecessor_stopped: bool, now: u64) -> Optio
 
 #[test]
 fn finds_a_successor_before_the_old_leaders_work_can_stop() {
-    let mut stopped = hands_over(true);
-    ask(&mut stopped, 1, true);
+    let mut stopped = start_transfer(true);
+    send_timeout_now(&mut stopped, 1, true);
     assert_eq!(take_over(stopped, true, 21), None);
-    let mut unstopped = hands_over(false);
-    ask(&mut unstopped, 1, false);
+    let mut unstopped = start_transfer(false);
+    send_timeout_now(&mut unstopped, 1, false);
     let early = take_over(unstopped.clone(), false, 119);
     assert_eq!(early, Some(Invariant::OneLease));
     assert_eq!(take_over(unstopped, false, 120), None);
@@ -97,35 +97,35 @@ fn finds_a_successor_before_the_old_leaders_work_can_stop() {
 
 #[test]
 fn finds_a_successor_that_assumes_wrongly_that_work_has_stopped() {
-    let mut checker = hands_over(false);
-    ask(&mut checker, 1, false);
+    let mut checker = start_transfer(false);
+    send_timeout_now(&mut checker, 1, false);
     assert_eq!(take_over(checker, true, 120), Some(Invariant::OneLease));
 }
 
 #[test]
 fn finds_a_timeout_now_with_a_wrong_target_or_flag() {
     for (to, stopped) in [(2, false), (1, true)] {
-        let mut checker = hands_over(false);
-        ask(&mut checker, to, stopped);
+        let mut checker = start_transfer(false);
+        send_timeout_now(&mut checker, to, stopped);
         assert_eq!(broken(&checker), Some(Invariant::Stickiness));
     }
 }
 
 #[test]
 fn finds_a_vote_request_that_overrides_stickiness_without_a_transfer() {
-    let mut no_transfer = hands_over(true);
+    let mut no_transfer = start_transfer(true);
     campaign(&mut no_transfer, 1);
     assert_eq!(broken(&no_transfer), Some(Invariant::Stickiness));
-    let mut to_another = hands_over(true);
-    ask(&mut to_another, 1, true);
+    let mut to_another = start_transfer(true);
+    send_timeout_now(&mut to_another, 1, true);
     campaign(&mut to_another, 2);
     assert_eq!(broken(&to_another), Some(Invariant::Stickiness));
 }
 
 #[test]
 fn finds_a_vote_request_that_overrides_stickiness_in_a_later_term() {
-    let mut checker = hands_over(true);
-    ask(&mut checker, 1, true);
+    let mut checker = start_transfer(true);
+    send_timeout_now(&mut checker, 1, true);
     campaign(&mut checker, 1);
     assert_eq!(broken(&checker), None);
     checker.seen[1].term = Term(3);

@@ -3,15 +3,17 @@
 use raft_core::{Action, Event, Leadership, Message, Options, Protocol, RoleKind, Term, Timer};
 
 use super::step::{Broken, Step, ensure};
-use super::timers::{check_postponing, check_timers, contact, heard, hears_leader, leader_answers};
-use super::{Checker, Invariant, Seen, logs, rounds, transfer};
+use super::timers::{
+    check_postponing, check_timers, contact, heard, leader_responds, receives_new_round,
+};
+use super::{Checker, Invariant, NodeRecord, logs, rounds, transfer};
 use crate::time::{LocalTime, Time};
 
 /// Checks a step, and updates what the checker remembers about the node.
 pub(crate) fn stepped(checker: &mut Checker, time: Time, index: usize, step: &Step<'_>) {
     let before = checker.seen[index];
     let state = step.state;
-    let after = Seen {
+    let after = NodeRecord {
         term: state.current_term(),
         voted_for: state.voted_for(),
         kind: state.role().kind(),
@@ -19,7 +21,7 @@ pub(crate) fn stepped(checker: &mut Checker, time: Time, index: usize, step: &St
         paused: state.paused(),
         contact: contact(&before, step),
         heard: heard(&before, step),
-        owes_answer: before.owes_answer || answers_heartbeat(step),
+        owes_response: before.owes_response || responds_to_heartbeat(step),
         ..before
     };
     checker.seen[index] = after;
@@ -45,8 +47,8 @@ pub(crate) fn stepped(checker: &mut Checker, time: Time, index: usize, step: &St
 fn check_step(
     checker: &Checker,
     index: usize,
-    before: &Seen,
-    after: &Seen,
+    before: &NodeRecord,
+    after: &NodeRecord,
     step: &Step<'_>,
 ) -> Result<(), Broken> {
     ensure(
@@ -83,8 +85,8 @@ fn check_step(
     check_timers(&checker.options[index], step)
 }
 
-fn answers_heartbeat(step: &Step<'_>) -> bool {
-    let is_answer = |action: &Action| {
+fn responds_to_heartbeat(step: &Step<'_>) -> bool {
+    let is_response = |action: &Action| {
         matches!(
             action,
             Action::Send {
@@ -93,11 +95,12 @@ fn answers_heartbeat(step: &Step<'_>) -> bool {
             }
         )
     };
-    matches!(step.message(), Some((_, Message::Heartbeat(_)))) && step.actions.iter().any(is_answer)
+    matches!(step.message(), Some((_, Message::Heartbeat(_))))
+        && step.actions.iter().any(is_response)
 }
 
 /// Whether this transition is allowed by Figure 4 of the paper, extended with a pre-vote phase before candidacy.
-fn may_change(before: &Seen, after: &Seen, step: &Step<'_>) -> bool {
+fn may_change(before: &NodeRecord, after: &NodeRecord, step: &Step<'_>) -> bool {
     use RoleKind::{Candidate, Follower, Leader, PreCandidate};
     let plain = step.config.protocol() == Protocol::Plain;
     let alone = step.state.membership().voters().count() == 1;
@@ -135,7 +138,7 @@ fn may_change(before: &Seen, after: &Seen, step: &Step<'_>) -> bool {
         (PreCandidate, Follower) => {
             heartbeat
                 || first_vote
-                || leader_answers(before, step)
+                || leader_responds(before, step)
                 || *step.event == Event::Pause
                 || snapshot
                 || gives_up(step)
@@ -181,7 +184,7 @@ fn check_order(actions: &[Action]) -> Result<(), Broken> {
 fn check_message(
     checker: &Checker,
     index: usize,
-    before: &Seen,
+    before: &NodeRecord,
     step: &Step<'_>,
     unmoved: bool,
 ) -> Result<(), Broken> {
@@ -203,7 +206,7 @@ fn check_message(
                 "the candidate's log is behind",
             )?;
             let sticks = before.kind == RoleKind::Leader
-                || is_promised(before, options, step.local)
+                || must_refuse_votes(before, options, step.local)
                 || request.prospective_term <= before.term;
             ensure(
                 !granted || !sticks,
@@ -222,11 +225,12 @@ fn check_message(
             let repeated = before.voted_for == Some(from) && before.term == request.term;
             let for_transfer = request.leadership_transfer
                 && (before.kind != RoleKind::Leader
-                    || transfer::hands_over(checker, before.term, request.term));
+                    || transfer::started_transfer(checker, before.term, request.term));
             let sticks = options.protocol == Protocol::Standard
                 && !for_transfer
                 && !repeated
-                && (before.kind == RoleKind::Leader || is_promised(before, options, step.local));
+                && (before.kind == RoleKind::Leader
+                    || must_refuse_votes(before, options, step.local));
             ensure(
                 !sticks || (unmoved && !granted),
                 Invariant::Stickiness,
@@ -240,7 +244,7 @@ fn check_message(
                 "a leader hears another leader of its term",
             )?;
             ensure(
-                unmoved || hears_leader(before, step),
+                unmoved || receives_new_round(before, step),
                 Invariant::Timers,
                 "an old heartbeat has an effect",
             )
@@ -254,7 +258,7 @@ fn check_message(
 }
 
 /// Whether the node must still refuse votes, according to either its own state or its clock.
-fn is_promised(before: &Seen, options: &Options, local: LocalTime) -> bool {
+fn must_refuse_votes(before: &NodeRecord, options: &Options, local: LocalTime) -> bool {
     before.in_part_one
         || before
             .contact

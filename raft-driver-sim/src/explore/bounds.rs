@@ -107,12 +107,12 @@ impl Bounds {
     }
 
     /// Whether heartbeat acknowledgements have any effect, which they do on leases and on membership changes.
-    pub(super) fn counts_answers(&self) -> bool {
+    pub(super) fn counts_acks(&self) -> bool {
         self.protocol == Protocol::Standard || self.changes > 0
     }
 
     /// Whether leaders transfer leadership.
-    pub(super) fn hands_over(&self) -> bool {
+    pub(super) fn transfers_leadership(&self) -> bool {
         self.transfers && self.protocol == Protocol::Standard
     }
 

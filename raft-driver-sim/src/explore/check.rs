@@ -134,8 +134,8 @@ impl Disk {
             Message::RequestVoteResponse(response) if response.vote_granted => {
                 self.depends_on_vote(message, term, to)?;
             }
-            Message::AppendEntries(request) => self.shows(request, after)?,
-            Message::AppendEntriesResponse(response) => self.answers(response)?,
+            Message::AppendEntries(request) => self.check_request(request, after)?,
+            Message::AppendEntriesResponse(response) => self.check_response(response)?,
             Message::RequestVoteResponse(_)
             | Message::HeartbeatResponse(_)
             | Message::RequestPreVoteResponse(_) => {}
@@ -161,22 +161,22 @@ impl Disk {
     }
 
     /// Checks that a request matches the leader's log, and that its commit index is not ahead of what the leader itself has applied.
-    fn shows(&self, request: &AppendEntries, after: &State) -> Result<(), String> {
+    fn check_request(&self, request: &AppendEntries, after: &State) -> Result<(), String> {
         let committed = self.log.as_ref().map(|log| log.committed);
         ensure(committed >= Some(request.leader_commit), || {
             format!("StateMachineSafety: {request:?} is sent before the entries are applied")
         })?;
         let (prev, entries) = (request.prev_log, request.entries);
-        let term_at = |place| after.log()?.term_at(LogIndex(prev.index.0 + place));
+        let term_at = |offset| after.log()?.term_at(LogIndex(prev.index.0 + offset));
         let equal = term_at(0) == Some(prev.term)
-            && (1..=entries.count.into()).all(|place| term_at(place) == Some(entries.term));
+            && (1..=entries.count.into()).all(|offset| term_at(offset) == Some(entries.term));
         ensure(equal, || {
             format!("LogMatching: {request:?} differs from the sender's log")
         })
     }
 
     /// Checks that the entries that a response acknowledges are on disk.
-    fn answers(&self, response: &AppendEntriesResponse) -> Result<(), String> {
+    fn check_response(&self, response: &AppendEntriesResponse) -> Result<(), String> {
         let AppendResult::Matched { through } = response.result else {
             return Ok(());
         };

@@ -5,7 +5,7 @@ use raft_core::{LogIndex, LogPosition, Term};
 
 use super::ensure::ensure;
 use super::key::{Key, KeyLog, is_majority};
-use super::outcome::{Claims, Written};
+use super::outcome::{QuorumEvents, Written};
 
 /// The position of the last entry that any node saw committed, packed as `term << 16 | index`. Zero if there is none.
 ///
@@ -30,7 +30,7 @@ impl Committed {
         self,
         nodes: impl Iterator<Item = &'a Key> + Clone,
         node: usize,
-        claims: &Claims,
+        quorum_events: &QuorumEvents,
         written: &Written,
     ) -> Result<Committed, String> {
         let logs = nodes.clone().filter_map(|key| key.log.as_deref());
@@ -63,7 +63,7 @@ impl Committed {
             })?;
             committed = committed.max(Committed::at(through));
         }
-        if claims.gained.is_some_and(|term| term > last.term) {
+        if quorum_events.gained.is_some_and(|term| term > last.term) {
             // The new leader's own copy of the entry may not be on its disk yet.
             let index = last.index;
             let holds = index < log.base.index || log.term_in_memory(index.0) == Some(last.term);
@@ -90,7 +90,10 @@ impl KeyLog {
     pub(super) fn term_at(&self, index: u64) -> Option<Term> {
         match index.checked_sub(self.base.index.0)? {
             0 => Some(self.base.term),
-            place => self.entries.get(place as usize - 1).map(|entry| entry.term),
+            offset => self
+                .entries
+                .get(offset as usize - 1)
+                .map(|entry| entry.term),
         }
     }
 

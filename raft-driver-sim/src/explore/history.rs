@@ -9,7 +9,7 @@ use raft_core::{Message, Round, Term};
 use super::ensure::ensure;
 use super::key::{Key, is_majority};
 use super::messages::Envelope;
-use super::outcome::Claims;
+use super::outcome::QuorumEvents;
 
 /// The error for two messages that [contradict](Envelope::contradicts) each other.
 pub(super) fn contradiction(one: &Envelope, other: &Envelope) -> String {
@@ -27,15 +27,15 @@ pub(super) struct History<'a> {
 impl History<'_> {
     /// Checks that the history justifies what `node` concluded in its last step.
     #[cold]
-    pub(super) fn check(&self, node: usize, claims: &Claims) -> Result<(), String> {
+    pub(super) fn check(&self, node: usize, quorum_events: &QuorumEvents) -> Result<(), String> {
         let Key { me, term, .. } = *self.nodes[node];
-        if let Some(asked) = claims.pre_vote_won {
+        if let Some(asked) = quorum_events.pre_vote_won {
             let granted = |message: &Message| matches!(message, Message::RequestPreVoteResponse(m) if m.vote_granted && m.nonce == asked);
             ensure(self.majority(me, granted), || {
                 format!("PreVoteBacked: no majority granted a pre-vote for term {asked}")
             })?;
         }
-        if let Some(Term(gained)) = claims.gained {
+        if let Some(Term(gained)) = quorum_events.gained {
             let granted = |message: &Message| matches!(message, Message::RequestVoteResponse(m) if m.vote_granted && m.term.0 == gained);
             ensure(self.majority(me, granted), || {
                 format!("QuorumBacked: no majority voted for node {me} in term {gained}")
@@ -44,10 +44,10 @@ impl History<'_> {
                 format!("OneLeaderPerTerm: term {gained} had a leader before node {me}")
             })?;
         }
-        if let Some(Round(round)) = claims.confirmed {
-            let answered = |message: &Message| matches!(message, Message::HeartbeatResponse(m) if m.success && m.term.0 == term && m.round.0 >= round);
-            ensure(self.majority(me, answered), || {
-                format!("QuorumBacked: no majority answered round {round} of term {term}")
+        if let Some(Round(round)) = quorum_events.confirmed {
+            let acknowledged = |message: &Message| matches!(message, Message::HeartbeatResponse(m) if m.success && m.term.0 == term && m.round.0 >= round);
+            ensure(self.majority(me, acknowledged), || {
+                format!("QuorumBacked: no majority acknowledged round {round} of term {term}")
             })?;
         }
         self.check_leases()
@@ -86,7 +86,7 @@ impl History<'_> {
             ensure(!later || !self.nodes.iter().all(promises), || {
                 format!(
                     "OneLease: a later leader exists while every voter that confirmed round {} of node {} in term {} \
-                     keeps its promise",
+                     still refuses votes",
                     lease.round, holder.me, lease.term
                 )
             })?;

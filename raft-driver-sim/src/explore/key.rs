@@ -12,7 +12,7 @@ use super::bounds::Bounds;
 use super::log::{Entry, Log, appends};
 use super::step::change_renamed;
 
-/// A voter that acknowledges a leader's round refuses to vote for anyone else until part one of its election timeout ends.
+/// By acknowledging a leader's round, a voter promises to refuse votes until part one of its election timeout ends. Leases depend on this.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub(super) struct Promise {
     pub(super) leader: u8,
@@ -152,7 +152,7 @@ impl Key {
             Role::Leader(leader) => {
                 let confirms = raft.config().protocol() == Protocol::Standard;
                 let counts = (confirms && leader.transfer.is_none())
-                    || log.is_some_and(|log| log.counts_answers && !confirms);
+                    || log.is_some_and(|log| log.counts_acks && !confirms);
                 let answered = leader.answered.iter().filter(|_| counts);
                 KeyRole::Leader {
                     answered: answered.map(|round| round.0).collect(),
@@ -286,7 +286,7 @@ impl Key {
                     .term_in_memory(through.0)
                     .is_none_or(|term| term.0 == self.term);
                 match follower.next {
-                    None if bounds.hands_over() => through > follower.matched,
+                    None if bounds.transfers_leadership() => through > follower.matched,
                     None => own_term && through > log.commit.max(follower.matched),
                     Some((_, SendMode::Stream)) => through > follower.matched,
                     Some(_) => through >= follower.matched,
@@ -361,8 +361,9 @@ fn followers(leader: &Leader, raft: &Raft<impl Rng>, log: &Log) -> Vec<Follower>
             mode,
             ..
         } = *progress;
-        let matters =
-            log.exact || log.hands_over || (matched > commit && matched >= replication.first);
+        let matters = log.exact
+            || log.transfers_leadership
+            || (matched > commit && matched >= replication.first);
         match own == Some(slot) {
             true => Follower::default(),
             false => Follower {

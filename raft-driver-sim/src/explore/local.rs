@@ -81,7 +81,7 @@ impl Local {
             Input::Transfer { to } => {
                 let leads =
                     matches!(state.role(), Role::Leader(leader) if leader.transfer.is_none());
-                bounds.hands_over() && leads && to != number(self.raft.config().id())
+                bounds.transfers_leadership() && leads && to != number(self.raft.config().id())
             }
             Input::Propose => {
                 let commands = self.log.as_ref().map(|log| log.in_memory().commands());

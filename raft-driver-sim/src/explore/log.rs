@@ -36,9 +36,9 @@ pub(super) struct Log {
     /// Whether [keys](super::key::Key) include what a leader sends next. Only the liveness check depends on that.
     pub(super) exact: bool,
     /// Whether heartbeat acknowledgements have any effect.
-    pub(super) counts_answers: bool,
+    pub(super) counts_acks: bool,
     /// Whether leadership transfers are explored. They depend on how far the target's log matches.
-    pub(super) hands_over: bool,
+    pub(super) transfers_leadership: bool,
 }
 
 impl Log {
@@ -50,8 +50,8 @@ impl Log {
             committed: LogIndex(0),
             waiting: Vec::new(),
             exact,
-            counts_answers: bounds.counts_answers(),
-            hands_over: bounds.hands_over(),
+            counts_acks: bounds.counts_acks(),
+            transfers_leadership: bounds.transfers_leadership(),
             snapshot: LogPosition::default(),
         }
     }
@@ -85,7 +85,7 @@ impl Log {
     pub(super) fn position(&self, index: LogIndex) -> Option<LogPosition> {
         let term = match index.0.checked_sub(self.base.index.0)? {
             0 => self.base.term,
-            place => self.entries.get(place as usize - 1)?.term,
+            offset => self.entries.get(offset as usize - 1)?.term,
         };
         Some(LogPosition { term, index })
     }
@@ -224,7 +224,7 @@ impl Log {
     }
 
     /// The messages that cover the whole log: one for each run of entries with the same term.
-    pub(super) fn shown(&self, message: AppendEntries) -> Vec<AppendEntries> {
+    pub(super) fn published(&self, message: AppendEntries) -> Vec<AppendEntries> {
         let mut messages: Vec<AppendEntries> = Vec::new();
         if self.base.index > LogIndex(0) {
             messages.push(AppendEntries {
@@ -233,7 +233,7 @@ impl Log {
                 ..message
             });
         }
-        for (place, Entry { term, change }) in self.entries.iter().enumerate() {
+        for (offset, Entry { term, change }) in self.entries.iter().enumerate() {
             match messages.last_mut() {
                 Some(run)
                     if !run.compacted
@@ -244,7 +244,7 @@ impl Log {
                 }
                 _ => messages.push(AppendEntries {
                     prev_log: self
-                        .position(LogIndex(self.base.index.0 + place as u64))
+                        .position(LogIndex(self.base.index.0 + offset as u64))
                         .unwrap_or_default(),
                     entries: Entries {
                         term: *term,

@@ -157,7 +157,7 @@ fn by_receiver(key: &Key, envelope: &Envelope, bounds: &Bounds) -> Verdict {
                 KeyRole::Candidate { .. } => true,
                 _ => false,
             };
-            past || reached && !(counts && bounds.counts_answers())
+            past || reached && !(counts && bounds.counts_acks())
         }
         Message::RequestPreVoteResponse(response) => past || reached && !response.leading,
         Message::RequestVoteResponse(_) | Message::HeartbeatResponse(_) => reached,

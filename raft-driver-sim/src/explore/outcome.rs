@@ -23,13 +23,13 @@ pub(super) struct Outcome {
     pub(super) sent: Vec<(u8, Message)>,
     /// Where the node crashed, if it crashed during the step.
     pub(super) crash: Option<Crash>,
-    pub(super) claims: Claims,
+    pub(super) quorum_events: QuorumEvents,
     pub(super) written: Written,
 }
 
 /// What a node concluded in a completed step. Each conclusion needs a majority, which the [history](super::history) must confirm.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Claims {
+pub(super) struct QuorumEvents {
     /// The term whose leadership was gained.
     pub(super) gained: Option<Term>,
     /// The round that was confirmed.
@@ -48,12 +48,12 @@ pub(super) struct Written {
 }
 
 /// A step whose actions are being executed.
-struct Course<'a> {
+struct Execution<'a> {
     bounds: &'a Bounds,
     after: Local,
     disk: Disk,
     sent: Vec<(u8, Message)>,
-    claims: Claims,
+    quorum_events: QuorumEvents,
     written: Written,
     crashes: Vec<Outcome>,
 }
@@ -76,7 +76,7 @@ impl Local {
             holds: before.hard_state(),
             log: self.log.clone(),
         };
-        let mut course = Course {
+        let mut execution = Execution {
             bounds,
             after: Local {
                 lease,
@@ -84,44 +84,45 @@ impl Local {
             },
             disk,
             sent: Vec::new(),
-            claims: Claims::default(),
+            quorum_events: QuorumEvents::default(),
             written: Written::default(),
             crashes: Vec::new(),
         };
         let Some(event) = self.event(input) else {
             if *input == Input::Crash {
                 return Ok(vec![Outcome {
-                    local: self.restarted(&course.disk, lease)?,
+                    local: self.restarted(&execution.disk, lease)?,
                     sent: Vec::new(),
                     crash: None,
-                    claims: Claims::default(),
+                    quorum_events: QuorumEvents::default(),
                     written: Written::default(),
                 }]);
             }
-            let log = course.disk.log.as_mut();
+            let log = execution.disk.log.as_mut();
             let actions = log.map(Log::next_write).unwrap_or_default();
-            course.carry_out_all(&actions, false)?;
-            return Ok(course.finish());
+            execution.carry_out_all(&actions, false)?;
+            return Ok(execution.finish());
         };
-        let actions = course.after.raft.step(event.clone());
-        let after = course.after.raft.state();
-        if leaves(after, bounds) {
+        let actions = execution.after.raft.step(event.clone());
+        let after = execution.after.raft.state();
+        if exceeds_bounds(after, bounds) {
             return Ok(Vec::new());
         }
         check_step(bounds, self.raft.config(), before, &event, &actions, after)?;
         let fired = matches!(input, Input::TimerFired { timer } if *timer == Timer::Election);
         if fired && before.in_part_one() {
-            course.after.promises.clear();
-            course.after.lease = None;
+            execution.after.promises.clear();
+            execution.after.lease = None;
         }
-        course.store_snapshot(input)?;
-        course.carry_out_all(&actions, bounds.slow_log)?;
-        course.claims.pre_vote_won = pre_vote_won(before, input, course.after.raft.state());
-        Ok(course.finish())
+        execution.store_snapshot(input)?;
+        execution.carry_out_all(&actions, bounds.slow_log)?;
+        execution.quorum_events.pre_vote_won =
+            pre_vote_won(before, input, execution.after.raft.state());
+        Ok(execution.finish())
     }
 }
 
-impl Course<'_> {
+impl Execution<'_> {
     /// Executes the actions in order. With a slow log, new writes and the actions that depend on them are queued instead.
     fn carry_out_all(&mut self, actions: &[Action], slow_log: bool) -> Result<(), String> {
         let last_effect = actions.iter().rposition(has_effect).unwrap_or(0);
@@ -140,7 +141,7 @@ impl Course<'_> {
             }
         }
         if leads(self.after.raft.state()) && self.written.committed.is_some() {
-            self.show(self.disk.log.as_ref().map(Log::sent));
+            self.publish(self.disk.log.as_ref().map(Log::sent));
         }
         self.disk.finish(self.after.raft.state())
     }
@@ -156,7 +157,7 @@ impl Course<'_> {
             log.wait(*action);
         }
         if writes && leads(self.after.raft.state()) {
-            self.show(self.disk.log.as_ref().map(Log::sent));
+            self.publish(self.disk.log.as_ref().map(Log::sent));
         }
         waits
     }
@@ -197,7 +198,7 @@ impl Course<'_> {
                 local: self.after.restarted(&self.disk, self.after.lease)?,
                 sent: self.sent.clone(),
                 crash: Some(Crash { after, written }),
-                claims: Claims::default(),
+                quorum_events: QuorumEvents::default(),
                 written: self.written,
             });
         }
@@ -210,9 +211,9 @@ impl Course<'_> {
             return Ok(());
         };
         if leads(self.after.raft.state()) && !self.bounds.slow_log {
-            let mut shown = whole.clone();
-            shown.append(append, append.entries.count);
-            self.show(Some(shown));
+            let mut published = whole.clone();
+            published.append(append, append.entries.count);
+            self.publish(Some(published));
         }
         if index > 0 || !self.sent.is_empty() {
             self.crash(index, None)?;
@@ -230,7 +231,7 @@ impl Course<'_> {
     }
 
     /// Makes the leader's whole log available to all other nodes: see [`ranges`](super::ranges).
-    fn show(&mut self, log: Option<Log>) {
+    fn publish(&mut self, log: Option<Log>) {
         let Some(log) = log else {
             return;
         };
@@ -249,9 +250,9 @@ impl Course<'_> {
             compacted: false,
         };
         let me = number(self.after.raft.config().id());
-        for message in log.shown(message) {
+        for message in log.published(message) {
             let others = (0..self.bounds.nodes as u8).filter(|to| *to != me);
-            let others = others.filter(|to| is_shown(state, *to, &message));
+            let others = others.filter(|to| is_published_to(state, *to, &message));
             let sent = others.map(|to| (to, Message::AppendEntries(message)));
             self.sent.extend(sent);
         }
@@ -274,7 +275,7 @@ impl Course<'_> {
                 }
             }
             Action::Leadership(Leadership::Gained { term, .. }) => {
-                self.claims.gained = Some(term);
+                self.quorum_events.gained = Some(term);
                 self.after.lease = None;
             }
             Action::Leadership(Leadership::Lost { reason, .. }) => {
@@ -283,7 +284,7 @@ impl Course<'_> {
                 self.after.lease = lease.filter(|_| reason == LostReason::HigherTerm);
             }
             Action::Leadership(Leadership::Confirmed { round, .. }) => {
-                self.claims.confirmed = Some(round);
+                self.quorum_events.confirmed = Some(round);
             }
             Action::Log(LogAction::Commit { through }) => self.written.committed = Some(through),
             Action::Log(LogAction::InstallSnapshot { position }) => {
@@ -310,7 +311,7 @@ impl Course<'_> {
             local: self.after,
             sent: self.sent,
             crash: None,
-            claims: self.claims,
+            quorum_events: self.quorum_events,
             written: self.written,
         };
         let mut outcomes = vec![completed];
@@ -320,7 +321,7 @@ impl Course<'_> {
 }
 
 /// Whether a state exceeds the bounds. That includes a pre-vote for a term that exceeds them.
-fn leaves(state: &State, bounds: &Bounds) -> bool {
+fn exceeds_bounds(state: &State, bounds: &Bounds) -> bool {
     let term = state.current_term().0;
     let pre_vote = matches!(state.role(), Role::PreCandidate(_));
     term + u64::from(pre_vote) > bounds.terms || state.round().0 > bounds.rounds
@@ -363,7 +364,7 @@ fn has_effect(action: &Action) -> bool {
 }
 
 /// Whether the leader would send this message to `to`. Members get every entry, but get their own removal only once it is committed.
-fn is_shown(state: &State, to: u8, message: &AppendEntries) -> bool {
+fn is_published_to(state: &State, to: u8, message: &AppendEntries) -> bool {
     let id = NodeId(to.into());
     if message.change == Some(Change::Remove(id)) {
         message.leader_commit > message.prev_log.index

@@ -60,10 +60,10 @@ pub(super) fn covers(message: &Message, other: &Message) -> bool {
 }
 
 fn position(range: &AppendEntries, index: u64) -> Option<LogPosition> {
-    let place = index.checked_sub(range.prev_log.index.0)?;
-    match place {
+    let offset = index.checked_sub(range.prev_log.index.0)?;
+    match offset {
         0 => Some(range.prev_log),
-        _ if place <= range.entries.count.into() => Some(LogPosition {
+        _ if offset <= range.entries.count.into() => Some(LogPosition {
             term: range.entries.term,
             index: LogIndex(index),
         }),
@@ -104,14 +104,14 @@ pub(super) fn pieces(message: &Message) -> Vec<Message> {
         }
         Message::AppendEntriesResponse(response) => match response.result {
             AppendResult::Matched { through } => {
-                let answers = (1..=through.0).map(|through| {
+                let responses = (1..=through.0).map(|through| {
                     let mut response = *response;
                     response.result = AppendResult::Matched {
                         through: LogIndex(through),
                     };
                     Message::AppendEntriesResponse(response)
                 });
-                answers.collect()
+                responses.collect()
             }
             _ => vec![*message],
         },

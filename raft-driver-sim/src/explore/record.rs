@@ -12,7 +12,7 @@ use crate::timeline::{Header, Record, Recording, What};
 use crate::world::ObservedFault;
 
 /// The time between two steps, in nanoseconds. It is arbitrary, because a search has no clock.
-const INTERVAL: u64 = 1_000_000;
+const STEP_NANOS: u64 = 1_000_000;
 
 impl Trace {
     /// Converts the steps into a recording that can be drawn. It shows no timers or leases, because a search has no clock.
@@ -30,7 +30,7 @@ impl Trace {
                 self.len()
             )),
             lease: None,
-            end: Some((self.len() as u64 + 1) * INTERVAL),
+            end: Some((self.len() as u64 + 1) * STEP_NANOS),
             failure: Some(self.violation.clone()),
             ..Header::of_config(run.nodes[0].raft.config(), voters)
         };
@@ -39,7 +39,7 @@ impl Trace {
             records.push(started(0, node));
         }
         for (index, step) in self.steps.iter().enumerate() {
-            let t = (index as u64 + 1) * INTERVAL;
+            let t = (index as u64 + 1) * STEP_NANOS;
             let before = run.nodes.get(usize::from(step.node)).cloned();
             let effect = run.take(step);
             let (Some(before), true) = (before, effect != Ok(Effect::Impossible)) else {
@@ -49,11 +49,11 @@ impl Trace {
             if step.input == Input::Crash || step.crash.is_some() {
                 let node = before.raft.config().id();
                 records.push(record(
-                    t + INTERVAL / 4,
+                    t + STEP_NANOS / 4,
                     node,
                     What::Fault(ObservedFault::Crash),
                 ));
-                let restart = t + INTERVAL / 2;
+                let restart = t + STEP_NANOS / 2;
                 records.push(record(restart, node, What::Fault(ObservedFault::Restart)));
                 records.push(started(restart, &run.nodes[usize::from(step.node)]));
             }

@@ -5,8 +5,8 @@
 //! exchange messages with a majority can win an election and remain leader. For each such node, the check assumes that its election timer
 //! always fires first among the nodes that can win, and requires that:
 //!
-//! - within [`TURNS`] turns, a leader's rounds are acknowledged by a majority, or by all nodes if all links work;
-//! - that leader keeps its term for [`STAYS`] more turns, even if some nodes cannot hear it.
+//! - within [`ELECTION_TURNS`] turns, a leader's rounds are acknowledged by a majority, or by all nodes if all links work;
+//! - that leader keeps its term for [`STABLE_TURNS`] more turns, even if some nodes cannot hear it.
 //!
 //! The leader need not be the chosen node. If all links work, only the chosen node starts elections, so every node must be able to bring
 //! about a leader on its own. With broken links there are two trials: the nodes that cannot win have the longest timeouts in the first, and
@@ -37,13 +37,13 @@ use super::links::Links;
 use super::local::{Zero, snapshot_received};
 
 /// How many turns the cluster may take to elect a leader.
-pub(super) const TURNS: usize = 7;
+pub(super) const ELECTION_TURNS: usize = 7;
 /// How many more turns the leader must then keep its term.
-const STAYS: usize = 4;
+const STABLE_TURNS: usize = 4;
 /// A timeout that is longer than any trial, in turns.
 const NEVER: u8 = 100;
 /// How often the fastest node may time out in one turn: once for each higher term that it learns from a refusal.
-const TERMS: usize = 3;
+const TIMEOUTS_PER_TURN: usize = 3;
 /// A cluster that exchanges this many messages without a timer firing is considered to be in a loop.
 const MAX_MESSAGES: usize = 100_000;
 
@@ -60,7 +60,7 @@ pub(super) struct Recovery {
     /// The nodes' local states from which recoveries were tried.
     tried: Mutex<HashSet<[u32; Bounds::MAX_NODES]>>,
     /// By turn, the number of recoveries with a leader in that turn.
-    turns: Mutex<[u64; TURNS]>,
+    turns: Mutex<[u64; ELECTION_TURNS]>,
 }
 
 impl Recovery {
@@ -86,7 +86,7 @@ impl Recovery {
 
     /// Tries a recovery on every network, with each node that can win as the fastest node.
     pub(super) fn try_all(&self, nodes: &[Raft<Zero>]) -> Result<(), DeadEnd> {
-        let mut turns = [0; TURNS];
+        let mut turns = [0; ELECTION_TURNS];
         for links in &self.networks {
             let electable = |node: &usize| links.can_elect(*node, nodes.len());
             for first in (0..nodes.len()).filter(|node| electable(node) && starts(nodes, *node)) {
@@ -183,12 +183,12 @@ impl<'a> Trial<'a> {
             self.step(node, Event::Resume);
         }
         self.in_flight.clear();
-        for turn in 0..TURNS {
+        for turn in 0..ELECTION_TURNS {
             self.turn()?;
             let Some((node, term)) = self.leader() else {
                 continue;
             };
-            for _ in 0..STAYS {
+            for _ in 0..STABLE_TURNS {
                 self.turn()?;
                 if self.leader() != Some((node, term)) {
                     return Err(self.fails(&format!("node {node} loses term {term} again")));
@@ -197,7 +197,7 @@ impl<'a> Trial<'a> {
             self.commit(node)?;
             return Ok(turn);
         }
-        Err(self.fails(&format!("there is no leader after {TURNS} turns")))
+        Err(self.fails(&format!("there is no leader after {ELECTION_TURNS} turns")))
     }
 
     /// Proposes an entry. The leader must commit it, and its followers must learn that within one turn.
@@ -290,7 +290,7 @@ impl<'a> Trial<'a> {
                 self.fire_if_due(node)?;
             }
         }
-        let first = [self.first; TERMS];
+        let first = [self.first; TIMEOUTS_PER_TURN];
         for node in self.faster.iter().copied().chain(first).chain(nodes) {
             self.fire_if_due(node)?;
         }

@@ -10,7 +10,7 @@ use super::history::{History, contradiction};
 use super::key::Key;
 use super::local::{Local, Zero};
 use super::messages::Envelope;
-use super::outcome::{Claims, Outcome, Written};
+use super::outcome::{Outcome, QuorumEvents, Written};
 use super::ranges::{covers, snapshot};
 use super::step::{Input, Step};
 
@@ -20,7 +20,7 @@ pub(super) enum Effect {
     Impossible,
     Nothing,
     Change {
-        claims: Claims,
+        quorum_events: QuorumEvents,
         /// The messages that were not sent before.
         sent: Vec<Envelope>,
     },
@@ -84,19 +84,22 @@ impl Run {
         }
         self.nodes[node] = outcome.local;
         self.keys[node] = key;
-        let (claims, written) = (outcome.claims, outcome.written);
-        if written != Written::default() || claims.gained.is_some() {
+        let (quorum_events, written) = (outcome.quorum_events, outcome.written);
+        if written != Written::default() || quorum_events.gained.is_some() {
             let keys = self.keys.iter();
-            self.committed = self.committed.check(keys, node, &claims, &written)?;
+            self.committed = self.committed.check(keys, node, &quorum_events, &written)?;
         }
-        if claims != Claims::default() {
+        if quorum_events != QuorumEvents::default() {
             let history = History {
                 nodes: self.keys.iter().collect(),
                 sent: self.received.concat(),
             };
-            history.check(node, &claims)?;
+            history.check(node, &quorum_events)?;
         }
-        Ok(Effect::Change { claims, sent })
+        Ok(Effect::Change {
+            quorum_events,
+            sent,
+        })
     }
 
     /// Whether the node exists and, if the step delivers a message, whether that message was sent.

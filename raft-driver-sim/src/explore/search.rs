@@ -16,10 +16,10 @@ use super::transitions::{Interrupt, Taken, successors};
 use super::{ExploreError, Options, Report};
 
 /// The number of states that a thread expands at a time.
-const CHUNK: usize = 128;
+const CHUNK_STATES: usize = 128;
 /// The interval between two checks of the limits.
-const CHECK_LIMITS: Duration = Duration::from_millis(100);
-const REPORT: Duration = Duration::from_secs(1);
+const LIMIT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A violation, and the state in which it was found.
 #[derive(Clone, Debug)]
@@ -118,7 +118,7 @@ impl Search {
     pub(super) fn run(&mut self, progress: &(dyn Fn(&Report) + Sync)) -> Result<End, ExploreError> {
         self.store.advance();
         loop {
-            let chunks = self.store.level(CHUNK);
+            let chunks = self.store.level(CHUNK_STATES);
             if chunks.is_empty() {
                 self.depth = self.depth.saturating_sub(1);
                 return Ok(End::Exhausted);
@@ -234,12 +234,12 @@ impl Search {
         let Ok(mut checked) = self.checked.try_lock() else {
             return;
         };
-        if checked.0.elapsed() < CHECK_LIMITS {
+        if checked.0.elapsed() < LIMIT_CHECK_INTERVAL {
             return;
         }
         let report = self.report(level.transitions.load(Ordering::Relaxed));
         checked.0 = Instant::now();
-        if checked.1.elapsed() >= REPORT {
+        if checked.1.elapsed() >= PROGRESS_INTERVAL {
             checked.1 = checked.0;
             progress(&report);
         }

@@ -149,7 +149,9 @@ impl fmt::Display for Step {
             Input::Propose => f.write_str("gets a command")?,
             Input::Compact => f.write_str("takes a snapshot and compacts its log")?,
             Input::Write => f.write_str("has written entries")?,
-            Input::Snapshot { position } => write!(f, "has fetched a snapshot up to {position:?}")?,
+            Input::Snapshot { position } => {
+                write!(f, "has received a snapshot up to {position:?}")?
+            }
             Input::Change(change) => write!(f, "is asked for a change: {change:?}")?,
             Input::TimerFired { timer } => write!(f, "{timer:?} timer fires")?,
             Input::Transfer { to } => write!(f, "is asked to transfer leadership to {to}")?,

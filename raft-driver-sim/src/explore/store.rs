@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 const PARTS: usize = 64;
 /// The number of rows in a block. Allocating in blocks lets the set grow without copying rows.
-const BLOCK: usize = 1 << 12;
+const BLOCK_ROWS: usize = 1 << 12;
 
 /// Hashes a row. Rows are also compared word for word, so a collision cannot lose a state. Trailing zeros are ignored, so widening a row
 /// does not change its hash.
@@ -18,20 +18,20 @@ fn hash(row: &[u64]) -> u64 {
     })
 }
 
-/// The number of a state: `place * PARTS + part`.
+/// The number of a state: `index * PARTS + part`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Number(pub(super) u64);
 
 impl Number {
-    fn new(part: usize, place: usize) -> Number {
-        Number((place * PARTS + part) as u64)
+    fn new(part: usize, index: usize) -> Number {
+        Number((index * PARTS + part) as u64)
     }
 
     fn part(self) -> usize {
         (self.0 % PARTS as u64) as usize
     }
 
-    fn place(self) -> usize {
+    fn index(self) -> usize {
         (self.0 / PARTS as u64) as usize
     }
 }
@@ -58,7 +58,7 @@ struct Part {
 }
 
 /// How many states are buffered for a part before they are inserted.
-const WAITING: usize = 48;
+const BATCH_ROWS: usize = 48;
 
 /// States waiting to be inserted, grouped by part. Cache misses on the hash table dominate the search, and inserting in batches lets the
 /// processor overlap them.
@@ -116,7 +116,7 @@ impl Store {
         let waiting = &mut batch.parts[part];
         waiting.rows.extend_from_slice(row);
         waiting.origins.push((hash, from, represents));
-        if waiting.origins.len() == WAITING {
+        if waiting.origins.len() == BATCH_ROWS {
             self.lock(part).insert_all(waiting, row.len());
         }
     }
@@ -131,8 +131,8 @@ impl Store {
     pub(super) fn find(&self, row: &[u64]) -> Option<Number> {
         let hash = hash(row);
         let part = (hash >> 58) as usize;
-        let place = self.lock(part).find(row, hash).ok()?;
-        Some(Number::new(part, place))
+        let index = self.lock(part).find(row, hash).ok()?;
+        Some(Number::new(part, index))
     }
 
     /// Makes the states found since the last call the current level.
@@ -153,9 +153,9 @@ impl Store {
         self.chunks(size, |part| (0, part.len))
     }
 
-    fn chunks(&self, size: usize, places: impl Fn(&Part) -> (usize, usize)) -> Vec<Chunk> {
+    fn chunks(&self, size: usize, range_of: impl Fn(&Part) -> (usize, usize)) -> Vec<Chunk> {
         let chunks = (0..PARTS).flat_map(|part| {
-            let (start, end) = places(&self.lock(part));
+            let (start, end) = range_of(&self.lock(part));
             let chunk = move |from| Chunk {
                 part,
                 from,
@@ -171,16 +171,16 @@ impl Store {
         rows.clear();
         numbers.clear();
         let part = self.lock(chunk.part);
-        for place in chunk.from..chunk.to {
-            rows.extend_from_slice(&part.row(place, self.width)[..self.width]);
-            numbers.push(Number::new(chunk.part, place));
+        for index in chunk.from..chunk.to {
+            rows.extend_from_slice(&part.row(index, self.width)[..self.width]);
+            numbers.push(Number::new(chunk.part, index));
         }
     }
 
     /// The row of a state, and the number of its parent. The initial state is its own parent.
     pub(super) fn get(&self, number: Number) -> (Vec<u64>, Number) {
         let part = self.lock(number.part());
-        let row = part.row(number.place(), self.width);
+        let row = part.row(number.index(), self.width);
         (row[..self.width].to_vec(), Number(row[self.width]))
     }
 
@@ -207,7 +207,7 @@ impl Store {
         for part in &mut self.parts {
             let part = part.get_mut().unwrap_or_else(PoisonError::into_inner);
             for block in &mut part.blocks {
-                let mut wider = Vec::with_capacity(BLOCK * new);
+                let mut wider = Vec::with_capacity(BLOCK_ROWS * new);
                 for row in block.chunks(old) {
                     wider.extend_from_slice(&row[..old - 1]);
                     wider.resize(wider.len() + new - old, 0);
@@ -221,9 +221,9 @@ impl Store {
 }
 
 impl Part {
-    fn row(&self, place: usize, width: usize) -> &[u64] {
-        let at = place % BLOCK * (width + 1);
-        &self.blocks[place / BLOCK][at..=at + width]
+    fn row(&self, index: usize, width: usize) -> &[u64] {
+        let at = index % BLOCK_ROWS * (width + 1);
+        &self.blocks[index / BLOCK_ROWS][at..=at + width]
     }
 
     /// The index of a row, or else the free slot in which to insert it.
@@ -236,9 +236,9 @@ impl Part {
             if entry == 0 {
                 return Err(slot);
             }
-            let place = (entry & 0xffff_ffff) as usize - 1;
-            if entry >> 32 == tag && self.row(place, row.len())[..row.len()] == *row {
-                return Ok(place);
+            let index = (entry & 0xffff_ffff) as usize - 1;
+            if entry >> 32 == tag && self.row(index, row.len())[..row.len()] == *row {
+                return Ok(index);
             }
             slot = (slot + 1) & mask;
         }
@@ -256,7 +256,7 @@ impl Part {
     /// Prefetches the slots and then the rows that `insert` will need.
     fn load(&self, waiting: &Waiting, width: usize) {
         let mask = self.slots.len() - 1;
-        let mut slots = [0; WAITING];
+        let mut slots = [0; BATCH_ROWS];
         for (slot, (hash, ..)) in slots.iter_mut().zip(&waiting.origins) {
             *slot = self.slots[(hash & 0xffff_ffff) as usize & mask];
         }
@@ -273,11 +273,11 @@ impl Part {
         let Err(slot) = self.find(row, hash) else {
             return;
         };
-        if self.len.is_multiple_of(BLOCK) {
-            let block = Vec::with_capacity(BLOCK * (row.len() + 1));
+        if self.len.is_multiple_of(BLOCK_ROWS) {
+            let block = Vec::with_capacity(BLOCK_ROWS * (row.len() + 1));
             self.blocks.push(block);
         }
-        let block = &mut self.blocks[self.len / BLOCK];
+        let block = &mut self.blocks[self.len / BLOCK_ROWS];
         block.extend_from_slice(row);
         block.push(from.0);
         self.slots[slot] = hash << 32 | (self.len as u64 + 1);

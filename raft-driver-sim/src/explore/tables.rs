@@ -11,7 +11,7 @@ use super::key::Key;
 use super::local::{Local, Zero};
 use super::messages::{Envelope, MAX_WORDS, MessageSet, Messages, insert};
 use super::obsolete::Obsolete;
-use super::outcome::{Claims, Outcome, Written};
+use super::outcome::{Outcome, QuorumEvents, Written};
 use super::ranges::{is_carried, pieces, snapshot};
 use super::step::{Crash, Input};
 use super::symmetry::{Global, Permutations};
@@ -25,7 +25,7 @@ pub(super) struct Transition {
     /// Which piece was delivered, if the message covers several.
     pub(super) piece: u16,
     pub(super) crash: Option<Crash>,
-    pub(super) claims: Claims,
+    pub(super) quorum_events: QuorumEvents,
     pub(super) written: Written,
 }
 
@@ -34,7 +34,7 @@ impl Transition {
     fn equals(&self, other: &Transition) -> bool {
         self.piece != other.piece
             && (self.local, &self.sends) == (other.local, &other.sends)
-            && (self.claims, self.written) == (other.claims, other.written)
+            && (self.quorum_events, self.written) == (other.quorum_events, other.written)
     }
 }
 
@@ -253,7 +253,7 @@ impl Tables {
                 sends: sends.into(),
                 piece,
                 crash: outcome.crash,
-                claims: outcome.claims,
+                quorum_events: outcome.quorum_events,
                 written: outcome.written,
             };
             let idle = next == local && transition.sends.is_empty();

@@ -2,7 +2,7 @@
 
 use super::history::{History, contradiction};
 use super::messages::{contains, insert, members};
-use super::outcome::{Claims, Written};
+use super::outcome::{QuorumEvents, Written};
 use super::step::{Crash, Step};
 use super::symmetry::Global;
 use super::tables::Tables;
@@ -84,15 +84,17 @@ fn take(
         for message in &transition.sends {
             send(tables, &mut next, *message as usize).map_err(violation)?;
         }
-        if transition.claims != Claims::default() {
+        if transition.quorum_events != QuorumEvents::default() {
             let history = history(tables, &next);
-            history.check(node, &transition.claims).map_err(violation)?;
+            history
+                .check(node, &transition.quorum_events)
+                .map_err(violation)?;
         }
-        if transition.written != Written::default() || transition.claims.gained.is_some() {
+        if transition.written != Written::default() || transition.quorum_events.gained.is_some() {
             let keys = next.locals[..tables.bounds.nodes].iter();
             let keys = keys.map(|local| tables.key(*local));
-            let (claims, written) = (&transition.claims, &transition.written);
-            let committed = state.committed.check(keys, node, claims, written);
+            let (quorum_events, written) = (&transition.quorum_events, &transition.written);
+            let committed = state.committed.check(keys, node, quorum_events, written);
             next.committed = committed.map_err(violation)?;
         }
         tables.forget_obsolete(&mut next);

@@ -1,9 +1,9 @@
 //! Random walks, which apply the same checks to bounds that are too large for an exhaustive search.
 //!
 //! A walk is divided into parts, each with its own random generator, so the result does not depend on the number of threads. A part
-//! consists of runs from the initial state. A run ends after [`RUN`] steps, or when nothing has changed for a while. Each run chooses its
-//! own weights for the kinds of steps, so that stale messages or crashes are rare in one run and frequent in another. Liveness is checked
-//! from a sample of the states, and from the last state of each run.
+//! consists of runs from the initial state. A run ends after [`MAX_RUN_STEPS`] steps, or when nothing has changed for a while. Each run
+//! chooses its own weights for the kinds of steps, so that stale messages or crashes are rare in one run and frequent in another. Liveness
+//! is checked from a sample of the states, and from the last state of each run.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -24,15 +24,15 @@ use super::trace::Trace;
 use crate::random::{Random, Stream};
 
 /// The number of steps in a part.
-const PART: u64 = 20_000;
+const STEPS_PER_PART: u64 = 20_000;
 /// The largest number of steps in a run.
-const RUN: usize = 1000;
+const MAX_RUN_STEPS: usize = 1000;
 /// A run ends after this many draws without a change.
-const IDLE: usize = 200;
+const MAX_IDLE_DRAWS: usize = 200;
 /// Liveness is checked after one in this many state changes, on average.
-const RECOVER: u64 = 128;
+const CHANGES_PER_LIVENESS_CHECK: u64 = 128;
 /// The number of a node's latest messages that count as recent.
-const RECENT: u64 = 8;
+const RECENT_MESSAGES: u64 = 8;
 
 /// The options of a random walk.
 #[derive(Clone, Copy, Debug)]
@@ -125,7 +125,7 @@ impl Walker {
     fn work(&self, progress: &(dyn Fn(&Walked) + Sync)) {
         loop {
             let number = self.next.fetch_add(1, Ordering::Relaxed);
-            let start = number.saturating_mul(PART);
+            let start = number.saturating_mul(STEPS_PER_PART);
             if start >= self.walk.steps || lock(&self.found).is_some() {
                 return;
             }
@@ -133,7 +133,7 @@ impl Walker {
             let mut part = Part {
                 walker: self,
                 random: Random::new(self.walk.seed, stream),
-                steps: PART.min(self.walk.steps - start),
+                steps: STEPS_PER_PART.min(self.walk.steps - start),
                 walked: Walked::default(),
             };
             let mut result = Ok(());
@@ -194,7 +194,8 @@ impl Part<'_> {
         let mut steps: Vec<Step> = Vec::new();
         let mut idle = 0;
         self.walked.runs += 1;
-        while self.walked.steps < self.steps && steps.len() < RUN && idle < IDLE {
+        while self.walked.steps < self.steps && steps.len() < MAX_RUN_STEPS && idle < MAX_IDLE_DRAWS
+        {
             idle += 1;
             let Some(step) = weights.step(&mut self.random, &run, &mut arrived) else {
                 continue;
@@ -203,15 +204,15 @@ impl Part<'_> {
             self.walked.steps += u64::from(effect != Ok(Effect::Impossible));
             match effect {
                 Ok(Effect::Impossible | Effect::Nothing) => {}
-                Ok(Effect::Change { claims, .. }) => {
+                Ok(Effect::Change { quorum_events, .. }) => {
                     idle = 0;
                     let crashed = step.input == Input::Crash || step.crash.is_some();
                     self.walked.changes += 1;
-                    self.walked.elections += u64::from(claims.gained.is_some());
-                    self.walked.confirmations += u64::from(claims.confirmed.is_some());
+                    self.walked.elections += u64::from(quorum_events.gained.is_some());
+                    self.walked.confirmations += u64::from(quorum_events.confirmed.is_some());
                     self.walked.crashes += u64::from(crashed);
                     steps.push(step);
-                    if self.random.below(RECOVER) == 0 {
+                    if self.random.below(CHANGES_PER_LIVENESS_CHECK) == 0 {
                         self.recover(&run, &steps)?;
                     }
                 }
@@ -358,7 +359,7 @@ impl Weights {
                 receive((*arrived as u64).checked_sub(1).filter(|_| kind == 0)?)
             }
             // A recent message.
-            2 => receive(len.checked_sub(1 + random.below(RECENT))?),
+            2 => receive(len.checked_sub(1 + random.below(RECENT_MESSAGES))?),
             // Any message.
             3 => receive(random.below(len)),
             4 => {

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_are_counted_and_first_entries_are_not() {
+    fn commands_are_counted_and_no_op_entries_are_not() {
         let mut applied = applied();
         assert_eq!(applied.committed(2), (1, Some(20)));
         applied.load(1, LogIndex(2));

@@ -15,7 +15,7 @@ use crate::random::Random;
 use crate::time::Time;
 
 /// How long a clerk waits for a response before it tries the next server.
-const PATIENCE: Duration = Duration::from_millis(500);
+const RETRY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Given the result of the previous command, returns the next command, or `None` to finish.
 pub(super) type Script = Box<dyn FnMut(&str, &mut Random) -> Result<Option<Command>, String>>;
@@ -26,13 +26,13 @@ struct Clerk {
     nonce: u64,
     servers: Vec<NodeId>,
     /// The index of the server that it currently uses.
-    asks: usize,
+    server_index: usize,
     /// The number of its latest alarm. Earlier alarms are ignored.
     alarm: u64,
     /// The command that it begins at the next alarm.
     next: Option<Command>,
     running: Option<(Ticket, Command, Time)>,
-    answer: String,
+    result: String,
     script: Option<Script>,
 }
 
@@ -57,7 +57,7 @@ pub(super) struct Service<'a> {
     pub(super) cluster: Cluster<'a, Store>,
     pub(super) random: Random,
     /// How long a clerk with a script waits between two commands.
-    pub(super) pause: Duration,
+    pub(super) think_time: Duration,
     /// All operations in log order. Checking linearizability can take hours if they are in another order.
     pub(super) history: BTreeMap<usize, Operation<Command, String>>,
     places: BTreeMap<(SessionId, u64), usize>,
@@ -69,7 +69,7 @@ pub(super) struct Service<'a> {
 
 impl Clerk {
     fn server(&self) -> NodeId {
-        self.servers[self.asks % self.servers.len()]
+        self.servers[self.server_index % self.servers.len()]
     }
 
     fn awaits(&self, outcome: &Outcome<String>) -> bool {
@@ -86,7 +86,7 @@ impl<'a> Service<'a> {
         Service {
             cluster,
             random,
-            pause: Duration::ZERO,
+            think_time: Duration::ZERO,
             history: BTreeMap::new(),
             places: BTreeMap::new(),
             leaders_lost: 0,
@@ -110,11 +110,11 @@ impl<'a> Service<'a> {
             session: Session::new(None, nonce),
             nonce,
             servers: servers.into_iter().collect(),
-            asks: 0,
+            server_index: 0,
             alarm: 0,
             next: None,
             running: None,
-            answer: String::new(),
+            result: String::new(),
             script: None,
         });
         self.clerks.len() - 1
@@ -133,7 +133,7 @@ impl<'a> Service<'a> {
     pub(super) fn spawn(&mut self, script: Script) -> Result<usize, String> {
         let clerk = self.clerk(self.cluster.node_ids());
         self.clerks[clerk].script = Some(script);
-        self.go_on(clerk)?;
+        self.advance_script(clerk)?;
         Ok(clerk)
     }
 
@@ -151,8 +151,8 @@ impl<'a> Service<'a> {
     /// Runs a command to completion and returns its result.
     pub(super) fn call(&mut self, clerk: usize, command: Command) -> Result<String, String> {
         self.begin(clerk, command);
-        self.wait_for(&[clerk], super::LIMIT)?;
-        Ok(self.clerks[clerk].answer.clone())
+        self.wait_for(&[clerk], super::TEST_TIME_LIMIT)?;
+        Ok(self.clerks[clerk].result.clone())
     }
 
     /// Waits until these clerks are done.
@@ -240,13 +240,13 @@ impl<'a> Service<'a> {
                 let ticket = it.session.submit(command.clone());
                 it.running = Some((ticket, command, now));
             }
-            None => it.asks += 1,
+            None => it.server_index += 1,
         }
         self.ask(clerk);
     }
 
     fn ask(&mut self, clerk: usize) {
-        self.set_alarm(clerk, PATIENCE);
+        self.set_alarm(clerk, RETRY_TIMEOUT);
         let it = &mut self.clerks[clerk];
         it.session.repeat();
         if let Some(request) = it.session.request() {
@@ -288,8 +288,8 @@ impl<'a> Service<'a> {
                 .and_then(|(ticket, ..)| it.session.answer(*ticket))
             && let Some((_, input, called)) = it.running.take()
         {
-            it.answer = answer.map_err(|error| error.to_string())?;
-            let answer = Some((it.answer.clone(), self.cluster.now()));
+            it.result = answer.map_err(|error| error.to_string())?;
+            let answer = Some((it.result.clone(), self.cluster.now()));
             self.history.insert(
                 self.places[&(session, number)],
                 Operation {
@@ -298,7 +298,7 @@ impl<'a> Service<'a> {
                     answer,
                 },
             );
-            return self.go_on(clerk);
+            return self.advance_script(clerk);
         }
         if opens {
             self.ask(clerk);
@@ -307,13 +307,13 @@ impl<'a> Service<'a> {
     }
 
     /// A clerk with a script runs its next command.
-    fn go_on(&mut self, clerk: usize) -> Result<(), String> {
+    fn advance_script(&mut self, clerk: usize) -> Result<(), String> {
         let it = &mut self.clerks[clerk];
         it.alarm += 1;
         if let Some(script) = &mut it.script {
-            it.next = script(&it.answer, &mut self.random)?;
+            it.next = script(&it.result, &mut self.random)?;
             if it.next.is_some() {
-                self.set_alarm(clerk, self.pause);
+                self.set_alarm(clerk, self.think_time);
             }
         }
         Ok(())

@@ -3,11 +3,11 @@
 use core::time::Duration;
 
 use super::commands::{Next, One};
-use super::harness::{Beside, Harness};
+use super::harness::{ConcurrentClient, Harness};
 use crate::world::Observer;
 
 /// The intervals at which a churn client polls for its command, in milliseconds.
-const PAUSES: [u64; 5] = [10, 20, 50, 100, 200];
+const POLL_INTERVALS_MS: [u64; 5] = [10, 20, 50, 100, 200];
 
 /// A client that runs concurrently with the test.
 pub(super) enum Client {
@@ -21,7 +21,7 @@ pub(super) enum Client {
     },
 }
 
-impl<O: Observer> Beside<O> for Client {
+impl<O: Observer> ConcurrentClient<O> for Client {
     fn step(&mut self, lab: &mut Harness<O>) -> Result<Option<Duration>, String> {
         match self {
             Client::One(one) => Ok(match one.step(lab)? {
@@ -38,14 +38,14 @@ fn churn<O: Observer>(
     started: &mut Option<(u64, usize, usize)>,
     lab: &mut Harness<O>,
 ) -> Option<Duration> {
-    if let Some((command, number, looks)) = started {
+    if let Some((command, number, polls)) = started {
         match lab.committed(*number).1 {
             Some(committed) if committed == *command => lab.acknowledged.push(committed),
             Some(_) => {}
             None => {
-                if let Some(pause) = PAUSES.get(*looks) {
-                    *looks += 1;
-                    return Some(Duration::from_millis(*pause));
+                if let Some(delay) = POLL_INTERVALS_MS.get(*polls) {
+                    *polls += 1;
+                    return Some(Duration::from_millis(*delay));
                 }
             }
         }
@@ -58,6 +58,6 @@ fn churn<O: Observer>(
     let servers = lab.world.node_ids();
     let taken = servers.filter_map(|server| lab.start(server, command));
     *started = taken.last().map(|(number, _)| (command, number, 1));
-    let pause = started.map_or(79 + client * 17, |_| PAUSES[0]);
-    Some(Duration::from_millis(pause))
+    let delay = started.map_or(79 + client * 17, |_| POLL_INTERVALS_MS[0]);
+    Some(Duration::from_millis(delay))
 }

@@ -9,13 +9,13 @@ use crate::time::Time;
 use crate::world::Observer;
 
 /// How long `one` keeps trying.
-const TRIES_FOR: Duration = Duration::from_secs(10);
+const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long `one` waits for a leader to commit a command that it accepted.
-const WAITS_FOR: Duration = Duration::from_secs(2);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The polling interval of `one`.
-const POLL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How often `wait` polls before it fails.
-const LOOKS: usize = 30;
+const MAX_POLLS: usize = 30;
 
 impl<O: Observer> Harness<O> {
     /// `Start`: submits a command to a server. A leader returns the number of the command and its own term.
@@ -89,14 +89,14 @@ impl<O: Observer> Harness<O> {
         servers: usize,
         term: Option<Term>,
     ) -> Result<Option<u64>, String> {
-        let mut pause = Duration::from_millis(10);
-        for _ in 0..LOOKS {
+        let mut delay = Duration::from_millis(10);
+        for _ in 0..MAX_POLLS {
             if self.committed(number).0 >= servers {
                 break;
             }
-            self.sleep(pause)?;
-            if pause < Duration::from_secs(1) {
-                pause *= 2;
+            self.sleep(delay)?;
+            if delay < Duration::from_secs(1) {
+                delay *= 2;
             }
             if term.is_some_and(|term| self.highest_term() > term) {
                 return Ok(None);
@@ -135,7 +135,7 @@ impl One {
             command,
             servers,
             retries: true,
-            until: now + TRIES_FOR,
+            until: now + AGREEMENT_TIMEOUT,
             asked: 0,
             started: None,
         }
@@ -152,7 +152,7 @@ impl One {
                 return Ok(Next::Done(number));
             }
             if now < until {
-                return Ok(Next::Wait(POLL));
+                return Ok(Next::Wait(POLL_INTERVAL));
             }
             if !self.retries {
                 return Err(format!("one({command}) failed to reach agreement"));
@@ -169,8 +169,8 @@ impl One {
             if lab.is_connected(server)
                 && let Some((number, _)) = lab.start(server, command)
             {
-                self.started = Some((number, now + WAITS_FOR));
-                return Ok(Next::Wait(POLL));
+                self.started = Some((number, now + COMMIT_TIMEOUT));
+                return Ok(Next::Wait(POLL_INTERVAL));
             }
         }
         Ok(Next::Wait(Duration::from_millis(50)))

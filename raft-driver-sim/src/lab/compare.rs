@@ -25,14 +25,14 @@ pub(crate) const VARIANTS: [(&str, Source); 5] = [
 
 #[derive(Clone, Copy)]
 pub(crate) enum Source {
-    /// A column of [`DOCUMENT`].
+    /// A column of [`WRITE_UP`].
     Document(usize),
     /// The protocol, and whether elections are postponed.
     Ours(Protocol, bool),
 }
 
 /// The write-up's single runs with and without postponed elections: RPCs, bytes and highest term.
-const DOCUMENT: [(Test, [[u32; 3]; 2]); 3] = [
+const WRITE_UP: [(Test, [[u32; 3]; 2]); 3] = [
     (Test::Initial, [[100, 25_276, 1], [198, 48_454, 22]]),
     (Test::Reelection, [[166, 32_837, 8], [250, 49_785, 23]]),
     (Test::Many, [[786, 150_094, 13], [1_980, 411_222, 72]]),
@@ -69,7 +69,7 @@ pub struct Comparison {
 impl Comparison {
     /// Runs each variant of each test with all seeds. Tests outside Lab 3A are skipped, because the write-up does not cover them.
     pub fn run(tests: &[Test], seeds: impl IntoIterator<Item = u64> + Clone) -> Self {
-        let documented = DOCUMENT.iter().filter(|(test, _)| tests.contains(test));
+        let documented = WRITE_UP.iter().filter(|(test, _)| tests.contains(test));
         let all = documented.flat_map(|line| VARIANTS.map(|variant| (line, variant)));
         let rows = all.map(|(line, (variant, source))| row(line, variant, source, seeds.clone()));
         Comparison {

@@ -12,13 +12,13 @@ use crate::time::Time;
 use crate::world::{Observer, World};
 
 /// The number of attempts of `checkOneLeader`.
-const LOOKS: usize = 10;
+const MAX_POLLS: usize = 10;
 
 /// What a test does to a server.
 pub(super) type Change<O> = fn(&mut Harness<O>, NodeId);
 
 /// A client that runs concurrently with a test.
-pub(super) trait Beside<O> {
+pub(super) trait ConcurrentClient<O> {
     /// Takes a step, and returns the time until the next one, or `None` when it has finished.
     fn step(&mut self, lab: &mut Harness<O>) -> Result<Option<Duration>, String>;
 }
@@ -34,7 +34,7 @@ pub(super) struct Harness<O> {
     pub(super) failure: Option<String>,
     connected: Vec<bool>,
     /// The concurrent clients, each with the time of its next step.
-    clients: Vec<(Time, Box<dyn Beside<O>>)>,
+    clients: Vec<(Time, Box<dyn ConcurrentClient<O>>)>,
     /// Tells the churning clients to stop.
     pub(super) stops_clients: bool,
     /// The commands that churning clients saw committed.
@@ -72,8 +72,8 @@ impl<O: Observer> Harness<O> {
             };
             self.run_until(due)?;
             let (_, mut client) = self.clients.remove(index);
-            if let Some(pause) = client.step(self)? {
-                self.clients.push((due + pause, client));
+            if let Some(delay) = client.step(self)? {
+                self.clients.push((due + delay, client));
             }
         }
     }
@@ -88,7 +88,7 @@ impl<O: Observer> Harness<O> {
     }
 
     /// Runs a client from now on, whenever the test sleeps.
-    pub(super) fn run_beside(&mut self, client: impl Beside<O> + 'static) {
+    pub(super) fn spawn_client(&mut self, client: impl ConcurrentClient<O> + 'static) {
         self.clients.push((self.world.now(), Box::new(client)));
     }
 
@@ -152,7 +152,7 @@ impl<O: Observer> Harness<O> {
     /// `checkOneLeader`: polls for a leader up to ten times, about every half second, and returns the one with the highest term. Fails if a
     /// term has two leaders.
     pub(super) fn check_one_leader(&mut self) -> Result<NodeId, String> {
-        for _ in 0..LOOKS {
+        for _ in 0..MAX_POLLS {
             let wait = 450 + self.random.below(100);
             self.sleep(Duration::from_millis(wait))?;
             let mut leaders: Vec<(Term, NodeId)> = self
@@ -173,11 +173,11 @@ impl<O: Observer> Harness<O> {
 
     /// `checkTerms`: all connected servers are in the same term. On the unreliable network they get up to T to converge.
     pub(super) fn check_terms(&mut self) -> Result<Term, String> {
-        let patience = match self.network {
+        let timeout = match self.network {
             Network::Reliable => Duration::ZERO,
             Network::Unreliable => ELECTION_TIMEOUT,
         };
-        let until = self.world.now() + patience;
+        let until = self.world.now() + timeout;
         loop {
             let terms = self.compare_terms();
             if terms.is_ok() || self.world.now() >= until {

@@ -71,7 +71,7 @@ pub const HEARTBEATS_A_SECOND: usize = 10;
 /// The lab's "generous" estimate of the duration of an election.
 const ELECTION: Duration = Duration::from_secs(1);
 /// The lab's time limit of a test.
-const LIMIT: Duration = Duration::from_secs(120);
+const TEST_TIME_LIMIT: Duration = Duration::from_secs(120);
 /// After how many entries the servers of Lab 3D take a snapshot.
 const SNAPSHOT_EVERY: u64 = 10;
 /// The size of a command of [`Test::RpcBytes`].

@@ -119,7 +119,7 @@ pub(super) fn unreliable_agree<O: Observer>(lab: &mut Harness<O>) -> Result<(), 
     for round in 1..50 {
         for client in 0..4 {
             let one = One::new(lab.world.now(), 100 * round + client, 1);
-            lab.run_beside(Client::One(one));
+            lab.spawn_client(Client::One(one));
         }
         lab.one(round, 1)?;
     }
@@ -133,7 +133,7 @@ pub(super) fn unreliable_agree<O: Observer>(lab: &mut Harness<O>) -> Result<(), 
 pub(super) fn churn<O: Observer>(lab: &mut Harness<O>) -> Result<(), String> {
     for number in 0..3 {
         let started = None;
-        lab.run_beside(Client::Churn { number, started });
+        lab.spawn_client(Client::Churn { number, started });
     }
     let changes: [(u32, Change<O>); 3] = [
         (20, Harness::disconnect),

@@ -15,20 +15,20 @@ use crate::time::Time;
 use crate::world::Observer;
 
 /// The `maxraftstate` of the tests with snapshots, in bytes. A log may be eight times as long.
-const LOG_STATE: usize = 1_000;
+const MAX_RAFT_STATE: usize = 1_000;
 /// After how many entries the servers compare their states.
 const COMPARE_EVERY: u64 = 100;
 /// The largest snapshot of [`Test::SnapshotSize`].
-const SNAPSHOT: usize = 500;
+const MAX_SNAPSHOT_BYTES: usize = 500;
 /// The number of operations of the speed tests, and how many the lab wants in a heartbeat interval.
 const OPERATIONS: u32 = 1_000;
 const PER_HEARTBEAT: u32 = 3;
 /// A client waits between two operations, so that it runs about as many as in the lab's sample output.
-const PAUSE: Duration = Duration::from_millis(15);
+const CLIENT_THINK_TIME: Duration = Duration::from_millis(15);
 
 /// What `GenericTest` does to the servers and the network.
 #[derive(Clone, Copy, PartialEq)]
-enum Trouble {
+enum FaultKind {
     Unreliable,
     Partitions,
     Crashes,
@@ -51,7 +51,7 @@ pub(super) fn run(
         ..Setup::default()
     };
     if test.function().ends_with("4B") {
-        setup.limits.log = 4 * LOG_STATE as u64;
+        setup.limits.log = 4 * MAX_RAFT_STATE as u64;
     }
     let mut cluster = Cluster::new(
         &setup,
@@ -99,10 +99,10 @@ pub(super) fn run(
 }
 
 fn steps(test: Test, service: &mut Service<'_>) -> Result<(), String> {
-    use Trouble::{Crashes, Partitions, RandomKeys, Unreliable};
+    use FaultKind::{Crashes, Partitions, RandomKeys, Unreliable};
 
     let all = [Unreliable, Crashes, Partitions, RandomKeys];
-    let (clients, troubles): (u64, &[Trouble]) = match test {
+    let (clients, faults): (u64, &[FaultKind]) = match test {
         Test::Speed | Test::SnapshotSpeed => return speed(service),
         Test::UnreliableOneKey => return one_key(service),
         Test::OnePartition => return one_partition(service),
@@ -127,16 +127,16 @@ fn steps(test: Test, service: &mut Service<'_>) -> Result<(), String> {
         // `Test::Basic`. The other tests are those of Lab 3.
         _ => (1, &[]),
     };
-    generic(service, clients, troubles)
+    generic(service, clients, faults)
 }
 
 /// `GenericTest`: clients append to values and read them for five seconds, three times.
-fn generic(service: &mut Service<'_>, clients: u64, troubles: &[Trouble]) -> Result<(), String> {
-    let has = |trouble| troubles.contains(&trouble);
-    if has(Trouble::Unreliable) {
+fn generic(service: &mut Service<'_>, clients: u64, faults: &[FaultKind]) -> Result<(), String> {
+    let has = |fault| faults.contains(&fault);
+    if has(FaultKind::Unreliable) {
         service.set_network(Network::Unreliable);
     }
-    service.pause = PAUSE;
+    service.think_time = CLIENT_THINK_TIME;
     let servers: Vec<NodeId> = service.cluster.node_ids().collect();
     let reader = service.clerk(servers.clone());
     for _ in 0..3 {
@@ -145,14 +145,14 @@ fn generic(service: &mut Service<'_>, clients: u64, troubles: &[Trouble]) -> Res
         let mut clerks = Vec::new();
         for (number, count) in (0..).zip(&counts) {
             let (stops, count) = (Rc::clone(&stops), Rc::clone(count));
-            let script = if has(Trouble::RandomKeys) {
+            let script = if has(FaultKind::RandomKeys) {
                 share_keys(number, clients, stops, count)
             } else {
                 own_key(number, stops, count)
             };
             clerks.push(service.spawn(script)?);
         }
-        if has(Trouble::Partitions) {
+        if has(FaultKind::Partitions) {
             service.sleep(Duration::from_secs(1))?;
             for _ in 0..5 {
                 let halves = service.random.below(u64::MAX);
@@ -169,11 +169,11 @@ fn generic(service: &mut Service<'_>, clients: u64, troubles: &[Trouble]) -> Res
             service.sleep(Duration::from_secs(5))?;
         }
         stops.set(true);
-        if has(Trouble::Partitions) {
+        if has(FaultKind::Partitions) {
             service.cluster.partition(&[]);
             service.sleep(ELECTION)?;
         }
-        if has(Trouble::Crashes) {
+        if has(FaultKind::Crashes) {
             service.leaders_lost += u64::from(service.cluster.leader().is_some());
             servers
                 .iter()
@@ -183,10 +183,10 @@ fn generic(service: &mut Service<'_>, clients: u64, troubles: &[Trouble]) -> Res
                 .iter()
                 .for_each(|server| service.cluster.start(*server));
         }
-        service.wait_for(&clerks, super::LIMIT)?;
+        service.wait_for(&clerks, super::TEST_TIME_LIMIT)?;
         for (number, count) in counts.iter().enumerate() {
             let value = service.call(reader, Command::get(number))?;
-            if !has(Trouble::RandomKeys) {
+            if !has(FaultKind::RandomKeys) {
                 check_appends(&value, number as u64, count.get())?;
             }
         }
@@ -204,13 +204,13 @@ fn piece(client: u64, number: u64) -> String {
 fn own_key(client: u64, stops: Rc<Cell<bool>>, count: Rc<Cell<u64>>) -> Script {
     let mut value = String::new();
     let (mut begins, mut reads) = (true, false);
-    Box::new(move |answer, random: &mut Random| {
+    Box::new(move |result, random: &mut Random| {
         if core::mem::take(&mut begins) {
             return Ok(Some(Command::put(client, "")));
         }
-        if reads && answer != value {
+        if reads && result != value {
             return Err(format!(
-                "get wrong value, key {client}, wanted: {value}, got {answer}"
+                "get wrong value, key {client}, wanted: {value}, got {result}"
             ));
         }
         reads = random.below(1_000) >= 500;
@@ -328,7 +328,7 @@ fn one_key(service: &mut Service<'_>) -> Result<(), String> {
         };
         clerks.push(service.spawn(Box::new(script))?);
     }
-    service.wait_for(&clerks, super::LIMIT)?;
+    service.wait_for(&clerks, super::TEST_TIME_LIMIT)?;
     let value = service.call(clerk, Command::get("k"))?;
     (0..5).try_for_each(|client| check_appends(&value, client, 10))
 }
@@ -410,8 +410,10 @@ fn snapshot_size(service: &mut Service<'_>) -> Result<(), String> {
     for server in service.cluster.node_ids() {
         let member = service.cluster.member(server).ok_or("a server is down")?;
         let size = image_of(member.machine().replica())?.len();
-        if size > SNAPSHOT {
-            return Err(format!("snapshot too large ({size} > {SNAPSHOT})"));
+        if size > MAX_SNAPSHOT_BYTES {
+            return Err(format!(
+                "snapshot too large ({size} > {MAX_SNAPSHOT_BYTES})"
+            ));
         }
     }
     Ok(())

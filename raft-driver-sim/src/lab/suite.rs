@@ -3,7 +3,8 @@
 use super::harness::Harness;
 use super::recorder::Recorder;
 use super::{
-    LIMIT, Lab, Network, Outcome, Part, Test, agreement, elections, persistence, service, snapshots,
+    Lab, Network, Outcome, Part, TEST_TIME_LIMIT, Test, agreement, elections, persistence, service,
+    snapshots,
 };
 use crate::time::Time;
 use crate::world::{Observer, World};
@@ -25,10 +26,10 @@ pub(super) fn run_unobserved(lab: &Lab, test: Test, seed: u64) -> Outcome {
 }
 
 fn in_time(mut outcome: Outcome) -> Outcome {
-    if outcome.time > LIMIT {
+    if outcome.time > TEST_TIME_LIMIT {
         outcome
             .failure
-            .get_or_insert(format!("the test took longer than {LIMIT:?}"));
+            .get_or_insert(format!("the test took longer than {TEST_TIME_LIMIT:?}"));
     }
     outcome
 }

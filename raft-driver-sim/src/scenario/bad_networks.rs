@@ -19,11 +19,11 @@ use crate::world::{Observer, World};
 /// The minimum election timeout in all of these scenarios.
 pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_millis(150);
 /// The fault starts as soon as there is a leader after this time.
-const BEGIN: Duration = Duration::from_secs(2);
-pub(crate) const MEASURED: Duration = Duration::from_secs(60);
-const RECORDED: Duration = Duration::from_secs(12);
+const FAULT_START: Duration = Duration::from_secs(2);
+pub(crate) const MEASURED_DURATION: Duration = Duration::from_secs(60);
+const RECORDED_DURATION: Duration = Duration::from_secs(12);
 /// The time between two samples.
-const SAMPLE: Duration = Duration::from_millis(10);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A network or machine failure that is known to disrupt elections.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -130,10 +130,10 @@ impl BadNetwork {
     pub fn record(&self, protocol: Protocol, seed: u64) -> Recording {
         let (mut begin, mut script) = (Time::default(), Vec::new());
         let mut recording = record(&self.settings(protocol), seed, |world| {
-            script = self.start(world, RECORDED)?;
+            script = self.start(world, RECORDED_DURATION)?;
             begin = world.now();
             world.run_script(begin, &script)?;
-            world.run_until(begin + RECORDED)
+            world.run_until(begin + RECORDED_DURATION)
         });
         let plain = if protocol == Protocol::Plain {
             ", in plain Raft"
@@ -182,16 +182,16 @@ impl BadNetwork {
                 .node_ids()
                 .skip(1)
                 .for_each(|node| world.forbid_campaigns(node));
-            world.run_for(BEGIN / 2)?;
+            world.run_for(FAULT_START / 2)?;
             world
                 .node_ids()
                 .for_each(|node| world.allow_campaigns(node));
         }
-        world.run_until(Time::default() + BEGIN)?;
+        world.run_until(Time::default() + FAULT_START)?;
         let leader = loop {
             match world.leader() {
                 Some((leader, _)) => break leader,
-                None => world.run_for(SAMPLE)?,
+                None => world.run_for(SAMPLE_INTERVAL)?,
             }
         };
         let others = world.node_ids().filter(|node| *node != leader);
@@ -221,12 +221,12 @@ impl BadNetwork {
         let mut sum = Outcome::default();
         for seed in 1..=seeds {
             let mut world = World::new(&settings, seed).expect("the list is valid");
-            let script = self.start(&mut world, MEASURED)?;
+            let script = self.start(&mut world, MEASURED_DURATION)?;
             let (begin, term) = (world.now(), world.highest_term());
             let elected = world.stats().leaderships;
             let mut elected_late = 0;
             let mut steps = script.iter().peekable();
-            let samples = MEASURED.div_duration_f64(SAMPLE) as u32;
+            let samples = MEASURED_DURATION.div_duration_f64(SAMPLE_INTERVAL) as u32;
             let mut available = 0;
             for sample in 0..samples {
                 while let Some(step) = steps.next_if(|step| begin + step.at <= world.now()) {
@@ -235,7 +235,7 @@ impl BadNetwork {
                 if sample == samples / 2 {
                     elected_late = world.stats().leaderships;
                 }
-                world.run_for(SAMPLE)?;
+                world.run_for(SAMPLE_INTERVAL)?;
                 available += u32::from(sample >= samples / 2 && is_available(&world));
             }
             sum.available += f64::from(available) * 100.0 / f64::from(samples / 2);
@@ -255,7 +255,7 @@ impl BadNetwork {
 
 /// Whether a running leader can exchange messages with a majority.
 fn is_available(world: &World) -> bool {
-    let can_answer = |leader: NodeId, other: NodeId| {
+    let can_respond = |leader: NodeId, other: NodeId| {
         other == leader || (world.state(other).is_some() && world.are_linked(leader, other))
     };
     let nodes = world.node_ids().count();
@@ -264,7 +264,7 @@ fn is_available(world: &World) -> bool {
         leads
             && world
                 .node_ids()
-                .filter(|other| can_answer(leader, *other))
+                .filter(|other| can_respond(leader, *other))
                 .count()
                 > nodes / 2
     })

@@ -116,13 +116,13 @@ pub(super) fn parse(text: &str) -> Result<Scenario, ScenarioError> {
     })
 }
 
-fn wrong<T>(text: impl Into<String>) -> Result<T, ScenarioError> {
+fn invalid<T>(text: impl Into<String>) -> Result<T, ScenarioError> {
     Err(ScenarioError(text.into()))
 }
 
 fn lab(file: &File, test: Test) -> Result<Run, ScenarioError> {
     if file.nodes.is_some() || file.duration.is_some() || !file.script.is_empty() {
-        return wrong(
+        return invalid(
             "lab3a: a lab test defines its own cluster and faults: remove nodes, duration and script",
         );
     }
@@ -144,7 +144,7 @@ const fn protocol(file: &File) -> Protocol {
 fn script(file: &File) -> Result<Run, ScenarioError> {
     let settings = Box::new(settings(file)?);
     let Some(Span(duration)) = file.duration else {
-        return wrong("duration is missing: set it to the length of the run, such as \"5s\"");
+        return invalid("duration is missing: set it to the length of the run, such as \"5s\"");
     };
     let lines = file.script.iter();
     let (script, terms): (Vec<_>, _) = lines.map(|Line(step, term)| (step.clone(), *term)).unzip();
@@ -173,7 +173,7 @@ fn settings(file: &File) -> Result<Settings, ScenarioError> {
     let nodes = file.nodes.unwrap_or(3);
     let most = Membership::MAX_MEMBERS;
     if !(1..=most).contains(&nodes) {
-        return wrong(format!("nodes: {nodes} is not between 1 and {most}"));
+        return invalid(format!("nodes: {nodes} is not between 1 and {most}"));
     }
     let log = file.log.map(|log| LogOptions {
         joining: log.joining,
@@ -184,20 +184,20 @@ fn settings(file: &File) -> Result<Settings, ScenarioError> {
     });
     if let Some(log) = log {
         if log.joining >= nodes {
-            return wrong(
+            return invalid(
                 "log.joining: the cluster needs at least one initial member: use a number less than nodes",
             );
         }
         if log.propose_every == Some(Duration::ZERO) {
-            return wrong("log.propose-every: the interval must be greater than 0");
+            return invalid("log.propose-every: the interval must be greater than 0");
         }
     }
     if let Err(error) = Config::new(NodeId(0), options) {
-        return wrong(error.to_string());
+        return invalid(error.to_string());
     }
     let heartbeat_stretch = file.heartbeats_stretched.unwrap_or(1);
     if !(1..=1_000).contains(&heartbeat_stretch) {
-        return wrong("heartbeats-stretched: the factor must be between 1 and 1000");
+        return invalid("heartbeats-stretched: the factor must be between 1 and 1000");
     }
     let settings = Settings {
         nodes,
@@ -226,6 +226,6 @@ fn conditions(network: &NetworkTable) -> Result<Conditions, ScenarioError> {
         (Some(_), Some(Span(delay))) => {
             Ok(conditions.with_stragglers(chance("straggling", network.straggling)?, delay))
         }
-        _ => wrong("network: straggling and straggler-delay must be set together"),
+        _ => invalid("network: straggling and straggler-delay must be set together"),
     }
 }

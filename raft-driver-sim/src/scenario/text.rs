@@ -10,9 +10,9 @@ use super::{Fault, NodeFault, Nodes, ScenarioError, Step};
 use crate::world::ClockRate;
 
 /// The maximum number of words in the time of a step, as in `1 h 2 m 3 s 4 ms`.
-const TIME_WORDS: usize = 8;
+const MAX_TIME_WORDS: usize = 8;
 
-const FORMS: &str = "crash WHO [after N], kill WHO, restart WHO, pause WHO [after N], resume WHO, isolate WHO, \
+const FAULT_SYNTAX: &str = "crash WHO [after N], kill WHO, restart WHO, pause WHO [after N], resume WHO, isolate WHO, \
      transfer WHO [to B] [stopped], campaign WHO, forbid-campaigns WHO, allow-campaigns WHO, clock WHO 101%, log WHO INDEX, \
      propose WHO N, compact WHO KEEP, members WHO add|promote|remove B, disk WHO 1ms..5ms, log-disk WHO 1ms..5ms, cut A -> B, cut A - B, heal A -> B, heal A - B, heal, partition 0 1 | 2, links 0-1 1-2, \
      delay 1ms..5ms, loss 10%, duplication 5%; WHO is leader, followers, all, or nodes such as 0 or 0,2";
@@ -30,7 +30,7 @@ impl FromStr for Step {
                 .join(" ")
                 .parse::<Span>()
         };
-        let longest = (1..=words.len().min(TIME_WORDS)).rfind(|count| time(*count).is_ok());
+        let longest = (1..=words.len().min(MAX_TIME_WORDS)).rfind(|count| time(*count).is_ok());
         let count = longest.unwrap_or(1);
         let Span(at) = time(count)?;
         let fault = words[count..].join(" ").parse()?;
@@ -71,7 +71,9 @@ impl FromStr for Fault {
             });
         let words: Vec<&str> = tight.split_whitespace().collect();
         parse_fault(&words).ok_or_else(|| {
-            ScenarioError(format!("`{text}` is not a valid fault: use one of {FORMS}"))
+            ScenarioError(format!(
+                "`{text}` is not a valid fault: use one of {FAULT_SYNTAX}"
+            ))
         })
     }
 }

@@ -19,7 +19,7 @@ const UNITS: [(&str, u64); 5] = [
     ("s", 1_000_000_000),
     ("m", 60_000_000_000),
 ];
-const MOST_DECIMALS: usize = 9;
+const MAX_DECIMALS: usize = 9;
 /// Millionths in one percent.
 const PERCENT: u32 = 10_000;
 
@@ -50,7 +50,7 @@ impl Percent {
 fn times(number: &str, unit: u64) -> Option<u64> {
     let (whole, decimals) = number.split_once('.').unwrap_or((number, "0"));
     let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    if !digits(whole) || !digits(decimals) || decimals.len() > MOST_DECIMALS {
+    if !digits(whole) || !digits(decimals) || decimals.len() > MAX_DECIMALS {
         return None;
     }
     let whole = whole.parse::<u64>().ok()?.checked_mul(unit)?;

@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_are_those_of_the_samples_and_within_their_intervals() {
+    fn statistics_and_confidence_intervals_match_the_samples() {
         let samples: Vec<f64> = (1..=1_000).map(f64::from).collect();
         let mean = Cell::mean("", &samples);
         assert!((mean.value - 500.5).abs() < 1e-9);
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn no_samples_are_no_panic() {
+    fn an_empty_sample_does_not_panic() {
         assert_eq!(Cell::quantile("", &[], 0.5).value, 0.0);
         assert_eq!(Cell::mean("", &[]).value, 0.0);
         assert_eq!(Cell::max("", &[]).value, 0.0);

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_apart_by_more_than_chance_is_better_or_worse() {
+    fn only_a_significant_difference_is_better_or_worse() {
         for (ours, theirs, verdict) in [
             (
                 cell(10.0, 1.0, false),

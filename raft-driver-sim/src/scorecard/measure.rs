@@ -5,11 +5,11 @@ use super::{Cell, Contender, Node, Row, Sizes};
 use crate::random::{Random, Stream};
 
 /// How long to wait for a leader before giving up, in milliseconds.
-const PATIENCE: u64 = 600_000;
+const LEADER_TIMEOUT_MS: u64 = 600_000;
 /// How long the cluster runs after its first election before a measurement starts, in milliseconds.
-const SETTLE: u64 = 2_000;
+const WARM_UP_MS: u64 = 2_000;
 /// The crash is delayed by a random time below this many milliseconds, so that it falls anywhere between two heartbeats.
-const PHASE: u64 = 100;
+const CRASH_JITTER_MS: u64 = 100;
 
 pub(super) fn row<C: Contender>(contender: &C, sizes: Sizes, nodes: usize, loss: u32) -> Row {
     let mut cells = failovers(contender, sizes, nodes, loss);
@@ -30,11 +30,11 @@ pub(super) fn settled<C: Contender>(
     seed: u64,
 ) -> (Arena<C::Node>, u64) {
     let mut arena = Arena::new(contender, nodes, loss, seed);
-    arena.step_until(PATIENCE, |arena| arena.leader().is_some());
+    arena.step_until(LEADER_TIMEOUT_MS, |arena| arena.leader().is_some());
     let elected = arena.now;
-    arena.step_until(SETTLE, |_| false);
+    arena.step_until(WARM_UP_MS, |_| false);
     // On a lossy network it may just have lost its leader.
-    arena.step_until(PATIENCE, |arena| arena.leader().is_some());
+    arena.step_until(LEADER_TIMEOUT_MS, |arena| arena.leader().is_some());
     (arena, elected)
 }
 
@@ -71,13 +71,13 @@ fn failovers<C: Contender>(contender: &C, sizes: Sizes, nodes: usize, loss: u32)
 
 fn failover<C: Contender>(contender: &C, nodes: usize, loss: u32, seed: u64) -> Failover {
     let (mut arena, cold) = settled(contender, nodes, loss, seed);
-    let phase = Random::new(seed, Stream::Script).below(PHASE);
+    let phase = Random::new(seed, Stream::Script).below(CRASH_JITTER_MS);
     arena.step_until(phase, |_| false);
-    arena.step_until(PATIENCE, |arena| arena.leader().is_some());
+    arena.step_until(LEADER_TIMEOUT_MS, |arena| arena.leader().is_some());
     let (leader, term) = arena.leader().unwrap_or_default();
     let (crashed, messages) = (arena.now, arena.messages);
     arena.crash(leader);
-    arena.step_until(PATIENCE, |arena| {
+    arena.step_until(LEADER_TIMEOUT_MS, |arena| {
         arena.leader().is_some_and(|(_, later)| later > term)
     });
     Failover {

@@ -9,7 +9,7 @@ use super::Swarm;
 use crate::world::{Observer, World};
 
 /// The accepted probability that a correct cluster exceeds the election time limit.
-const CHANCE: f64 = 1e-9;
+const FALSE_ALARM_PROBABILITY: f64 = 1e-9;
 
 impl Swarm {
     /// The time within which all nodes must follow one leader, once the faults and their after-effects have ended.
@@ -28,7 +28,7 @@ impl Swarm {
     /// fail because another node is in a higher term. Finally, followers learn of the new leader after D, or after a heartbeat interval
     /// plus D if they were candidates.
     pub fn recovery_bound(&self) -> Duration {
-        let quiet = self.quiet_settings();
+        let quiet = self.recovery_settings();
         let t = quiet.longest_timeout();
         let timeouts = quiet.all_options().map(|options| options.election_timeout);
         let shortest = timeouts.min().unwrap_or_default();
@@ -55,7 +55,7 @@ impl Swarm {
         world: &World<O>,
         leader: NodeId,
     ) -> Duration {
-        let quiet = self.quiet_settings();
+        let quiet = self.recovery_settings();
         let (delay, sync) = (quiet.requests.delay_max, quiet.disk.sync_max);
         let log = world.state(leader).and_then(|state| state.log());
         let entries = log.map_or(0, |log| log.last().index.0 - log.base().index.0);
@@ -65,13 +65,13 @@ impl Swarm {
     }
 }
 
-/// The number of attempts for which the probability that all fail is below [`CHANCE`]. `window` is w/T.
+/// The number of attempts for which the probability that all fail is below [`FALSE_ALARM_PROBABILITY`]. `window` is w/T.
 fn attempts(window: f64, campaigners: usize) -> u32 {
     if campaigners <= 1 {
         return 1;
     }
     let fails = 1.0 - (1.0 - window).powi(campaigners as i32);
-    (CHANCE.ln() / fails.ln()).ceil() as u32
+    (FALSE_ALARM_PROBABILITY.ln() / fails.ln()).ceil() as u32
 }
 
 #[cfg(test)]

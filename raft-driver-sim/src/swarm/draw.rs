@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use raft_core::{Change, LogIndex, Membership, NodeId, Options, Protocol};
 
-use super::{STRAGGLE, Swarm};
+use super::{STRAGGLER_DELAY_TIMEOUTS, Swarm};
 use crate::random::{Chance, Random, Stream};
 use crate::scenario::{Fault, NodeFault, Nodes, Step};
 use crate::settings::{Conditions, DiskOptions, LogOptions, Settings, Syncing};
@@ -13,7 +13,7 @@ use crate::time::nanos;
 use crate::world::ClockRate;
 
 /// The length of the fault phase, in election timeouts. It is shortened for large clusters, which take longer to simulate.
-const FAULTY: u32 = 120;
+const FAULT_PHASE_TIMEOUTS: u32 = 120;
 /// The largest cluster size that is generated frequently.
 const USUAL_NODES: u64 = 9;
 
@@ -21,7 +21,7 @@ const USUAL_NODES: u64 = 9;
 type Draw = fn(&mut Random, &Settings, NodeId) -> Fault;
 
 /// Repairs, which are enabled for every seed.
-const ENDS: [Draw; 5] = [restart, heal, restart, heal, |random, settings, _| {
+const REPAIRS: [Draw; 5] = [restart, heal, restart, heal, |random, settings, _| {
     Fault::Node(some_nodes(random, settings), NodeFault::Resume)
 }];
 
@@ -140,7 +140,7 @@ pub(super) fn draw(seed: u64, nodes: Option<usize>) -> Swarm {
     let settings = draw_settings(&mut random, seed, nodes, drawn);
     let t = settings.options.election_timeout;
     let longest_gap = between(&mut random, t / 10, t * 4);
-    let mut faults = ENDS.to_vec();
+    let mut faults = REPAIRS.to_vec();
     faults.extend(FAULTS.iter().filter(|_| random.chance(HALF)));
     if settings.log.is_some() {
         faults.extend(LOG_FAULTS.iter().filter(|_| random.chance(HALF)));
@@ -152,7 +152,7 @@ pub(super) fn draw(seed: u64, nodes: Option<usize>) -> Swarm {
         faults.push(grow_log);
     }
     let usual = USUAL_NODES as u32;
-    let duration = t * FAULTY * usual / usual.max(settings.nodes as u32);
+    let duration = t * FAULT_PHASE_TIMEOUTS * usual / usual.max(settings.nodes as u32);
     let mut steps = Vec::new();
     let mut at = between(&mut random, Duration::ZERO, longest_gap);
     while at < duration {
@@ -276,7 +276,7 @@ fn draw_settings(random: &mut Random, seed: u64, asked: Option<usize>, drawn: us
         .with_duplication(faulty(random, 20));
     // Half of the runs have no stragglers. Their recovery phase starts at once, before the effects of the faults can fade.
     if random.chance(Chance::percent(50)) {
-        conditions = conditions.with_stragglers(faulty(random, 10), t * STRAGGLE);
+        conditions = conditions.with_stragglers(faulty(random, 10), t * STRAGGLER_DELAY_TIMEOUTS);
     }
     let syncing = if random.chance(Chance::percent(50)) {
         Syncing::Blocks

@@ -33,9 +33,9 @@ use crate::timeline::Recording;
 use crate::world::{Observer, Stats, World};
 
 /// The longest delay of a straggler, in election timeouts.
-const STRAGGLE: u32 = 10;
+const STRAGGLER_DELAY_TIMEOUTS: u32 = 10;
 /// How long the leader must keep its leadership in the recovery phase, in election timeouts.
-const STAY: u32 = 10;
+const STABLE_TIMEOUTS: u32 = 10;
 
 /// The complete description of one randomized run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -196,7 +196,7 @@ impl Swarm {
         let in_time = self.steps.partition_point(|step| step.at <= self.duration);
         world.run_script(begin, &self.steps[..in_time])?;
         world.run_until(begin + self.duration)?;
-        world.end_faults(&self.quiet_settings());
+        world.end_faults(&self.recovery_settings());
         world.run_for(self.aftermath())?;
         let begin = world.now();
         let within = self.recovery_bound();
@@ -212,7 +212,7 @@ impl Swarm {
             Some(_) => self.replicate(world, leader)?,
             None => 0.0,
         };
-        world.run_for(self.settings.options.election_timeout * STAY)?;
+        world.run_for(self.settings.options.election_timeout * STABLE_TIMEOUTS)?;
         if self.settled_leader(world) != Some(leader) || world.leading(leader) != term {
             let replay = replay();
             return Err(Failure::LeaderLeft { leader, replay });
@@ -245,7 +245,7 @@ impl Swarm {
         let begin = world.now();
         let within = self.replication_bound(world, leader);
         let end = begin + within;
-        let retry = self.quiet_settings().requests.delay_max;
+        let retry = self.recovery_settings().requests.delay_max;
         let proposed = loop {
             match world.propose_next(leader, 1) {
                 Ok(proposed) => break Some((proposed.index, world.newest_command())),
@@ -274,7 +274,7 @@ impl Swarm {
     /// the leader's next round is acknowledged. Before that, a follower may appear to follow the leader although it has heard nothing for
     /// almost 2T and is about to campaign.
     fn aftermath(&self) -> Duration {
-        let quiet = self.quiet_settings();
+        let quiet = self.recovery_settings();
         let syncs = self.steps.iter().filter_map(|step| match &step.fault {
             Fault::Node(_, NodeFault::Disk(sync) | NodeFault::LogDisk(sync)) => Some(*sync.end()),
             _ => None,
@@ -304,7 +304,7 @@ impl Swarm {
     }
 
     /// The settings for the recovery phase: no message is lost, and no message or sync takes longer than T/100.
-    fn quiet_settings(&self) -> Settings {
+    fn recovery_settings(&self) -> Settings {
         let mut settings = self.settings.clone();
         let t = settings.options.election_timeout;
         settings.disk.sync_max = t / 100;

@@ -9,9 +9,9 @@ use crate::settings::{DiskOptions, LogOptions, Settings};
 use crate::time::Time;
 
 /// The maximum number of runs that shrinking may try.
-const MOST_RUNS: u32 = 4_000;
+const MAX_RUNS: u32 = 4_000;
 /// How many seeds to try after changing the settings. Such a change shifts all random numbers, so the original seed may stop failing.
-const SEEDS: u64 = 16;
+const SEEDS_TO_TRY: u64 = 16;
 
 /// The result of [`Swarm::shrink`].
 #[derive(Clone, Debug, PartialEq)]
@@ -43,7 +43,7 @@ impl Swarm {
             search.simpler_world();
             search.shorter();
             search.end_at_failure();
-            if search.best == before || search.runs >= MOST_RUNS {
+            if search.best == before || search.runs >= MAX_RUNS {
                 break;
             }
         }
@@ -64,7 +64,7 @@ struct Search {
 impl Search {
     /// Tries a run, and keeps it if it fails in the same way.
     fn keeps(&mut self, swarm: Swarm) -> bool {
-        if self.runs >= MOST_RUNS || swarm == self.best || swarm.check().is_err() {
+        if self.runs >= MAX_RUNS || swarm == self.best || swarm.check().is_err() {
             return false;
         }
         self.runs += 1;
@@ -135,7 +135,7 @@ impl Search {
     }
 
     fn keeps_with_some_seed(&mut self, swarm: &Swarm) -> bool {
-        let seeds = std::iter::once(swarm.seed).chain(1..=SEEDS);
+        let seeds = std::iter::once(swarm.seed).chain(1..=SEEDS_TO_TRY);
         for seed in seeds {
             let swarm = Swarm {
                 seed,

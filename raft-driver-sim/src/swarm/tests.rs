@@ -22,7 +22,7 @@ fn with_lying_disks() -> (Swarm, Failure) {
 }
 
 #[test]
-fn a_shortened_run_fails_alike_also_from_a_file() {
+fn a_shrunk_run_fails_in_the_same_way_after_saving_and_loading() {
     let (swarm, failure) = with_lying_disks();
     assert!(matches!(failure, Failure::Violation(_)), "{failure}");
     let shrunk = swarm.shrink(&failure);
@@ -49,7 +49,7 @@ fn the_same_seed_draws_the_same_run() {
 }
 
 #[test]
-fn sizes_from_one_to_the_largest_are_drawn_and_nodes_with_options_of_their_own() {
+fn seeds_cover_all_cluster_sizes_and_per_node_options() {
     let drawn: Vec<Settings> = (1..=200).map(|seed| Swarm::new(seed).settings).collect();
     let sizes: BTreeSet<usize> = drawn.iter().map(|settings| settings.nodes).collect();
     assert!((1..=9).all(|size| sizes.contains(&size)), "{sizes:?}");

@@ -88,11 +88,11 @@ impl Messages {
 
 const fn refuses(message: &Message) -> bool {
     match message {
-        Message::RequestVoteResponse(answer) => !answer.vote_granted,
-        Message::RequestPreVoteResponse(answer) => !answer.vote_granted,
-        Message::HeartbeatResponse(answer) => !answer.success,
-        Message::AppendEntriesResponse(answer) => {
-            !matches!(answer.result, AppendResult::Matched { .. })
+        Message::RequestVoteResponse(response) => !response.vote_granted,
+        Message::RequestPreVoteResponse(response) => !response.vote_granted,
+        Message::HeartbeatResponse(response) => !response.success,
+        Message::AppendEntriesResponse(response) => {
+            !matches!(response.result, AppendResult::Matched { .. })
         }
         _ => false,
     }

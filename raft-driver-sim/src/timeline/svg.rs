@@ -24,7 +24,7 @@ const TIMER: f64 = 14.0;
 /// The height of a lane: the lease, the role and the election timer.
 const LANE: f64 = LEASE + BAND + 1.0 + TIMER;
 /// The average width of a letter.
-const LETTER: f64 = 6.6;
+const LETTER_WIDTH: f64 = 6.6;
 
 struct Drawing<'a> {
     timeline: &'a Timeline,
@@ -170,7 +170,7 @@ impl Drawing<'_> {
         for t in (start.div_ceil(step)..=end / step).map(|tick| tick * step) {
             let (x, label) = (self.x(t), time(t));
             self.path("g", format_args!("M{x:.1} 36V{bottom}"));
-            let half = label.len() as f64 * LETTER / 2.0;
+            let half = label.len() as f64 * LETTER_WIDTH / 2.0;
             let left = if x + half > WIDTH { -WIDTH } else { x - half };
             self.text(left, 32.0, "n", &label);
         }
@@ -180,7 +180,7 @@ impl Drawing<'_> {
             }
             let x = self.x(*t);
             self.path("d", format_args!("M{x:.1} 36V{bottom}"));
-            let right = x + 6.0 + note.len() as f64 * LETTER > WIDTH;
+            let right = x + 6.0 + note.len() as f64 * LETTER_WIDTH > WIDTH;
             let x = if right { 4.0 - x } else { x + 4.0 };
             self.text(x, self.top - 8.0, "d", note);
         }
@@ -237,7 +237,7 @@ impl Drawing<'_> {
         }
         let (from, to) = (self.x(span.from), self.x(span.to));
         let texts = [format!("{role}, term {term}"), format!("{letter}{term}")];
-        let fits = |text: &&String| text.len() as f64 * LETTER + 6.0 < to - from;
+        let fits = |text: &&String| text.len() as f64 * LETTER_WIDTH + 6.0 < to - from;
         if let Some(text) = texts.iter().find(fits) {
             self.text(from + 4.0, y + 13.0, &format!("{class}t"), text);
         }
@@ -344,7 +344,7 @@ impl Drawing<'_> {
             ("c", "lost or down"),
         ];
         for (classes, text) in all.iter().chain(log).copied() {
-            let width = 24.0 + (text.len() as f64 + 1.5) * LETTER;
+            let width = 24.0 + (text.len() as f64 + 1.5) * LETTER_WIDTH;
             if x + width > WIDTH {
                 (x, y) = (8.0, y + 18.0);
             }

@@ -131,12 +131,12 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_synced_may_or_may_not_survive_a_crash() {
+    fn an_unsynced_write_may_or_may_not_survive_a_crash() {
         assert_eq!(terms_after(Disk::crash), [1, 2]);
     }
 
     #[test]
-    fn what_a_killed_process_wrote_is_lost_with_the_power_unless_another_read_and_synced_it() {
+    fn a_write_of_a_killed_process_is_durable_only_once_its_successor_has_synced_it() {
         let killed_late = |disk: &mut Disk| {
             disk.kill();
             assert_eq!(disk.durable, state(1));

@@ -37,7 +37,7 @@ pub(super) fn serve(world: &mut World<impl Observer>, index: usize) {
         };
         step::step(world, index, event, entries, local);
     }
-    replicate::answer_reads(world, index);
+    replicate::serve_reads(world, index);
     if world.settings.check {
         let machine = &world.machines[index];
         if let Some(process) = &machine.process
@@ -51,7 +51,7 @@ pub(super) fn serve(world: &mut World<impl Observer>, index: usize) {
 }
 
 /// Delivers an event that is neither a message nor a timer, and runs the node.
-pub(super) fn tell(world: &mut World<impl Observer>, index: usize, event: Event) {
+pub(super) fn deliver_event(world: &mut World<impl Observer>, index: usize, event: Event) {
     let local = world.local_now(index);
     if world.machines[index].process.is_some() {
         step::step(world, index, event, None, local);

@@ -119,29 +119,29 @@ fn snapshot_arrives(world: &mut World<impl Observer>, from: usize, to: usize, st
     let Some(process) = &mut world.machines[to].process else {
         return;
     };
-    process.fetching = false;
+    process.receiving_snapshot = false;
     let linked = !world.network.is_cut(from, to) && !world.network.is_cut(to, from);
     if !linked || world.machines[to].paused || replicate::installs_snapshot(world, to) {
         return;
     }
-    let Some(lent) = lend_snapshot(world, from) else {
+    let Some(received) = snapshot_to_send(world, from) else {
         return;
     };
     let Some(log) = &mut world.machines[to].log else {
         return;
     };
     let newest = match log.snapshot.take() {
-        Some(own) if own.position >= lent.position => own,
-        _ => lent,
+        Some(own) if own.position >= received.position => own,
+        _ => received,
     };
     log.snapshot = Some(newest.clone());
     let Snapshot { position, members } = newest;
     let members = Box::new(members);
-    driver::tell(world, to, Event::SnapshotReceived { position, members });
+    driver::deliver_event(world, to, Event::SnapshotReceived { position, members });
 }
 
 /// The snapshot that a running node sends to a follower. If it has none yet, it takes one.
-fn lend_snapshot(world: &mut World<impl Observer>, index: usize) -> Option<Snapshot> {
+fn snapshot_to_send(world: &mut World<impl Observer>, index: usize) -> Option<Snapshot> {
     let machine = &world.machines[index];
     if machine.process.is_none() || machine.paused {
         return None;
@@ -153,6 +153,6 @@ fn lend_snapshot(world: &mut World<impl Observer>, index: usize) -> Option<Snaps
     let until = world.now + 2 * world.machines[index].config.heartbeat_interval();
     let log = world.machines[index].log.as_mut()?;
     let snapshot = log.snapshot.clone()?;
-    log.lent = Some((snapshot.position.index, until));
+    log.pinned = Some((snapshot.position.index, until));
     Some(snapshot)
 }

@@ -119,20 +119,20 @@ impl<O: Observer> World<O> {
         let index = self.index(node);
         self.fault(index, ObservedFault::LogTail(last_log));
         self.machines[index].disk.last_log = last_log;
-        driver::tell(self, index, Event::LogTailMoved(last_log));
+        driver::deliver_event(self, index, Event::LogTailMoved(last_log));
     }
 
     /// Asks the node to transfer leadership (see [`Event::TransferLeadership`]).
     pub fn transfer_leadership(&mut self, node: NodeId, to: Option<NodeId>, stopped: bool) {
         let index = self.index(node);
-        driver::tell(self, index, Event::TransferLeadership { to, stopped });
+        driver::deliver_event(self, index, Event::TransferLeadership { to, stopped });
     }
 
     /// Keeps the node from campaigning until [`World::allow_campaigns`] or a restart ([`Event::Pause`]). It still
     /// votes.
     pub fn forbid_campaigns(&mut self, node: NodeId) {
         let index = self.index(node);
-        driver::tell(self, index, Event::Pause);
+        driver::deliver_event(self, index, Event::Pause);
     }
 
     #[doc(hidden)]
@@ -144,7 +144,7 @@ impl<O: Observer> World<O> {
     /// Lets the node campaign again ([`Event::Resume`]).
     pub fn allow_campaigns(&mut self, node: NodeId) {
         let index = self.index(node);
-        driver::tell(self, index, Event::Resume);
+        driver::deliver_event(self, index, Event::Resume);
     }
 
     #[doc(hidden)]

@@ -17,9 +17,9 @@ pub(crate) type Batch = Vec<Option<u64>>;
 
 /// The size at which a new segment is started. It is small, so that many simulated logs have several segments and deletions affect whole
 /// files.
-const SEGMENT: u64 = 1 << 12;
+const SEGMENT_BYTES: u64 = 1 << 12;
 const CLUSTER: &str = "simulated";
-const WORKS: &str = "a disk in memory works";
+const MEMORY_NEVER_FAILS: &str = "a disk in memory works";
 
 /// A snapshot: the effect of all entries up to a position.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub(crate) struct LogDisk {
     pub(crate) sync: Option<RangeInclusive<Duration>>,
     pub(crate) snapshot: Option<Snapshot>,
     /// The last entry of a snapshot that was sent to another node, and the time until which the entries after it must not be compacted.
-    pub(crate) lent: Option<(LogIndex, Time)>,
+    pub(crate) pinned: Option<(LogIndex, Time)>,
 }
 
 impl LogDisk {
@@ -61,13 +61,15 @@ impl LogDisk {
             node,
             written: members.map_or_else(MemoryLog::joining, MemoryLog::new),
             unwritten: raft_replica::log::Batch::default(),
-            disk: disk.expect(WORKS).with_segments_of(SEGMENT),
+            disk: disk
+                .expect(MEMORY_NEVER_FAILS)
+                .with_segments_of(SEGMENT_BYTES),
             durable: LogIndex(0),
             syncing: LogIndex(0),
             deleted: None,
             sync: sync_max.map(|most| Duration::ZERO..=most),
             snapshot: None,
-            lent: None,
+            pinned: None,
         }
     }
 
@@ -86,7 +88,9 @@ impl LogDisk {
 
     pub(crate) fn begin_sync(&mut self) {
         if !self.unwritten.is_empty() {
-            self.disk.write(&mut self.unwritten).expect(WORKS);
+            self.disk
+                .write(&mut self.unwritten)
+                .expect(MEMORY_NEVER_FAILS);
             self.unwritten.clear();
             self.syncing = self.last();
         }
@@ -123,7 +127,7 @@ impl LogDisk {
         let command = |bytes: &[u8]| u64::from_le_bytes(bytes.try_into().expect("a number"));
         let opened = DiskLog::open(files, CLUSTER, self.node, command);
         let (disk, log, _) = opened.expect("a log that was not damaged");
-        self.disk = disk.with_segments_of(SEGMENT);
+        self.disk = disk.with_segments_of(SEGMENT_BYTES);
         self.written = log;
         self.unwritten.clear();
         self.deleted = None;
@@ -149,14 +153,18 @@ impl LogDisk {
             self.deleted = Some((through, members.clone()));
             return;
         }
-        self.disk.delete(through, members).expect(WORKS);
+        self.disk
+            .delete(through, members)
+            .expect(MEMORY_NEVER_FAILS);
         self.disk.files_mut().synced();
     }
 
     /// Replaces the log by the snapshot.
     pub(crate) fn install_snapshot(&mut self) {
         if let Some(Snapshot { position, members }) = self.snapshot.clone() {
-            self.disk.install(position, &members).expect(WORKS);
+            self.disk
+                .install(position, &members)
+                .expect(MEMORY_NEVER_FAILS);
             self.disk.files_mut().synced();
             self.unwritten.clear();
             self.deleted = None;

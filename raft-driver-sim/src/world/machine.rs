@@ -16,7 +16,7 @@ use crate::settings::{Settings, Syncing};
 use crate::time::{LocalTime, Time};
 
 /// The number of messages that fit into the buffer of a socket.
-const INBOX: usize = 1_024;
+const INBOX_CAPACITY: usize = 1_024;
 
 #[derive(Debug)]
 pub(crate) struct Machine {
@@ -53,7 +53,7 @@ pub(crate) struct Process {
     /// Reads that wait, each with the last entry that was committed when it arrived.
     pub(crate) reads: VecDeque<(Read, LogIndex)>,
     /// Whether a snapshot transfer to this node is in progress.
-    pub(crate) fetching: bool,
+    pub(crate) receiving_snapshot: bool,
     /// The term in which this node is leader, according to the actions executed so far.
     pub(crate) leading: Option<Term>,
     pub(crate) inbox: VecDeque<(usize, Message, Option<Batch>)>,
@@ -70,7 +70,7 @@ impl Process {
             node,
             applied: LogIndex(0),
             reads: VecDeque::new(),
-            fetching: false,
+            receiving_snapshot: false,
             leading: None,
             inbox: VecDeque::new(),
             election_set_to: Duration::ZERO,
@@ -80,11 +80,11 @@ impl Process {
 
     /// Puts a message into the inbox. Returns false if the inbox is full.
     pub(crate) fn accept(&mut self, from: usize, message: Message, entries: Option<Batch>) -> bool {
-        let has_room = self.inbox.len() < INBOX;
-        if has_room {
+        let has_space = self.inbox.len() < INBOX_CAPACITY;
+        if has_space {
             self.inbox.push_back((from, message, entries));
         }
-        has_room
+        has_space
     }
 
     /// Steps an event with the entries that came with it.
@@ -168,8 +168,8 @@ impl Machine {
             config: Config::new(id, settings.options_of(id))?,
             members: members.clone(),
             log: settings.log.map(|log| {
-                let founds = members.slot_of(id).is_some();
-                LogDisk::new(id, founds.then(|| members.clone()), log.sync_max)
+                let is_initial_member = members.slot_of(id).is_some();
+                LogDisk::new(id, is_initial_member.then(|| members.clone()), log.sync_max)
             }),
             log_syncs: false,
             clock: Clock::new(shown),

@@ -78,8 +78,8 @@ impl<O: Observer> World<O> {
     pub fn observed(settings: &Settings, seed: u64, observer: O) -> Result<Self, ConfigError> {
         let ids: Vec<NodeId> = (0..settings.nodes as u64).map(NodeId).collect();
         let joining = settings.log.map_or(0, |log| log.joining);
-        let founders = settings.nodes.saturating_sub(joining);
-        let members = Membership::new(&ids[..founders])?;
+        let initial_members = settings.nodes.saturating_sub(joining);
+        let members = Membership::new(&ids[..initial_members])?;
         let machines = ids
             .iter()
             .enumerate()
@@ -218,7 +218,7 @@ impl<O: Observer> World<O> {
             change,
             since: None,
         };
-        driver::tell(self, index, event);
+        driver::deliver_event(self, index, event);
     }
 
     /// Proposes `count` commands with unique values. The result is as for [`World::propose`].

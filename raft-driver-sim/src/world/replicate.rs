@@ -21,10 +21,13 @@ pub(super) fn compact(world: &mut World<impl Observer>, node: NodeId, keep: u64)
     };
     let (applied, state) = (process.applied, process.node.raft().state());
     let mut through = LogIndex(applied.0.saturating_sub(keep));
-    if let Some((lent, until)) = world.machines[index].log.as_ref().and_then(|log| log.lent)
+    if let Some((pinned, until)) = world.machines[index]
+        .log
+        .as_ref()
+        .and_then(|log| log.pinned)
         && world.now <= until
     {
-        through = through.min(lent);
+        through = through.min(pinned);
     }
     let members_at = |index| state.members_at(index).cloned();
     let (members, at_base) = (members_at(applied), members_at(through));
@@ -153,7 +156,9 @@ pub(super) fn carry_out_log(world: &mut World<impl Observer>, index: usize, acti
     match *action {
         LogAction::Append(_) => {}
         LogAction::Commit { through } => apply(world, index, through.index),
-        LogAction::FetchSnapshot { from, .. } => fetch_snapshot(world, index, from.0 as usize),
+        LogAction::FetchSnapshot { from, .. } => {
+            start_snapshot_transfer(world, index, from.0 as usize)
+        }
         LogAction::InstallSnapshot { position } => {
             let machine = &mut world.machines[index];
             if let (Some(log), Some(process)) = (&mut machine.log, &mut machine.process) {
@@ -169,7 +174,7 @@ pub(super) fn carry_out_log(world: &mut World<impl Observer>, index: usize, acti
 }
 
 /// Serves the reads that are ready.
-pub(super) fn answer_reads(world: &mut World<impl Observer>, index: usize) {
+pub(super) fn serve_reads(world: &mut World<impl Observer>, index: usize) {
     let Some(process) = &mut world.machines[index].process else {
         return;
     };
@@ -178,7 +183,7 @@ pub(super) fn answer_reads(world: &mut World<impl Observer>, index: usize) {
             Ok(Some(needed)) if process.applied >= needed => {
                 let (applied, committed) = (process.applied, *committed);
                 world.stats.reads += 1;
-                logs::answered_read(&mut world.checker, world.now, index, applied, committed);
+                logs::read_served(&mut world.checker, world.now, index, applied, committed);
             }
             Ok(_) => return,
             Err(_) => {}
@@ -231,12 +236,12 @@ fn apply(world: &mut World<impl Observer>, index: usize, through: LogIndex) {
 }
 
 /// Starts a snapshot transfer, which takes as long as four messages.
-fn fetch_snapshot(world: &mut World<impl Observer>, to: usize, from: usize) {
+fn start_snapshot_transfer(world: &mut World<impl Observer>, to: usize, from: usize) {
     let starts = world.machines[to].starts;
-    let can_fetch = from < world.machines.len() && !installs_snapshot(world, to);
+    let can_receive = from < world.machines.len() && !installs_snapshot(world, to);
     if let Some(process) = &mut world.machines[to].process
-        && can_fetch
-        && !core::mem::replace(&mut process.fetching, true)
+        && can_receive
+        && !core::mem::replace(&mut process.receiving_snapshot, true)
     {
         let takes = 4 * world.network.requests.delay_max + Duration::from_nanos(1);
         world

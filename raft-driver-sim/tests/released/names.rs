@@ -67,7 +67,7 @@ fn a_recording_has_its_former_names() {
     assert_eq!(recording.header.notes, [(0, "a note".to_owned())]);
     let _: &[Reign] = &Timeline::new(&recording).lanes[0].roles;
     let mut file = Vec::new();
-    recording.write(&mut file).expect("room");
+    recording.write(&mut file).expect("writing to memory");
     assert_eq!(Recording::read(&*file), Ok(recording));
     let line = |file: &[u8]| Recording::read(file).expect_err("not one trace").line();
     assert_eq!((line(&file.repeat(2)), line(b"text")), (None, Some(1)));
@@ -116,6 +116,6 @@ fn the_explorer_and_the_swarm_have_their_former_names() {
         at: Duration::ZERO,
         fault: swarm::Deed::HealAll,
     }];
-    let calm: Calm = run.run().expect("no failure");
-    assert!(calm.simulated >= run.duration);
+    let passed: Calm = run.run().expect("no failure");
+    assert!(passed.simulated >= run.duration);
 }

@@ -15,7 +15,7 @@ fn paragraphs(list: &str) -> impl Iterator<Item = (&str, Vec<&str>)> {
 }
 
 #[test]
-fn no_option_goes() {
+fn every_released_option_is_still_accepted() {
     let is_known = |command, option| {
         let output = raft_sim(&[command, option, "--help"]);
         let error = String::from_utf8_lossy(&output.stderr);
@@ -30,7 +30,7 @@ fn no_option_goes() {
 }
 
 #[test]
-fn no_field_goes() {
+fn every_released_json_field_is_still_printed() {
     for (command, fields) in paragraphs(include_str!("fields.txt")) {
         let printed = json(&words(command));
         for field in fields {
@@ -51,7 +51,7 @@ fn a_former_kind_of_network_is_searched_alone() {
 }
 
 #[test]
-fn a_seal_is_counted_for_each_request_and_each_response() {
+fn encryption_overhead_is_counted_for_each_request_and_response() {
     let printed = json(&words("lab3a --test initial --json"));
     let field = |name| printed["tests"][0][name].as_u64().expect("a number");
     // The last two responses may still be in flight.

@@ -18,8 +18,8 @@ use crate::files::{self, in_file, quoted, read_json};
 pub(crate) const EXIT_STATUS: &str = "Exit status: 0 if the search or walk completed without a violation, 1 if a violation was found \
      or replayed, 2 for a usage or file error, 3 if the search reached --max-states or --memory without a violation.";
 
-const NOT_EXHAUSTED: u8 = 3;
-const WRONG: u8 = 2;
+const EXIT_LIMIT_REACHED: u8 = 3;
+const EXIT_USAGE_ERROR: u8 = 2;
 const MIB: u64 = 1 << 20;
 
 #[derive(Debug, Args)]
@@ -162,7 +162,7 @@ pub(crate) fn run(arguments: &Arguments) -> ExitCode {
     };
     outcome.unwrap_or_else(|error| {
         eprintln!("raft-sim: {error}");
-        ExitCode::from(WRONG)
+        ExitCode::from(EXIT_USAGE_ERROR)
     })
 }
 
@@ -227,7 +227,7 @@ fn search(arguments: &Arguments) -> Result<ExitCode, String> {
     match &report.violation {
         Some(trace) => violated(arguments, trace),
         None if report.exhausted => Ok(ExitCode::SUCCESS),
-        None => Ok(ExitCode::from(NOT_EXHAUSTED)),
+        None => Ok(ExitCode::from(EXIT_LIMIT_REACHED)),
     }
 }
 

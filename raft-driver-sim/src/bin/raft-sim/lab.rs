@@ -12,7 +12,7 @@ use raft_driver_sim::{Observation, Observer, Time, Trace};
 use serde_json::{Value, json};
 
 /// The default number of seeds for `--compare`.
-const COMPARED: u64 = 200;
+const DEFAULT_COMPARE_SEEDS: u64 = 200;
 /// How many failed seeds are printed with their reason and replay command.
 const DETAILED_FAILURES: usize = 10;
 
@@ -242,7 +242,10 @@ fn describe(summary: &Summary) -> String {
 }
 
 fn compare(arguments: &Arguments, tests: &[Test]) -> ExitCode {
-    let (seed, runs) = (arguments.seed, arguments.runs.unwrap_or(COMPARED));
+    let (seed, runs) = (
+        arguments.seed,
+        arguments.runs.unwrap_or(DEFAULT_COMPARE_SEEDS),
+    );
     let comparison = Comparison::run(tests, seeds(seed, runs));
     if arguments.json {
         say!(

@@ -17,7 +17,7 @@ use crate::lab;
 /// The help text for the exit status of this subcommand and of `view`.
 pub(crate) const EXIT_STATUS: &str = "Exit status: 0 if the files were written, 1 if they were written but the run failed, 2 for a \
      usage or file error.";
-const WRONG: u8 = 2;
+const EXIT_USAGE_ERROR: u8 = 2;
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
@@ -109,7 +109,7 @@ pub(crate) fn finish(
         }
         Err(error) => {
             eprintln!("raft-sim: {error}");
-            ExitCode::from(WRONG)
+            ExitCode::from(EXIT_USAGE_ERROR)
         }
     }
 }

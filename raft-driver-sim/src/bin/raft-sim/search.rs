@@ -121,12 +121,12 @@ fn run_all(searches: &[Search], threads: usize) -> Vec<Outcome> {
     let work = || {
         let mut outcomes = Vec::new();
         loop {
-            let place = next.fetch_add(1, Ordering::Relaxed);
-            let Some(search) = searches.get(place) else {
+            let index = next.fetch_add(1, Ordering::Relaxed);
+            let Some(search) = searches.get(index) else {
                 return outcomes;
             };
             eprintln!("searching {}", search.scenario());
-            outcomes.push((place, search.run()));
+            outcomes.push((index, search.run()));
         }
     };
     let mut outcomes: Vec<_> = thread::scope(|scope| {
@@ -134,7 +134,7 @@ fn run_all(searches: &[Search], threads: usize) -> Vec<Outcome> {
         let join = |it: thread::ScopedJoinHandle<'_, _>| it.join().expect("a run catches panics");
         workers.into_iter().flat_map::<Vec<_>, _>(join).collect()
     });
-    outcomes.sort_by_key(|(place, _)| *place);
+    outcomes.sort_by_key(|(index, _)| *index);
     outcomes.into_iter().map(|(_, outcome)| outcome).collect()
 }
 

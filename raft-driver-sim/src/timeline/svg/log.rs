@@ -4,7 +4,7 @@ use core::ops::Range;
 
 use raft_core::MessageKind;
 
-use super::{Drawing, LEFT, LETTER, RIGHT, WIDTH};
+use super::{Drawing, LEFT, LETTER_WIDTH, RIGHT, WIDTH};
 use crate::timeline::{Arrow, Batch, LogHistory, Positions, Timeline};
 
 pub(super) const STYLE: &str = include_str!("../../view/picture-log.css");
@@ -23,11 +23,11 @@ pub(super) const LEGEND: [(&str, &str); 6] = [
 ];
 
 const ROW: f64 = 14.0;
-const MOST_ROWS: u64 = 10;
+const MAX_ROWS: u64 = 10;
 /// The height of the area for more entries.
 const AREA: f64 = 5.0 * ROW;
 /// Labels are drawn up to this number of messages.
-const MOST_LABELS: usize = 40;
+const MAX_LABELS: usize = 40;
 
 /// The visible entries of the logs, and whether a row below them has marks.
 #[derive(Clone, Copy, Default)]
@@ -71,7 +71,7 @@ impl Rows {
 
     /// Whether each entry has a row of its own.
     fn each(self) -> bool {
-        self.count <= MOST_ROWS
+        self.count <= MAX_ROWS
     }
 
     fn row(self) -> f64 {
@@ -143,7 +143,7 @@ impl Drawing<'_> {
         let term = format!("term {}", batch.term);
         for index in batch.first.max(self.rows.first)..=batch.last {
             let top = y + self.rows.top(index);
-            if term.len() as f64 * LETTER < to - from {
+            if term.len() as f64 * LETTER_WIDTH < to - from {
                 self.text(from + 4.0, top + 11.0, "lt", &term);
             }
             if batch.cut && self.window.contains(&batch.span.to) {
@@ -191,12 +191,12 @@ impl Drawing<'_> {
         let messages = self.timeline.messages.iter().filter(about_log);
         let lines = messages.filter_map(|arrow| Some((arrow, self.ends(arrow)?.0)));
         let lines: Vec<(&Arrow, [f64; 4])> = lines.collect();
-        if lines.len() > MOST_LABELS {
+        if lines.len() > MAX_LABELS {
             return;
         }
         let mut taken: Vec<(f64, f64, f64)> = Vec::new();
         for (arrow, [x0, y0, x1, y1]) in lines {
-            let width = arrow.label.len() as f64 * (LETTER - 0.6);
+            let width = arrow.label.len() as f64 * (LETTER_WIDTH - 0.6);
             let place = |part: f64| (x0 + (x1 - x0) * part + 5.0, y0 + (y1 - y0) * part + 3.0);
             let is_free = |(x, y): &(f64, f64)| {
                 let covers = |(left, right, other): &(f64, f64, f64)| {
