@@ -108,7 +108,8 @@ fn an_existing_name_and_a_name_that_is_no_variable_stay_literal() {
 
 #[test]
 fn a_printed_command_runs_in_a_shell() {
-    let (files, odd) = (Files::new(), "it's a (file).x");
+    let files = Files::new();
+    let odd = "it's a (file).x";
     // Remove the command from the trace, so that it resembles the trace of a real node.
     files.write(
         "trace",

@@ -110,7 +110,9 @@ fn the_same_seed_gives_the_same_trace_and_another_seed_another() {
         let (outcome, trace) = lab.run_observed(Test::Reelection, seed, Trace::new(Vec::new()));
         (outcome, trace.finish().expect("writing to memory"))
     };
-    let (first, second, other) = (trace(5), trace(5), trace(6));
+    let first = trace(5);
+    let second = trace(5);
+    let other = trace(6);
     assert!(first.1.len() > 10_000);
     assert_eq!(first, second);
     assert_ne!(first.1, other.1);

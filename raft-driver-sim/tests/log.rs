@@ -102,7 +102,8 @@ fn a_former_leader_does_not_send_replaced_entries() {
         world.run_for(2 * SECOND).unwrap();
         let (former, _) = world.leader().unwrap();
         let others: Vec<NodeId> = world.node_ids().filter(|id| *id != former).collect();
-        let (majority, last) = (&others[..3], others[3]);
+        let majority = &others[..3];
+        let last = others[3];
         let slow = Duration::from_millis(950);
         world.set_log_disk(former, Some(slow..=slow));
         world.propose(former, &[1]).unwrap();

@@ -229,7 +229,8 @@ fn the_scenarios_of_bad_networks_behave_as_described() {
         ("slow-disk", 5 * S / 2, 6 * S),
         ("hand-over", S, 2 * S),
     ] {
-        let (first, second) = (led(name, before - 1), led(name, after - 1));
+        let first = led(name, before - 1);
+        let second = led(name, after - 1);
         assert!(first.is_some() && second.is_some(), "{name}");
         assert_ne!(first, second, "{name}");
     }
@@ -277,7 +278,8 @@ fn replicating(seed: u64) -> World<Recorder> {
 
 #[test]
 fn a_timeline_has_the_log_of_each_node() {
-    let (mut cuts, mut marks) = (0, 0);
+    let mut cuts = 0;
+    let mut marks = 0;
     for seed in 0..4 {
         let mut world = replicating(seed);
         let records = world.observer_mut().take();

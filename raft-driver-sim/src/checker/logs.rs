@@ -174,7 +174,8 @@ pub(super) fn leader_completeness(checker: &mut Checker, time: Time, index: usiz
         return;
     };
     let at = LogIndex(checker.logs.forgotten.0 + 1 + offset as u64);
-    let (entry, held) = (*entry, log.term_at(at));
+    let entry = *entry;
+    let held = log.term_at(at);
     if at > log.base().index && held != Some(entry.term) {
         checker.violate(time, index, Invariant::LeaderCompleteness, || {
             format!(

@@ -29,7 +29,8 @@ pub(crate) fn round_started(
     let seen = &mut checker.seen[index];
     let leading = seen.leading;
     let before = (seen.round_term, seen.round);
-    (seen.round_term, seen.round) = (term, round);
+    seen.round_term = term;
+    seen.round = round;
     if before >= (term, round) {
         checker.violate(time, index, Invariant::OneLease, || {
             format!("round {round} of term {term} begins after {before:?}")
@@ -70,7 +71,8 @@ pub(crate) fn majority(
     };
     let voters = members.voters().map(|id| id.0 as usize);
     let backing = voters.clone().filter(|it| *it == index || counts(*it));
-    let (backing, all) = (backing.count(), voters.count());
+    let backing = backing.count();
+    let all = voters.count();
     if backing <= all / 2 {
         checker.violate(time, index, Invariant::QuorumBacked, || {
             format!("{change:?} is backed by only {backing} of {all} voters")

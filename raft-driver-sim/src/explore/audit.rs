@@ -17,7 +17,8 @@ use super::tables::Tables;
 /// Returns an error that names a discarded message with an effect, if there is one.
 pub(super) fn audit(tables: &Tables) -> Result<(), String> {
     for local in 0..tables.len() as u32 {
-        let (key, obsolete) = (tables.key(local), tables.obsolete(local));
+        let key = tables.key(local);
+        let obsolete = tables.obsolete(local);
         let to_it = |message: &usize| tables.messages.get(*message).to == key.me;
         for message in (0..tables.messages.len()).filter(to_it) {
             let certain = obsolete.is_certain(message);
@@ -30,7 +31,8 @@ pub(super) fn audit(tables: &Tables) -> Result<(), String> {
         }
         for next in tables.next(local) {
             if let Some(message) = obsolete.revived(tables.obsolete(next)) {
-                let (message, next) = (tables.messages.get(message), tables.key(next));
+                let message = tables.messages.get(message);
+                let next = tables.key(next);
                 return Err(format!(
                     "{message:?} is obsolete for {key:?}, but not for {next:?}"
                 ));

@@ -166,7 +166,8 @@ impl Disk {
         ensure(committed >= Some(request.leader_commit), || {
             format!("StateMachineSafety: {request:?} is sent before the entries are applied")
         })?;
-        let (prev, entries) = (request.prev_log, request.entries);
+        let prev = request.prev_log;
+        let entries = request.entries;
         let term_at = |offset| after.log()?.term_at(LogIndex(prev.index.0 + offset));
         let equal = term_at(0) == Some(prev.term)
             && (1..=entries.count.into()).all(|offset| term_at(offset) == Some(entries.term));
@@ -205,7 +206,8 @@ impl Disk {
     /// Checks that the disk holds the whole hard state after the last action.
     pub(super) fn finish(&self, after: &State) -> Result<(), String> {
         if let Some((log, state)) = self.log.as_ref().map(Log::in_memory).zip(after.log()) {
-            let (first, last) = (log.base.index.0, log.last().index.0);
+            let first = log.base.index.0;
+            let last = log.last().index.0;
             let terms = (first..=last).map(LogIndex);
             let terms = terms.map(|index| (index, log.position(index).map(|it| it.term)));
             let equal = (log.base, log.last()) == (state.base(), state.last())

@@ -17,10 +17,12 @@ use super::transitions::{Interrupt, Taken, successors};
 /// Writes all states that the search found, and the transitions between them.
 pub(super) fn write(search: &Search, out: &mut dyn Write) -> io::Result<()> {
     let mut tables = search.tables_mut();
-    let (bounds, width) = (tables.bounds, search.store.width());
+    let bounds = tables.bounds;
+    let width = search.store.width();
     writeln!(out, "{}", json!({ "box": bounds }))?;
     for transitions in [false, true] {
-        let (mut rows, mut numbers) = (Vec::new(), Vec::new());
+        let mut rows = Vec::new();
+        let mut numbers = Vec::new();
         for chunk in search.store.all(1000) {
             search.store.read(chunk, &mut rows, &mut numbers);
             for (row, number) in rows.chunks(width).zip(&numbers) {

@@ -163,7 +163,9 @@ impl Local {
         if !response.success || response.round == Round(0) {
             return;
         }
-        let (leader, term, round) = (number(to), response.term.0, response.round.0);
+        let leader = number(to);
+        let term = response.term.0;
+        let round = response.round.0;
         let same = |promise: &&mut Promise| (promise.leader, promise.term) == (leader, term);
         match self.promises.iter_mut().find(same) {
             Some(promise) => promise.round = promise.round.max(round),
@@ -180,7 +182,8 @@ impl Local {
 }
 
 fn restore(config: &Config, members: &Membership, disk: &Disk) -> Result<Local, String> {
-    let (config, holds) = (config.clone(), disk.holds);
+    let config = config.clone();
+    let holds = disk.holds;
     let restored = match &disk.log {
         Some(log) => Raft::restore_with_log(config, holds, log.stored()?, Zero),
         None => Raft::restore(config, members.clone(), holds, LogPosition::default(), Zero),

@@ -123,7 +123,8 @@ impl Log {
             )
         })?;
         self.entries.clear();
-        (self.base, self.committed) = (position, position.index);
+        self.base = position;
+        self.committed = position.index;
         Ok(())
     }
 

@@ -76,11 +76,10 @@ impl Messages {
 
     pub(super) fn get(&self, number: usize) -> Envelope {
         let others = self.nodes - 1;
-        let (content, pair) = (
-            number / (self.nodes * others),
-            number % (self.nodes * others),
-        );
-        let (from, to) = (pair / others, pair % others);
+        let content = number / (self.nodes * others);
+        let pair = number % (self.nodes * others);
+        let from = pair / others;
+        let to = pair % others;
         Envelope {
             from: from as u8,
             // A node sends nothing to itself.
@@ -121,7 +120,8 @@ impl Messages {
     }
 
     fn enter_content(&mut self, message: Message) -> Option<usize> {
-        let (first, end) = (self.len(), self.len() + self.nodes * (self.nodes - 1));
+        let first = self.len();
+        let end = self.len() + self.nodes * (self.nodes - 1);
         if end > MAX_MESSAGES {
             return None;
         }

@@ -91,7 +91,9 @@ impl Obsolete {
 
     /// A mask of the messages in one word of a set that are not obsolete, given the classification of every node.
     pub(super) fn useful<'a>(nodes: impl Iterator<Item = &'a Obsolete>, word: usize) -> u64 {
-        let (mut certain, mut as_receiver, mut as_sender) = (0, 0, 0);
+        let mut certain = 0;
+        let mut as_receiver = 0;
+        let mut as_sender = 0;
         for node in nodes {
             certain |= node.certain[word];
             as_receiver |= node.as_receiver[word];

@@ -70,7 +70,8 @@ impl Local {
         if !self.accepts(input, bounds) {
             return Ok(Vec::new());
         }
-        let (before, lease) = (self.raft.state(), self.key().held_lease());
+        let before = self.raft.state();
+        let lease = self.key().held_lease();
         let disk = Disk {
             me: self.raft.config().id(),
             holds: before.hard_state(),

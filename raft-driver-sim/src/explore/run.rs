@@ -84,7 +84,8 @@ impl Run {
         }
         self.nodes[node] = outcome.local;
         self.keys[node] = key;
-        let (quorum_events, written) = (outcome.quorum_events, outcome.written);
+        let quorum_events = outcome.quorum_events;
+        let written = outcome.written;
         if written != Written::default() || quorum_events.gained.is_some() {
             let keys = self.keys.iter();
             self.committed = self.committed.check(keys, node, &quorum_events, &written)?;

@@ -205,7 +205,8 @@ impl Search {
     /// Expands chunks until none is left.
     fn work(&self, level: &Level<'_>, progress: &(dyn Fn(&Report) + Sync)) {
         let mut batch = self.store.batch();
-        let (mut rows, mut numbers) = (Vec::new(), Vec::new());
+        let mut rows = Vec::new();
+        let mut numbers = Vec::new();
         let mut next_row = vec![0; self.store.width()];
         while !level.stopped.load(Ordering::Relaxed) {
             let next = level.next.fetch_add(1, Ordering::Relaxed);

@@ -203,7 +203,8 @@ impl Store {
 
     /// Widens the rows with zeros.
     pub(super) fn widen(&mut self, width: usize) {
-        let (old, new) = (self.width + 1, width + 1);
+        let old = self.width + 1;
+        let new = width + 1;
         for part in &mut self.parts {
             let part = part.get_mut().unwrap_or_else(PoisonError::into_inner);
             for block in &mut part.blocks {

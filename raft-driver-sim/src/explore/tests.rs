@@ -40,7 +40,8 @@ fn states(bounds: Bounds, options: Options) -> (Tables, Vec<Global>) {
     let mut search = Search::new(bounds, options).expect("the box can be searched");
     assert!(matches!(search.run(&|_| {}), Ok(End::Exhausted)));
     let mut states = Vec::new();
-    let (mut rows, mut numbers) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut numbers = Vec::new();
     for chunk in search.store.all(1000) {
         search.store.read(chunk, &mut rows, &mut numbers);
         let width = search.store.width();

@@ -47,7 +47,8 @@ pub(super) fn successors(
         for input in tables.inputs(local) {
             take(tables, state, node, *input, visit)?;
         }
-        let (received, inert) = (tables.messages.received_by(node), tables.inert(local));
+        let received = tables.messages.received_by(node);
+        let inert = tables.inert(local);
         for word in 0..tables.messages.words() {
             let mut rest = state.sent[word] & received[word] & !inert[word];
             while rest != 0 {
@@ -93,7 +94,8 @@ fn take(
         if transition.written != Written::default() || transition.quorum_events.gained.is_some() {
             let keys = next.locals[..tables.bounds.nodes].iter();
             let keys = keys.map(|local| tables.key(*local));
-            let (quorum_events, written) = (&transition.quorum_events, &transition.written);
+            let quorum_events = &transition.quorum_events;
+            let written = &transition.written;
             let committed = state.committed.check(keys, node, quorum_events, written);
             next.committed = committed.map_err(violation)?;
         }

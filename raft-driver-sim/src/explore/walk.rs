@@ -344,7 +344,8 @@ impl Weights {
         let received = &run.received[node];
         let receive = |index: u64| {
             let envelope = received.get(index as usize)?;
-            let (from, message) = (envelope.from, envelope.message);
+            let from = envelope.from;
+            let message = envelope.message;
             Some(Input::Receive { from, message })
         };
         let len = received.len() as u64;

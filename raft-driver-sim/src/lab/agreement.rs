@@ -37,7 +37,8 @@ pub(super) fn rpc_bytes<O: Observer>(lab: &mut Harness<O>) -> Result<(), String>
         let command = lab.draw();
         check_number(lab.one_once(command, 3)?, number)?;
     }
-    let (sent, expected) = (lab.bytes() - before, 3 * 10 * LONG_COMMAND);
+    let sent = lab.bytes() - before;
+    let expected = 3 * 10 * LONG_COMMAND;
     if sent > expected + 50_000 {
         return Err(format!(
             "too many RPC bytes; got {sent}, expected {expected}"

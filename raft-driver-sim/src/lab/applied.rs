@@ -21,7 +21,8 @@ pub(super) struct Applied {
 impl Applied {
     /// The server applies an entry. Entries come in order, and each is the same on all servers.
     pub(super) fn apply(&mut self, server: usize, index: LogIndex, entry: &Entry) {
-        let (held, at) = (*self.server(server), index.0 as usize);
+        let held = *self.server(server);
+        let at = index.0 as usize;
         if at != held + 1 {
             self.fail(format!(
                 "server {server} applies entry {at} after entry {held}"

@@ -145,7 +145,8 @@ impl One {
         &mut self,
         lab: &mut Harness<O>,
     ) -> Result<Next<usize>, String> {
-        let (command, now) = (self.command, lab.world.now());
+        let command = self.command;
+        let now = lab.world.now();
         if let Some((number, until)) = self.started {
             let (committed, found) = lab.committed(number);
             if committed >= self.servers && found == Some(command) {

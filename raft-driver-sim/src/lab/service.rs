@@ -144,7 +144,8 @@ fn generic(service: &mut Service<'_>, clients: u64, faults: &[FaultKind]) -> Res
         let counts: Vec<Rc<Cell<u64>>> = (0..clients).map(|_| Rc::default()).collect();
         let mut clerks = Vec::new();
         for (number, count) in (0..).zip(&counts) {
-            let (stops, count) = (Rc::clone(&stops), Rc::clone(count));
+            let stops = Rc::clone(&stops);
+            let count = Rc::clone(count);
             let script = if has(FaultKind::RandomKeys) {
                 share_keys(number, clients, stops, count)
             } else {
@@ -203,7 +204,8 @@ fn piece(client: u64, number: u64) -> String {
 /// A client with a key of its own, so that it knows what each read must return.
 fn own_key(client: u64, stops: Rc<Cell<bool>>, count: Rc<Cell<u64>>) -> Script {
     let mut value = String::new();
-    let (mut begins, mut reads) = (true, false);
+    let mut begins = true;
+    let mut reads = false;
     Box::new(move |result, random: &mut Random| {
         if core::mem::take(&mut begins) {
             return Ok(Some(Command::put(client, "")));
@@ -271,10 +273,8 @@ fn check_log_size(service: &Service<'_>) -> Result<(), String> {
             .map(|(_, length)| *length)
             .max();
         let limits = member.settings().limits;
-        let (size, limit) = (
-            member.memory() as u64,
-            limits.log + limits.log_after(snapshot.unwrap_or(0)),
-        );
+        let size = member.memory() as u64;
+        let limit = limits.log + limits.log_after(snapshot.unwrap_or(0));
         if size > limit {
             return Err(format!("logs were not trimmed ({size} > {limit})"));
         }
@@ -340,7 +340,8 @@ fn one_partition(service: &mut Service<'_>) -> Result<(), String> {
     service.call(clerk, Command::put(1, 13))?;
     let leader = service.cluster.leader().ok_or("no leader")?;
     let next = |places| NodeId((leader.0 + places) % servers.len() as u64);
-    let (majority, minority) = ([1, 2, 3].map(next), [leader, next(4)]);
+    let majority = [1, 2, 3].map(next);
+    let minority = [leader, next(4)];
     service.cluster.partition(&minority);
     let in_majority = service.clerk(majority);
     let in_minority = [(); 2].map(|()| service.clerk(minority));

@@ -35,12 +35,14 @@ impl Command {
     }
 
     pub(super) fn put(key: impl ToString, value: impl ToString) -> Self {
-        let (key, what) = (key.to_string(), What::Put(value.to_string()));
+        let key = key.to_string();
+        let what = What::Put(value.to_string());
         Command { key, what }
     }
 
     pub(super) fn append(key: impl ToString, value: impl ToString) -> Self {
-        let (key, what) = (key.to_string(), What::Append(value.to_string()));
+        let key = key.to_string();
+        let what = What::Append(value.to_string());
         Command { key, what }
     }
 }

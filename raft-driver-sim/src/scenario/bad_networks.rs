@@ -128,7 +128,8 @@ impl BadNetwork {
 
     /// Records a run until twelve seconds after the fault begins.
     pub fn record(&self, protocol: Protocol, seed: u64) -> Recording {
-        let (mut begin, mut script) = (Time::default(), Vec::new());
+        let mut begin = Time::default();
+        let mut script = Vec::new();
         let mut recording = record(&self.settings(protocol), seed, |world| {
             script = self.start(world, RECORDED_DURATION)?;
             begin = world.now();
@@ -222,7 +223,8 @@ impl BadNetwork {
         for seed in 1..=seeds {
             let mut world = World::new(&settings, seed).expect("the list is valid");
             let script = self.start(&mut world, MEASURED_DURATION)?;
-            let (begin, term) = (world.now(), world.highest_term());
+            let begin = world.now();
+            let term = world.highest_term();
             let elected = world.stats().leaderships;
             let mut elected_late = 0;
             let mut steps = script.iter().peekable();
@@ -342,7 +344,8 @@ impl fmt::Display for Table {
                 best,
                 ..
             } = &row.network;
-            let (plain, defaults) = (row.plain, row.defaults);
+            let plain = row.plain;
+            let defaults = row.defaults;
             let as_good = if row.as_good { "yes" } else { "no" };
             writeln!(
                 f,

@@ -168,7 +168,8 @@ fn settings(file: &File) -> Result<Settings, ScenarioError> {
     };
     let mut disk = DiskOptions::default();
     if let Some(Spans(range)) = &file.disk {
-        (disk.sync_min, disk.sync_max) = (*range.start(), *range.end());
+        disk.sync_min = *range.start();
+        disk.sync_max = *range.end();
     }
     let nodes = file.nodes.unwrap_or(3);
     let most = Membership::MAX_MEMBERS;

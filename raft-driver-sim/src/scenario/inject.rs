@@ -41,7 +41,8 @@ impl<O: Observer> World<O> {
                 } else {
                     Self::heal_one_way
                 };
-                let (senders, receivers) = (self.resolve(from), self.resolve(to));
+                let senders = self.resolve(from);
+                let receivers = self.resolve(to);
                 for from in senders {
                     for to in receivers.iter().filter(|to| **to != from) {
                         change(self, from, *to);
@@ -100,7 +101,8 @@ impl<O: Observer> World<O> {
             NodeFault::AllowCampaigns => self.allow_campaigns(node),
             NodeFault::Clock(rate) => self.set_clock_rate(node, *rate),
             NodeFault::Log(index) => {
-                let (term, index) = (self.highest_term(), *index);
+                let term = self.highest_term();
+                let index = *index;
                 let grown = LogPosition { term, index };
                 self.set_log_tail(node, grown.max(self.last_log(node)));
             }
@@ -112,7 +114,8 @@ impl<O: Observer> World<O> {
             NodeFault::Change(change) => self.change_members(node, *change),
             NodeFault::Disk(sync) => {
                 let mut options = self.disk(node);
-                (options.sync_min, options.sync_max) = (*sync.start(), *sync.end());
+                options.sync_min = *sync.start();
+                options.sync_max = *sync.end();
                 self.set_disk(node, options);
             }
         }

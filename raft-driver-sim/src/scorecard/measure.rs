@@ -50,7 +50,8 @@ fn failovers<C: Contender>(contender: &C, sizes: Sizes, nodes: usize, loss: u32)
         .map(|seed| failover(contender, nodes, loss, seed))
         .collect();
     let each = |of: fn(&Failover) -> f64| failovers.iter().map(of).collect::<Vec<f64>>();
-    let (cold, took) = (each(|one| one.cold), each(|one| one.took));
+    let cold = each(|one| one.cold);
+    let took = each(|one| one.took);
     let terms = each(|one| one.terms);
     vec![
         Cell::quantile("cold start, median (ms)", &cold, 0.5),
@@ -75,7 +76,8 @@ fn failover<C: Contender>(contender: &C, nodes: usize, loss: u32, seed: u64) -> 
     arena.step_until(phase, |_| false);
     arena.step_until(LEADER_TIMEOUT_MS, |arena| arena.leader().is_some());
     let (leader, term) = arena.leader().unwrap_or_default();
-    let (crashed, messages) = (arena.now, arena.messages);
+    let crashed = arena.now;
+    let messages = arena.messages;
     arena.crash(leader);
     arena.step_until(LEADER_TIMEOUT_MS, |arena| {
         arena.leader().is_some_and(|(_, later)| later > term)
@@ -93,7 +95,8 @@ fn steady<C: Contender>(contender: &C, sizes: Sizes, nodes: usize, loss: u32) ->
     let (messages, bytes): (Vec<f64>, Vec<f64>) = (1..=sizes.steady)
         .map(|seed| {
             let (mut arena, _) = settled(contender, nodes, loss, seed);
-            let (messages, bytes) = (arena.messages, arena.bytes);
+            let messages = arena.messages;
+            let bytes = arena.bytes;
             arena.step_until(sizes.steady_seconds * 1_000, |_| false);
             (
                 (arena.messages - messages) as f64 / per_node_second,

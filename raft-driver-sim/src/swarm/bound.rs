@@ -32,7 +32,8 @@ impl Swarm {
         let t = quiet.longest_timeout();
         let timeouts = quiet.all_options().map(|options| options.election_timeout);
         let shortest = timeouts.min().unwrap_or_default();
-        let (delay, sync) = (quiet.requests.delay_max, quiet.disk.sync_max);
+        let delay = quiet.requests.delay_max;
+        let sync = quiet.disk.sync_max;
         let window = delay * 4 + sync * 2;
         let campaigners = quiet
             .all_options()
@@ -56,7 +57,8 @@ impl Swarm {
         leader: NodeId,
     ) -> Duration {
         let quiet = self.recovery_settings();
-        let (delay, sync) = (quiet.requests.delay_max, quiet.disk.sync_max);
+        let delay = quiet.requests.delay_max;
+        let sync = quiet.disk.sync_max;
         let log = world.state(leader).and_then(|state| state.log());
         let entries = log.map_or(0, |log| log.last().index.0 - log.base().index.0);
         let windows = entries / u64::from(self.settings.options.window);

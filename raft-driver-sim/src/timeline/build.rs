@@ -78,7 +78,8 @@ impl Timeline {
 
 impl Builder<'_> {
     fn add(&mut self, index: usize, record: &Record) {
-        let (t, node) = (record.t, record.node);
+        let t = record.t;
+        let node = record.node;
         self.lanes[index].traced = true;
         match &record.what {
             What::Started {} => self.moment(index, t, "starts".to_owned()),
@@ -239,7 +240,8 @@ impl Builder<'_> {
     }
 
     fn state(&mut self, index: usize, t: u64, state: &State) {
-        let (role, term) = (state.role().kind(), state.current_term().0);
+        let role = state.role().kind();
+        let term = state.current_term().0;
         let current = self.tracked[index].role.map(|(role, term, _)| (role, term));
         if current != Some((role, term)) {
             self.end_role(index, t);
@@ -305,7 +307,8 @@ impl Builder<'_> {
             self.end_timer(index, t, timer, false);
         }
         self.end_role(index, t);
-        let (tracked, lane) = (&mut self.tracked[index], &mut self.lanes[index]);
+        let tracked = &mut self.tracked[index];
+        let lane = &mut self.lanes[index];
         tracked.lease.end(t, &mut lane.leases);
         tracked.log.end(t, &mut lane.log);
         let paused = tracked.paused.take().map(|from| Span { from, to: t });

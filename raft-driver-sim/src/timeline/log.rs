@@ -64,7 +64,8 @@ fn last_of_term(log: &Log, term: u64, first: u64, last: u64) -> Option<u64> {
     if !is_of_term(first) {
         return None;
     }
-    let (mut known, mut end) = (first, last);
+    let mut known = first;
+    let mut end = last;
     while known < end {
         let middle = end - (end - known) / 2;
         if is_of_term(middle) {
@@ -163,7 +164,8 @@ impl LogTracker {
             .entries
             .last()
             .map_or(log.base().index.0, |batch| batch.last);
-        let (mut first, end) = (known + 1, log.last().index.0);
+        let mut first = known + 1;
+        let end = log.last().index.0;
         while first <= end {
             let term = log.term_at(LogIndex(first)).unwrap_or_default().0;
             let last = last_of_term(log, term, first, end).unwrap_or(end);

@@ -32,7 +32,8 @@ pub fn merge(recordings: Vec<Recording>) -> Result<Recording, RecordingError> {
     let Some((first, _, Recording { header, .. })) = runs.first() else {
         return Err(RecordingError("there is no trace".to_owned()));
     };
-    let (first, mut header) = (*first, header.clone());
+    let first = *first;
+    let mut header = header.clone();
     let last_start: HashMap<NodeId, u64> = runs.iter().map(|run| (run.1, run.0)).collect();
     let mut voters = BTreeSet::new();
     let mut records = Vec::new();

@@ -120,7 +120,8 @@ impl Drawing<'_> {
     /// Draws text from `x` to the right. A negative `x` is the right end of the text.
     fn text(&mut self, x: f64, y: f64, class: &str, text: &str) {
         let anchor = if x < 0.0 { r#" text-anchor="end""# } else { "" };
-        let (x, text) = (x.abs(), escaped(text));
+        let x = x.abs();
+        let text = escaped(text);
         self.line(format_args!(
             r#"<text x="{x:.1}" y="{y:.0}" class="{class}"{anchor}>{text}</text>"#
         ));
@@ -168,7 +169,8 @@ impl Drawing<'_> {
         let step = tick(end - start);
         let bottom = self.bottom;
         for t in (start.div_ceil(step)..=end / step).map(|tick| tick * step) {
-            let (x, label) = (self.x(t), time(t));
+            let x = self.x(t);
+            let label = time(t);
             self.path("g", format_args!("M{x:.1} 36V{bottom}"));
             let half = label.len() as f64 * LETTER_WIDTH / 2.0;
             let left = if x + half > WIDTH { -WIDTH } else { x - half };
@@ -235,7 +237,8 @@ impl Drawing<'_> {
         if matches!(role, RoleKind::PreCandidate | RoleKind::Candidate) {
             self.bars(&[span], y, BAND, &format!("{class}p"));
         }
-        let (from, to) = (self.x(span.from), self.x(span.to));
+        let from = self.x(span.from);
+        let to = self.x(span.to);
         let texts = [format!("{role}, term {term}"), format!("{letter}{term}")];
         let fits = |text: &&String| text.len() as f64 * LETTER_WIDTH + 6.0 < to - from;
         if let Some(text) = texts.iter().find(fits) {
@@ -252,11 +255,12 @@ impl Drawing<'_> {
         }
         let length = due.saturating_sub(span.from).max(1) as f64;
         let bottom = |t: u64| y + TIMER * due.saturating_sub(t) as f64 / length;
-        let (from, to) = (
-            span.from.max(self.window.start),
-            span.to.min(self.window.end),
-        );
-        let (x0, x1, y0, y1) = (self.x(from), self.x(to), bottom(from), bottom(to));
+        let from = span.from.max(self.window.start);
+        let to = span.to.min(self.window.end);
+        let x0 = self.x(from);
+        let x1 = self.x(to);
+        let y0 = bottom(from);
+        let y1 = bottom(to);
         let class = if bar.fired { "x" } else { "e" };
         self.path(
             class,
@@ -267,7 +271,8 @@ impl Drawing<'_> {
     /// The ends of a message's line, and whether it was lost.
     fn ends(&self, arrow: &Arrow) -> Option<([f64; 4], bool)> {
         let ends = arrow.ends.unwrap_or(arrow.sent);
-        let (source, target) = (self.y(arrow.from), self.y(arrow.to));
+        let source = self.y(arrow.from);
+        let target = self.y(arrow.to);
         if source == target || !self.shows(arrow.sent, ends) {
             return None;
         }
@@ -278,13 +283,15 @@ impl Drawing<'_> {
         } else {
             (source, target + lane)
         };
-        let (x0, mut x1) = (self.x(arrow.sent), self.x(ends));
+        let x0 = self.x(arrow.sent);
+        let mut x1 = self.x(ends);
         // The trace of a real node does not record when its message was lost. Without the receiver's trace, the arrival is unknown too.
         let traced = |lane: &Lane| lane.node == arrow.to && lane.traced;
         let traced = self.timeline.lanes.iter().any(traced);
         let unknown = traced && ends == arrow.sent && arrow.taken.is_none();
         if unknown {
-            (x1, y1) = (x0 + 5.0, y0 + (y1 - y0).signum() * 24.0);
+            x1 = x0 + 5.0;
+            y1 = y0 + (y1 - y0).signum() * 24.0;
         } else if ends > self.window.end {
             let part = (self.window.end - arrow.sent) as f64 / (ends - arrow.sent) as f64;
             y1 = y0 + (y1 - y0) * part;
@@ -304,18 +311,25 @@ impl Drawing<'_> {
         if lost {
             self.cross(x1, y1, 5.0);
         } else if arrow.ends.unwrap_or(arrow.sent) <= self.window.end {
-            let (dx, dy) = (x1 - x0, y1 - y0);
+            let dx = x1 - x0;
+            let dy = y1 - y0;
             let length = dx.hypot(dy).max(0.1);
-            let (ux, uy) = (dx / length * 7.0, dy / length * 7.0);
-            let (px, py) = (-uy / 2.6, ux / 2.6);
-            let (ax, ay, bx, by) = (px - ux, py - uy, -2.0 * px, -2.0 * py);
+            let ux = dx / length * 7.0;
+            let uy = dy / length * 7.0;
+            let px = -uy / 2.6;
+            let py = ux / 2.6;
+            let ax = px - ux;
+            let ay = py - uy;
+            let bx = -2.0 * px;
+            let by = -2.0 * py;
             let head = format!("M{x1:.1} {y1:.1}l{ax:.1} {ay:.1}l{bx:.1} {by:.1}Z");
             self.path(&format!("a {class}"), format_args!("{head}"));
         }
     }
 
     fn cross(&mut self, x: f64, y: f64, size: f64) {
-        let (x, y) = (x - size / 2.0, y - size / 2.0);
+        let x = x - size / 2.0;
+        let y = y - size / 2.0;
         self.path(
             "c",
             format_args!("M{x:.1} {y:.1}l{size} {size}m0 -{size}l-{size} {size}"),
@@ -323,7 +337,8 @@ impl Drawing<'_> {
     }
 
     fn legend(&mut self) {
-        let (mut x, mut y) = (8.0, self.bottom + 16.0);
+        let mut x = 8.0;
+        let mut y = self.bottom + 16.0;
         let log = if self.rows.is_empty() {
             &[][..]
         } else {
@@ -346,7 +361,8 @@ impl Drawing<'_> {
         for (classes, text) in all.iter().chain(log).copied() {
             let width = 24.0 + (text.len() as f64 + 1.5) * LETTER_WIDTH;
             if x + width > WIDTH {
-                (x, y) = (8.0, y + 18.0);
+                x = 8.0;
+                y = y + 18.0;
             }
             if classes == "c" {
                 self.cross(x + 9.0, y - 4.0, 8.0);

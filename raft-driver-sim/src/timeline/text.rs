@@ -357,7 +357,9 @@ pub(super) fn message(message: &Message) -> String {
     let kind = message.kind();
     match message {
         Message::AppendEntries(m) => {
-            let (term, prev, commit) = (m.term, log(m.prev_log), m.leader_commit);
+            let term = m.term;
+            let prev = log(m.prev_log);
+            let commit = m.leader_commit;
             let content = match m.entries.count {
                 0 => format!("does the log have entry {prev}?"),
                 count => {

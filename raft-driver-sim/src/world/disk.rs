@@ -48,7 +48,8 @@ impl Disk {
     }
 
     pub(crate) fn draw(&mut self, range: &RangeInclusive<Duration>) -> Duration {
-        let (least, most) = (nanos(*range.start()), nanos(*range.end()));
+        let least = nanos(*range.start());
+        let most = nanos(*range.end());
         Duration::from_nanos(self.random.between(least, most))
     }
 

@@ -131,7 +131,8 @@ fn leadership_changed(
     change: Leadership,
     local: LocalTime,
 ) {
-    let (now, machines) = (world.now, &mut world.machines);
+    let now = world.now;
+    let machines = &mut world.machines;
     let Some(process) = machines[index].process.as_mut() else {
         return;
     };

@@ -68,7 +68,8 @@ pub(super) fn start(world: &mut World<impl Observer>, index: usize) {
     let restored = match &mut machine.log {
         Some(log) => Node::restore_with_log(config, durable, log.open(), random),
         None => {
-            let (members, last_log) = (machine.members.clone(), machine.disk.last_log);
+            let members = machine.members.clone();
+            let last_log = machine.disk.last_log;
             let node = Node::restore(config, members, durable, last_log, random);
             node.map(Node::without_log)
         }

@@ -241,7 +241,8 @@ impl<O: Observer> World<O> {
         to: NodeId,
         conditions: Option<Conditions>,
     ) {
-        let (from, to) = (self.index(from), self.index(to));
+        let from = self.index(from);
+        let to = self.index(to);
         self.network.set_conditions(from, to, conditions);
     }
 
@@ -266,7 +267,8 @@ impl<O: Observer> World<O> {
     }
 
     fn set_cut(&mut self, from: NodeId, to: NodeId, is_cut: bool) {
-        let (from_index, to_index) = (self.index(from), self.index(to));
+        let from_index = self.index(from);
+        let to_index = self.index(to);
         if from != to && self.network.is_cut(from_index, to_index) != is_cut {
             self.network.set_cut(from_index, to_index, is_cut);
             let fault = if is_cut {

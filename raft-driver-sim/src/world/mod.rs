@@ -278,7 +278,8 @@ impl<O: Observer> World<O> {
 
     /// Whether the links between two nodes work in both directions.
     pub fn are_linked(&self, a: NodeId, b: NodeId) -> bool {
-        let (a, b) = (self.index(a), self.index(b));
+        let a = self.index(a);
+        let b = self.index(b);
         !self.network.is_cut(a, b) && !self.network.is_cut(b, a)
     }
 

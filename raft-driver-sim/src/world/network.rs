@@ -72,7 +72,8 @@ impl Network {
         } else {
             1
         };
-        let (least, most) = (nanos(conditions.delay_min), nanos(conditions.delay_max));
+        let least = nanos(conditions.delay_min);
+        let most = nanos(conditions.delay_max);
         Duration::from_nanos(self.random.between(least, most)) * trips
     }
 

@@ -93,7 +93,8 @@ impl Queue {
         let due = match entry {
             Entry::Delivery { from, to, slot } => {
                 let (message, entries) = self.take(slot)?;
-                let (from, to) = (usize::from(from), usize::from(to));
+                let from = usize::from(from);
+                let to = usize::from(to);
                 Due::Delivery {
                     from,
                     to,

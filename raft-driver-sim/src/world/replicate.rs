@@ -19,7 +19,8 @@ pub(super) fn compact(world: &mut World<impl Observer>, node: NodeId, keep: u64)
     let Some(process) = &world.machines[index].process else {
         return;
     };
-    let (applied, state) = (process.applied, process.node.raft().state());
+    let applied = process.applied;
+    let state = process.node.raft().state();
     let mut through = LogIndex(applied.0.saturating_sub(keep));
     if let Some((pinned, until)) = world.machines[index]
         .log
@@ -30,7 +31,8 @@ pub(super) fn compact(world: &mut World<impl Observer>, node: NodeId, keep: u64)
         through = through.min(pinned);
     }
     let members_at = |index| state.members_at(index).cloned();
-    let (members, at_base) = (members_at(applied), members_at(through));
+    let members = members_at(applied);
+    let at_base = members_at(through);
     let Some(log) = &mut world.machines[index].log else {
         return;
     };
@@ -88,7 +90,8 @@ pub(super) fn write_log(
     };
     log.write(append, batch);
     if world.settings.check {
-        let (after, log) = (append.after.0, log.written());
+        let after = append.after.0;
+        let log = log.written();
         let before = log.position(append.after);
         let entries = (after + 1..).map_while(|at| log.entry(LogIndex(at)).copied());
         let entries: Vec<Entry> = entries.collect();
@@ -181,7 +184,8 @@ pub(super) fn serve_reads(world: &mut World<impl Observer>, index: usize) {
     while let Some((read, committed)) = process.reads.front() {
         match process.node.read_index(read) {
             Ok(Some(needed)) if process.applied >= needed => {
-                let (applied, committed) = (process.applied, *committed);
+                let applied = process.applied;
+                let committed = *committed;
                 world.stats.reads += 1;
                 logs::read_served(&mut world.checker, world.now, index, applied, committed);
             }

@@ -60,7 +60,8 @@ fn a_world_has_its_former_names() {
 
 #[test]
 fn a_recording_has_its_former_names() {
-    let (mut recorder, start) = (Recorder::default(), Time::default());
+    let mut recorder = Recorder::default();
+    let start = Time::default();
     recorder.observe(start, NodeId(0), Happening::Fault(Fault::Crash));
     recorder.note(start, "a note".to_owned());
     let recording = recorder.finish(header_of(&Settings::default(), 1), start);

@@ -69,7 +69,9 @@ fn loss_duplicates_and_reordering_cause_no_election() {
 fn a_node_with_a_low_term_and_the_longest_log_is_elected() {
     for seed in SEEDS {
         let mut scene = Scene::new(3, seed);
-        let (a, b, c) = (scene.node(0), scene.node(1), scene.node(2));
+        let a = scene.node(0);
+        let b = scene.node(1);
+        let c = scene.node(2);
         let term = scene.term;
         let index = LogIndex(9);
         scene.world.set_log_tail(c, LogPosition { term, index });
@@ -122,7 +124,8 @@ fn a_transfer_costs_one_term_and_less_than_a_timeout() {
     for (stopped, least) in [(true, Duration::ZERO), (false, T / 5)] {
         for seed in SEEDS {
             let mut scene = Scene::new(5, seed);
-            let (from, to) = (scene.node(0), scene.node(3));
+            let from = scene.node(0);
+            let to = scene.node(3);
             scene.world.transfer_leadership(from, Some(to), stopped);
             assert_eq!(scene.world.lease(from), None);
             let taken = |world: &World<Elections>| world.leading(to).is_some();

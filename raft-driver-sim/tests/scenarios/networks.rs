@@ -6,7 +6,8 @@ use super::{MS, S, SEEDS, Scene};
 fn a_flapping_link_causes_no_election() {
     for (seed, period) in SEEDS.zip([50, 200, 500]) {
         let mut scene = Scene::new(3, seed);
-        let (leader, other) = (scene.node(0), scene.node(2));
+        let leader = scene.node(0);
+        let other = scene.node(2);
         while scene.world.now() < scene.began + 30 * S {
             scene.world.cut(leader, other);
             scene.run(period * MS);

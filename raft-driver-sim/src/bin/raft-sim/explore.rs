@@ -248,7 +248,8 @@ fn speed(count: u64, seconds: f64) -> String {
 }
 
 fn walk_for(arguments: &Arguments, steps: u64) -> Result<ExitCode, String> {
-    let (bounds, seed) = (arguments.bounds(), arguments.seed);
+    let bounds = arguments.bounds();
+    let seed = arguments.seed;
     eprintln!("{bounds}, seed {seed}");
     let options = Walk {
         steps,

@@ -118,7 +118,8 @@ fn run_on(arguments: &Arguments, part: Part, network: Network) -> ExitCode {
         results.push(tested.json);
     }
     if arguments.json {
-        let (seed, runs) = (arguments.seed, arguments.runs);
+        let seed = arguments.seed;
+        let runs = arguments.runs;
         say!(
             "{}",
             json!({ "seed": seed, "runs": runs, "network": network, "passed": passed, "tests": results })
@@ -187,7 +188,8 @@ fn seeds(first: u64, runs: u64) -> impl Iterator<Item = u64> + Clone {
 }
 
 fn describe(summary: &Summary) -> String {
-    let (runs, failures) = (summary.runs, &summary.failures);
+    let runs = summary.runs;
+    let failures = &summary.failures;
     let passed = runs - failures.len();
     let mut text = format!(
         "Test ({}): {} ...\n  ... {passed} of {runs} passed\n{:>26} {:>9} {:>9} {:>9} {:>9}",
@@ -229,7 +231,9 @@ fn describe(summary: &Summary) -> String {
         let _ = write!(text, "\n  {split} runs had a split vote ({percent:.2} %)");
     }
     for failed in failures.iter().take(DETAILED_FAILURES) {
-        let (seed, failure, replay) = (failed.seed, &failed.failure, &failed.replay);
+        let seed = failed.seed;
+        let failure = &failed.failure;
+        let replay = &failed.replay;
         let _ = write!(
             text,
             "\n  seed {seed} FAILED: {failure}\n      repeat: {replay}"
@@ -242,10 +246,8 @@ fn describe(summary: &Summary) -> String {
 }
 
 fn compare(arguments: &Arguments, tests: &[Test]) -> ExitCode {
-    let (seed, runs) = (
-        arguments.seed,
-        arguments.runs.unwrap_or(DEFAULT_COMPARE_SEEDS),
-    );
+    let seed = arguments.seed;
+    let runs = arguments.runs.unwrap_or(DEFAULT_COMPARE_SEEDS);
     let comparison = Comparison::run(tests, seeds(seed, runs));
     if arguments.json {
         say!(

@@ -119,11 +119,9 @@ impl Campaign {
             markers,
             ..
         } = &self.totals;
-        let (runs, hours, minutes) = (
-            self.runs,
-            self.hours(),
-            cpu.map(|time| time.as_secs_f64() / 60.0),
-        );
+        let runs = self.runs;
+        let hours = self.hours();
+        let minutes = cpu.map(|time| time.as_secs_f64() / 60.0);
         let failed: Vec<_> = self.failed.values().flatten().collect();
         if as_json {
             let report = json!({
@@ -135,7 +133,8 @@ impl Campaign {
             say!("{report}");
             return;
         }
-        let (passed, faults) = (runs - failed.len() as u64, faults.values().sum::<u64>());
+        let passed = runs - failed.len() as u64;
+        let faults = faults.values().sum::<u64>();
         say!(
             "{passed} of {runs} runs passed: {hours:.1} cluster-hours, {commands} commands, {reads} reads, {faults} faults"
         );

@@ -88,7 +88,8 @@ fn campaign_of_members(arguments: &Arguments) -> Result<bool, String> {
         .failure
         .as_deref()
         .unwrap_or("raft-sim-failure.toml".as_ref());
-    let (mut campaign, mut runs) = (Campaign::default(), 0);
+    let mut campaign = Campaign::default();
+    let mut runs = 0;
     while runs < arguments.runs || campaign.hours() < arguments.hours.unwrap_or(0).into() {
         campaign.run(
             mode,

@@ -139,7 +139,8 @@ impl Drawing<'_> {
         if !self.shows(batch.span.from, batch.span.to) {
             return;
         }
-        let (from, to) = (self.x(batch.span.from), self.x(batch.span.to));
+        let from = self.x(batch.span.from);
+        let to = self.x(batch.span.to);
         let term = format!("term {}", batch.term);
         for index in batch.first.max(self.rows.first)..=batch.last {
             let top = y + self.rows.top(index);
@@ -164,7 +165,8 @@ impl Drawing<'_> {
         if !self.shows(span.from, span.to) {
             return;
         }
-        let (from, to) = (self.x(span.from), self.x(span.to));
+        let from = self.x(span.from);
+        let to = self.x(span.to);
         let mut before = 0;
         for (through, class) in [
             (base, "ls"),
@@ -172,7 +174,8 @@ impl Drawing<'_> {
             (acknowledged, "lk"),
             (last, "lp"),
         ] {
-            let (top, bottom) = (self.rows.top(before + 1), self.rows.top(through + 1));
+            let top = self.rows.top(before + 1);
+            let bottom = self.rows.top(through + 1);
             if through > before && bottom > top {
                 self.rect((from, y + top), (to - from, bottom - top), class);
             }
