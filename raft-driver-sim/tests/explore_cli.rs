@@ -50,6 +50,10 @@ fn an_error_exits_with_status_2_and_names_the_option_or_file() {
     for (arguments, named) in [
         (vec!["--nodes", "7"], "nodes"),
         (vec!["--rounds", "0"], "rounds"),
+        (
+            vec!["--entries", "1", "--changes", "3"],
+            "changes: 3 is not between 0 and 2",
+        ),
         (vec!["--network", "square"], "two-way"),
         (vec!["--nodes", "2", "--network", "two-way"], "network"),
         (vec!["--replay", missing], "no-such-trace.json"),

@@ -81,15 +81,15 @@ impl Bounds {
 
     /// The configurations of the nodes, whose ids are 0 to `nodes` - 1, and their membership.
     pub(super) fn configs(&self) -> Result<(Vec<Config>, Membership), ExploreError> {
-        for (name, value, most) in [
-            ("nodes", self.nodes as u64, Self::MAX_NODES as u64),
-            ("terms", self.terms, 1000),
-            ("rounds", self.rounds, 1000),
-            ("entries", self.entries.unwrap_or(0) + 1, 1001),
-            ("changes", self.changes + 1, 3),
+        for (name, value, least, most) in [
+            ("nodes", self.nodes as u64, 1, Self::MAX_NODES as u64),
+            ("terms", self.terms, 1, 1000),
+            ("rounds", self.rounds, 1, 1000),
+            ("entries", self.entries.unwrap_or(0), 0, 1000),
+            ("changes", self.changes, 0, 2),
         ] {
-            if !(1..=most).contains(&value) {
-                let message = format!("{name}: {value} is not between 1 and {most}");
+            if !(least..=most).contains(&value) {
+                let message = format!("{name}: {value} is not between {least} and {most}");
                 return Err(ExploreError::Bounds(message));
             }
         }
