@@ -1,12 +1,12 @@
-//! Proposals a second, and how long one takes: three members on this machine, with 1, 50 and 1,000 threads that call, and with
-//! 1, 64 and 4,096 futures of one thread.
+//! Measures proposal throughput and latency for three members on this machine, with 1, 50 and 1,000 calling threads, and with 1, 64 and
+//! 4,096 futures on one thread.
 //!
 //! ```sh
 //! cargo bench --profile dist -p raft-driver-mio --bench replicate
 //! ```
 //!
-//! Beside it stands the disk's sync alone: a file that grows by 4 KiB at a time. At the end a member comes back that lacks 1 GB.
-//! `ROW_MS` sets the time of a row, and `PARTS` chooses among `callers,futures,reads,catch-up`.
+//! For comparison, it first measures a bare 4 KiB append and sync. Finally, it restarts a member that lags by 1 GB. `ROW_MS` sets the
+//! duration of each row, and `PARTS` selects from `callers,futures,reads,catch-up`.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -118,7 +118,7 @@ fn catch_up(
     while follower.read(|_| ()).is_err() {}
     let seconds = began.elapsed().as_secs_f64();
     let kept = leader.latest().term == term;
-    println!("1 GB for a member that lacks it: {seconds:.1} s; the leader stays: {kept}");
+    println!("1 GB for a lagging member: {seconds:.1} s; same leader: {kept}");
 }
 
 /// The cost of a sync without Raft.
@@ -152,7 +152,7 @@ fn member(
         .map(|(peer, address)| (id(peer), (*address).into()))
         .collect();
     settings.first_start = first_start;
-    // No snapshot shortens the log.
+    // Large enough that no snapshot truncates the log.
     settings.max_log = 4 << 30;
     replicate(settings, Register::default()).expect("a member")
 }
@@ -189,7 +189,7 @@ impl Wake for Unpark {
     }
 }
 
-/// One thread keeps so many proposals of 16 bytes in flight, which run in order.
+/// Keeps `futures` ordered 16-byte proposals in flight from one thread.
 fn measure_futures(member: &Replicated<Register>, futures: usize) {
     let waker = Arc::new(Unpark(std::thread::current())).into();
     let mut context = Context::from_waker(&waker);

@@ -1,4 +1,4 @@
-//! Counts the visits of pages on three members, each with a database on its disk. Start them in three terminals:
+//! Counts page visits on three members, each with its own on-disk database. Start them in three terminals:
 //!
 //! ```sh
 //! cargo run -p raft-driver-mio --example database -- 1
@@ -6,7 +6,7 @@
 //! cargo run -p raft-driver-mio --example database -- 3
 //! ```
 //!
-//! Then type names of pages. After `kill -9` of all members, the counts go on where they were.
+//! Then type page names. The counts survive `kill -9` of all members.
 
 use std::error::Error;
 use std::io::{self, Read};
@@ -23,7 +23,7 @@ const VISITS: TableDefinition<&str, u64> = TableDefinition::new("visits");
 /// How far the log was applied.
 const PROGRESS: TableDefinition<(), &[u8]> = TableDefinition::new("progress");
 
-/// All commands since the last `save` are in one transaction, so a crash undoes them together. The log brings them again.
+/// All commands since the last `save` share one transaction, so a crash rolls them back together. They are then replayed from the log.
 struct Visits {
     database: Database,
     transaction: Mutex<Option<WriteTransaction>>,
@@ -44,7 +44,7 @@ impl Visits {
         transaction.unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Does something within the transaction.
+    /// Runs `work` in the open transaction.
     fn within<T>(
         &self,
         work: impl FnOnce(&WriteTransaction) -> Result<T, redb::Error>,
@@ -78,7 +78,7 @@ impl StateMachine for Visits {
             visits.insert(&*page, count)?;
             Ok(count)
         });
-        // The member stops, and the command stays in the log.
+        // A panic stops the member. The command stays in the log, and is applied after a restart.
         count.expect("a working disk")
     }
 }
@@ -124,7 +124,9 @@ impl Storage for Visits {
 
 #[allow(dead_code, reason = "the test starts members by itself")]
 fn main() -> Result<(), Box<dyn Error>> {
-    let id = std::env::args().nth(1).ok_or("give a number: 1, 2 or 3")?;
+    let id = std::env::args()
+        .nth(1)
+        .ok_or("usage: database ID, where ID is 1, 2 or 3")?;
     run(id.parse()?, Ipv4Addr::LOCALHOST.into())
 }
 
@@ -135,7 +137,7 @@ pub(crate) fn run(id: u64, host: IpAddr) -> Result<(), Box<dyn Error>> {
     let mut settings = Settings::new("database", NodeId(id), address(id), dir.join("raft"));
     let peers = (1..=3).filter(|peer| *peer != id);
     settings.peers = peers.map(|id| (NodeId(id), address(id).into())).collect();
-    // Tell this yourself in a real program: a member that lost its files must not begin again.
+    // A real application should take this from the operator: a member that lost its files must not bootstrap again.
     settings.first_start = !dir.exists();
     std::fs::create_dir_all(&dir)?;
     let visits = replicate(settings, Visits::open(&dir.join("visits.redb"))?)?;

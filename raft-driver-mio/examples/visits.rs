@@ -1,4 +1,4 @@
-//! Counts the visits of pages on three members. Start them in three terminals:
+//! Counts page visits on three members. Start them in three terminals:
 //!
 //! ```sh
 //! cargo run -p raft-driver-mio --example visits -- 1
@@ -6,7 +6,7 @@
 //! cargo run -p raft-driver-mio --example visits -- 3
 //! ```
 //!
-//! Then type names of pages, in any of them. Kill one, go on with the others, and start it again.
+//! Then type page names in any terminal. Kill one member, continue with the others, and restart it.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -34,7 +34,9 @@ impl StateMachine for Visits {
 
 #[allow(dead_code, reason = "the test starts members by itself")]
 fn main() -> Result<(), Box<dyn Error>> {
-    let id = std::env::args().nth(1).ok_or("give a number: 1, 2 or 3")?;
+    let id = std::env::args()
+        .nth(1)
+        .ok_or("usage: visits ID, where ID is 1, 2 or 3")?;
     run(id.parse()?, Ipv4Addr::LOCALHOST.into())
 }
 

@@ -13,18 +13,18 @@ use crate::error::SettingsError;
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Listen {
-    /// An address to bind. With port 0 the system chooses a port.
+    /// An address to bind. With port 0, the operating system chooses a port.
     Address(SocketAddr),
-    /// A bound socket. Tests bind port 0 on every node first, and then tell each node the ports of the others.
+    /// A socket that is already bound. This lets a test bind port 0 for every node first, and then configure the peers' ports.
     Socket(UdpSocket),
 }
 
 impl Listen {
-    /// The address.
+    /// Returns the local address.
     ///
     /// # Errors
     ///
-    /// The socket has no address.
+    /// Fails if the operating system cannot report the socket's address.
     pub fn address(&self) -> io::Result<SocketAddr> {
         match self {
             Listen::Address(address) => Ok(*address),
@@ -45,7 +45,7 @@ impl From<UdpSocket> for Listen {
     }
 }
 
-/// Checks that a node that listens on `listen` can send to this peer. Names are checked when they are looked up.
+/// Checks that a node that listens on `listen` can send to this peer. Host names are checked later, when they are resolved.
 pub(crate) fn check_peer(
     id: NodeId,
     address: &PeerAddress,
@@ -70,7 +70,7 @@ pub(crate) fn check_peer(
     Err(format!("peer: {problem}").into())
 }
 
-/// A node's own entry in its list of peers, unless nothing can be sent there.
+/// The node's own address in its peer list, unless it is a wildcard that peers cannot send to.
 pub(crate) fn own_address(peers: &[(NodeId, PeerAddress)], own: NodeId) -> Option<String> {
     match &peers.iter().find(|(id, _)| *id == own)?.1 {
         PeerAddress::Address(at) if at.port() == 0 || at.ip().is_unspecified() => None,

@@ -1,5 +1,5 @@
-//! The clock of timers and leases. Where the system allows it, it counts while the machine sleeps, so that a lease
-//! ends during the sleep.
+//! The clock for timers and leases. Where the operating system supports it, the clock keeps running while the machine is suspended, so that
+//! a lease expires during a suspend.
 
 use std::ops::Add;
 use std::time::Duration;
@@ -8,12 +8,12 @@ use rustix::time::{ClockId, clock_gettime};
 
 #[cfg(any(target_os = "linux", target_os = "android"))]
 const CLOCK: ClockId = ClockId::Boottime;
-// The monotonic clock of macOS counts while the machine sleeps.
+// On macOS, the monotonic clock includes time spent suspended.
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
 const CLOCK: ClockId = ClockId::Monotonic;
 
-/// A reading of this machine's clock. It never runs backwards and does not depend on the time of day. Readings of
-/// different processes on one machine can be compared.
+/// A reading of this machine's monotonic clock, which includes time spent suspended. It is independent of the time of day, and readings
+/// from different processes on one machine are comparable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instant(Duration);
 
@@ -26,12 +26,12 @@ impl Instant {
         Instant(Duration::new(seconds, nanoseconds))
     }
 
-    /// The instant at `since_start`, to rebuild a reading of another process.
+    /// Reconstructs an instant from its [`since_start`](Instant::since_start), for example in another process.
     pub fn at(since_start: Duration) -> Instant {
         Instant(since_start)
     }
 
-    /// The time since the clock began to count, about when the machine started.
+    /// The time since the clock's origin, which is roughly when the machine booted.
     pub fn since_start(self) -> Duration {
         self.0
     }
@@ -42,7 +42,7 @@ impl Instant {
     }
 }
 
-/// The time as the member and the endpoint take it.
+/// The current time, in the form that the member and the endpoint expect.
 pub(crate) fn now() -> Duration {
     Instant::now().since_start()
 }

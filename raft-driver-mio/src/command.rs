@@ -1,4 +1,6 @@
-//! The way from other threads to a node's thread.
+//! The channel through which other threads send commands to a node's thread and wake it.
+//!
+//! No wakeup may be lost: a command that is queued after the node last checked its queue must prevent or interrupt its sleep.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::mpsc::{Sender, SyncSender};
@@ -32,13 +34,13 @@ impl From<Admin> for Command {
     }
 }
 
-/// A node whose turns other threads can take.
+/// A node whose event loop can also be run by other threads. One iteration of the loop is called a turn.
 pub(crate) trait Turns: Send + Sync + std::panic::RefUnwindSafe {
-    /// Takes a turn unless another thread is in one. False if the node's thread must take a further one.
+    /// Runs a turn unless another thread is running one. Returns false if the node's thread must be woken for a further turn.
     fn try_turn(&self) -> bool;
 }
 
-/// Wakes a node's thread, with a system call only if it sleeps.
+/// Wakes a node's thread. It makes a system call only if that thread is asleep.
 #[derive(Debug)]
 pub(crate) struct Bell {
     waker: Arc<Waker>,
@@ -51,12 +53,12 @@ const RUNG: u8 = 1;
 const ASLEEP: u8 = 2;
 
 impl Bell {
-    /// The node's thread calls this before it looks for commands.
+    /// The node's thread calls this before it checks for commands.
     pub(crate) fn reset(&self) {
         self.state.swap(AWAKE, Ordering::SeqCst);
     }
 
-    /// False if the bell has rung since the reset.
+    /// Marks the thread as asleep. Returns false if it was woken since the last reset, and so must not sleep.
     pub(crate) fn may_sleep(&self) -> bool {
         self.state.swap(ASLEEP, Ordering::SeqCst) == AWAKE
     }
@@ -84,12 +86,13 @@ impl Requests {
         self.wake()
     }
 
-    /// Leaves an input for the next turn. A node that has stopped needs none, and ends all waiting.
+    /// Queues an input for the next turn, without waking the node. An error can be ignored: a stopped node has already released all
+    /// waiters.
     pub(crate) fn leave(&self, input: Input) {
         let _ = self.commands.send(Command::Input(input));
     }
 
-    /// Gives the result of a job back.
+    /// Returns the result of a job to the node.
     pub(crate) fn done(&self, done: Done, turn: Turn) {
         let is_urgent = done.is_urgent();
         self.leave(Input::Done(done));
@@ -98,7 +101,7 @@ impl Requests {
         }
     }
 
-    /// Lets the node look at the inputs that were left.
+    /// Makes the node process the queued inputs.
     pub(crate) fn cause(&self, turn: Turn) {
         let node = self.bell.node.get().filter(|_| turn == Turn::Here);
         if !node
@@ -117,11 +120,11 @@ impl Requests {
     }
 }
 
-/// Which thread takes the node's next turn.
+/// Which thread runs the node's next turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Turn {
-    /// The calling thread, if the node is free: waking a thread costs more than a turn. Not for the threads of an embedder,
-    /// whose stacks and priorities are unknown.
+    /// The calling thread, if the node is idle, because waking a thread costs more than a turn. Never use this on the application's
+    /// threads, whose stack sizes and priorities are unknown.
     Here,
     /// The node's thread.
     There,

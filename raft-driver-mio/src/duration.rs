@@ -1,22 +1,22 @@
-//! Durations as people type them: `50ms`, `1.5s`, `1m30s`, `2 min`.
+//! Parses human-readable durations, such as `50ms`, `1.5s`, `1m30s` and `2 min`.
 
 use std::time::Duration;
 
 /// About 31 years, so that sums of durations do not overflow.
 const LIMIT: Duration = Duration::from_secs(1_000_000_000);
 
-/// The text is no duration.
+/// The text is not a valid duration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "`{0}` is no duration: write a number and a unit (us, ms, s, m, h, d), as in 50ms, 1.5s or 1m30s"
 )]
 pub struct DurationError(String);
 
-/// Reads numbers with units, in upper or lower case. `M` is a minute.
+/// Parses a sequence of numbers with units. Case is ignored, so `M` means minutes.
 ///
 /// # Errors
 ///
-/// The text is no duration, or a longer one than 31 years.
+/// The text is not a duration, or exceeds 31 years.
 pub fn parse(text: &str) -> Result<Duration, DurationError> {
     // The micro sign and the Greek letter look alike.
     let plain = text
@@ -33,7 +33,7 @@ pub fn parse(text: &str) -> Result<Duration, DurationError> {
         .ok_or_else(|| DurationError(text.to_owned()))
 }
 
-/// humantime reads the units only: it would refuse `.5s` and `0.0001h`, and take `1 5s` for 15 seconds.
+/// Uses humantime only for the units, because it would reject `.5s` and `0.0001h`, and read `1 5s` as 15 seconds.
 fn sum(mut text: &str) -> Option<Duration> {
     let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
     let mut nanoseconds = 0.0;

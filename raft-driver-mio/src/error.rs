@@ -1,4 +1,4 @@
-//! Why a node does not start, why it stopped, and why it refused a request.
+//! Errors from starting a node, from a running node, and from requests to it.
 
 use std::fmt;
 use std::io;
@@ -9,7 +9,7 @@ use raft_core::{ConfigError, RestoreError};
 use raft_replica::files::StoreError;
 use raft_replica::member::{Failure, OpenError};
 
-/// `main` prints the error that it returns with `Debug`. The message names the remedy, so it is the same.
+/// `main` prints a returned error with `Debug`. Forwarding to `Display` shows the user the message and its remedy.
 macro_rules! debug_as_display {
     ($($error:ty),*) => {$(
         impl fmt::Debug for $error {
@@ -22,17 +22,17 @@ macro_rules! debug_as_display {
 
 debug_as_display!(StartError, SettingsError, NodeError, Stopped, ReplaceError);
 
-/// Why a node does not start. Nothing was changed, except that a first start may have created the state.
+/// Why a node failed to start. Nothing was changed on disk, except that a first start may have created the state.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// The settings are wrong.
+    /// The settings are invalid.
     #[error("{0}")]
     Settings(SettingsError),
     /// The durable state cannot be created or opened.
     #[error("{0}")]
     Store(StoreError),
-    /// No node can have written this state with these settings.
+    /// The stored state is inconsistent with the settings.
     #[error("{0}")]
     Restore(RestoreError),
     /// This address cannot be bound.
@@ -40,7 +40,7 @@ pub enum StartError {
         "listen: {0} cannot be bound: {1}: give an address of this host and a port that is free"
     )]
     Bind(SocketAddr, io::Error),
-    /// The control socket cannot be created in this state directory.
+    /// The control socket cannot be created in this data directory.
     #[error(
         "{0}: the control socket cannot be made: {1}: give a state directory that can be written and whose path is \
          shorter than about 90 bytes"
@@ -59,7 +59,7 @@ pub enum StartError {
         "the state cannot be opened: {0}; if its type has a new field, mark the field with #[serde(default)]"
     )]
     State(io::Error),
-    /// The system refuses this resource.
+    /// The operating system could not provide the named resource.
     #[error("{0}: {1}")]
     System(&'static str, io::Error),
     /// This backup cannot be read.
@@ -67,14 +67,14 @@ pub enum StartError {
     Backup(PathBuf, io::Error),
 }
 
-/// A mistake in a node's settings. The text names the remedy.
+/// Invalid settings. The message says how to fix them.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SettingsError {
-    /// The core refuses the voters or the timing.
+    /// The core rejects the voters or the timing.
     #[error("{0}")]
     Core(ConfigError),
-    /// Any other mistake.
+    /// Any other invalid setting.
     #[error("{0}")]
     Other(String),
 }
@@ -91,17 +91,17 @@ impl From<String> for SettingsError {
     }
 }
 
-/// Why a running node stopped by itself. Its lease is void. Start it again from its state.
+/// The error that stopped a running node. Its lease has ended. You can restart the node from its data directory.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
     /// The state could not be written. The disk holds the old or the new state, and the node can start from either.
     #[error("the state cannot be written: {0}")]
     Persist(StoreError),
-    /// The log could not be written. The node can start again from what the disk holds.
+    /// The log could not be read or written. The node can restart from what is on disk.
     #[error("the log cannot be written: {0}")]
     Log(io::Error),
-    /// The files of the state machine, or its thread.
+    /// A snapshot or the state machine's own storage failed, or its thread did.
     #[error("the state cannot be saved: {0}")]
     State(io::Error),
     /// A committed entry cannot be applied.
@@ -113,22 +113,22 @@ pub enum NodeError {
     /// The node's thread panicked, which is a bug.
     #[error("the node's thread panicked: please report it")]
     Panicked,
-    /// The cluster has found that the directory of this node must not vote again.
+    /// The cluster has detected that this node's data directory must never vote again.
     #[error("{0}")]
     Lost(StoreError),
 }
 
-/// The node has stopped: [`Handle::join`](crate::Handle::join) says why.
+/// The node has stopped. [`Handle::join`](crate::Handle::join) returns the reason.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the node has stopped")]
 #[non_exhaustive]
 pub struct Stopped;
 
-/// Why the addresses of the peers were not replaced. None of them changed.
+/// Why the peers' addresses could not be replaced. No address was changed.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum ReplaceError {
-    /// The peers are not those that the node was started with.
+    /// The peer ids differ from those that the node was started with.
     #[error(
         "peer: the numbers of the peers differ from those at the start: only addresses change while a node runs"
     )]

@@ -1,4 +1,4 @@
-//! Former names, so that older programs still build. `raft-core/docs/compatibility.md` lists those that could not stay.
+//! Deprecated aliases that keep older code compiling. `raft-core/docs/compatibility.md` lists the names that could not be kept.
 
 use crate::status::Status;
 

@@ -1,4 +1,4 @@
-//! The handle through which a program uses its node.
+//! The handle through which an application controls its node.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,8 +18,9 @@ use crate::status::{Leadership, ProgramStatus, Status};
 #[cfg(feature = "replication")]
 use raft_replica::member::{MemberChange, Step};
 
-/// A handle of a running node. Clones belong to the same node, and any thread may call any method. The node stops as
-/// with [`abort`](Handle::abort) when its last handle is dropped. Methods return [`Stopped`] once the node has stopped.
+/// A handle to a running node. It can be cloned, and used from any thread.
+///
+/// Dropping the last handle stops the node as [`abort`](Handle::abort) does. Once the node has stopped, methods return [`Stopped`].
 #[derive(Clone, Debug)]
 #[must_use = "the node stops when its last handle is dropped"]
 pub struct Handle {
@@ -57,7 +58,7 @@ impl Handle {
         self.inner.config.id()
     }
 
-    /// The node's timing and rules.
+    /// The core's configuration, such as its timeouts.
     pub fn config(&self) -> &Config {
         &self.inner.config
     }
@@ -67,63 +68,65 @@ impl Handle {
         self.inner.local_address
     }
 
-    /// Whether this node may do a leader's work now: the term, which is the fencing token, and how long the lease lasts
-    /// unless it is extended.
+    /// Returns `Some` if this node may act as leader right now. The value is the term, which serves as the fencing token, and the time left
+    /// on the lease.
     ///
-    /// Ask before each piece of work. This reads the clock and never blocks, so it is right even if the node's disk has
-    /// stalled, the machine slept or the network is partitioned. Only a pause between asking and acting remains.
-    /// Against that, the resource must refuse terms lower than the highest it has seen.
+    /// Call this before each unit of work. It reads the clock and never blocks, so it is correct even if the node's disk has stalled, the
+    /// machine was suspended, or the network is partitioned. The process can still pause between this check and the work. To be safe from
+    /// that, the resource that you write to must reject terms lower than the highest it has seen.
     ///
-    /// This is the [`lease`](Handle::lease), but `None` before [`Leadership::may_start`](crate::Leadership::may_start),
-    /// while work of an earlier leader may still run.
+    /// Unlike [`lease`](Handle::lease), this returns `None` before [`Leadership::may_start`](crate::Leadership::may_start), while the
+    /// previous leader's work may still be running.
     #[must_use]
     pub fn active(&self) -> Option<(Term, Duration)> {
         self.inner.shared.active()
     }
 
-    /// As [`active`](Handle::active), but `None` while the program that [`set_program`](Handle::set_program) reported
-    /// does not run, and while the host is [idle](Handle::set_idle). The status, the metrics and the commands of
-    /// program `raft` call this active.
+    /// Like [`active`](Handle::active), but also returns `None` while the child process reported by [`set_program`](Handle::set_program) is
+    /// not running, and while the application is [idle](Handle::set_idle). This is what "active" means in the status, the metrics and the
+    /// `raft` commands.
     #[must_use]
     pub fn serving(&self) -> Option<(Term, Duration)> {
         self.inner.shared.serving()
     }
 
-    /// Reports that the program of this host started or ended. The status shows it, and
-    /// [`since_seconds`](ProgramStatus::since_seconds) counts from this call. Never blocks.
+    /// Reports that the application's child process has started or exited. The status shows it, with
+    /// [`since_seconds`](ProgramStatus::since_seconds) measured from this call. Never blocks.
     pub fn set_program(&self, program: ProgramStatus) {
         self.inner.shared.set_program(program);
-        // Watchers learn of it now. A node that has stopped has no watchers.
+        // Notify watchers immediately. A stopped node has none, so the error does not matter.
         let _ = self.inner.requests.wake();
     }
 
-    /// Reports that this host ends its work as a leader, or begins it. Call it with `true` before the work ends: a job
-    /// that asks [`serving`](Handle::serving) then does not start beside the work of a successor. Never blocks.
+    /// Reports that the application is stopping its work as leader (`true`), or starting it (`false`). Never blocks.
+    ///
+    /// Set it before you stop the work, so that a job that checks [`serving`](Handle::serving) cannot start and overlap with the
+    /// successor's work.
     pub fn set_idle(&self, idle: bool) {
         self.inner.shared.set_idle(idle);
         let _ = self.inner.requests.wake();
     }
 
-    /// The latest report of the program.
+    /// The child process's status, as last reported with [`set_program`](Handle::set_program).
     #[must_use]
     pub fn program(&self) -> Option<ProgramStatus> {
         self.inner.shared.program()
     }
 
-    /// The lease: its term, and how long it lasts unless it is extended. Nobody else leads while it lasts.
+    /// Returns the term of the current lease, and the time left unless it is extended. No other node can be leader during the lease.
     ///
-    /// After it ends, nobody else leads for the rest of the election timeout: a fifth of it by default, less clock
-    /// drift. That is the time to end the work. Only after a hand-over with [`Work::Ended`] another node may lead at
-    /// once.
+    /// After the lease expires, no other node can be leader for the rest of the election timeout: by default a fifth of it, minus clock
+    /// drift. Use that time to stop your work. Only after a leadership transfer with [`Work::Ended`] can another node take over
+    /// immediately.
     #[must_use]
     pub fn lease(&self) -> Option<(Term, Duration)> {
         self.inner.shared.lease()
     }
 
-    /// The term and end of the latest lease, for another process on this machine that must end with it. The lease may
-    /// have ended already.
+    /// Returns the term and expiry of the latest lease, which may be in the past. Use it to keep another process on this machine informed
+    /// of when it must stop.
     ///
-    /// Waits until they differ from `seen`, at most for `timeout`: the lease was extended, or ended before its time.
+    /// Blocks for at most `timeout` until the result differs from `seen`, because the lease was extended or revoked.
     pub fn wait_lease(
         &self,
         seen: Option<(Term, Instant)>,
@@ -132,19 +135,21 @@ impl Handle {
         self.inner.shared.wait_lease(seen, timeout)
     }
 
-    /// The latest election that this node won, until its leadership ends.
+    /// This node's current leadership, from winning an election until it steps down.
     #[must_use]
     pub fn leadership(&self) -> Option<Leadership> {
         self.inner.shared.leadership()
     }
 
-    /// Waits until this node leads and a majority has confirmed it. Then ask [`active`](Handle::active) before each piece of work.
-    /// The future suits any runtime, may be dropped at any time, and does not keep the node running.
+    /// Waits until this node is leader and a majority has confirmed it. Then call [`active`](Handle::active) before each unit of work.
+    ///
+    /// The future works with any runtime, is cancel safe, and does not keep the node running.
     pub fn leading(&self) -> impl Future<Output = Result<Leadership, Stopped>> + Send + use<> {
         Arc::clone(&self.inner.shared).until(|status| status.leadership.filter(|it| it.confirmed))
     }
 
-    /// Waits in the same way until this node does not lead in `term`, or has stopped. Its [lease](Handle::lease) may end earlier.
+    /// Waits until this node is not the leader of `term`, or has stopped. Its [lease](Handle::lease) may expire earlier. The future behaves
+    /// like that of [`leading`](Handle::leading).
     pub fn leadership_ended(&self, term: Term) -> impl Future<Output = ()> + Send + use<> {
         let has_ended = move |status: &Status| {
             status
@@ -156,8 +161,8 @@ impl Handle {
         async { ended.await.unwrap_or(()) }
     }
 
-    /// The latest status, without waiting for the node's thread. Its state is durable. Counters and peers are older:
-    /// see [`Status::age_seconds`].
+    /// Returns the latest status without waiting for the node's thread. The term, vote and role that it shows are durable. The counters and
+    /// peers may be older: see [`Status::age_seconds`].
     #[must_use]
     pub fn latest(&self) -> Status {
         self.inner.shared.status()
@@ -169,7 +174,7 @@ impl Handle {
         self.latest()
     }
 
-    /// A subscription to the changes of the node's status. It begins with the latest one.
+    /// Subscribes to changes of the node's status, starting with the current one.
     pub fn subscribe(&self) -> Subscription {
         Subscription {
             shared: Arc::clone(&self.inner.shared),
@@ -177,63 +182,60 @@ impl Handle {
         }
     }
 
-    /// The status of the node. Waits for the node's thread, which may wait for the disk; [`latest`](Handle::latest) does
-    /// not.
+    /// Returns a fresh status. This waits for the node's thread, which may be blocked on the disk; [`latest`](Handle::latest) does not.
     pub fn status(&self) -> Result<Status, Stopped> {
         self.request_status()?.recv().map_err(|_| Stopped)
     }
 
-    /// Asks for the status without waiting for it. The node's thread answers, so an answer also shows that its loop
-    /// runs.
+    /// Requests a fresh status without waiting for it. The node's thread responds, so this also works as a liveness check.
     pub fn request_status(&self) -> Result<Receiver<Status>, Stopped> {
         let (reply, answer) = sync_channel(1);
         self.send(Command::Status(reply))?;
         Ok(answer)
     }
 
-    /// Hands the leadership to `to`, or with `None` to the voter that answered last. Returns that voter.
+    /// Transfers leadership to `to`, or with `None` to the voter that responded most recently. Returns the successor.
     ///
-    /// The lease is over when this returns, and this node does not lead in this term again. The successor is asked
-    /// after the work had its time to end (see [`lease`](Handle::lease)).
+    /// When this returns, the lease has ended, and this node will not lead again in this term. The successor is told to campaign after the
+    /// old leader's work has had time to stop (see [`lease`](Handle::lease)).
     ///
-    /// With a [`stop_timeout`](crate::Settings::stop_timeout) this only sets [`Status::handing_over`]. The leadership
-    /// ends when the host calls [`hand_over`](Handle::hand_over), or after that time.
+    /// If a [`stop_timeout`](crate::Settings::stop_timeout) is configured, this only sets [`Status::handing_over`]. The node remains leader
+    /// until the application calls [`hand_over`](Handle::hand_over), or the timeout expires.
     ///
     /// # Errors
     ///
-    /// The transfer did not begin, and nothing changed. That is so if `to` was silent for an election timeout, or would
-    /// not campaign.
+    /// The transfer did not start, and nothing changed. This happens if, for example, `to` has not responded for an election timeout, or
+    /// would not campaign.
     pub fn transfer(&self, to: Option<NodeId>) -> Result<NodeId, TransferError> {
         self.find_successor(Admin::Transfer(to))
     }
 
-    /// Hands the leadership to the voter that answered last: [`transfer`](Handle::transfer) with `None`.
+    /// Transfers leadership to the voter that responded most recently. This is [`transfer`](Handle::transfer) with `None`.
     ///
     /// # Errors
     ///
-    /// The transfer did not begin, and nothing changed.
+    /// The transfer did not start, and nothing changed.
     pub fn step_down(&self) -> Result<NodeId, TransferError> {
         self.transfer(None)
     }
 
-    /// Hands the leadership to `to`, after the host has ended its work, or has tried to. With `None` the successor is
-    /// the one that was requested, or the voter that answered last. Returns the successor.
+    /// Completes a leadership transfer, after the application has stopped its work or has tried to. Returns the successor. If `to` is
+    /// `None`, that is the voter requested earlier, or else the one that responded most recently.
     ///
-    /// The lease is over when this returns. With [`Work::Ended`] the successor is asked at once and starts its work at
-    /// once.
+    /// When this returns, the lease has ended. With [`Work::Ended`], the successor campaigns and starts its work without delay.
     ///
     /// # Errors
     ///
-    /// The transfer did not begin. A pending request for one is withdrawn: if this node still leads, its work may go
-    /// on.
+    /// The transfer did not start. Any pending transfer request is cancelled, so if this node is still leader, it may resume its work.
+    #[doc(alias = "transfer_leadership")]
     pub fn hand_over(&self, to: Option<NodeId>, work: Work) -> Result<NodeId, TransferError> {
         self.find_successor(Admin::HandOver(to, work))
     }
 
-    /// Adds or removes a member, on any member: takes the next step, and returns how far the change is. Repeat it until it is
-    /// [done](Step::Done). If you stop before, the same call continues later, also on another member.
+    /// Advances a membership change by one step, and returns its progress. You can call this on any member. Repeat it until the change is
+    /// [done](Step::Done). An interrupted change can be resumed with the same call, even on another member.
     ///
-    /// A new member is a node that was started with [`Settings::join`](crate::Settings::join). It receives the log first, and then votes.
+    /// Start a new member with [`Settings::join`](crate::Settings::join). It catches up as a learner, and then becomes a voter.
     #[cfg(feature = "replication")]
     pub fn change_members(&self, change: MemberChange) -> Result<Step, Stopped> {
         match self.ask(|reply| Command::Ask(Admin::ChangeMembers(change), reply))? {
@@ -242,8 +244,8 @@ impl Handle {
         }
     }
 
-    /// Lets the node vote without campaigning until [`resume`](Handle::resume) or a restart, for maintenance. A leader
-    /// goes on leading; [`step_down`](Handle::step_down) first.
+    /// Stops the node from campaigning until [`resume`](Handle::resume) or a restart, for example during maintenance. It still votes. A
+    /// leader remains leader, so also call [`step_down`](Handle::step_down).
     pub fn pause(&self) -> Result<(), Stopped> {
         self.send(Admin::SetPaused(true).into())
     }
@@ -253,21 +255,21 @@ impl Handle {
         self.send(Admin::SetPaused(false).into())
     }
 
-    /// Tells whether this host can do the work of a leader. An unfit node votes without campaigning, and no leader
-    /// hands over to it. A leader goes on leading; [`transfer`](Handle::transfer) first. A node is fit when it starts,
-    /// and [`pause`](Handle::pause) is independent of it.
+    /// Reports whether the application is able to do a leader's work. An unfit node votes, but does not campaign, and is not chosen for a
+    /// leadership transfer. A leader remains leader, so also call [`transfer`](Handle::transfer).
+    ///
+    /// A node is fit when it starts. This setting is independent of [`pause`](Handle::pause).
     pub fn set_fit(&self, fit: bool) -> Result<(), Stopped> {
         self.send(Admin::SetFit(fit).into())
     }
 
-    /// Drops every datagram in and out, or stops doing so, for tests and demonstrations.
+    /// Starts or stops dropping all incoming and outgoing datagrams. This is for tests and demonstrations.
     pub fn isolate(&self, on: bool) -> Result<(), Stopped> {
         self.send(Command::Isolate(on))
     }
 
-    /// Reports the last entry of the embedder's log, which must be durable. The voter with the most complete log wins
-    /// elections (section 5.4.1 of the Raft paper). The node skips all but the latest report, so frequent calls are
-    /// cheap.
+    /// Reports the last durable entry of a log that the application replicates itself. Elections favour the voter with the most up-to-date
+    /// log (section 5.4.1 of the Raft paper). The node processes only the latest report, so frequent calls are cheap.
     pub fn log_tail_moved(&self, last_log: LogPosition) -> Result<(), Stopped> {
         if self.inner.shared.set_log_tail(last_log)? {
             self.inner.requests.wake()?;
@@ -275,18 +277,17 @@ impl Handle {
         Ok(())
     }
 
-    /// Replaces the keys. The new ones are in use when this returns. [`Keyring`] tells how to change the key of a
-    /// running cluster.
+    /// Replaces the keys. The new ones are in use when this returns. See [`Keyring`] for how to rotate the key of a running cluster.
     pub fn replace_keys(&self, keys: Keyring) -> Result<(), Stopped> {
         self.ask(|reply| Command::ReplaceKeys(keys, reply))
     }
 
-    /// Replaces the addresses of all peers. The old address of a peer is in use until its new host name is resolved.
-    /// An entry for this node is skipped: its own address changes at a start.
+    /// Replaces the addresses of all peers. A peer's old address stays in use until its new host name has been resolved. An entry for this
+    /// node is ignored, because its own address can change only at a restart.
     ///
     /// # Errors
     ///
-    /// An address is unusable, or these are not the peers of the node. Nothing changed.
+    /// An address is unusable, or the ids are not those of the node's peers. Nothing was changed.
     pub fn replace_addresses(
         &self,
         mut peers: Vec<(NodeId, PeerAddress)>,
@@ -296,25 +297,26 @@ impl Handle {
             .unwrap_or(Err(ReplaceError::Stopped))
     }
 
-    /// Stops the node. A leader gives up its lease at once and hands its leadership over; `work` tells the successor
-    /// whether it may start its own work at once. The node waits until it sees the successor lead, at most for the
-    /// election timeout. A leader without a possible successor stops at once, as a follower does.
-    /// [`join`](Handle::join) waits for the end.
+    /// Stops the node gracefully. Use [`join`](Handle::join) to wait until it has stopped.
+    ///
+    /// A leader gives up its lease immediately and transfers leadership; `work` determines whether the successor may start its own work
+    /// without delay. The node then waits at most one election timeout for the successor to be elected. A follower, or a leader without a
+    /// possible successor, stops immediately.
     pub fn shutdown(&self, work: Work) {
         // A node that has stopped needs no command.
         let _ = self.send(Admin::ShutDown(work).into());
     }
 
-    /// Stops the node as a crash would, without a hand-over.
+    /// Stops the node as a crash would, without transferring leadership.
     pub fn abort(&self) {
         let _ = self.send(Admin::Abort.into());
     }
 
-    /// Waits until the node has stopped and released its state and its socket.
+    /// Waits until the node has stopped, and has released its data directory and its socket.
     ///
     /// # Errors
     ///
-    /// Why the node stopped by itself.
+    /// The error that stopped the node.
     pub fn join(&self) -> Result<(), Arc<NodeError>> {
         self.inner.shared.join()
     }
@@ -353,7 +355,7 @@ impl Drop for Inner {
     }
 }
 
-/// The changes of a node's status in order. It may skip some, but never the latest one.
+/// A stream of a node's status changes. It may skip intermediate states, but always delivers the latest one.
 #[derive(Clone, Debug)]
 pub struct Subscription {
     shared: Arc<Shared>,
@@ -361,8 +363,8 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    /// Waits for a status with a higher [`seq`](Status::seq) than the last returned one, at most for `timeout`. The first
-    /// call returns at once. `None` after the timeout, or when the node has stopped and its last status was returned.
+    /// Waits at most `timeout` for a status with a higher [`seq`](Status::seq) than the previous one. The first call returns immediately.
+    /// Returns `None` on timeout, or once the final status of a stopped node has been returned.
     pub fn wait_changed(&mut self, timeout: Duration) -> Option<Status> {
         let mut latest = self.shared.status();
         if let Some(seen) = self.seen
@@ -377,15 +379,16 @@ impl Subscription {
         Some(latest)
     }
 
-    /// The same as a future without a time limit, for any runtime. If it is dropped, the next call returns the change.
+    /// Like [`wait_changed`](Subscription::wait_changed), but asynchronous and without a timeout. It works with any runtime, and is cancel
+    /// safe: if the future is dropped, the next call returns the change.
     pub async fn changed(&mut self) -> Option<Status> {
         let is_new = |status: &Status| (Some(status.seq) > self.seen).then_some(());
         Arc::clone(&self.shared).until(is_new).await.ok()?;
         self.wait_changed(Duration::ZERO)
     }
 
-    /// Waits until a status fulfils `condition`, at most for `timeout`. `None` after the timeout, or when the node has
-    /// stopped. Skipped changes are not checked.
+    /// Waits at most `timeout` for a status that satisfies `condition`. Returns `None` on timeout, or if the node has stopped. States that
+    /// the subscription skips are not checked.
     pub fn wait_for(
         &mut self,
         timeout: Duration,

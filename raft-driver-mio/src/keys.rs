@@ -1,4 +1,4 @@
-//! Key files: the pre-shared keys that seal datagrams.
+//! Key files, which hold the pre-shared keys that encrypt and authenticate datagrams.
 
 use std::fmt;
 use std::fs::{File, OpenOptions};
@@ -12,26 +12,33 @@ use zeroize::Zeroizing;
 /// Enough for eight keys and a page of comments.
 const MAX_FILE_LEN: u64 = 16 * 1024;
 
-/// The keys that the nodes of a cluster share. The first one seals, all open. They are wiped from memory when the
-/// keyring is dropped.
+/// The keys that the nodes of a cluster share. A node encrypts with the first key, and accepts datagrams encrypted with any of them. The
+/// keys are wiped from memory when the keyring is dropped.
 ///
 /// # Key files
 ///
-/// A key file is text, one key a line, `ID:KEY`: a decimal id from 0 to 255, a colon, and 32 random
-/// bytes as 64 hexadecimal digits. Blank lines and lines that begin with `#` are skipped. It holds
-/// 1 to [`Keyring::MAX_KEYS`] keys with distinct ids. Only its owner may have access to it (mode 0600 or stricter). If root owns it,
-/// its group may read it too (0640), as with a secret that is mounted into a container. Links are followed.
+/// A key file is a text file with one `ID:KEY` per line. `ID` is a decimal number from 0 to 255, and `KEY` is 32 random bytes, written as
+/// 64 hexadecimal digits. Blank lines and lines that start with `#` are ignored. A file holds 1 to [`Keyring::MAX_KEYS`] keys with distinct
+/// ids.
+///
+/// The file must be accessible only to its owner (mode 0600 or stricter). If root owns it, its group may also read it (0640), as is usual
+/// for a secret mounted into a container. Symbolic links are followed.
 ///
 /// ```text
-/// # raft key file: ID:KEY, one a line. The first seals, all open.
+/// # raft key file: ID:KEY, one per line. The first key encrypts; all keys decrypt.
 /// 1:5f0c…
 /// ```
 ///
-/// # Changing keys
+/// # Rotating keys
 ///
-/// A datagram names the id of its key. Keys change without a gap in three steps. Finish each step on all nodes before
-/// the next: add the new key, with a new id, as the *last* line; move it to the *first* line; remove the old one. A
-/// running node takes new keys by [`Handle::replace_keys`](crate::Handle::replace_keys), the program `raft` on SIGHUP.
+/// Each datagram carries the id of its key, so you can rotate keys without downtime. Complete each step on all nodes before the next:
+///
+/// 1. Add the new key, with a new id, as the *last* line.
+/// 2. Move it to the *first* line.
+/// 3. Remove the old key.
+///
+/// Pass the new keys to a running node with [`Handle::replace_keys`](crate::Handle::replace_keys). The `raft` binary reloads them on
+/// SIGHUP.
 #[derive(Clone)]
 pub struct Keyring(pub(crate) raft_net::Keyring);
 
@@ -43,13 +50,13 @@ impl Keyring {
     ///
     /// # Errors
     ///
-    /// [`KeyError`] if the file cannot be read, if its mode lets others in, or if a line is no key.
+    /// [`KeyError`] if the file cannot be read, is accessible to other users, or has an invalid line.
     pub fn read(path: &Path) -> Result<Keyring, KeyError> {
         Self::read_private(path, 0o077)
     }
 
-    /// Reads a key file that is a credential of systemd. It belongs to root; an access control list lets the service
-    /// read it, which looks like a readable group (mode 0440).
+    /// Reads a key file that systemd provides as a credential. Such a file belongs to root, and the service reads it through an access
+    /// control list, which makes the file appear group-readable (mode 0440).
     ///
     /// # Errors
     ///
@@ -94,7 +101,7 @@ impl Keyring {
                 "is longer than {MAX_FILE_LEN} bytes; is it a key file? `raft keygen` writes one"
             )));
         }
-        // Allocated at once: a growing buffer would leave copies of the keys behind.
+        // Allocate up front, because a reallocation would leave copies of the keys in freed memory.
         let mut text = Zeroizing::new(String::with_capacity(MAX_FILE_LEN as usize + 1));
         file.take(MAX_FILE_LEN)
             .read_to_string(&mut text)
@@ -111,11 +118,11 @@ impl Keyring {
         Self::write_new_with_id(path, 1)
     }
 
-    /// Creates a key file with a new random key, mode 0600, durably.
+    /// Creates a key file with mode 0600 and a new random key, and syncs it to disk.
     ///
     /// # Errors
     ///
-    /// [`KeyError`] if `path` exists, which is left as it was, or if it cannot be written.
+    /// [`KeyError`] if `path` cannot be written, or already exists. An existing file is not modified.
     pub fn write_new_with_id(path: &Path, id: u8) -> Result<(), KeyError> {
         let failed = |source: io::Error| {
             let problem = match source.kind() {
@@ -139,7 +146,7 @@ impl Keyring {
         write_key(&mut file, id, &key)
             .and_then(|()| sync_directory_of(path))
             .map_err(|source| {
-                // Half a key file would stop the next attempt.
+                // A partial file would make the next attempt fail.
                 let _ = std::fs::remove_file(path);
                 failed(source)
             })
@@ -155,8 +162,10 @@ impl fmt::Debug for Keyring {
 
 fn write_key(file: &mut File, id: u8, key: &[u8; KEY_LEN]) -> io::Result<()> {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let head = format!("# raft key file: ID:KEY, one a line. The first seals, all open.\n{id}:");
-    // Allocated at once: a growing buffer would leave parts of the key behind.
+    let head = format!(
+        "# raft key file: ID:KEY, one per line. The first key encrypts; all keys decrypt.\n{id}:"
+    );
+    // Allocate up front, because a reallocation would leave parts of the key in freed memory.
     let mut text = Zeroizing::new(Vec::with_capacity(head.len() + 2 * KEY_LEN + 1));
     text.extend_from_slice(head.as_bytes());
     for byte in key {
@@ -175,7 +184,7 @@ fn sync_directory_of(path: &Path) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
 
-/// Why a key file cannot be used. The text names the file, the line and the remedy, and never shows a key.
+/// Why a key file cannot be used. The message gives the file, the line and the remedy. It never contains a key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("key file {path}: {problem}")]
 pub struct KeyError {

@@ -1,15 +1,75 @@
-//! [`raft_core`] over UDP: a node on its own thread, with sealed datagrams, durable state and a lease.
+//! Replicates your state machine with Raft, over UDP and on local disks.
 //!
-//! [`start`] a node and keep its [`Handle`]. With `default-features = false` this crate has only the dependencies of
-//! the library, not those of the program `raft`.
+//! Implement [`StateMachine`](raft_replica::StateMachine), and call [`replicate()`] on each node. The crate provides the log, snapshots,
+//! the encrypted transport and membership changes. It runs on its own threads, so it needs no async runtime.
+//!
+//! ```no_run
+//! # #[cfg(not(feature = "replication"))] fn main() {}
+//! # #[cfg(feature = "replication")] fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! use std::net::SocketAddr;
+//!
+//! use raft_driver_mio::raft_core::NodeId;
+//! use raft_driver_mio::raft_replica::{At, StateMachine};
+//! use raft_driver_mio::{Settings, replicate};
+//!
+//! #[derive(Clone, serde::Serialize, serde::Deserialize)]
+//! struct Counter(u64);
+//!
+//! impl StateMachine for Counter {
+//!     type Command = u64;
+//!     type Answer = u64;
+//!
+//!     fn apply(&mut self, amount: u64, _: &At) -> u64 {
+//!         self.0 += amount;
+//!         self.0
+//!     }
+//! }
+//!
+//! // This is node 1. Nodes 2 and 3 run the same code with their own id, address and directory.
+//! let listen: SocketAddr = "127.0.0.1:7401".parse()?;
+//! let mut settings = Settings::new("counter", NodeId(1), listen, "counter-1");
+//! settings.peers = vec![
+//!     (NodeId(2), "127.0.0.1:7402".parse()?),
+//!     (NodeId(3), "127.0.0.1:7403".parse()?),
+//! ];
+//! settings.auto = true; // Bootstrap, restart or rejoin, as needed.
+//! let counter = replicate(settings, Counter(0))?;
+//!
+//! // Works on any node. The command is applied once, after a majority has it on disk.
+//! let total = counter.propose(5)?;
+//! // Reads are linearizable.
+//! assert!(counter.read(|counter| counter.0)? >= total);
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! [`Replicated`] also has async methods for any runtime. Nodes on different hosts need a shared key: see [`Keyring`].
+//!
+//! # Other uses
+//!
+//! | to | use |
+//! |---|---|
+//! | keep the state in your own database | [`Storage`](raft_replica::Storage) |
+//! | add or remove a node | [`Handle::change_members`] |
+//! | recover from a disaster | [`Replicated::backup`], [`restore`], [`recover()`] |
+//! | serve a key/value store to Redis clients | [`kv`] |
+//! | inspect a node, in this process or from another | [`Handle::status`], [`control`] |
+//! | elect a leader without replicating anything | [`start()`], described below |
+//! | supply your own transport, storage or event loop | [`raft_replica::member`] |
+//!
+//! # Leader election
+//!
+//! [`start()`] runs a node without a log. Its [`Handle`] reports when this process may act as the leader. A [`Replicated`] has the same
+//! methods.
 //!
 //! ```no_run
 //! use std::net::SocketAddr;
 //! use std::time::Duration;
+//!
 //! use raft_driver_mio::raft_core::NodeId;
 //! use raft_driver_mio::{Keyring, Settings, start};
 //!
-//! # fn do_one_piece_of_work(fencing_token: u64) {}
+//! # fn do_some_work(fencing_token: u64) {}
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let listen: SocketAddr = "10.0.0.1:7400".parse()?;
 //! let mut settings = Settings::new("billing", NodeId(1), listen, "/var/lib/billing/raft");
@@ -24,56 +84,63 @@
 //! let mut states = node.subscribe();
 //! while let Some(state) = states.wait_for(Duration::MAX, |state| state.leadership.is_some()) {
 //!     println!("elected in term {}", state.term);
-//!     // Ask before each piece of work. The term is the fencing token: the resource that the work changes
-//!     // should refuse a term lower than the highest it has seen.
 //!     while node.leadership().is_some() {
+//!         // Check the lease before each unit of work.
 //!         match node.active() {
-//!             Some((term, _)) => do_one_piece_of_work(term.0),
+//!             Some((term, _)) => do_some_work(term.0),
 //!             None => std::thread::sleep(Duration::from_millis(1)),
 //!         }
 //!     }
 //! }
-//! // The node has stopped. If it did so by itself, `join` says why.
+//! // The node has stopped. If an error stopped it, `join` returns that error.
 //! node.join()?;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! [`Handle::shutdown`] hands the leadership over, and tells the successor whether all [`Work`] has ended. If you
-//! drop the last [`Handle`] instead, the other nodes wait for the election timeout, as after a crash.
+//! [`Handle::active`] compares the lease with the clock at the time of the call. So a leader that is partitioned, blocked on its disk or
+//! resumed from suspend finds its lease expired without receiving any message. But the process can still pause between the check and the
+//! work, and a virtual machine can be paused or rolled back. To be safe from that, use the term as a fencing token: the resource that you
+//! write to must reject a term lower than the highest it has seen.
 //!
-//! # Who leads, and who may act
+//! ## Stopping the leader's work
 //!
-//! [`Handle::subscribe`] reports elections, confirmations and losses. [`Handle::active`] tells whether this node may
-//! act, at the moment of the call and by the clock of the caller. The lease ends by itself, so a node that is
-//! partitioned, waits for its disk or slept with its machine finds it over without any message. A pause between
-//! asking and acting remains, as does a virtual machine that is stopped or rolled back. Against these, only the
-//! fencing token helps.
+//! [`Handle::shutdown`] transfers leadership, and reports to the successor whether all [`Work`] has stopped. If you drop the last
+//! [`Handle`] instead, the other nodes wait for an election timeout, as after a crash.
 //!
-//! # Work that must end first
+//! If your work takes time to stop, set [`Settings::stop_timeout`]. A transfer request then only sets [`Status::handing_over`], and the
+//! node remains leader. Stop the work and call [`Handle::hand_over`], and the successor can start immediately.
 //!
-//! A host whose work takes time to end sets [`Settings::stop_timeout`]. When an operator requests a transfer,
-//! [`Status::handing_over`] shows it, and the node goes on leading. The host ends its work and calls
-//! [`Handle::hand_over`], and the successor may start at once. A leader whose predecessor was lost waits until
-//! [`Leadership::may_start`] if work may outlive its lease for longer than [`kill_budget`]. [`Handle::wait_lease`] is
-//! for another process that must end with the lease. `raft exec` uses all of this; `docs/exec.md` of this crate
-//! proves its promise.
+//! If work can outlive the lease by more than [`kill_budget`], set [`Settings::kill_delay`]. After a failover, the new leader then waits
+//! until [`Leadership::may_start`]. Use [`Handle::wait_lease`] to pass the lease on to another process. `raft exec` is built from these
+//! parts, and this crate's `docs/exec.md` explains why it is safe.
 //!
-//! # Files, addresses and voters
+//! # Files and network
 //!
-//! The state directory holds the node's state and a lock ([`Store`]) and the control socket ([`control`]). It belongs
-//! to one node for good. A node that lost its state needs a new id, because it may have forgotten a vote.
+//! The data directory holds the node's state, a lock and the optional [`control`] socket. It belongs to one node permanently. A node that
+//! has lost its directory may have forgotten a vote, so it must either rejoin with [`Settings::auto`] or get a new id.
 //!
-//! Datagrams go to the configured addresses only, sealed with a key that all nodes share ([`Keyring`],
-//! [`Transport`]). A node without a key must listen on loopback, unless [`Settings::insecure`] is set. All nodes need
-//! the same timing and voters; datagrams of others are dropped and counted ([`Status::dropped`]).
+//! Datagrams are sent only to the configured addresses, and are encrypted and authenticated with the shared key ([`Transport`]). A node
+//! without a key must listen on loopback, unless [`Settings::insecure`] is set. All nodes need the same timing and the same initial
+//! voters. Datagrams from a node that disagrees are dropped, and counted in [`Status::dropped`].
+//!
+//! # Cargo features
+//!
+//! | feature | adds |
+//! |---|---|
+//! | `replication` | [`replicate()`]; needs a C compiler |
+//! | `kv` | the [`kv`] module, and `replication` |
+//! | `config-file` | the [`duration`] parser |
+//! | `cli` (default) | the `raft` binary, and all of the above |
+//!
+//! Set `default-features = false` to leave out the binary's dependencies. Leader election needs no feature.
 
 mod address;
 mod clock;
 mod command;
 #[cfg(feature = "config-file")]
 #[doc(hidden)]
-#[deprecated = "it lacks the keys of the store; `raft check-config` checks a whole file"]
+#[deprecated = "it does not support the store's keys; use `raft check-config` to validate a file"]
 pub mod config_file;
 pub mod control;
 #[cfg(feature = "config-file")]
@@ -123,7 +190,7 @@ pub use status::{Leadership, Lost, PeerStatus, ProgramEnd, ProgramStatus, STATUS
 pub use store::Store;
 pub use transport::{Opened, Transport};
 
-/// Compiles the code on the repository's front page.
+/// Compiles the code in the repository's README.
 #[cfg(all(doctest, feature = "replication"))]
 #[doc = include_str!("../../README.md")]
 struct Readme;

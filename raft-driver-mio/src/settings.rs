@@ -11,87 +11,90 @@ use crate::address::{Listen, PeerAddress, check_peer, own_address};
 use crate::error::SettingsError;
 use crate::keys::Keyring;
 
-/// The longest name of a cluster, in bytes.
+/// The maximum length of a cluster name, in bytes.
 pub const MAX_CLUSTER_NAME: usize = 64;
 
 /// The settings of a node.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Settings {
-    /// The cluster's name: 1 to [`MAX_CLUSTER_NAME`] letters, digits, `.`, `_` and `-`. Nodes of other clusters are not
-    /// heard.
+    /// The cluster's name: 1 to [`MAX_CLUSTER_NAME`] letters, digits, `.`, `_` and `-`. Datagrams from other clusters are dropped.
     pub cluster: String,
-    /// This node.
+    /// This node's id.
     pub id: NodeId,
     /// Where the node listens.
     pub listen: Listen,
-    /// The other voters. The list may include this node, so that all have the same. Its own entry is the address that it tells the
-    /// others, in place of [`listen`](Settings::listen).
+    /// The other voters. The list may include this node, so that all nodes can share one list. The node then advertises its own entry
+    /// instead of [`listen`](Settings::listen).
     pub peers: Vec<(NodeId, PeerAddress)>,
-    /// Whether this node is the whole cluster. It then leads without any vote, so a node of a larger cluster would be a
-    /// second leader. Required without peers, an error with peers.
+    /// Whether this is a single-node cluster. Such a node elects itself, so setting this on a node of a larger cluster would create a
+    /// second leader. It is required if there are no peers, and an error otherwise.
     pub alone: bool,
-    /// The directory of the durable state and the control socket.
+    /// The data directory, which holds the durable state and the control socket.
+    #[doc(alias = "data_dir")]
     pub state_dir: PathBuf,
-    /// Whether the node finds out by itself how to start, the same at every start and on every host. It restarts from its state, founds
-    /// the cluster if all [`peers`](Settings::peers) are new too, or takes its old place with a new disk if its state is lost. List all
-    /// members as peers. Only for [`replicate`](crate::replicate), in place of [`first_start`](Settings::first_start) and
-    /// [`join`](Settings::join), which count first.
+    /// Whether the node decides for itself how to start, so that every host can use the same settings at every start.
+    ///
+    /// A node with data restarts from it. An empty node bootstraps the cluster if all [`peers`](Settings::peers) are empty too, and
+    /// otherwise rejoins under its old id. `peers` must list all members.
+    ///
+    /// Only for [`replicate`](crate::replicate). [`first_start`](Settings::first_start) and [`join`](Settings::join) take precedence.
     #[cfg(feature = "replication")]
     pub auto: bool,
-    /// Whether this is the very first start of the node, which creates its state. Any later start needs that state: a
-    /// node that lost it could vote twice in a term, and needs a new id.
+    /// Whether to bootstrap: set this only for the node's very first start, which creates its state. Later starts require that state,
+    /// because a node that has lost it could vote twice in one term. Such a node needs a new id.
+    #[doc(alias = "bootstrap")]
     pub first_start: bool,
-    /// Whether this node joins a running cluster, or has joined it, in place of
-    /// [`first_start`](Settings::first_start). Only for [`replicate`](crate::replicate). The node learns the members from the
-    /// others, and votes as soon as it was [added](crate::Handle::change_members).
+    /// Whether this node joins a running cluster, or has joined one, instead of [bootstrapping](Settings::first_start). It learns the
+    /// membership from its peers, and votes once it has been [added](crate::Handle::change_members). Only for
+    /// [`replicate`](crate::replicate).
     #[cfg(feature = "replication")]
     pub join: bool,
-    /// How long the log may grow before a snapshot of the state replaces its beginning, in bytes. The limit is at least twice the size of
-    /// the latest snapshot, or 1 GiB if that is less. Members begin up to a quarter earlier, each at another time. The log leaves
-    /// `max_log` of the disk free, at most 64 MiB.
+    /// The log size in bytes that triggers a snapshot, which replaces the start of the log.
+    ///
+    /// The effective limit is at least twice the size of the latest snapshot, or 1 GiB if that is less. Members start up to a quarter
+    /// earlier, so that they do not all write snapshots at once. The log also keeps `max_log` bytes of the disk free, up to 64 MiB.
     #[cfg(feature = "replication")]
     pub max_log: u64,
-    /// Whether the node has a log. The log then decides who is a member.
+    /// Whether the node has a log. If so, the log determines the membership.
     pub(crate) has_log: bool,
-    /// Whether to replace the voters that the state names by this node and its [`peers`](Settings::peers), once. All
-    /// nodes of the cluster must have stopped before the first one starts so: with two lists at a time there can be two
-    /// leaders.
+    /// Whether to replace the stored voters with this node and its [`peers`](Settings::peers). Set it for one start only. Stop all nodes
+    /// before you start the first one this way, because two voter lists in use at once could elect two leaders.
     pub replace_voters: bool,
-    /// The keys that seal the datagrams.
+    /// The keys that encrypt and authenticate datagrams.
     pub keys: Option<Keyring>,
-    /// Whether the node may listen on another address than loopback without keys.
+    /// Whether the node may listen on a non-loopback address without keys.
     pub insecure: bool,
-    /// The timing and rules of the core. The timing must be the same on all nodes.
+    /// The core's timeouts and options. The timeouts must be the same on all nodes.
     pub options: Options,
-    /// Preferred voters, the most preferred first, the same on all nodes. They campaign first, in this order, which
-    /// decides [`Options::turn`]. An elected leader stays leader when a preferred voter returns, unless
+    /// The preferred leaders, most preferred first. The list must be the same on all nodes. These voters campaign first, in this order; the
+    /// list overrides [`Options::turn`]. An elected leader remains leader when a preferred voter returns, unless
     /// [`take_back`](Settings::take_back) is set.
     pub prefer: Vec<NodeId>,
-    /// Whether a leader hands over to a voter that is [preferred](Settings::prefer) to it and has answered for ten
-    /// election timeouts without a break. Each time that voter fails to take over doubles this time, up to an hour.
+    /// Whether a leader transfers leadership to a more [preferred](Settings::prefer) voter, once that voter has responded continuously for
+    /// ten election timeouts. Each failed transfer doubles this period, up to an hour.
     pub take_back: bool,
-    /// The last entry of the embedder's log, if it replicates one by its own means.
+    /// The last entry of the application's own log, if it replicates one by other means.
     pub last_log: LogPosition,
-    /// Whether to serve the control socket, `control.sock` in the state directory.
+    /// Whether to serve the control socket, `control.sock` in the data directory.
     pub control_socket: bool,
-    /// Where to write a trace of all events and actions. It grows by about 2.1 KB with each heartbeat to two followers.
-    /// At 256 MiB the file is renamed to FILE.1, which replaces an earlier one.
+    /// A file in which to trace all events and actions. It grows by about 2.1 KB per heartbeat with two followers. At 256 MiB it is renamed
+    /// to FILE.1, replacing any previous one.
     pub trace: Option<PathBuf>,
-    /// How long the host may take to end its work before a requested hand-over. `None`: it has no work to end.
+    /// How long the application may take to stop its work before a requested leadership transfer. `None` means that it has no work to stop.
     ///
-    /// With it, [`Handle::transfer`](crate::Handle::transfer) and the control socket only announce a hand-over, in
-    /// [`Status::handing_over`](crate::Status::handing_over). The node goes on leading until the host has ended its work and
-    /// calls [`Handle::hand_over`](crate::Handle::hand_over). After this time the node gives up its leadership anyway.
+    /// If this is set, [`Handle::transfer`](crate::Handle::transfer) and the control socket only announce the transfer, in
+    /// [`Status::handing_over`](crate::Status::handing_over). The node remains leader until the application has stopped its work and calls
+    /// [`Handle::hand_over`](crate::Handle::hand_over). After this timeout, it steps down regardless.
     pub stop_timeout: Option<Duration>,
-    /// How long work may still run after the end of the lease, the same on all nodes. The election timeout always
-    /// leaves time for [`kill_budget`](crate::kill_budget). If this is longer, each new leader waits for the rest
+    /// How long work may continue after the lease has expired. It must be the same on all nodes. The election timeout always covers
+    /// [`kill_budget`](crate::kill_budget). If this is longer, each new leader waits for the difference
     /// ([`takeover_wait`](crate::takeover_wait), [`Leadership::may_start`](crate::Leadership::may_start)).
     pub kill_delay: Duration,
 }
 
 impl Settings {
-    /// Settings with defaults: no peers, no keys, not the first start, no control socket.
+    /// Creates default settings: no peers, no keys, no control socket, and a restart from existing state.
     pub fn new(
         cluster: impl Into<String>,
         id: NodeId,
@@ -131,7 +134,7 @@ impl Settings {
     ///
     /// # Errors
     ///
-    /// The mistake, with its remedy.
+    /// The first invalid setting, and how to fix it.
     pub fn validate(&self) -> Result<Config, SettingsError> {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
         let name = &self.cluster;
@@ -188,10 +191,10 @@ impl Settings {
         }
     }
 
-    /// The settings of the member that listens at this address.
+    /// The member's settings, given the address that was actually bound.
     pub(crate) fn of_member(&self, config: Config, listen: SocketAddr) -> member::Settings {
         let mut member = member::Settings::new(&self.cluster, config, self.start());
-        // A host that listens on all its addresses does not know the one by which others reach it.
+        // A node that binds a wildcard address does not know at which address its peers reach it.
         let bound = (!listen.ip().is_unspecified()).then(|| listen.to_string());
         member.address = own_address(&self.peers, self.id).or(bound);
         member.peers = self
@@ -252,7 +255,7 @@ impl Settings {
             check_peer(*id, address, listen)?;
         }
         if self.has_log && !self.first_start && self.start() != Start::Auto {
-            // The log knows the members.
+            // The log determines the membership, so the peer list may be empty.
             return Ok(());
         }
         let problem = match (self.alone, self.others().next().is_none()) {
@@ -273,7 +276,7 @@ impl Settings {
     ///
     /// # Errors
     ///
-    /// [`SettingsError::Core`] if a voter is named twice, or if there are too many.
+    /// [`SettingsError::Core`] if a voter is listed twice, or if there are too many.
     pub fn members(&self) -> Result<Membership, SettingsError> {
         let peers = self.others().map(|(id, _)| *id);
         let voters: Vec<NodeId> = peers.chain([self.id]).collect();
@@ -281,7 +284,7 @@ impl Settings {
     }
 }
 
-/// When `id` campaigns: each preferred voter has its own turn, in order, and all others share the last one.
+/// The election priority of `id`. Each preferred voter has its own, in order, and all others share the lowest.
 fn turn(prefer: &[NodeId], id: NodeId, voters: usize) -> Turn {
     let turns = prefer.len() + usize::from(voters > prefer.len());
     let place = prefer.iter().position(|preferred| *preferred == id);

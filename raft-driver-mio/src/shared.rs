@@ -1,5 +1,6 @@
-//! The state that the node's thread shows to other threads. No lock here is held across a system call that can block:
-//! a slow disk must not extend a lease.
+//! The state that the node's thread publishes to other threads.
+//!
+//! No lock in this module is held across a blocking system call, because a slow disk must not extend a lease.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -17,28 +18,28 @@ use crate::status::{Leadership, ProgramStatus, Status};
 
 #[derive(Debug)]
 struct Watched {
-    /// All of it is durable.
+    /// Shows only state that is already durable.
     status: Status,
-    /// When the node's thread wrote all of `status`.
+    /// When the node's thread last refreshed `status`.
     written: StdInstant,
-    /// The host's program, and when it was reported.
+    /// The application's child process, and when it was reported.
     program: Option<(StdInstant, ProgramStatus)>,
-    /// Whether the host has ended its work, or is ending it.
+    /// Whether the application has stopped its work, or is stopping it.
     idle: bool,
     /// The latest log position that the node has not seen yet.
     log_tail: Option<LogPosition>,
     ended: Option<Result<(), Arc<NodeError>>>,
-    /// The tasks that wait for a change, by the number of their wait.
+    /// The tasks that are waiting for a change, keyed by a unique number.
     tasks: BTreeMap<u64, Waker>,
     last_wait: u64,
 }
 
-/// Forgets a task when its future is dropped.
+/// Unregisters a task when its future is dropped.
 struct Wait<'a>(&'a Shared, u64);
 
 impl Drop for Wait<'_> {
     fn drop(&mut self) {
-        // A waker is dropped outside the lock: it may own a task with another wait.
+        // Drop the waker outside the lock: it may own a task whose own drop takes the lock.
         let _waker = lock(&self.0.watched).tasks.remove(&self.1);
     }
 }
@@ -47,9 +48,9 @@ impl Drop for Wait<'_> {
 #[derive(Debug)]
 pub(crate) struct Shared {
     view: Mutex<View>,
-    /// The lease was extended or is void.
+    /// Notified when the lease is extended or revoked.
     lease_changed: Condvar,
-    /// Whether any thread has waited for that. A notification is a system call at each heartbeat.
+    /// Whether any thread has ever waited on `lease_changed`. Otherwise notifying would waste a system call per heartbeat.
     is_lease_watched: AtomicBool,
     watched: Mutex<Watched>,
     changed: Condvar,
@@ -80,7 +81,7 @@ impl Shared {
         }
     }
 
-    /// Shows a view to other threads. Returns whether it changes the status.
+    /// Publishes a view to other threads. Returns whether the status must be refreshed.
     pub(crate) fn publish(&self, view: View) -> bool {
         let before = std::mem::replace(&mut *lock(&self.view), view);
         if before.lease != view.lease && self.is_lease_watched.load(Ordering::SeqCst) {
@@ -98,7 +99,7 @@ impl Shared {
         news(before) != news(view)
     }
 
-    /// Asks the latest view. The clock is read after the lock was taken: the wait for it must not extend the lease.
+    /// Evaluates `question` on the latest view. The clock is read after locking, so that waiting for the lock cannot extend the lease.
     pub(crate) fn judge<T>(&self, question: impl FnOnce(&View, Duration) -> T) -> T {
         let view = lock(&self.view);
         question(&view, Instant::now().since_start())
@@ -112,7 +113,7 @@ impl Shared {
         self.judge(View::active_at)
     }
 
-    /// As [`active`](Shared::active), but `None` while the host is idle or its program does not run.
+    /// Like [`active`](Shared::active), but `None` while the application is idle or its child process is not running.
     pub(crate) fn serving(&self) -> Option<(Term, Duration)> {
         let program = self.program();
         let runs = program.is_none_or(|program| program.pid.is_some());
@@ -136,8 +137,7 @@ impl Shared {
         })
     }
 
-    /// Waits until term and end of the lease differ from `seen`, at most for `timeout`. The returned lease may have
-    /// ended.
+    /// Waits at most `timeout` until the lease's term or expiry differs from `seen`. The returned lease may have expired.
     pub(crate) fn wait_lease(
         &self,
         seen: Option<(Term, Instant)>,
@@ -155,7 +155,7 @@ impl Shared {
         lock(&self.watched).status.leadership
     }
 
-    /// Replaces the status, and wakes waiting threads if it tells them something new.
+    /// Replaces the status, and wakes subscribers if a field that they watch has changed.
     pub(crate) fn write(&self, latest: Status) {
         let news = |status: &Status| {
             let state = (status.role, status.term, status.leader);
@@ -173,7 +173,7 @@ impl Shared {
         }
     }
 
-    /// Counts a change, and wakes all threads and tasks that wait for one.
+    /// Increments the sequence number, and wakes all waiting threads and tasks.
     fn announce(&self, mut watched: MutexGuard<'_, Watched>) {
         watched.status.seq += 1;
         let tasks = std::mem::take(&mut watched.tasks);
@@ -205,8 +205,7 @@ impl Shared {
         .await
     }
 
-    /// Stores the latest log position for the node. True if the node must be woken, because it has seen the previous
-    /// one.
+    /// Stores the latest log position. Returns true if the node must be woken, because it has already consumed the previous one.
     pub(crate) fn set_log_tail(&self, last_log: LogPosition) -> Result<bool, Stopped> {
         let mut watched = lock(&self.watched);
         if watched.status.stopped {
@@ -219,7 +218,7 @@ impl Shared {
         lock(&self.watched).log_tail.take()
     }
 
-    /// Ends the lease and all waiting.
+    /// Marks the node as stopped, revokes the lease, and releases all waiters.
     pub(crate) fn end(&self, result: Result<(), NodeError>) {
         lock(&self.view).lease = None;
         self.lease_changed.notify_all();
@@ -231,13 +230,13 @@ impl Shared {
         self.announce(watched);
     }
 
-    /// The latest status. Lease and program are those of this moment.
+    /// The latest status, with the lease and the child process evaluated at the time of the call.
     pub(crate) fn status(&self) -> Status {
         let watched = lock(&self.watched);
         let (status, written) = (watched.status.clone(), watched.written);
         drop(watched);
         let age = written.elapsed().as_secs_f64();
-        // Another thread may have ended or begun a leadership since.
+        // The lease may belong to another term if leadership changed after the status was copied.
         let is_same = |(term, _): &(Term, Duration)| *term == status.term;
         let lease = self.lease().filter(is_same);
         Status {
@@ -250,7 +249,7 @@ impl Shared {
         }
     }
 
-    /// Waits for a status newer than `seen`, at most for `timeout`. False after the timeout.
+    /// Waits at most `timeout` for a status newer than `seen`. Returns false on timeout.
     pub(crate) fn wait_changed(&self, seen: u64, timeout: Duration) -> bool {
         let is_old = |watched: &mut Watched| watched.status.seq <= seen;
         let woken = self
@@ -260,7 +259,7 @@ impl Shared {
         !woken.1.timed_out()
     }
 
-    /// Waits for the end of the node.
+    /// Waits until the node has stopped.
     pub(crate) fn join(&self) -> Result<(), Arc<NodeError>> {
         let runs = |watched: &mut Watched| watched.ended.is_none();
         let woken = self.changed.wait_while(lock(&self.watched), runs);

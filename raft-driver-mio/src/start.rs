@@ -1,4 +1,4 @@
-//! Starts a node. All that can fail fails before the node sends anything.
+//! Starts a node. Every step that can fail runs before the node sends its first datagram.
 
 use std::io;
 use std::net::UdpSocket;
@@ -25,17 +25,16 @@ use crate::settings::Settings;
 use crate::shared::Shared;
 use crate::trace::Trace;
 
-/// The size of the socket's receive buffer, in bytes. On Linux it holds some thousand small datagrams, which arrive
-/// while the node waits some tens of milliseconds for a processor. In a larger buffer, peers would wait behind a flood
-/// for too long.
+/// The size of the socket's receive buffer, in bytes. On Linux it holds a few thousand small datagrams, enough for a scheduling delay of
+/// tens of milliseconds. With a larger buffer, the peers' datagrams would queue behind a flood for too long.
 const RECEIVE_BUFFER: usize = 1 << 19;
 
-/// Starts a node on its own thread.
+/// Starts a node that only takes part in leader election, on its own thread. It has no log and no state machine.
 ///
 /// # Errors
 ///
-/// [`StartError`] names the problem and the remedy. The node has sent nothing and changed nothing, except that a
-/// first start may have created the state.
+/// [`StartError`] describes the problem and how to fix it. The node has sent nothing and changed nothing, except that a first start may
+/// have created the state.
 pub fn start(settings: Settings) -> Result<Handle, StartError> {
     let open = |settings, dir, _: &Requests| {
         let (member, files) =
@@ -45,16 +44,16 @@ pub fn start(settings: Settings) -> Result<Handle, StartError> {
     start_with(settings, open).map(|(handle, ())| handle)
 }
 
-/// A member with its files, and with the thread of its state if it has a log.
+/// A member, its files, and its state machine's thread if it has a log.
 pub(crate) type Opened = (Member, Opening, Option<Box<dyn StateThread>>);
 
-/// Starts a node. `open` reads its locked directory.
+/// Starts a node. `open` loads the member from the locked data directory.
 pub(crate) fn start_with<T>(
     settings: Settings,
     open: impl FnOnce(member::Settings, Arc<StateDir>, &Requests) -> Result<(Opened, T), StartError>,
 ) -> Result<(Handle, T), StartError> {
     let config = settings.validate().map_err(StartError::Settings)?;
-    // Later calls rely on it: only the first one can fail.
+    // Only the first call to `getrandom` can fail, so checking here lets later calls unwrap.
     getrandom::fill(&mut [0; 8])
         .map_err(|error| StartError::System("random numbers", error.into()))?;
     let (dir, socket) = lock_and_bind(&settings)?;
@@ -87,7 +86,7 @@ pub(crate) fn start_with<T>(
         )?,
         started: Instant::now(),
         turn: Default::default(),
-        // Last: a refused start leaves the files as they were.
+        // Accept the files last, so that a failed start leaves them unchanged.
         lanes: Lanes::start(dir, files.accept()?, state, &requests)?,
     };
     driver.status();
@@ -106,7 +105,7 @@ fn spawn(driver: Driver, poll: Poll, bell: Arc<Bell>) -> Result<(), StartError> 
         .map_err(system("a thread"))
 }
 
-/// Shows the end of the node when its thread panics.
+/// Marks the node as stopped if its thread panics.
 struct Ending(Arc<Shared>);
 
 impl Drop for Ending {
@@ -117,7 +116,8 @@ impl Drop for Ending {
     }
 }
 
-/// An error about the lock tells more than one about the port. But a port in use must not leave a new directory.
+/// Normally locks first, because "directory locked" is more informative than "port in use". But a start that may create the directory binds
+/// first, so that a port conflict does not leave a new directory behind.
 fn lock_and_bind(settings: &Settings) -> Result<(Arc<StateDir>, UdpSocket), StartError> {
     if matches!(settings.start(), Start::Auto | Start::Found | Start::Join) {
         let socket = bind(&settings.listen)?;
@@ -145,11 +145,11 @@ fn bind(listen: &Listen) -> Result<UdpSocket, StartError> {
     Ok(bound)
 }
 
-/// With a larger buffer, a flood displaces fewer datagrams of peers while the node waits for a processor or its disk.
+/// With a larger buffer, a flood displaces fewer of the peers' datagrams while the node waits for the CPU or the disk.
 fn enlarge_buffer(socket: &UdpSocket) {
     let is_less = |size| size < RECEIVE_BUFFER;
     if socket_recv_buffer_size(socket).is_ok_and(is_less) {
-        // The node works without it, too.
+        // This is only an optimization, so ignore errors.
         let _ = set_socket_recv_buffer_size(socket, RECEIVE_BUFFER);
     }
 }

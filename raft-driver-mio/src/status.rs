@@ -1,4 +1,4 @@
-//! The status of a running node, as JSON has it.
+//! The status of a running node, and its JSON representation.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,24 +10,23 @@ use crate::clock::Instant;
 use raft_net::PeerReport;
 use raft_replica::member::{Elections, LogStatus, Timings};
 
-/// The version of [`Status`] in JSON. It grows when a field changes its meaning or goes away, not when a field is
-/// added.
+/// The schema version of [`Status`] in JSON. It increases when a field is removed or changes its meaning, but not when one is added.
 pub const STATUS_SCHEMA: u32 = 1;
 
-/// The status of a running node. Times are in seconds. Counters count since the node started.
+/// The status of a running node. Times are in seconds, and counters start at zero when the node starts.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Status {
     /// [`STATUS_SCHEMA`].
     pub schema: u32,
-    /// Grows with each change of the role, the term, the leader, the leadership or `handing_over`, and never falls.
+    /// A sequence number that increases with each change of the role, the term, the leader, the leadership or `handing_over`.
     #[serde(default)]
     pub seq: u64,
     /// The cluster's name.
     pub cluster: String,
-    /// The node.
+    /// The node's id.
     pub node_id: NodeId,
-    /// Its process.
+    /// The id of its process.
     pub pid: u32,
     /// The version of this crate.
     pub version: String,
@@ -38,80 +37,81 @@ pub struct Status {
     pub role: RoleKind,
     /// Its term. The term of an active node is the fencing token.
     pub term: Term,
-    /// The leader of that term, if it is known and not presumed lost. It may be lost all the same.
+    /// The leader of that term, if one is known and is not presumed to have failed. It may have failed nevertheless.
     pub leader: Option<NodeId>,
     /// The address of that leader.
     pub leader_address: Option<SocketAddr>,
-    /// Whether this node does a leader's work now: [`Handle::serving`](crate::Handle::serving).
+    /// Whether this node may act as leader right now: see [`Handle::serving`](crate::Handle::serving).
     pub active: bool,
-    /// How long its lease lasts unless it is extended; 0 without a lease. A leader with a lease is not active while the
-    /// work of an earlier leader may still run.
+    /// The time left on the lease, or 0 without one. A leader with a lease is not yet active while the previous leader's work may still be
+    /// running.
     pub lease_remaining_seconds: f64,
-    /// The newest round of heartbeats in this term.
+    /// The latest heartbeat round in this term.
     pub round: Round,
     /// The node's vote in this term.
     pub voted_for: Option<NodeId>,
-    /// This node's leadership. A leadership of a new term means that the previous one has ended. Not in JSON.
+    /// This node's current leadership. If its term changes, the previous leadership has ended. Omitted from JSON.
     #[serde(skip)]
     pub leadership: Option<Leadership>,
-    /// The end of the node's latest leadership.
+    /// How the node's most recent leadership ended.
     #[serde(default)]
     pub lost: Option<Lost>,
     /// Whether an operator paused the node: it votes but does not campaign.
     pub paused: bool,
-    /// Whether the host can do the work of a leader. If not, the node votes but does not campaign.
+    /// Whether the application is able to do a leader's work. If not, the node votes but does not campaign.
     #[serde(default = "yes")]
     pub fit: bool,
-    /// Whether the node was asked to hand its leadership over and waits for its host to end its work: end it, then call
-    /// [`Handle::hand_over`](crate::Handle::hand_over). Also while its successor receives the rest of the log.
+    /// Whether a leadership transfer is pending. The application should stop its work, and then call
+    /// [`Handle::hand_over`](crate::Handle::hand_over). This is also set while the successor catches up on the log.
     #[serde(default)]
     pub handing_over: bool,
     /// Whether the node is a witness: it votes but never campaigns.
     pub witness: bool,
-    /// Whether the node drops every datagram in and out.
+    /// Whether the node is dropping all datagrams, after [`Handle::isolate`](crate::Handle::isolate).
     pub isolated: bool,
-    /// Whether the node has stopped. This is then its last status. Not in JSON.
+    /// Whether the node has stopped, which makes this its final status. Omitted from JSON.
     #[serde(skip)]
     pub stopped: bool,
     /// How long the node has been running.
     pub uptime_seconds: f64,
-    /// The age of the counters and of `peers`, or of the whole report of a peer. In JSON, only a report has it.
+    /// The age of the counters and of `peers`. In a peer's report, it is the age of the whole report, and only there does it appear in
+    /// JSON.
     #[serde(skip)]
     pub age_seconds: f64,
     /// Datagrams sent.
     pub datagrams_sent: u64,
     /// Datagrams received, including dropped ones.
     pub datagrams_received: u64,
-    /// Bytes of datagrams sent, without the headers of UDP and IP.
+    /// Bytes sent, excluding UDP and IP headers.
     pub bytes_sent: u64,
-    /// Bytes of datagrams received, without the headers of UDP and IP.
+    /// Bytes received, excluding UDP and IP headers.
     pub bytes_received: u64,
     /// Dropped datagrams and messages, by reason.
     pub dropped: BTreeMap<String, u64>,
     /// The other nodes.
     pub peers: Vec<PeerStatus>,
-    /// How long the writes of the node's state took.
+    /// The durations of writing and syncing the state file.
     pub sync_seconds: Timings,
-    /// How long the turns of the node's loop took.
+    /// The durations of the event loop's iterations.
     #[serde(default)]
     pub loop_seconds: Timings,
     /// The number of voters, including this node.
     #[serde(default)]
     pub voters: usize,
-    /// How many voters were heard within the last four election timeouts, including this node. The node needs a
+    /// The number of voters, including this node, from which a datagram arrived within the last four election timeouts. Progress requires a
     /// majority.
     #[serde(default)]
     pub voters_reachable: usize,
-    /// How often the node learnt of a new leader.
+    /// How often the node has learned of a new leader.
     #[serde(default)]
     pub leader_changes: u64,
     /// The outcomes of its campaigns.
     #[serde(default)]
     pub elections: Elections,
-    /// The program that the host runs while this node leads. `None` if it runs none, as with `raft node`.
+    /// The child process that runs while this node is leader. `None` if there is none, as with `raft node`.
     #[serde(default)]
     pub program: Option<ProgramStatus>,
-    /// The node's log. `None` if it only elects.
+    /// The status of the log. `None` for a node that only takes part in elections.
     #[serde(default)]
     pub log: Option<LogStatus>,
 }
@@ -164,7 +164,7 @@ impl Default for Status {
 }
 
 impl Status {
-    /// The verdict of `/readyz`: the node knows a leader, and its log [is ready](LogStatus::is_ready) if it has one.
+    /// Whether the node knows a leader, and its log, if it has one, [is ready](LogStatus::is_ready). `/readyz` reports this.
     pub fn is_ready(&self) -> bool {
         self.leader.is_some()
             && self
@@ -173,7 +173,7 @@ impl Status {
                 .is_none_or(|log| log.is_ready(self.node_id))
     }
 
-    /// Whether a watcher learns nothing new from `other`.
+    /// Whether the fields that watchers care about are equal.
     pub(crate) fn is_like(&self, other: &Status) -> bool {
         let watched = |status: &Status| {
             (
@@ -185,7 +185,7 @@ impl Status {
         watched(self) == watched(other)
     }
 
-    /// The status as an answer of the control socket.
+    /// The status as a response of the control socket.
     pub(crate) fn to_line(&self) -> String {
         let mut answer = serde_json::to_value(self).unwrap_or_default();
         answer["ok"] = true.into();
@@ -193,23 +193,23 @@ impl Status {
     }
 }
 
-/// An election that a node won.
+/// A term in which this node was elected leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Leadership {
-    /// The term: a fencing token, greater than that of any earlier leader.
+    /// The term. It is greater than that of any earlier leader, so it can serve as a fencing token.
     pub term: Term,
-    /// Whether the previous leader handed over after all its work had ended.
+    /// Whether the previous leader stopped all its work before it transferred leadership.
     pub predecessor_stopped: bool,
-    /// Whether a majority has confirmed this leader, which began its lease. The lease may be over by now: ask
+    /// Whether a majority has acknowledged this leader, which starts its lease. The lease may have expired since, so check
     /// [`Handle::lease`](crate::Handle::lease).
     pub confirmed: bool,
-    /// When work may start. Before this, work of an earlier leader may still run
+    /// When this leader may start its work. Until then, the previous leader's work may still be running
     /// ([`Settings::kill_delay`](crate::Settings::kill_delay)). Usually this is the time of the election.
     pub may_start: Instant,
 }
 
-/// The end of a leadership.
+/// How a leadership ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Lost {
@@ -219,62 +219,62 @@ pub struct Lost {
     pub reason: String,
 }
 
-/// A program that the host runs while its node leads, as [`Handle::set_program`](crate::Handle::set_program) reported
-/// it.
+/// The child process that the application runs while its node is leader, as reported with
+/// [`Handle::set_program`](crate::Handle::set_program).
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ProgramStatus {
-    /// Its process, or `None` while it does not run.
+    /// Its process id, or `None` while it is not running.
     pub pid: Option<u32>,
-    /// How long it has been running, or has not been running.
+    /// The time since it last started or exited.
     pub since_seconds: f64,
     /// How its last run ended.
     pub last_end: Option<ProgramEnd>,
-    /// The exit status of its last run if that ended by itself or was stopped; 128+N if signal N ended it.
+    /// Its last exit status, if it exited by itself or was asked to stop. This is 128+N if signal N killed it.
     pub last_status: Option<u8>,
-    /// How often it ended by itself, to be started again.
+    /// How often it has exited by itself and been scheduled for a restart.
     pub restarts: u64,
 }
 
-/// How a run of a program ended.
+/// How a run of the child process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ProgramEnd {
-    /// It ended by itself.
+    /// It exited by itself.
     Exited,
-    /// It was asked to end: its node hands over or stops.
+    /// It was asked to stop, because its node transferred leadership or shut down.
     Stopped,
-    /// It was killed, because the lease ended.
+    /// It was killed, because the lease expired.
     LeaseLost,
     /// It could not be started.
     NotStarted,
 }
 
-// Fields that were added to the first version have defaults, so that the status of an older node can be read.
+// Fields added after the first release have defaults, so that the status of an older node can be parsed.
 fn yes() -> bool {
     true
 }
 
-/// A peer, as a node sees it.
+/// A node's view of one peer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PeerStatus {
-    /// The peer.
+    /// The peer's id.
     pub id: NodeId,
-    /// Its configured address, or host name and port.
+    /// Its address as configured, which may contain a host name.
     pub name: String,
     /// Its address. `None` until the host name is resolved.
     pub address: Option<SocketAddr>,
-    /// The time since its last authentic and fresh datagram.
+    /// The time since its last authenticated datagram that was not a replay.
     pub last_received_seconds: Option<f64>,
-    /// The time since it last answered a heartbeat of this node.
+    /// The time since it last acknowledged a heartbeat from this node.
     #[serde(default)]
     pub last_ack_seconds: Option<f64>,
-    /// How long its answers to heartbeats of this node took.
+    /// The round-trip times of this node's heartbeats.
     #[serde(default)]
     pub rtt_seconds: Timings,
-    /// Its own status, from its latest answer to [`Request::AskPeers`](crate::control::Request::AskPeers). A datagram
-    /// has room for some fields only; the others have their defaults.
+    /// The peer's own status, from its latest response to [`Request::AskPeers`](crate::control::Request::AskPeers). Only some fields fit
+    /// into a datagram; the others have their default values.
     #[serde(default, with = "reported")]
     pub reported: Option<Status>,
 }
@@ -323,7 +323,7 @@ impl From<PeerReport> for Status {
     }
 }
 
-/// The JSON of a peer's status: its report, and the age of it.
+/// Serializes a peer's status as just the fields of its report, plus the report's age.
 mod reported {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

@@ -1,4 +1,4 @@
-//! The state file of a node, for a program with a loop of its own.
+//! The state file, for applications that drive the core from their own event loop.
 
 use std::panic::AssertUnwindSafe;
 use std::path::Path;
@@ -7,47 +7,45 @@ use raft_core::HardState;
 use raft_files::StateDir;
 use raft_replica::files::{Identity, StateFile, StoreError};
 
-/// The durable state of one node, in its own directory.
+/// A node's term and vote, stored durably in its own directory. Use this if you drive [`raft_core`] from your own event loop.
 ///
-/// A lock keeps other processes out of the directory. The system releases it when the process ends.
+/// A lock keeps other processes out of the directory. The operating system releases it when the process exits.
 ///
-/// The directory holds
-/// - `state`: the [`HardState`], the cluster's name, the node's id, the voters, a version and a checksum. It is replaced
-///   as a whole, so a crash leaves the old or the new file;
-/// - `lock`: an empty file, which stays when the lock is released;
-/// - `.state-*.tmp`, after a crash during a write: harmless, removed by the next [`open`](Store::open).
+/// The directory contains:
+/// - `state`: the [`HardState`], the cluster name, the node id, the voters, a format version and a checksum. It is replaced atomically, so
+///   a crash leaves either the old or the new file.
+/// - `lock`: an empty file, which remains after the lock is released.
+/// - `.state-*.tmp`: left by a crash during a write. It is harmless, and the next [`open`](Store::open) removes it.
 ///
 /// Files have mode 0600.
 ///
-/// Unreadable state is refused and left as it is, never repaired: a voter that forgets a vote may vote twice in one
-/// term. The remedy is a backup of the latest state, or else a new node id in place of the old one.
+/// Corrupt state is rejected and left untouched. It is never repaired, because a voter that forgets a vote may vote twice in one term.
+/// Restore a copy of the very latest state, or replace the node with one that has a new id.
 ///
 /// # Implausible terms
 ///
-/// A term grows by one with an election; no cluster lives to see [`MAX_TERM`](crate::MAX_TERM). State with a higher term was damaged
-/// before its checksum was made. It is refused, and so are messages of such a term
-/// ([`DropReason::ImplausibleTerm`](crate::DropReason::ImplausibleTerm)): a node with bad memory cannot raise the term
-/// of the others beyond all elections.
+/// Each election increments the term by one, so no cluster can reach [`MAX_TERM`](crate::MAX_TERM). A higher term must have been corrupted
+/// before its checksum was computed. Such state is rejected, and so are messages with such a term
+/// ([`DropReason::ImplausibleTerm`](crate::DropReason::ImplausibleTerm)). This keeps a node with faulty memory from raising the other
+/// nodes' terms so far that no election is possible.
 #[derive(Debug)]
 pub struct Store(AssertUnwindSafe<StateFile>);
 
 impl Store {
-    /// Creates the state of a node that never ran, and `directory` (mode 0700) if it is missing.
+    /// Creates the state of a new node, and `directory` (mode 0700) if it is missing.
     ///
-    /// Only for the first start of a node. A node that lost its state and gets new state may vote a second time in a
-    /// term.
+    /// Use this only for a node's first start. A node that has lost its state and creates it again may vote twice in one term.
     ///
     /// # Errors
     ///
-    /// [`StoreError::Exists`] if there is a state file, whatever it holds; [`StoreError::Locked`] if another process
-    /// holds the directory; [`StoreError::ClusterName`] for a name longer than 255 bytes. Nothing was changed then.
+    /// [`StoreError::Exists`] if there is already a state file, valid or not; [`StoreError::Locked`] if another process holds the lock;
+    /// [`StoreError::ClusterName`] for a name longer than 255 bytes. In these cases, nothing was changed.
     pub fn create(directory: &Path, identity: Identity) -> Result<(Store, HardState), StoreError> {
         StateFile::check_name(&identity)?;
         Store::accept(StateFile::create(StateDir::create(directory)?, identity)?)
     }
 
-    /// Opens the state that [`create`](Store::create) made. It is on stable storage when this returns,
-    /// even if the last writer was killed during a write.
+    /// Opens existing state. It is on stable storage when this returns, even if the previous process was killed during a write.
     ///
     /// # Errors
     ///
@@ -57,8 +55,8 @@ impl Store {
         Store::accept(StateFile::open(StateDir::open(directory)?, identity)?)
     }
 
-    /// Opens the state and replaces the stored voters by those of `identity`. No node of the cluster may run with the
-    /// old voters any more. The term grows by a million, so that it exceeds the terms of all earlier leaders.
+    /// Opens the state, and replaces the stored voters with those of `identity`. No node may still be running with the old voters. The term
+    /// increases by a million, so that it exceeds the terms of all earlier leaders.
     ///
     /// # Errors
     ///

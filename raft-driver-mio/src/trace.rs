@@ -1,8 +1,8 @@
-//! The trace of a node: each event and action of the core with its time, and the state after each event, as JSON
-//! lines. `raft-driver-sim/docs/timelines.md` describes the format, and `raft-sim view` draws it.
+//! Traces a node as JSON lines: each event and action of the core with its time, and the state after each event.
+//! `raft-driver-sim/docs/timelines.md` describes the format, and `raft-sim view` renders it.
 //!
-//! A thread writes the file, because a slow disk must not stop the node. If the thread falls too far behind, records
-//! are dropped and counted in the trace.
+//! A separate thread writes the file, because a slow disk must not stall the node. If that thread falls too far behind, records are
+//! dropped, and the trace says how many.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufWriter, Write};
@@ -16,18 +16,18 @@ use tracing::warn;
 
 use crate::clock::Instant;
 
-/// Maximum number of waiting records: some seconds of heartbeats.
+/// The capacity of the record queue, enough for a few seconds of heartbeats.
 const MAX_WAITING: usize = 8192;
-/// When the file has this size, it is renamed to FILE.1, which replaces an earlier one.
+/// At this size, the file is renamed to FILE.1, replacing any previous one.
 pub(crate) const MAX_FILE: u64 = 256 << 20;
-/// How long the end of the node waits for the last records.
+/// How long shutdown waits for the last records to be written.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The trace of a node that runs.
+/// The trace of a running node.
 pub(crate) struct Trace {
     node: NodeId,
     began: Instant,
-    /// `None` once the node has ended.
+    /// `None` once the node has stopped.
     records: Option<SyncSender<Record>>,
     /// Records dropped since the last written one.
     dropped: u64,
@@ -81,7 +81,7 @@ impl Trace {
         }
     }
 
-    /// Whether the record found room. A failed writer takes all records.
+    /// Returns false if the queue is full. After the writer has failed, records are silently discarded.
     fn offer(&self, what: What, state: Option<State>) -> bool {
         let record = Record {
             t: nanos(Instant::now().saturating_duration_since(self.began)),
@@ -99,12 +99,12 @@ impl Trace {
 impl Drop for Trace {
     fn drop(&mut self) {
         self.records = None;
-        // The writer only drops its end.
+        // The writer never sends; it disconnects the channel when it is done.
         let _ = self.written.recv_timeout(FLUSH_TIMEOUT);
     }
 }
 
-/// Writes lines, and renames a full file.
+/// Writes lines, and rotates the file when it is full.
 struct Writer {
     path: PathBuf,
     header: String,
@@ -129,7 +129,7 @@ impl Writer {
         Ok(writer)
     }
 
-    /// Writes records until the node has ended.
+    /// Writes records until the node has stopped.
     fn write_all(&mut self, records: &Receiver<Record>) -> io::Result<()> {
         loop {
             let record = match records.try_recv() {

@@ -1,4 +1,4 @@
-//! The datagrams of `raft_net`, with the status and the key files of this crate.
+//! Wraps `raft_net`'s datagram transport, using this crate's [`Status`] and [`Keyring`] types.
 
 use raft_core::{Message, NodeId};
 use raft_net::{DropReason, TimingDigest};
@@ -7,7 +7,8 @@ use raft_replica::files::Identity;
 use crate::keys::Keyring;
 use crate::status::Status;
 
-/// The content of a datagram.
+/// The content of a decrypted datagram. A datagram is *fresh* if it echoes one of this node's current challenges, which proves that it is
+/// not an old replay.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Opened<'a> {
     /// A fresh message for the core.
@@ -17,43 +18,43 @@ pub enum Opened<'a> {
         /// The message.
         message: Message,
     },
-    /// A fresh frame without a message. It needs no answer.
+    /// A fresh datagram without a message. It needs no response.
     Empty {
         /// Its sender, a peer.
         from: NodeId,
     },
-    /// A peer asks for this node's report. Answer it with [`Transport::seal_report`], within a rate limit.
+    /// A peer requests this node's status report. Respond with [`Transport::seal_report`], subject to a rate limit.
     Question {
         /// Its sender, a peer.
         from: NodeId,
     },
-    /// A fresh answer to [`Transport::seal_question`].
+    /// A fresh response to [`Transport::seal_question`].
     Report {
         /// Its sender, a peer.
         from: NodeId,
-        /// Its status. A datagram has room for some fields only; the others have their defaults.
+        /// Its status. Only some fields fit into a datagram; the others have their default values.
         status: Box<Status>,
     },
-    /// An authentic frame that echoes none of our valid challenges: the peer has not learnt the current one, or the
-    /// frame is a replay. Nothing was learnt from it.
+    /// An authenticated datagram that is not fresh. Either the peer has not learned the current challenge yet, or the datagram is a replay.
+    /// Its content was ignored.
     Stale {
-        /// The sender that the frame names.
+        /// The sender, according to the datagram.
         from: NodeId,
-        /// The answer. Send it to the *configured* address of `from` only. It is no longer than the frame.
+        /// A response with the current challenge. Send it only to the *configured* address of `from`. It is never longer than the datagram.
         answer: &'a [u8],
     },
-    /// Only count it.
+    /// The datagram was rejected. Count it, and do not respond.
     Dropped(DropReason),
 }
 
-/// Seals and opens the datagrams of one run of a node.
+/// Encrypts and authenticates (seals) outgoing datagrams, and verifies and decrypts (opens) incoming ones.
 ///
-/// A driver has four duties:
+/// A driver must do four things:
 ///
-/// - Make a new transport for each run.
-/// - Send the answer of [`Opened::Stale`] to the configured address of the peer.
+/// - Create a new transport each time the node starts.
+/// - Send the response in [`Opened::Stale`] to the peer's configured address.
 /// - Call [`renew_challenge`](Transport::renew_challenge) every few election timeouts.
-/// - After that call, send an empty frame to each peer that gets no other datagram.
+/// - After that call, send an empty datagram to each peer that gets no other traffic.
 ///
 /// ```
 /// # use std::time::Duration;
@@ -83,14 +84,13 @@ pub enum Opened<'a> {
 pub struct Transport(raft_net::Transport);
 
 impl Transport {
-    /// The transport of one run of a node of the cluster that these members founded. Without members, it joins a cluster
-    /// whose founders it does not know.
+    /// Creates the transport for one run of a node. `identity` lists the cluster's initial members, or none if the node is joining and does
+    /// not know them.
     ///
-    /// With `keys` it seals all frames and refuses unsealed ones; without keys it
-    /// refuses sealed ones.
+    /// With `keys`, the transport encrypts all datagrams and rejects unencrypted ones. Without keys, it rejects encrypted ones.
     ///
-    /// `random` fills a buffer with unpredictable bytes for nonces, challenges and the boot id. Outside of tests they
-    /// come from the operating system.
+    /// `random` must fill a buffer with unpredictable bytes, which are used for nonces, challenges and the boot id. Outside of tests, take
+    /// them from the operating system.
     pub fn new(
         identity: &Identity,
         timing: TimingDigest,
@@ -105,26 +105,26 @@ impl Transport {
         ))
     }
 
-    /// A datagram with a message for `to`, or with `None` an empty frame that only carries our challenge. It has at
-    /// most [`MAX_DATAGRAM`](crate::MAX_DATAGRAM) bytes.
+    /// Builds a datagram with a message for `to`. With `None`, the datagram carries only this node's challenge. It is at most
+    /// [`MAX_DATAGRAM`](crate::MAX_DATAGRAM) bytes long.
     #[must_use = "send it"]
     pub fn seal(&mut self, to: NodeId, message: Option<&Message>) -> &[u8] {
         self.0.seal(to, message)
     }
 
-    /// A datagram that asks `to` for its report. It is as long as the longest answer.
+    /// Builds a datagram that requests a status report from `to`. It is padded to the length of the longest response.
     #[must_use = "send it"]
     pub fn seal_question(&mut self, to: NodeId) -> &[u8] {
         self.0.seal_question(to)
     }
 
-    /// A datagram with this node's status for `to`.
+    /// Builds a datagram that reports this node's status to `to`.
     #[must_use = "send it"]
     pub fn seal_report(&mut self, to: NodeId, status: &Status) -> &[u8] {
         self.0.seal_report(to, status.into())
     }
 
-    /// Opens a datagram. No datagram causes a panic or an unbounded allocation.
+    /// Verifies and decrypts a datagram. No input can cause a panic or an unbounded allocation.
     pub fn open(&mut self, datagram: &[u8]) -> Opened<'_> {
         use raft_net::Opened as Net;
         match self.0.open(datagram) {
@@ -143,17 +143,17 @@ impl Transport {
         }
     }
 
-    /// Replaces the peers, at first the other founders. Those that stay need not get to know this node again.
+    /// Replaces the set of peers, which starts as the other initial members. Peers that remain need no new handshake.
     pub fn set_peers(&mut self, peers: &[NodeId]) {
         self.0.set_peers(peers);
     }
 
-    /// Renews the challenges to all peers. The previous ones stay valid, older ones do not.
+    /// Issues a new challenge for each peer. The previous challenge remains valid, but older ones expire.
     pub fn renew_challenge(&mut self) {
         self.0.renew_challenge();
     }
 
-    /// Replaces the keys. With `None` frames are unsealed from now on.
+    /// Replaces the keys. With `None`, datagrams are no longer encrypted.
     pub fn replace_keys(&mut self, keys: Option<Keyring>) {
         self.0.replace_keys(keys.map(|keys| keys.0));
     }

@@ -1,4 +1,5 @@
-//! The node's thread waits for the sockets and the timers. While it waits, other threads may take turns.
+//! The node's thread, which runs a turn of the event loop and then sleeps until a socket or timer is ready. While it sleeps, other threads
+//! may run turns.
 
 use std::io::ErrorKind;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -13,13 +14,13 @@ use crate::error::NodeError;
 use crate::node::Driver;
 
 struct Slot {
-    /// `None` after the end.
+    /// `None` after the node has stopped.
     driver: Option<Driver>,
-    /// When the node's thread takes its next turn at the latest.
+    /// The latest time at which the node's thread will wake up.
     wakes: Duration,
 }
 
-/// The system rounds a wait up to this, so a deadline that is earlier by less is no reason to wake the thread.
+/// `poll` rounds its timeout up to this, so a deadline that moves forward by less is no reason to wake the thread.
 const PRECISION: Duration = Duration::from_millis(1);
 
 impl Turns for Mutex<Slot> {
@@ -33,7 +34,7 @@ impl Turns for Mutex<Slot> {
     }
 }
 
-/// Drops the driver on the node's thread, also after a panic: the drop waits for the other threads.
+/// Ensures that the driver is dropped on the node's thread, even after a panic, because dropping it joins the other threads.
 struct Owner(Arc<Mutex<Slot>>);
 
 impl Drop for Owner {

@@ -5,7 +5,7 @@ use std::thread::{Builder, JoinHandle};
 
 use crate::error::StartError;
 
-/// The stack of threads that read or write a state, in bytes. Serde recurses, and only the pages in use take memory.
+/// The stack size of threads that serialize or deserialize the state. Serde is recursive, and unused stack pages cost no memory.
 const STACK: usize = 64 << 20;
 
 pub(crate) fn spawn(
@@ -18,7 +18,7 @@ pub(crate) fn spawn(
         .spawn(run)
 }
 
-/// Does work in order. A drop waits until all work is done.
+/// Runs work items in order. Dropping it waits until all of them are done.
 pub(crate) struct Worker<T> {
     work: Option<Sender<T>>,
     thread: Option<JoinHandle<()>>,
@@ -38,13 +38,13 @@ impl<T: Send + 'static> Worker<T> {
         })
     }
 
-    /// A drop does not wait for this worker.
+    /// Makes dropping this worker return without waiting.
     pub(crate) fn detached(mut self) -> Self {
         self.thread = None;
         self
     }
 
-    /// False if the thread has panicked.
+    /// Returns false if the thread has panicked.
     pub(crate) fn send(&self, work: T) -> bool {
         self.work
             .as_ref()

@@ -1,6 +1,6 @@
-//! Three whole members on one thread, without a runtime: `cargo run -p raft-files --example one_thread`.
+//! Three complete members on one thread, without a runtime: `cargo run -p raft-files --example one_thread`.
 //!
-//! The files are real. The network is a queue, and the clock jumps over each wait. In an event loop, `serve` stays as it is.
+//! The files are real, but the network is a queue and the clock skips every wait. `serve` works unchanged in a real event loop.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
@@ -12,7 +12,7 @@ use raft_replica::member::{Inline, Input, LinkEvent, LinkOrder, Output, Settings
 use raft_replica::{At, StateMachine};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
-/// Inputs on their way, each with its receiver.
+/// Inputs in flight, each with its receiver.
 type Network = VecDeque<(NodeId, Input)>;
 
 const IDS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -30,7 +30,7 @@ impl StateMachine for Sum {
     }
 }
 
-/// Carries out all duties of a member, and returns how long it may wait. Call it after each input.
+/// Executes the member's outputs, and returns how long it may sleep. Call it after each input.
 fn serve(
     member: &mut Inline<Sum>,
     network: &mut Network,
@@ -41,7 +41,7 @@ fn serve(
         match member.next(&now) {
             Output::Send { to, packet } => network.push_back((to, Input::Packet { from, packet })),
             Output::Link(LinkOrder::Connect(peer, channel)) => {
-                // This arrives when the earlier packets have left the queue.
+                // Grant send credit. The grant arrives after the earlier packets have left the queue.
                 let event = LinkEvent::Room(channel, 1 << 20);
                 network.push_back((from, Input::Link { peer, event }));
             }
@@ -107,11 +107,11 @@ fn main() -> Result {
     })?;
     cluster.members.remove(&leader);
     cluster.network.clear();
-    println!("the leader has added 5, and dies before it tells the follower");
+    println!("the leader has added 5, and crashes before it responds to the follower");
 
-    // The follower repeats its command to the next leader.
+    // The follower retries its command with the next leader.
     let (_, answer) = cluster.until(follower, Inline::next_answer)?;
-    println!("the follower gets the answer {}", answer?);
+    println!("the follower gets the result {}", answer?);
     let now = cluster.now;
     cluster.member(follower)?.propose(&2, now)?;
     let (_, answer) = cluster.until(follower, Inline::next_answer)?;

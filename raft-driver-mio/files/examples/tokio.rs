@@ -1,6 +1,7 @@
-//! A whole member on tokio, with a transport of its own. Start 1, 2 and 3 in three terminals:
-//! `cargo run -p raft-files --example tokio -- 1 found`, and later `1 restart`, or `4 join`.
-//! It trusts every caller, so it stays on the loopback. Between hosts, use mutual TLS.
+//! A complete member on tokio, with its own TCP transport. Bootstrap nodes 1, 2 and 3 in three terminals with
+//! `cargo run -p raft-files --example tokio -- 1 found`. Later, pass `1 restart` or `4 join`.
+//!
+//! The transport does not authenticate its peers, so it listens on loopback. Between hosts, use mutual TLS.
 
 use std::collections::BTreeMap;
 use std::{env, io, thread, time::Duration};
@@ -13,7 +14,7 @@ use tokio::sync::mpsc::{self, Sender, UnboundedSender};
 use tokio::time::{sleep, timeout};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
-/// The packets for one channel of one peer. `None` asks for room.
+/// The packets for one channel of one peer. `None` requests send credit.
 type Queue = UnboundedSender<Option<Packet>>;
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -35,7 +36,12 @@ fn address(id: NodeId) -> String {
 
 #[tokio::main]
 async fn main() -> Result {
-    let id = NodeId(env::args().nth(1).ok_or("give an id")?.parse()?);
+    let id = NodeId(
+        env::args()
+            .nth(1)
+            .ok_or("usage: tokio ID [found|join|restart|auto]")?
+            .parse()?,
+    );
     let start = match env::args().nth(2).as_deref() {
         Some("found") => Start::Found,
         Some("join") => Start::Join,
@@ -104,7 +110,7 @@ fn obey(member: &mut Inline<Visits>, line: &str, now: Duration) -> Result {
     Ok(())
 }
 
-/// Each channel has a connection, so no heartbeat waits for entries. Room limits the queue.
+/// Each channel has its own connection, so heartbeats never wait behind entries. Send credit bounds the queue.
 fn connect(own: NodeId, peer: NodeId, channel: Channel, member: Sender<Input>) -> Queue {
     let (queue, mut packets): (Queue, _) = mpsc::unbounded_channel();
     tokio::spawn(async move {
@@ -124,7 +130,7 @@ fn connect(own: NodeId, peer: NodeId, channel: Channel, member: Sender<Input>) -
             Ok(())
         };
         let _: Result = write.await;
-        sleep(Duration::from_millis(50)).await; // The member tries again at once.
+        sleep(Duration::from_millis(50)).await; // The member would retry immediately.
         packets.close();
         _ = tell(LinkEvent::Broken).await;
     });
@@ -136,7 +142,7 @@ async fn receive(mut stream: TcpStream, urgent: Sender<Input>, other: Sender<Inp
     while let length @ ..0x100_0000 = stream.read_u32().await? {
         let mut bytes = vec![0; length as usize];
         stream.read_exact(&mut bytes).await?;
-        let packet = Packet::from_bytes(bytes).ok_or("no packet")?;
+        let packet = Packet::from_bytes(bytes).ok_or("malformed packet")?;
         let is_urgent = packet.channel() == Channel::Datagram;
         let member = if is_urgent { &urgent } else { &other };
         _ = member.send(Input::Packet { from, packet }).await;

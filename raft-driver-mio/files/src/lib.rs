@@ -1,4 +1,43 @@
-//! The file calls of a member on Unix. [`raft_replica::files`] decides about every write and sync.
+//! Unix file I/O for a Raft member that runs in your own event loop or runtime.
+//!
+//! [`StateDir`] locks a data directory and implements [`Dir`], the trait through which a [`raft_replica`] member reads and writes its
+//! files. The member decides what to write and when to sync; this crate only makes the system calls.
+//!
+//! ```
+//! use std::time::Duration;
+//!
+//! use raft_core::{Config, NodeId, Options};
+//! use raft_files::StateDir;
+//! use raft_replica::member::{Inline, Settings, Start};
+//! use raft_replica::{At, StateMachine};
+//!
+//! #[derive(Clone, serde::Serialize, serde::Deserialize)]
+//! struct Sum(u64);
+//!
+//! impl StateMachine for Sum {
+//!     type Command = u64;
+//!     type Answer = u64;
+//!
+//!     fn apply(&mut self, number: u64, _: &At) -> u64 {
+//!         self.0 += number;
+//!         self.0
+//!     }
+//! }
+//!
+//! # let temporary = tempfile::tempdir()?;
+//! # let path = temporary.path();
+//! let dir = StateDir::create(path)?;
+//! let config = Config::new(NodeId(1), Options::default())?;
+//! let mut settings = Settings::new("sum", config, Start::Auto);
+//! settings.peers = [1, 2, 3].map(|id| (NodeId(id), format!("node{id}:7400"))).into();
+//! let rng = Box::new(rand_core::UnwrapErr(getrandom::SysRng));
+//! let member = Inline::open(settings, dir, Sum(0), rng, Duration::ZERO)?;
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! Your loop then passes packets to [`Inline::handle`](raft_replica::member::Inline::handle), and executes the outputs of
+//! [`Inline::next`](raft_replica::member::Inline::next). The examples `tokio` and `one_thread` are complete programs. If you do not need
+//! your own loop or transport, use `raft-driver-mio` instead.
 
 use std::fs::{self, DirBuilder, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind};
@@ -9,8 +48,11 @@ use std::sync::{Arc, PoisonError, RwLock};
 use raft_replica::files::{Dir, File, StoreError};
 use rustix::io::Errno;
 
-/// A state directory. A lock keeps other processes out until this is dropped or [closed](StateDir::close), or the process
-/// ends. Files have mode 0600, folders 0700.
+/// A locked data directory.
+///
+/// The lock keeps other processes out until this value is dropped or [closed](StateDir::close), or the process exits. Files are created
+/// with mode 0600, and directories with mode 0700.
+#[doc(alias = "DataDir")]
 #[derive(Debug)]
 pub struct StateDir {
     path: PathBuf,
@@ -22,18 +64,18 @@ impl StateDir {
     ///
     /// # Errors
     ///
-    /// [`StoreError::Locked`] if another process holds the directory, or an error of the system.
+    /// [`StoreError::Locked`] if another process holds the lock, or an I/O error.
     pub fn create(path: &Path) -> Result<Arc<StateDir>, StoreError> {
         create_with_parents(path, &mut sync_folder).map_err(failed("create directory", path))?;
         is_file(&path.join("state"))?;
         StateDir::lock(path)
     }
 
-    /// Locks a directory that holds a state.
+    /// Locks a directory that already contains a node's state.
     ///
     /// # Errors
     ///
-    /// As for [`create`](StateDir::create), and [`StoreError::Absent`]. No lock file is made then.
+    /// As for [`create`](StateDir::create). If there is no state, returns [`StoreError::Absent`] without creating a lock file.
     pub fn open(path: &Path) -> Result<Arc<StateDir>, StoreError> {
         let state = path.join("state");
         if !is_file(&state)? {
@@ -60,7 +102,7 @@ impl StateDir {
         }
     }
 
-    /// Releases the lock. A thread that still writes a snapshot can then neither open nor rename a file.
+    /// Releases the lock. After this, a thread that is still writing a snapshot can neither open nor rename a file.
     pub fn close(&self) {
         if let Some(lock) = self
             .lock
@@ -68,7 +110,7 @@ impl StateDir {
             .unwrap_or_else(PoisonError::into_inner)
             .take()
         {
-            // A child between fork and exec shares the open file, and would keep the lock.
+            // Unlock explicitly: a child process between fork and exec shares the open file, and would keep the lock held.
             let _ = lock.unlock();
         }
     }
@@ -109,7 +151,7 @@ impl Dir for StateDir {
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn File>> {
-        // If the old file stays, the next call tells.
+        // If the old file cannot be removed, `create_new` reports the error.
         let _ = self.remove(name);
         let file = self.while_locked(name, |path| options().create_new(true).open(path))?;
         Ok(Box::new(OpenFile(file)))
@@ -221,7 +263,7 @@ fn create_with_parents(
     sync(parent)
 }
 
-/// Whether there is a regular file, or a link to one. Anything else is an error: to open a FIFO blocks for ever.
+/// Whether `path` is a regular file or a link to one. Any other file type is an error, because opening a FIFO would block forever.
 fn is_file(path: &Path) -> Result<bool, StoreError> {
     let not_a_file = |kind| StoreError::NotAFile(path.to_owned(), kind);
     match (path.metadata(), path.symlink_metadata()) {
@@ -232,11 +274,11 @@ fn is_file(path: &Path) -> Result<bool, StoreError> {
             Err(not_a_file("a link to a missing file"))
         }
         (Err(error), _) if error.kind() == ErrorKind::NotFound => Ok(false),
-        (Err(error), _) => Err(failed("look for", path)(error)),
+        (Err(error), _) => Err(failed("stat", path)(error)),
     }
 }
 
-/// `tests/exec/hung.rs` of raft-driver-mio watches the system calls that sync a file and a folder.
+/// The syncs of files and directories are tested at the system call level, in `tests/exec/hung.rs` of raft-driver-mio.
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -253,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_directory_takes_no_file_and_is_free_although_a_child_shares_its_lock() {
+    fn a_closed_directory_rejects_new_files_and_is_unlocked_although_a_child_shares_its_lock() {
         let root = tempfile::tempdir().unwrap();
         let dir = StateDir::create(root.path()).unwrap();
         let _inherited = dir.lock.read().unwrap().as_ref().unwrap().try_clone();

@@ -24,7 +24,7 @@ fn on_one_thread_a_repeated_command_runs_once() {
     assert!(ends.eq(["follower", "5", "7", "7"]), "{text}");
 }
 
-/// A process of the tokio program. A drop kills it.
+/// A process of the tokio example, which is killed on drop.
 struct Member {
     id: u64,
     process: Child,
@@ -113,14 +113,14 @@ fn tokio_members_are_killed_restarted_and_replaced() {
     let mut members = Vec::from([1, 2, 3].map(|id| start(id, "found")));
     let visit = format!("visit {}", "x".repeat(2_000));
 
-    // Followers forward, and a read on another member has each answered command.
+    // Followers forward commands, and a read on another member sees every acknowledged command.
     for count in 1..=3 {
         assert_eq!(members[count - 1].ask(&visit), format!("Ok({count})"));
         assert_eq!(members[count % 3].read(), count as u64);
     }
     assert!(members[0].ask("add four").starts_with("type:"));
 
-    // Exactly once: ten commands are under way when the leader is killed.
+    // Exactly once: ten commands are in flight when the leader is killed.
     let leader = take_leader(&mut members);
     let (old, mut leader) = (leader.id, Some(leader));
     (0..10).for_each(|_| members[0].send(&visit));
@@ -132,7 +132,7 @@ fn tokio_members_are_killed_restarted_and_replaced() {
         leader.take_if(|_| count == 20);
     }
 
-    // Snapshots have replaced the start of the log. The first read of a member that lags waits for all of it.
+    // Snapshots have replaced the start of the log. The first read on a lagging member waits until it has caught up.
     let dir = folder.path().join(format!("tokio-{}", members[0].id));
     assert!(dir.join("snapshots").read_dir().unwrap().count() > 0);
     assert!(!dir.join("log/0000000001").exists());

@@ -1,9 +1,9 @@
-//! Mistakes in a configuration file.
+//! Errors in a configuration file.
 
 use std::io;
 use std::path::PathBuf;
 
-/// A mistake in an option. The text names the remedy.
+/// An invalid option. The message says how to fix it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct OptionError {
@@ -27,7 +27,7 @@ impl OptionError {
         }
     }
 
-    /// The line of the mistake, from 1, if it is in a single line.
+    /// The line number of the error, starting at 1, if it can be attributed to one line.
     pub fn line(&self) -> Option<usize> {
         self.line
     }
@@ -37,10 +37,10 @@ impl OptionError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FileError {
-    /// It cannot be read, or is no text.
+    /// The file cannot be read, or is not UTF-8.
     #[error("config: {path}: {source}: give a UTF-8 file that you may read")]
     Unreadable { path: PathBuf, source: io::Error },
-    /// It has a mistake.
+    /// The file's content is invalid.
     #[error("{path}: {error}")]
     Content {
         path: PathBuf,

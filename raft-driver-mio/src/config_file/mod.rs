@@ -1,4 +1,4 @@
-//! The configuration file as a Rust type, with the keys of the first release. The program `raft` does not use it.
+//! The configuration file as a Rust type. It has only the keys of the first release, and the `raft` binary does not use it.
 #![allow(deprecated, reason = "the module uses its own items")]
 
 mod error;
@@ -64,7 +64,7 @@ pub struct File {
 }
 
 fn optional_duration<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
-    // A number without a unit gets the same advice as a wrong text.
+    // Convert other types to text, so that a number without a unit gets the same error message as an invalid string.
     let text = match toml::Value::deserialize(from)? {
         toml::Value::String(text) => text,
         other => other.to_string(),
@@ -79,7 +79,7 @@ impl File {
     ///
     /// # Errors
     ///
-    /// The file cannot be read, or has a mistake.
+    /// The file cannot be read, or is invalid.
     #[inline] // So that only a caller pays for compiling the parser.
     pub fn read(path: &Path) -> Result<File, FileError> {
         let path_of = || path.to_owned();
@@ -93,11 +93,11 @@ impl File {
         })
     }
 
-    /// Reads the text of a file.
+    /// Parses the content of a file.
     ///
     /// # Errors
     ///
-    /// The text has a mistake.
+    /// The content is invalid.
     #[inline]
     pub fn parse(text: &str) -> Result<File, OptionError> {
         let file: File =
@@ -106,7 +106,7 @@ impl File {
         Ok(file)
     }
 
-    /// Checks the table of nodes, and that no key outside of it is for a single node.
+    /// Validates the `[[node]]` table, and rejects per-node keys outside of it.
     fn check_nodes(&self) -> Result<(), OptionError> {
         if self.node.is_empty() {
             return Ok(());
@@ -125,8 +125,8 @@ impl File {
         check(&self.node)
     }
 
-    /// The id of the node in the table that runs on `host`: the one with that id if one is given, or else the
-    /// one whose `host` this is, in full or by its first label.
+    /// Returns the id of this host's entry in the `[[node]]` table. The entry is selected by `id` if that is given. Otherwise its `host`
+    /// must equal the full host name or its first label.
     ///
     /// # Errors
     ///
@@ -135,11 +135,11 @@ impl File {
         pick(&self.node, id, host).map(|node| node.id)
     }
 
-    /// Sets `id`, `listen`, `witness` and `peer` from the table. A given `listen` has precedence.
+    /// Sets `id`, `listen`, `witness` and `peer` from the table. The `listen` argument takes precedence.
     ///
     /// # Errors
     ///
-    /// The table does not say where the node listens, or names no such node.
+    /// The table has no such node, or no listen address for it.
     pub fn narrow(&mut self, id: u64, listen: Option<SocketAddr>) -> Result<(), OptionError> {
         let me = pick(&self.node, Some(id), "")?;
         self.listen = match listen {
@@ -155,7 +155,7 @@ impl File {
     }
 }
 
-/// Reads another voter: `ID=HOST:PORT`.
+/// Parses a peer of the form `ID=HOST:PORT`.
 ///
 /// # Errors
 ///

@@ -1,4 +1,4 @@
-//! The `[[node]]` table of a file that is the same on all hosts, and which of its nodes runs here.
+//! The `[[node]]` table of a configuration file that all hosts share, and the selection of this host's entry.
 
 use std::net::SocketAddr;
 
@@ -8,18 +8,18 @@ use serde::{Deserialize, Deserializer};
 use super::error::OptionError;
 use crate::address::PeerAddress;
 
-/// One voter of the cluster, in a file for all hosts.
+/// One voter, in a configuration file that all hosts share.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 #[non_exhaustive]
 pub struct Node {
-    /// Its number.
+    /// The node id.
     pub id: u64,
-    /// Where the others reach it: `HOST:PORT`.
+    /// The address at which its peers reach it, as `HOST:PORT`.
     pub address: String,
-    /// The name of its host, by which it finds itself.
+    /// The host name by which the node finds its own entry.
     pub host: Option<String>,
-    /// Where it listens, if not at its address.
+    /// The address to bind, if it differs from `address`.
     #[serde(default, deserialize_with = "optional_address")]
     pub listen: Option<SocketAddr>,
     /// Whether it votes and never leads.
@@ -103,7 +103,7 @@ pub(super) fn pick<'a>(
     })
 }
 
-/// Whether a host is meant by a name: in full or by its first label, in upper or lower case.
+/// Whether `name` equals the host name or its first label, ignoring case.
 fn is_named(host: &str, name: &str) -> bool {
     let label = host.split('.').next().unwrap_or(host);
     [host, label]
@@ -120,7 +120,7 @@ pub(super) fn optional_address<'de, D: Deserializer<'de>>(
         .map_err(serde::de::Error::custom)
 }
 
-/// Reads the address to listen on.
+/// Parses a listen address.
 ///
 /// # Errors
 ///

@@ -13,21 +13,20 @@ use serde_json::Value;
 use super::{Request, SOCKET_NAME};
 use crate::status::Status;
 
-/// Default timeout.
+/// The default timeout for a request.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
-/// A hundred years.
+/// Stands in for a timeout that would overflow an `Instant`.
 const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
-/// Sends a request to the node whose state directory is `state_dir`. Returns its answer, in which `ok` is true. Waits
-/// for at most [`TIMEOUT`].
+/// Sends a request to the node that uses `state_dir`, and returns its successful response. Waits for at most [`TIMEOUT`].
 ///
 /// # Errors
 ///
-/// No node answers, or the node refused.
+/// The node does not respond, or rejects the request.
 pub fn ask(state_dir: &Path, request: &Request) -> Result<Value, AskError> {
     ask_within(state_dir, request, TIMEOUT)
 }
 
-/// As [`ask`], with another timeout.
+/// Like [`ask`], with a custom timeout.
 pub fn ask_within(
     state_dir: &Path,
     request: &Request,
@@ -46,36 +45,36 @@ pub fn ask_within(
     }
 }
 
-/// Returns the status of the node whose state directory is `state_dir`.
+/// Returns the status of the node that uses `state_dir`.
 ///
 /// # Errors
 ///
-/// No node answers.
+/// The node does not respond.
 pub fn status(state_dir: &Path) -> Result<Status, AskError> {
     status_within(state_dir, TIMEOUT)
 }
 
-/// As [`status`], with another timeout.
+/// Like [`status`], with a custom timeout.
 pub fn status_within(state_dir: &Path, timeout: Duration) -> Result<Status, AskError> {
     let answer = ask_within(state_dir, &Request::Status, timeout)?;
     serde_json::from_value(answer).map_err(|_| AskError::Incomprehensible)
 }
 
-/// Watches the node whose state directory is `state_dir`: its status now, and after each change.
+/// Subscribes to the node that uses `state_dir`. It sends its status immediately, and again after each change.
 ///
 /// # Errors
 ///
-/// No node can be reached.
+/// The node cannot be reached.
 pub fn watch(state_dir: &Path) -> Result<Watch, AskError> {
     watch_within(state_dir, TIMEOUT)
 }
 
-/// As [`watch`], with another timeout for the connection and for the first status.
+/// Like [`watch`], with a custom timeout for connecting and for the first status.
 pub fn watch_within(state_dir: &Path, timeout: Duration) -> Result<Watch, AskError> {
     Watch::open(state_dir, &Request::Watch, timeout)
 }
 
-/// The states of a node in order. It may skip states, but never the latest one.
+/// A stream of a node's status changes. It may skip intermediate states, but always delivers the latest one.
 #[derive(Debug)]
 pub struct Watch {
     path: PathBuf,
@@ -87,11 +86,11 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Waits for the next status until `deadline`. `None` after the deadline.
+    /// Waits for the next status. Returns `None` if `deadline` passes first.
     ///
     /// # Errors
     ///
-    /// The node is gone, or sent no first status within the timeout.
+    /// The node has stopped, or did not send its first status within the timeout.
     pub fn next(&mut self, deadline: Option<Instant>) -> Result<Option<Status>, AskError> {
         self.next_line(deadline)
     }
@@ -142,7 +141,7 @@ impl Watch {
                 Ok(_) => return Err(unreachable(ErrorKind::UnexpectedEof.into())),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) if !is_timeout(&error) => return Err(unreachable(error)),
-                // Keep the bytes that have come so far.
+                // The bytes received so far stay in `self.line`.
                 Err(_) if deadline.is_some_and(|at| at <= Instant::now()) => return Ok(None),
                 Err(_) if self.heard => {}
                 Err(_) => return Err(self.silent()),
@@ -161,11 +160,11 @@ impl Watch {
 }
 
 fn is_timeout(error: &io::Error) -> bool {
-    // Systems differ in the error of a socket's timeout.
+    // Which error a socket timeout produces depends on the operating system.
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut)
 }
 
-/// Connects with a timeout: a process that hangs accepts nobody, and its queue fills up.
+/// Connects with a timeout. A hung node accepts no connections, so `connect` blocks once its backlog is full.
 #[cfg(target_os = "linux")]
 fn connect(path: &Path, timeout: Duration) -> io::Result<UnixStream> {
     let socket = socket_with(
@@ -180,7 +179,7 @@ fn connect(path: &Path, timeout: Duration) -> io::Result<UnixStream> {
     Ok(stream)
 }
 
-/// On other systems a full queue refuses at once.
+/// Other systems refuse the connection immediately if the backlog is full.
 #[cfg(not(target_os = "linux"))]
 fn connect(path: &Path, _timeout: Duration) -> io::Result<UnixStream> {
     UnixStream::connect(path)
@@ -213,17 +212,17 @@ fn send(path: &Path, request: &Request, until: Instant) -> io::Result<UnixStream
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AskError {
-    /// No node answers.
+    /// The control socket cannot be reached.
     #[error(
         "{path}: no node answers: {error}: is one running with this state directory, and is it yours?"
     )]
     Unreachable {
         /// The control socket.
         path: PathBuf,
-        /// The system's reason.
+        /// The underlying error.
         error: io::Error,
     },
-    /// A process has the control socket but does not answer.
+    /// A process listens on the control socket, but does not respond.
     #[error("{path}: no answer within {} s: the process hangs or is stopped", (.timeout.as_secs_f64() * 1e3).round() / 1e3)]
     Silent {
         /// The control socket.
@@ -231,10 +230,10 @@ pub enum AskError {
         /// How long the client waited.
         timeout: Duration,
     },
-    /// The node refused, for this reason.
+    /// The node rejected the request, for this reason.
     #[error("{0}")]
     Refused(String),
-    /// The answer comes from another version of the program.
+    /// The response cannot be parsed, probably because the node runs another release.
     #[error("the node's answer is not understood: is it of another version?")]
     Incomprehensible,
 }

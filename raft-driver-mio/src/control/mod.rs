@@ -1,6 +1,7 @@
-//! The control socket: one JSON request a line, one JSON answer a line, over a Unix socket in the state directory.
-//! Only its owner can open it. The node's own loop serves it, so it never blocks, and clients can neither fill the
-//! memory nor stop the node.
+//! The control socket, through which commands such as `raft status` talk to a running node.
+//!
+//! It is a Unix socket in the data directory, which only its owner can open. Requests and responses are JSON objects, one per line. The
+//! node's event loop serves the socket, so the server never blocks, and it limits the memory and time that clients can use.
 
 pub mod client;
 
@@ -25,12 +26,12 @@ pub const SOCKET_NAME: &str = "control.sock";
 
 /// The longest request, in bytes.
 const MAX_LINE: usize = 1024;
-/// Maximum number of clients that watch. They are never replaced, because they would conclude that the node has stopped.
+/// The maximum number of watching clients. They are never evicted, because they would conclude that the node has stopped.
 const MAX_WATCHERS: usize = 64;
-/// How many places are always left for other clients. A new client replaces the one of them that was silent longest.
+/// The number of slots reserved for other clients. If all are in use, a new client evicts the one that has been idle longest.
 const RESERVED: usize = 16;
 const MAX_CLIENTS: usize = MAX_WATCHERS + RESERVED;
-/// Maximum number of steps for a client in one turn of the loop.
+/// Limits the work for one client in one turn of the event loop.
 const STEPS_A_TURN: usize = 16;
 
 /// A request to the control socket.
@@ -40,46 +41,45 @@ const STEPS_A_TURN: usize = 16;
 pub enum Request {
     /// Returns the [`Status`], with `ok`.
     Status,
-    /// Drops every datagram in and out, or stops doing so.
+    /// Starts or stops dropping all incoming and outgoing datagrams.
     Isolate {
         /// Whether to drop them.
         on: bool,
     },
-    /// Hands the leadership over. In the answer, `to` is the successor and `term` the term of the leadership that
-    /// ends. `stopping` is true if the host ends its work first; until then the leadership goes on.
+    /// Transfers leadership. In the response, `to` is the successor and `term` is the term of the outgoing leader. `stopping` is true if
+    /// the application must first stop its work, in which case the node remains leader until it has.
     Transfer {
-        /// The successor; `null` for the voter that answered last.
+        /// The successor, or `null` for the voter that responded most recently.
         to: Option<NodeId>,
     },
-    /// Lets the node vote without campaigning.
+    /// Stops the node from campaigning. It still votes.
     Pause,
     /// Lets the node campaign again.
     Resume,
-    /// Asks the peers for their reports. [`reported`](crate::PeerStatus::reported) shows each answer when it has
-    /// come. Repeat the request, because datagrams can be lost; the node sends at most 20 requests a second.
+    /// Requests a status report from each peer. Responses appear in [`reported`](crate::PeerStatus::reported) as they arrive. Repeat the
+    /// request, because datagrams can be lost; the node sends at most 20 requests per second.
     AskPeers,
-    /// Takes the next step of a change of members, and returns how far it is ([`Step`](crate::Step)). Repeat the request until that is
-    /// `done`.
+    /// Advances a membership change, and returns its progress as a [`Step`](crate::Step). Repeat the request until the step is `done`.
     #[cfg(feature = "replication")]
     ChangeMembers {
         /// The change.
         change: raft_replica::member::MemberChange,
     },
-    /// Returns the [`Status`], with `ok`, now and after each change, one a line. A slow client may miss states, but
-    /// never the latest one. The client can send no other request.
+    /// Returns the [`Status`], with `ok`, immediately and after each change, one per line. A slow client may miss intermediate states, but
+    /// always receives the latest one. The connection accepts no further requests.
     Watch,
 }
 
-/// The answer to a request.
+/// The response to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// This line.
+    /// A single line.
     Line(String),
     /// The current status, and each change from now on.
     Watch,
 }
 
-/// An answer with an error.
+/// An error response.
 pub(crate) fn refusal(error: &str) -> String {
     serde_json::json!({ "ok": false, "error": error }).to_string()
 }
@@ -101,7 +101,7 @@ struct Client {
     output: Vec<u8>,
     /// Whether to close the connection after the output is written.
     closing: bool,
-    /// `Some` if the client watches, with the latest status that it got.
+    /// `Some` if the client is watching, with the last status that was sent to it.
     watching: Option<Option<Status>>,
     ready: bool,
     last_active: Instant,
@@ -115,12 +115,12 @@ enum Progress {
 }
 
 impl Control {
-    /// Makes the socket in `dir`. It replaces the socket of a killed node, so the caller must hold the lock of the
-    /// state. The socket uses tokens from `first_token` on.
+    /// Creates the socket in `dir`, using tokens from `first_token` upwards. This replaces any socket left by a killed node, so the caller
+    /// must hold the directory's lock.
     pub(crate) fn bind(dir: &Path, registry: &Registry, first_token: usize) -> io::Result<Control> {
         let path = dir.join(SOCKET_NAME);
-        // In a private directory first, so that nobody else can open it before its mode is set. The path is as long
-        // as the final one: if this can be bound, clients can connect.
+        // Bind in a private directory, so that no other user can connect before the mode is set. The temporary path is as long as the final
+        // one, so if it fits into a socket address, clients can connect too.
         let (private, unready) = (dir.join("control"), dir.join("control/sock"));
         absent(fs::remove_file(&unready))?;
         absent(fs::remove_dir(&private))?;
@@ -140,7 +140,7 @@ impl Control {
         })
     }
 
-    /// The poll reported an event.
+    /// Records a readiness event.
     pub(crate) fn ready(&mut self, event: &Event) {
         let Some(index) = event.token().0.checked_sub(self.first_token) else {
             return;
@@ -178,7 +178,7 @@ impl Control {
         }
     }
 
-    /// Sends a changed status to the clients that watch.
+    /// Sends the status to the watching clients, if it has changed.
     pub(crate) fn announce(&mut self, latest: impl FnOnce() -> Status) {
         let mut clients = self.clients.iter().flatten();
         if clients.any(|client| client.watching.is_some()) {
@@ -193,12 +193,12 @@ impl Control {
         self.acceptable || self.clients.iter().flatten().any(|client| client.ready)
     }
 
-    /// Tries to accept again: an error may have hidden waiting clients.
+    /// Schedules another `accept`, because an earlier error may have left connections in the backlog.
     pub(crate) fn retry(&mut self) {
         self.acceptable = true;
     }
 
-    /// Accepts waiting clients, at most as many as there are reserved places.
+    /// Accepts pending connections, at most as many as there are reserved slots.
     pub(crate) fn accept(&mut self, registry: &Registry) {
         for _ in 0..RESERVED {
             if !self.acceptable {
@@ -216,7 +216,7 @@ impl Control {
                     }
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                // No client waits, or no file descriptor is free.
+                // The backlog is empty, or the process is out of file descriptors.
                 Err(_) => self.acceptable = false,
             }
         }
@@ -228,7 +228,7 @@ impl Control {
                 .map(|client| (client.watching.is_some(), client.last_active))
         };
         let slots = self.clients.iter().enumerate();
-        // Free places come first, and watchers last.
+        // Prefer a free slot, then the client that has been idle longest. Watchers sort last.
         slots
             .min_by_key(|(_, slot)| since(slot))
             .map_or(0, |(index, _)| index)
@@ -245,7 +245,7 @@ fn absent(removed: io::Result<()>) -> io::Result<()> {
 
 impl Drop for Control {
     fn drop(&mut self) {
-        // The socket may be gone with its directory. The next start replaces one that is left.
+        // The directory may have been removed. If the socket is left behind, the next start replaces it.
         let _ = fs::remove_file(&self.path);
     }
 }
@@ -284,7 +284,7 @@ impl Client {
         Progress::More
     }
 
-    /// Writes pending output, or answers a request, or reads.
+    /// Takes one step: writes pending output, handles a request, or reads.
     fn advance(&mut self, answer: &mut impl FnMut(&[u8]) -> Answer) -> io::Result<Progress> {
         if !self.output.is_empty() {
             let written = self.stream.write(&self.output)?;
@@ -326,7 +326,7 @@ impl Client {
         })
     }
 
-    /// A client that watches sends nothing of interest. Only the end of the connection matters.
+    /// Discards the input of a watching client, and detects when it closes the connection.
     fn hear_out(&mut self) -> io::Result<Progress> {
         self.input.clear();
         let read = self.stream.read(&mut [0; MAX_LINE])?;
@@ -337,7 +337,7 @@ impl Client {
         })
     }
 
-    /// Sends the status to a client that watches, if it is new and the client has read the last one.
+    /// Sends the status to a watching client, if it has changed and the previous one has been written.
     fn tell(&mut self, latest: &Status) {
         let Some(told) = &mut self.watching else {
             return;

@@ -1,4 +1,4 @@
-//! How clients find the store and get in.
+//! Client authentication, TLS, and the addresses that the store advertises.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -11,25 +11,25 @@ use super::tls;
 use crate::address::PeerAddress;
 use crate::status::{PeerStatus, Status};
 
-/// How clients find the store and get in. It [can change](super::Server::replace_access) while the server runs.
+/// The store's password, certificate and advertised addresses. They [can be replaced](super::Server::replace_access) while the server runs.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Access {
-    /// The password of the user `default`. Any address but loopback needs it.
+    /// The password of the user `default`. It is required unless the server listens on loopback.
     pub password: Option<String>,
     pub(super) tls: Option<tls::Config>,
-    /// Where clients reach the store of each member that serves it, for `SENTINEL`.
+    /// The address at which clients reach each member's store. `SENTINEL` responses contain these.
     ///
-    /// Without any, the members that have this member's UDP port are taken to have its TCP port, too.
+    /// If this is empty, members that use the same UDP port as this one are assumed to use the same store port too.
     pub addresses: BTreeMap<NodeId, PeerAddress>,
 }
 
 impl Access {
-    /// Lets the port take only TLS 1.3. `chain` has the certificate and then its chain, `key` its private key, both as PEM.
+    /// Requires clients to use TLS 1.3. `chain` is the certificate followed by its chain, and `key` is its private key, both in PEM format.
     ///
     /// # Errors
     ///
-    /// One of them is unusable, or they do not belong together.
+    /// The certificate or the key is invalid, or they do not match.
     pub fn set_certificate(&mut self, chain: &str, key: &str) -> io::Result<()> {
         self.tls = Some(tls::config(chain, key).map_err(io::Error::other)?);
         Ok(())
@@ -43,7 +43,7 @@ impl Access {
         Err(io::Error::new(ErrorKind::InvalidInput, text))
     }
 
-    /// The host and the port of a member, if they are given.
+    /// The configured host and port of a member's store.
     pub(super) fn given(&self, id: NodeId) -> Option<(String, u16)> {
         match self.addresses.get(&id)? {
             PeerAddress::Name { host, port } => Some((host.clone(), *port)),
@@ -52,10 +52,11 @@ impl Access {
         }
     }
 
-    /// The members whose stores are known, this one first. It stands in for a leader that is not among them.
+    /// The members whose store addresses are known, starting with this one. If the leader is not among them, this member is advertised
+    /// instead.
     pub(super) fn members(&self, status: Status, listen: SocketAddr) -> Members {
         let ip = listen.ip();
-        // A store on an interface of its own tells nothing about the addresses of the others.
+        // If the store listens on a different interface than the node, the peers' addresses say nothing about their stores.
         let is_beside_node =
             ip.is_unspecified() || ip == status.listen.ip() || status.listen.ip().is_unspecified();
         let may_infer = self.addresses.is_empty() && is_beside_node && !ip.is_loopback();

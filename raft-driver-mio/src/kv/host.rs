@@ -1,4 +1,4 @@
-//! The member as the service sees it: futures that wake the service's thread.
+//! Adapts [`Replicated`] to the service's [`Host`] trait, using futures that wake the service's thread.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
@@ -16,9 +16,9 @@ pub(super) struct Member {
     pub(super) store: Replicated<Store>,
     waker: Waker,
 
-    /// The wait for an entry after this one.
+    /// Resolves when an entry after this index is applied.
     change: Option<(LogIndex, Applied)>,
-    /// The wait for an entry that never comes, which ends with the state machine.
+    /// Waits for an index that is never reached, so it resolves only when the state machine stops.
     end: Option<Applied>,
 }
 
@@ -35,7 +35,7 @@ impl Member {
 
     pub(super) fn has_stopped(&mut self) -> bool {
         let Some(end) = &mut self.end else {
-            // A removed member tells its clients so until it stops.
+            // A removed member keeps reporting its removal to clients until the node stops.
             return self.store.latest().stopped;
         };
         let outcome = poll(end, &self.waker);
@@ -85,7 +85,7 @@ impl Host for Member {
     fn changed(&mut self, seen: LogIndex) -> Option<LogIndex> {
         if self.change.as_ref().is_none_or(|(after, _)| *after != seen) {
             let mut change: Applied = Box::pin(self.store.changed(seen));
-            // This leaves the waker. An entry that came before is found below.
+            // Polling registers the waker. An entry that was applied earlier is detected below.
             poll(&mut change, &self.waker);
             self.change = Some((seen, change));
         }

@@ -1,6 +1,8 @@
-//! The key/value store on each member, for clients of Redis: [`serve`] it beside [`replicate`](crate::replicate).
+//! A replicated key/value store for Redis clients. Pass a [`Store`] to [`replicate`](crate::replicate), and then [`serve`] it on each
+//! member.
 //!
-//! The state machine's thread runs the [`Service`](raft_replica::kv::Service) for all clients. `docs/kv.md` of this crate tells what clients may rely on.
+//! The [`Service`](raft_replica::kv::Service) handles all clients on the state machine's thread. This crate's `docs/kv.md` describes the
+//! commands and their guarantees.
 
 mod access;
 mod host;
@@ -21,19 +23,19 @@ pub use raft_replica::kv::{Limits, Settings, Store};
 
 use sockets::{Signal, Sockets};
 
-/// How many connections [`serve`] takes. Each idle one needs a file and about a kilobyte.
+/// The connection limit of [`serve`]. Each idle connection uses a file descriptor and about a kilobyte.
 pub const CONNECTIONS: usize = 10_000;
 
-/// How many files are left for the log and the network.
+/// File descriptors reserved for the log and the network.
 const OWN_FILES: u64 = 200;
 
-/// A running server. It ends when it is dropped, and with its member.
+/// A running server. It stops when it is dropped, or when its member stops.
 #[derive(Debug)]
-#[must_use = "the server ends when it is dropped"]
+#[must_use = "the server stops when it is dropped"]
 pub struct Server {
     address: SocketAddr,
     signal: Arc<Signal>,
-    /// It ends when all sockets are closed.
+    /// Disconnects when all sockets are closed.
     running: Mutex<Receiver<()>>,
 }
 
@@ -43,11 +45,11 @@ impl Server {
         self.address
     }
 
-    /// Replaces password, certificate and addresses. Open connections keep the old password and certificate.
+    /// Replaces the password, the certificate and the addresses. Open connections keep the old password and certificate.
     ///
     /// # Errors
     ///
-    /// There is no password, and the server listens beyond loopback.
+    /// There is no password, and the server does not listen on loopback.
     pub fn replace_access(&self, access: Access) -> io::Result<()> {
         access.check(self.address)?;
         *self.signal.access() = access;
@@ -62,12 +64,12 @@ impl Drop for Server {
     }
 }
 
-/// Serves the store of this member to clients of Redis.
+/// Serves this member's store to Redis clients.
 ///
 /// # Errors
 ///
-/// The system refuses a socket, a thread or `epoll`. An address beyond loopback without a password is refused, too: everybody who
-/// reaches it could change everything.
+/// Fails if a socket, a thread or an `epoll` instance cannot be created. Also fails for a non-loopback address without a password, because
+/// anyone who could reach it could modify the store.
 pub fn serve(
     listener: StdTcpListener,
     store: Replicated<Store>,
@@ -76,11 +78,11 @@ pub fn serve(
     serve_at_most(listener, store, settings, CONNECTIONS)
 }
 
-/// As [`serve`], with another limit of connections. The hard limit of open files may allow fewer.
+/// Like [`serve`], with a custom connection limit. The hard limit on open files may reduce it.
 ///
 /// # Errors
 ///
-/// Those of [`serve`].
+/// As for [`serve`].
 pub fn serve_at_most(
     listener: StdTcpListener,
     store: Replicated<Store>,
@@ -94,11 +96,11 @@ pub fn serve_at_most(
     serve_with(listener, store, settings.limits, connections, access)
 }
 
-/// As [`serve_at_most`], also with TLS and the addresses of the members.
+/// Like [`serve_at_most`], with TLS and the members' advertised addresses.
 ///
 /// # Errors
 ///
-/// Those of [`serve`].
+/// As for [`serve`].
 pub fn serve_with(
     listener: StdTcpListener,
     store: Replicated<Store>,
@@ -128,14 +130,14 @@ pub fn serve_with(
     })
 }
 
-/// Lets this process open a file for each client, and returns how many clients there may be.
+/// Raises the open file limit to fit `connections` clients, and returns how many do fit.
 fn allow_files(connections: usize) -> usize {
     let limit = getrlimit(Resource::Nofile);
     let wanted = (connections as u64).saturating_add(OWN_FILES);
     let most = limit.maximum.unwrap_or(wanted).min(wanted);
     if limit.current.is_some_and(|current| current < most) {
         let current = Some(most);
-        // The system allows every number up to the maximum.
+        // Raising the soft limit up to the hard limit is always allowed.
         let _ = setrlimit(Resource::Nofile, Rlimit { current, ..limit });
     }
     most.saturating_sub(OWN_FILES) as usize

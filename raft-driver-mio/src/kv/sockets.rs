@@ -1,4 +1,4 @@
-//! The thread that moves the bytes of all clients.
+//! The event loop that serves the sockets of all clients.
 
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, TcpListener as StdTcpListener};
@@ -21,10 +21,10 @@ use crate::replicate::Replicated;
 const LISTENER: Token = Token(0);
 const WAKER: Token = Token(1);
 
-/// How often the members are looked up, and clients that were not accepted for lack of files.
+/// How often to refresh the member list, and to retry connections that could not be accepted for lack of file descriptors.
 const REFRESH: Duration = Duration::from_secs(1);
 
-/// How long a client may be silent before the system asks whether its host is still there.
+/// The idle time after which TCP keepalive probes start.
 const KEEPALIVE: Duration = Duration::from_secs(300);
 
 pub(super) struct Sockets {
@@ -34,13 +34,13 @@ pub(super) struct Sockets {
     last_token: Token,
     member: Member,
     service: Service<Member, Stream>,
-    /// Whether any client has used TLS. Its handshake goes on in a read, also when the socket has new room.
+    /// Whether any client has used TLS. The handshake advances during reads, so a writable socket must then trigger a read too.
     has_tls: bool,
     tls_failures: Arc<Failures>,
     pub(super) signal: Arc<Signal>,
 }
 
-/// Wakes the thread, ends it, or gives it new secrets.
+/// Lets other threads wake the loop, stop it, or replace its secrets.
 pub(super) struct Signal {
     waker: Waker,
     is_woken: AtomicBool,
@@ -67,7 +67,7 @@ impl Signal {
 
 impl Wake for Signal {
     fn wake(self: Arc<Self>) {
-        // One system call is enough for all news before the next turn.
+        // One system call covers all wakeups until the next turn.
         if !self.is_woken.swap(true, Ordering::SeqCst) {
             let _ = self.waker.wake();
         }
@@ -81,7 +81,7 @@ impl Sockets {
         settings: Settings,
         connections: usize,
     ) -> io::Result<Sockets> {
-        // After a failover all clients connect at once. Beyond the 128 of the standard library, each would wait for a second.
+        // After a failover, all clients connect at once. With the standard library's backlog of 128, the rest would wait a second to retry.
         rustix::net::listen(&listener, connections.clamp(128, 65_535) as i32)?;
         listener.set_nonblocking(true)?;
         let (poll, mut listener) = (Poll::new()?, TcpListener::from_std(listener));
@@ -106,7 +106,7 @@ impl Sockets {
         })
     }
 
-    /// `apply` is that of a [`Tenant`](crate::replicate::Tenant).
+    /// `apply` applies committed entries: see [`Tenant`](crate::replicate::Tenant).
     pub(super) fn run(mut self, apply: &mut dyn FnMut() -> bool) {
         let (mut events, started) = (Events::with_capacity(1024), Instant::now());
         let (mut wait, mut next_refresh, mut has_stopped) = (Duration::ZERO, started, false);
@@ -119,7 +119,8 @@ impl Sockets {
                 Ok(()) | Err(_) => {}
             }
             if self.signal.is_woken.load(Ordering::SeqCst) {
-                // The answers of the first call wake this thread for free. The second call takes entries that came meanwhile.
+                // While the flag is set, the results of the first call cause no system call. The second call applies entries that arrived
+                // before the flag was cleared.
                 apply();
                 self.signal.is_woken.store(false, Ordering::SeqCst);
                 has_stopped = !apply();
@@ -143,13 +144,14 @@ impl Sockets {
                     }
                 }
             }
-            // Before the turn, so that the last one tells the clients.
+            // Check before the turn, so that the final turn can notify the clients.
             has_stopped |= self.member.has_stopped();
             let unix = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
             wait = self
                 .service
                 .turn(&mut self.member, &|| started.elapsed(), unix);
-            // After the turn, in which closed connections have made room. A new socket is writable, which ends the wait.
+            // Accept after the turn, which frees the slots of closed connections. A new socket is writable, so the next poll returns at
+            // once.
             while may_accept {
                 if let Err(error) = self.accept() {
                     may_accept = false;
@@ -164,7 +166,7 @@ impl Sockets {
     fn accept(&mut self) -> io::Result<()> {
         let (mut socket, _) = self.listener.accept()?;
         socket.set_nodelay(true)?;
-        // A host that has vanished says nothing.
+        // Without keepalive, a connection to a crashed host would stay open forever.
         sockopt::set_socket_keepalive(&socket, true)?;
         sockopt::set_tcp_keepidle(&socket, KEEPALIVE)?;
         let reached = socket.local_addr()?.ip().to_canonical();

@@ -1,4 +1,4 @@
-//! A client's socket, with or without TLS. The service sees no difference.
+//! A client connection, with or without TLS. The service treats both alike.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::sync::{Arc, Mutex};
@@ -25,7 +25,7 @@ pub(super) fn config(chain: &str, key: &str) -> Result<Config, String> {
         .map_err(|error| format!("{error}: give the key of the first certificate (X.509 v3)"))
 }
 
-/// The connections that broke the rules of TLS since the last report, and the latest reason.
+/// The number of TLS failures since the last report, and the latest error.
 #[derive(Default)]
 pub(super) struct Failures(Mutex<Option<(u64, Error)>>);
 
@@ -42,8 +42,8 @@ pub(super) struct Stream(TcpStream, Option<Box<Tls>>);
 
 struct Tls {
     session: ServerConnection,
-    /// The service never flushes. So encrypted bytes count as written only when the socket has them all; until then the service
-    /// offers them again.
+    /// The number of plaintext bytes that were encrypted but not yet reported as written. The service never flushes, so they are reported
+    /// only once the socket has accepted all of them. Until then, the service passes them in again.
     encrypted: usize,
     failures: Arc<Failures>,
 }
@@ -74,10 +74,10 @@ impl Tls {
         loop {
             match self.session.reader().read(buffer) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                // Many clients just close. A command that is cut off does not run.
+                // Many clients close without `close_notify`. That is safe, because a truncated command is never executed.
                 read => return read.or(Ok(0)),
             }
-            // For the handshake. A full socket must not stop the input.
+            // Advance the handshake. A full send buffer must not block reading.
             let _ = self.send(socket);
             self.session.read_tls(socket)?;
             if let Err(error) = self.session.process_new_packets() {
@@ -98,7 +98,7 @@ impl Read for Stream {
         let Stream(socket, Some(tls)) = self else {
             return self.0.read(buffer);
         };
-        // The service takes a short read to mean that no input is left.
+        // Fill the buffer, because the service treats a short read as the end of the available input.
         let mut length = 0;
         while length < buffer.len() {
             match tls.read(socket, &mut buffer[length..]) {
@@ -118,7 +118,7 @@ impl Write for Stream {
             return self.0.write(bytes);
         };
         if tls.encrypted == 0 {
-            // It takes 64 KiB at most.
+            // rustls accepts at most 64 KiB at a time.
             tls.encrypted = tls.session.writer().write(bytes)?;
         }
         tls.send(socket)?;

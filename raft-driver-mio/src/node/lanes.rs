@@ -1,4 +1,4 @@
-//! Which thread runs which lane of jobs.
+//! Assigns each lane of jobs to a thread.
 
 use std::sync::Arc;
 
@@ -9,16 +9,16 @@ use crate::command::{Requests, Turn};
 use crate::error::{NodeError, StartError};
 use crate::worker::Worker;
 
-/// The side of a node that knows the type of its state.
+/// The state machine's thread, with the state machine's type erased.
 pub(crate) trait StateThread: Send {
-    /// False if the thread has panicked.
+    /// Returns false if the thread has panicked.
     fn run(&mut self, job: Job) -> bool;
     fn notify(&self, notice: Notice);
     fn publish(&mut self, view: &View);
 }
 
 pub(crate) struct Lanes {
-    /// Runs the lanes without a worker on the node's thread.
+    /// Runs the jobs of lanes that have no worker, on the node's thread.
     disk: Disk,
     workers: Vec<(Lane, Worker<Job>)>,
     pub(super) state: Option<Box<dyn StateThread>>,
@@ -40,14 +40,15 @@ impl Lanes {
         ];
         for (lane, name) in lanes.into_iter().filter(|_| state.is_some()) {
             let (mut disk, requests) = (disk.split_off(lane), requests.clone());
-            // The log's thread sends the answer that its sync releases.
+            // After a sync, the log's thread sends the acknowledgement itself, which saves a wakeup.
             let turn = if lane == Lane::Log {
                 Turn::Here
             } else {
                 Turn::There
             };
             let worker = Worker::start(name, move |job| requests.done(disk.run(job), turn))?;
-            // A large snapshot must not delay a stop. In the closed directory, it never gets its name.
+            // Writing a large snapshot must not delay shutdown. Detaching is safe, because the file cannot be renamed into place once the
+            // directory is closed.
             workers.push((
                 lane,
                 if lane == Lane::Image {
@@ -81,7 +82,7 @@ impl Lanes {
 
 impl Drop for Lanes {
     fn drop(&mut self) {
-        // The lock must outlive the writes.
+        // Hold the directory's lock until all writes have finished.
         self.state = None;
         self.workers.clear();
         self.dir.close();

@@ -1,4 +1,6 @@
-//! A node's turn: it moves bytes and time between the member, the socket and other threads.
+//! The node's event loop. Each iteration, called a turn, moves packets, commands and time between the member, the socket and other threads.
+//!
+//! Turns normally run on the node's thread. To save a wakeup, another thread may run one as a guest, but a guest never waits for the disk.
 
 mod lanes;
 mod network;
@@ -36,7 +38,7 @@ pub(crate) const WAKER: mio::Token = mio::Token(1);
 /// The first token of the control socket. Its clients use the following ones.
 pub(crate) const CONTROL: mio::Token = mio::Token(2);
 
-/// How many packets or commands are taken before the member looks at its timers again.
+/// How many packets or commands are processed before the member checks its timers again.
 const MAX_PER_TURN: usize = 64;
 
 pub(crate) struct Driver {
@@ -49,35 +51,36 @@ pub(crate) struct Driver {
     pub(crate) trace: Option<Trace>,
     pub(crate) started: Instant,
     pub(crate) turn: LoopState,
-    /// It holds the lock, so it is dropped last: the next process finds the port free, and its control socket is not removed.
+    /// Holds the directory's lock, so it is dropped last. Otherwise the next process could find the port in use, or have its control socket
+    /// removed by this one.
     pub(crate) lanes: Lanes,
 }
 
 /// The state of the loop.
 #[derive(Default)]
 pub(crate) struct LoopState {
-    /// When the member wants its next turn.
+    /// When the member needs its next turn.
     due: Duration,
-    /// When the sockets are tried again without an event.
+    /// When to poll the sockets again even without a readiness event.
     next_retry: Duration,
     timings: Timings,
-    /// The latest request, and its reply.
+    /// The token of the latest admin request, and its reply if that came immediately.
     asked: (Token, Option<Reply>),
-    /// The handles that wait for a later reply.
+    /// The handles that are waiting for a deferred reply.
     waiting: BTreeMap<Token, SyncSender<Reply>>,
     end: Option<Result<(), NodeError>>,
-    /// Whether another thread than the node's takes this turn.
+    /// Whether this turn runs on a thread other than the node's.
     is_guest: bool,
-    /// A command that a guest has left, because its reply may have to wait for the state file.
+    /// A command that a guest deferred to the node's thread, because its reply may have to wait for the state file.
     left: Option<Command>,
-    /// Whether the watchers of the control socket have yet to hear of a new status.
+    /// Whether the status has changed since it was last sent to the control socket's watchers.
     is_unannounced: bool,
-    /// The jobs that begin at the end of the turn, or in the next turn of the node's thread.
+    /// Jobs to start at the end of this turn, or in the next turn on the node's thread.
     jobs: Vec<Job>,
 }
 
 impl Driver {
-    /// A turn of the node's thread. Returns when the next one is due, or `None` if more waits.
+    /// Runs a turn on the node's thread. Returns when the next one is due, or `None` if work is already pending.
     pub(crate) fn take_own_turn(&mut self, events: &Events) -> Option<Duration> {
         for event in events {
             match (event.token(), &mut self.control) {
@@ -91,7 +94,7 @@ impl Driver {
         self.take_turn()
     }
 
-    /// A turn of another thread, which waits for no disk in it.
+    /// Runs a turn on another thread, without waiting for the disk.
     pub(crate) fn take_guest_turn(&mut self) -> Option<Duration> {
         self.turn.is_guest = true;
         self.take_turn()
@@ -107,7 +110,7 @@ impl Driver {
         if self.turn.next_retry <= began.since_start() {
             self.turn.next_retry =
                 began.since_start() + self.member.settings().config.election_timeout() / 2;
-            // An error may have hidden waiting datagrams or clients.
+            // An earlier error may have left datagrams or connections pending without a new readiness event.
             self.network.socket.is_readable = true;
             if self.lanes.state.is_some() {
                 self.network.endpoint.set_address(self.member.address());
@@ -129,7 +132,7 @@ impl Driver {
             self.turn.is_unannounced = false;
         }
         self.network.flush(&self.registry);
-        // A leader writes after it has sent the entries: their way is longer, and a woken thread may take this processor.
+        // A leader sends entries before it writes them: the followers' path is longer, and waking the log's thread may preempt this one.
         self.start_jobs();
         while let Some(event) = self.network.endpoint.next_event() {
             self.take(event);
@@ -177,7 +180,7 @@ impl Driver {
         }
     }
 
-    /// Returns whether more may wait.
+    /// Returns whether more commands may be pending.
     fn serve_commands(&mut self) -> bool {
         for _ in 0..MAX_PER_TURN {
             let command = self
@@ -185,7 +188,7 @@ impl Driver {
                 .left
                 .take()
                 .or_else(|| self.commands.try_recv().ok());
-            // After the command was taken: a log position that was set before the command counts before it.
+            // Check after dequeuing, so that a log position reported before the command takes effect before it.
             if let Some(position) = self.shared.take_log_tail() {
                 self.obey(Admin::SetLastLog(position).into());
             }
@@ -199,7 +202,7 @@ impl Driver {
         true
     }
 
-    /// Obeys a handle. A reply is lost if its receiver has gone away.
+    /// Executes a command from a handle. If the handle has stopped waiting, the reply is discarded.
     fn obey(&mut self, command: Command) {
         match command {
             Command::Input(input) => self.member.handle(input),
@@ -242,7 +245,7 @@ impl Driver {
         }
     }
 
-    /// Gives the member a request, and returns its reply if that comes at once.
+    /// Passes an admin request to the member, and returns the reply if it is immediate.
     fn ask(&mut self, request: Admin) -> Option<Reply> {
         self.turn.asked = (Token(self.turn.asked.0.0 + 1), None);
         self.member.handle(Input::Admin(self.turn.asked.0, request));
@@ -250,7 +253,7 @@ impl Driver {
         self.turn.asked.1.take()
     }
 
-    /// Answers a line of a client of the control socket.
+    /// Handles one request line from the control socket.
     fn answer(&mut self, line: &[u8]) -> Answer {
         match serde_json::from_slice(line) {
             Err(error) => {
@@ -284,7 +287,7 @@ impl Driver {
         })
     }
 
-    /// Carries out the outputs of the member, in order, until it waits.
+    /// Executes the member's outputs in order, until it has to wait.
     pub(crate) fn carry_out(&mut self) {
         while self.turn.end.is_none() {
             match self.member.next(now) {
@@ -300,7 +303,7 @@ impl Driver {
                 Output::Publish(view) => self.publish(view),
                 Output::Notice(notice) => self.notify(notice),
                 Output::Wait(time) => {
-                    // Packets may already show a commit to the peers. A reader with an older view would miss it.
+                    // Packets may already have revealed a commit to the peers, and a read based on an older view would miss it.
                     debug_assert_eq!(
                         self.shared.judge(|view, _| view.read_index(Duration::ZERO)),
                         self.member.view().read_index(Duration::ZERO)
@@ -353,7 +356,7 @@ impl Driver {
         }
     }
 
-    /// The status, which other threads then see too.
+    /// Builds a fresh status, and publishes it to other threads.
     pub(crate) fn status(&self) -> Status {
         self.shared.write(status::of(
             &self.member,

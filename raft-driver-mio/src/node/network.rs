@@ -1,4 +1,4 @@
-//! Moves datagrams between the socket and the endpoint, and names between the endpoint and the resolver.
+//! Moves datagrams between the socket and the endpoint, and host names between the endpoint and the resolver.
 
 #[cfg(all(test, feature = "replication"))]
 mod tests;
@@ -21,9 +21,9 @@ use crate::address::{PeerAddress, check_peer};
 use crate::clock::now;
 use crate::error::ReplaceError;
 
-/// How many bytes a turn of the loop takes from the socket. More would delay the timers.
+/// How many bytes one turn reads from the socket. Reading more would delay the timers.
 const MAX_PER_TURN: usize = 256 << 10;
-/// Each datagram costs a turn as much as this many bytes, beside its own.
+/// The fixed cost of a datagram, in bytes, which is charged against the limit in addition to its length.
 const COST: usize = 1 << 10;
 
 pub(crate) struct Network {
@@ -31,7 +31,7 @@ pub(crate) struct Network {
     pub(super) socket: Socket,
     pub(super) endpoint: Endpoint,
     pub(super) resolver: Resolver,
-    /// How many bytes were taken since `receive` returned `None`.
+    /// The bytes charged since `receive` last returned `None`.
     taken: usize,
 }
 
@@ -55,7 +55,7 @@ impl Network {
         })
     }
 
-    /// The next arrival. `None` if there is no more, or enough for this turn.
+    /// Returns the next incoming event, or `None` if there is none or this turn's limit is reached.
     pub(super) fn receive(&mut self, reads_streams: bool) -> Option<Event> {
         let is_isolated = self.socket.is_isolated;
         while self.taken < MAX_PER_TURN
@@ -68,7 +68,7 @@ impl Network {
                 return Some(event);
             }
         }
-        // The bytes of streams count a second time, because they may have waited there.
+        // Stream data has a budget of its own, because it may have been buffered during earlier turns.
         if reads_streams
             && self.taken < 2 * MAX_PER_TURN
             && let Some(event) = self.endpoint.read(now())
@@ -87,13 +87,13 @@ impl Network {
         self.socket.has_more() || reads_streams && self.endpoint.is_readable()
     }
 
-    /// A datagram leaves at once, because this thread may wait for the disk next.
+    /// Datagrams are sent immediately, because this thread may block on the disk next.
     pub(super) fn send(&mut self, to: NodeId, packet: Packet) {
         self.endpoint.send(now(), to, packet);
         self.endpoint.flush_datagrams(&mut self.socket);
     }
 
-    /// The end of a turn.
+    /// Collects resolver results and sends pending data, at the end of a turn.
     pub(super) fn flush(&mut self, registry: &Registry) {
         let now = now();
         while let Some((lookup, result)) = self.resolver.finished() {
@@ -106,7 +106,7 @@ impl Network {
         }
     }
 
-    /// Checks new addresses. A node without a log `keeps_peers`.
+    /// Validates new addresses. `keeps_peers` is set for a node without a log, whose set of peers cannot change.
     pub(crate) fn check_addresses(
         &self,
         peers: &[(NodeId, PeerAddress)],

@@ -1,4 +1,4 @@
-//! Looks up host names. The system's resolver may block for a long time, so each lookup has a thread.
+//! Resolves host names. The system resolver can block for a long time, so each lookup runs on its own thread.
 
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};

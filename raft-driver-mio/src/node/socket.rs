@@ -1,4 +1,4 @@
-//! The UDP socket of a node: it never blocks, and it counts.
+//! The node's non-blocking UDP socket, with traffic counters and segmentation offload (GSO and GRO) where available.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
@@ -26,14 +26,14 @@ impl Traffic {
     }
 }
 
-/// What one read may bring: one byte more than the longest datagram, to recognize a longer one.
+/// The size of one read: one byte more than the largest datagram, so that an oversized one can be detected.
 #[cfg(not(feature = "replication"))]
 const BUFFER: usize = raft_net::MAX_DATAGRAM + 1;
-/// What one read may bring: the kernel joins datagrams of one sender.
+/// The size of one read, which may hold several coalesced datagrams from one sender.
 #[cfg(feature = "replication")]
 const BUFFER: usize = 1 << 16;
 
-/// How many reads share a system call. If it brings fewer, the socket is empty, and no further call has to find that out.
+/// The number of reads per system call. If a call returns fewer, the socket is drained, and no further call is needed to find that out.
 const READS: usize = if cfg!(all(feature = "replication", target_os = "linux")) {
     4
 } else {
@@ -43,14 +43,14 @@ const READS: usize = if cfg!(all(feature = "replication", target_os = "linux")) 
 #[derive(Debug)]
 pub(crate) struct Socket {
     udp: UdpSocket,
-    /// Joins datagrams to send, and tells how the kernel joined received ones. `None` if the system refuses it.
+    /// Sends and receives batches of datagrams with segmentation offload. `None` if the system does not support it.
     #[cfg(feature = "replication")]
     pub(super) joined: Option<quinn_udp::UdpSocketState>,
     /// Whether all datagrams are dropped, for tests and demonstrations.
     pub(crate) is_isolated: bool,
     awaits_room: bool,
     buffer: Vec<u8>,
-    /// The rest of the last system call.
+    /// The unprocessed reads from the last system call.
     reads: VecDeque<Read>,
     /// Whether the kernel may hold datagrams.
     pub(crate) is_readable: bool,
@@ -79,7 +79,7 @@ impl Socket {
         socket
     }
 
-    /// A socket with one datagram a call.
+    /// A socket that transfers one datagram per system call.
     fn plain(udp: UdpSocket) -> Socket {
         Socket {
             udp,
@@ -95,7 +95,7 @@ impl Socket {
         }
     }
 
-    /// Whether datagrams may wait.
+    /// Whether more datagrams may be pending.
     pub(crate) fn has_more(&self) -> bool {
         self.is_readable || !self.reads.is_empty()
     }
@@ -118,7 +118,7 @@ impl Socket {
         while self.is_readable && self.reads.is_empty() {
             match self.try_read() {
                 Ok(()) => {}
-                // The error belongs to an earlier datagram. Others may wait behind it.
+                // The error refers to a datagram sent earlier, and received ones may be queued behind it.
                 Err(error) if is_usual(&error) && !failed => failed = true,
                 Err(error) => {
                     if error.kind() != ErrorKind::WouldBlock {
@@ -159,7 +159,7 @@ impl Socket {
         Ok(())
     }
 
-    /// Whether the network may split datagrams.
+    /// Whether datagrams may be fragmented, because the don't-fragment bit could not be set.
     pub(crate) fn may_fragment(&self) -> bool {
         #[cfg(feature = "replication")]
         if let Some(joined) = &self.joined {
@@ -168,7 +168,7 @@ impl Socket {
         true
     }
 
-    /// Asks for an event as soon as the send buffer has room, or not any more.
+    /// Enables or disables the readiness event for space in the send buffer.
     pub(crate) fn await_room(&mut self, registry: &Registry, is_awaited: bool) -> io::Result<()> {
         if std::mem::replace(&mut self.awaits_room, is_awaited) == is_awaited {
             return Ok(());
@@ -216,7 +216,8 @@ impl Sink for Socket {
         match self.try_send(transmit) {
             Ok(()) => transmit.datagrams().for_each(|it| self.sent.add(it.len())),
             Err(error) if error.kind() == ErrorKind::WouldBlock => return false,
-            // A search for the longest datagram, or the network card cannot split them. Both are lost and sent again.
+            // Either an MTU probe was too large, or the network card does not support segmentation. QUIC treats both as loss, and
+            // retransmits.
             #[cfg(feature = "replication")]
             Err(error) if quinn_udp::is_msg_size_err(&error) || self.max_joined() < before => {
                 drops.count("send_too_long");
@@ -251,8 +252,8 @@ mod tests {
 
     use super::*;
 
-    /// The kernel may join datagrams to send and received ones, and a network card or a system may refuse either. In
-    /// each case the same datagrams must arrive: a plain read of joined ones cuts them off.
+    /// Sender and receiver may each use segmentation offload or not. The same datagrams must arrive in every combination, although a plain
+    /// read would truncate a coalesced batch.
     #[test]
     fn joined_datagrams_arrive_one_by_one() {
         for (joins, reads_joined) in [(true, true), (true, false), (false, true), (false, false)] {

@@ -1,4 +1,4 @@
-//! The status of a node.
+//! Builds a node's status from the member and the network.
 
 use raft_net::Peer;
 use raft_replica::member::{Member, Timings, snake_case};
@@ -7,7 +7,7 @@ use super::network::Network;
 use crate::clock::Instant;
 use crate::status::{Leadership, Lost, PeerStatus, Status};
 
-/// All that only the node's thread knows.
+/// Collects the parts of the status that only the node's thread can access.
 pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Timings) -> Status {
     let (now, view, mut stats) = (Instant::now(), member.view(), member.stats());
     let (state, config, leader) = (member.state(), &member.settings().config, view.leader);
@@ -25,7 +25,7 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
             .get_or_insert_with(|| network.listen.to_string());
     }
     let peers = network.endpoint.peers().map(|it| of_peer(member, it, now));
-    // An idle peer is heard every third election timeout at the latest.
+    // Even an idle peer sends a datagram at least every three election timeouts.
     let heard = network.endpoint.peers().filter(|peer| {
         state.membership().voters().any(|id| id == peer.id)
             && peer.is_heard_within(config.election_timeout() * 4, now.since_start())

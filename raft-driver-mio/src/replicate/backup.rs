@@ -1,4 +1,4 @@
-//! A backup is a file with an image of the replica, as in a snapshot.
+//! Backup files. A backup contains an image of the replica, in the same format as a snapshot.
 
 use std::fmt;
 use std::fs::File;
@@ -7,32 +7,32 @@ use std::path::{Path, PathBuf};
 
 use raft_replica::{Refusal, WriteImage, check_image};
 
-/// Tells whether the state machine can restore an image.
+/// Checks that the state machine can restore an image.
 type Check = fn(&mut dyn io::Read) -> io::Result<()>;
 
-/// Why there is no new backup. An earlier one at the path is replaced only by a whole one.
+/// Why a backup failed. An existing backup at the same path is only ever replaced by a complete one.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum BackupError {
-    /// The member cannot tell the latest state.
+    /// The member cannot perform a linearizable read.
     #[error("no backup was made: {0}")]
     Refused(#[from] Refusal),
-    /// This file cannot be written, or does not read back.
+    /// This file cannot be written, or fails verification.
     #[error("{0}: the backup cannot be written: {1}")]
     Write(PathBuf, io::Error),
 }
 
-// `main` prints the error that it returns with `Debug`, so that is the message, too.
+// `main` prints a returned error with `Debug`, so forward to `Display`.
 impl fmt::Debug for BackupError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
 }
 
-/// The file gets its name when it is durable and reads back.
+/// Writes to a temporary file, and renames it only after it has been synced and verified.
 pub(super) fn write(path: &Path, image: WriteImage, check: Check) -> io::Result<()> {
     refuse_special(path)?;
-    // A link may lead to the disk that is meant for backups.
+    // Follow a symbolic link instead of replacing it: it may point to the disk that is meant for backups.
     let path = path.canonicalize().or_else(|_| std::path::absolute(path))?;
     let folder = path.parent().unwrap_or(&path);
     let mut file = tempfile::NamedTempFile::new_in(folder)?;
@@ -44,7 +44,7 @@ pub(super) fn write(path: &Path, image: WriteImage, check: Check) -> io::Result<
     File::open(folder)?.sync_all()
 }
 
-/// Opens a backup, and checks all of it.
+/// Opens a backup, and verifies all of it.
 pub(super) fn open(path: &Path, check: Check) -> io::Result<BufReader<File>> {
     let invalid = |text: &str| io::Error::new(ErrorKind::InvalidData, text);
     refuse_special(path)?;

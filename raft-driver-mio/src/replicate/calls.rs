@@ -1,4 +1,4 @@
-//! The member's [`Caller`] under a lock, and the threads and tasks that wait for its answers.
+//! Shares the member's [`Caller`] between threads, and wakes the threads and tasks that are waiting for command results.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,7 +20,7 @@ pub(super) type Conclude<S> = fn(&mut Caller<S>, Ticket) -> Answer<S>;
 pub(crate) struct Calls<S: StateMachine> {
     state: Mutex<State<S>>,
     requests: Requests,
-    /// The caller's time counts from here.
+    /// The origin of the caller's clock.
     began: Instant,
     has_deadline: AtomicBool,
     is_removed: AtomicBool,
@@ -31,7 +31,7 @@ struct State<S: StateMachine> {
     waiting: HashMap<Ticket, Supplier<Answer<S>>>,
 }
 
-/// A command that the caller has taken.
+/// A command that the caller has accepted.
 pub(super) struct Call<S: StateMachine> {
     ticket: Ticket,
     pub(super) answer: Promise<Answer<S>>,
@@ -39,7 +39,7 @@ pub(super) struct Call<S: StateMachine> {
 }
 
 impl<S: StateMachine> Calls<S> {
-    /// `caller` was made at time zero.
+    /// `caller` must have been created at time zero.
     pub(crate) fn new(caller: Caller<S>, requests: Requests) -> Self {
         let waiting = HashMap::default();
         Calls {
@@ -51,17 +51,17 @@ impl<S: StateMachine> Calls<S> {
         }
     }
 
-    /// Whether the caller needs the time to repeat a request.
+    /// Whether the caller has a retry timer running, and so needs ticks.
     pub(super) fn has_deadline(&self) -> bool {
         self.has_deadline.load(Ordering::Relaxed)
     }
 
-    /// Refuses new commands from now on. Earlier ones may still get their results from the state machine's thread.
+    /// Rejects new commands from now on. Earlier ones may still get their results from the state machine's thread.
     pub(super) fn refuse_as_removed(&self) {
         self.is_removed.store(true, Ordering::SeqCst);
     }
 
-    /// Changes the state, and sends the requests that are then due. The lock keeps them in order.
+    /// Modifies the state, and queues any requests that become due. Queuing them under the lock keeps them in order.
     fn change<T>(&self, change: impl FnOnce(&mut State<S>, Duration) -> T) -> T {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let (now, mut has_sent) = (self.began.elapsed(), false);
@@ -79,12 +79,12 @@ impl<S: StateMachine> Calls<S> {
         result
     }
 
-    /// Gives the caller and its time to `work`, and sends the requests that are then due.
+    /// Runs `work` with the caller and its current time, and queues any requests that become due.
     pub(crate) fn with<T>(&self, work: impl FnOnce(&mut Caller<S>, Duration) -> T) -> T {
         self.change(|state, now| work(&mut state.caller, now))
     }
 
-    /// Without room, the command is [`Refusal::Busy`] unless its owner `waits`.
+    /// If the queue is full, fails with [`Refusal::Busy`] unless the submitter `waits`.
     pub(super) fn submit(&self, command: Prepared<S>, waits: bool) -> Result<Call<S>, Refusal> {
         if self.is_removed.load(Ordering::SeqCst) {
             return Err(Refusal::Removed);
@@ -99,22 +99,22 @@ impl<S: StateMachine> Calls<S> {
         })
     }
 
-    /// Waits for the answer to an earlier command.
+    /// Resumes waiting for the result of an earlier command.
     pub(super) fn resume(&self, ticket: Ticket) -> Call<S> {
         self.change(|state, _| state.call(ticket, true))
     }
 
-    /// Ends the wait for an answer.
+    /// Stops waiting for a result.
     pub(super) fn end(&self, call: &mut Call<S>, conclude: Conclude<S>) -> Answer<S> {
         self.change(|state, _| {
             state.waiting.remove(&call.ticket);
-            // Answers are supplied under the lock, so none gets lost between the promise and the caller.
+            // Results are delivered under the lock, so a result is always either in the promise or still in the caller.
             let arrived = call.answer.take();
             arrived.unwrap_or_else(|| conclude(&mut state.caller, call.ticket))
         })
     }
 
-    /// Takes a command back unless it was sent. Returns whether it has done so.
+    /// Withdraws a command if it has not been sent yet, and returns whether it did.
     pub(super) fn withdraw(&self, call: &Call<S>) -> bool {
         self.change(|state, _| {
             let is_withdrawn = state.caller.withdraw(call.ticket);
@@ -125,7 +125,7 @@ impl<S: StateMachine> Calls<S> {
         })
     }
 
-    /// Hands out the answers to the tickets that `tell` returns.
+    /// Delivers the results for the tickets that `tell` returns.
     pub(crate) fn answer(&self, tell: impl FnOnce(&mut Caller<S>) -> Vec<Ticket>) {
         let mut wakers = Vec::new();
         self.change(|state, _| {
@@ -137,12 +137,12 @@ impl<S: StateMachine> Calls<S> {
                 }
             }
         });
-        // After the lock, which the woken threads need for their next commands.
+        // Wake after unlocking, because the woken threads need the lock for their next commands.
         wakers.dedup_by(|next, earlier| next.will_wake(earlier));
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    /// Ends all waiting.
+    /// Fails all pending commands.
     pub(crate) fn stop(&self, reason: Refusal) {
         self.change(|state, _| {
             state.caller.stop(reason);

@@ -1,6 +1,6 @@
-//! The thread that applies committed entries. A slow state machine delays answers, but no heartbeat.
+//! The thread that applies committed entries. Because it is separate, a slow state machine delays results, but never heartbeats.
 //!
-//! The state is also loaded on this thread, because an allocator reuses freed memory only for the thread that took it.
+//! The state is also loaded on this thread, because allocators reuse freed memory only on the thread that allocated it.
 
 use std::io::Read;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -24,11 +24,11 @@ use crate::node::StateThread;
 use crate::start::Opened;
 use crate::worker::spawn;
 
-/// How many orders are obeyed before a tenant goes on with its own work.
+/// How many orders are executed before control returns to a tenant.
 const MAX_PER_CALL: usize = 8;
 
-/// A loop that shares this thread, so that answers need not pass to another one. After each wake it calls its argument, which
-/// applies entries. It returns when that says false.
+/// An event loop that shares this thread, so that results do not have to cross to another one. After each wakeup it must call its argument,
+/// which applies entries, and it must return once that call returns false.
 pub(crate) type Tenant = Box<dyn FnOnce(&mut dyn FnMut() -> bool) + Send>;
 
 /// The parts that this thread shares with callers and readers.
@@ -47,16 +47,16 @@ enum Order {
     End,
 }
 
-/// The thread, as its node sees it.
+/// The node's handle to the thread.
 struct MachineThread<S: StateMachine> {
     thread: Option<JoinHandle<()>>,
     shared: Arc<SharedState<S>>,
-    /// The jobs that wait for an urgent one.
+    /// Non-urgent jobs, which are held back until an urgent one arrives.
     jobs: Vec<Job>,
     led: Option<Term>,
 }
 
-/// The thread itself. Its drop ends all waiting.
+/// The thread's own state. Dropping it releases all waiters.
 struct Running<S: StateMachine> {
     shared: Arc<SharedState<S>>,
     node: Requests,
@@ -132,7 +132,7 @@ impl<S: StateMachine> SharedState<S> {
         self.tenant.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the tenant if the thread has another one.
+    /// Runs `tenant` on this thread, or returns it if the thread already has one.
     pub(super) fn share_thread(&self, waker: Waker, tenant: Tenant) -> Option<Tenant> {
         match &mut *self.tenant() {
             Some(_) => return Some(tenant),
@@ -142,7 +142,7 @@ impl<S: StateMachine> SharedState<S> {
         None
     }
 
-    /// False if the thread has ended.
+    /// Returns false if the thread has exited.
     fn give(&self, order: Order) -> bool {
         let is_taken = self.orders.send(order).is_ok();
         self.wake_tenant();
@@ -160,7 +160,8 @@ impl<S: StateMachine> SharedState<S> {
 }
 
 impl<S: Storage> SharedState<S> {
-    /// An image for a backup, and its last entry. Readers wait only if a state machine on disk must save first.
+    /// Returns an image for a backup, and the index of its last entry. This blocks readers only if an on-disk state machine must save
+    /// first.
     pub(super) fn image(&self) -> Result<(std::io::Result<WriteImage>, LogIndex), Refusal> {
         let machine = self.machine();
         machine.state()?;
@@ -213,7 +214,7 @@ impl<S: Storage> Running<S> {
             .run(job);
         self.node.done(done, Turn::There);
         let machine = shared.machine();
-        // Before the answers: a caller that has one may read its own write.
+        // Advance the applied index before delivering results, so that a caller can read its own write.
         shared
             .readers
             .set(machine.applied(), machine.replica().time());

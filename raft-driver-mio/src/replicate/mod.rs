@@ -1,5 +1,5 @@
-//! A state that all members keep: [`replicate`] it, then [`propose`](Replicated::propose) commands and
-//! [`read`](Replicated::read) it on any member.
+//! The replicated state machine API: [`replicate`] starts a member, which can [`propose`](Replicated::propose) commands and
+//! [`read`](Replicated::read) the state.
 
 mod backup;
 mod calls;
@@ -40,59 +40,26 @@ pub const MAX_COMMAND: usize = raft_replica::MAX_COMMAND;
 /// How long [`propose`](Replicated::propose) and [`read`](Replicated::read) wait for a leader. An election takes about a second.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A state that all members keep. Clones belong to the same member, and any thread may call any method.
+/// A handle to a replicated state machine, returned by [`replicate`]. It can be cloned, and used from any thread.
 ///
-/// It derefs to the [`Handle`] of its node. The node stops when the last clone and the last handle are dropped.
-/// To start it again in the same process, call [`shutdown`](Handle::shutdown) and [`join`](Handle::join) first: a drop does not wait.
+/// It dereferences to the node's [`Handle`]. The node stops when all clones and handles have been dropped, but dropping does not wait for
+/// that. To restart the node in the same process, call [`shutdown`](Handle::shutdown) and [`join`](Handle::join) first.
 pub struct Replicated<S: StateMachine> {
     node: Handle,
     shared: Arc<SharedState<S>>,
 }
 
-/// Starts a node that keeps `state` equal on all members.
+/// Starts a node that replicates `state` across the members of a cluster. The [crate documentation](crate) has an example.
 ///
-/// The first start stores `state` as the founding state. Later starts continue with the stored state, and a node that joins gets that of
-/// the cluster, whatever they pass. All founders must pass equal states: a founder whose state differs from that of the first one in the log
-/// stops with [`FoundersDiffer`](raft_replica::ApplyError::FoundersDiffer), which [`join`](Handle::join) returns.
+/// `state` is used only when the cluster is bootstrapped. After a restart, the node continues from its stored state, and a node that joins
+/// receives the cluster's state.
 ///
-/// ```no_run
-/// use std::collections::BTreeMap;
-/// use raft_driver_mio::raft_core::NodeId;
-/// use raft_driver_mio::raft_replica::{At, StateMachine};
-/// use raft_driver_mio::{Settings, replicate};
-/// use serde::{Deserialize, Serialize};
-///
-/// #[derive(Clone, Default, Serialize, Deserialize)]
-/// struct Visits(BTreeMap<String, u64>);
-///
-/// impl StateMachine for Visits {
-///     type Command = String;
-///     type Answer = u64;
-///
-///     fn apply(&mut self, page: String, _at: &At) -> u64 {
-///         let visits = self.0.entry(page).or_default();
-///         *visits += 1;
-///         *visits
-///     }
-/// }
-///
-/// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let listen: std::net::SocketAddr = "127.0.0.1:7401".parse()?;
-/// let mut settings = Settings::new("visits", NodeId(1), listen, "/var/lib/visits");
-/// settings.peers = vec![(NodeId(2), "127.0.0.1:7402".parse()?), (NodeId(3), "127.0.0.1:7403".parse()?)];
-/// settings.first_start = std::env::args().any(|argument| argument == "--init");
-/// let visits = replicate(settings, Visits::default())?;
-///
-/// let count = visits.propose("home".to_owned())?; // on any member, and it runs once
-/// let pages = visits.read(|visits| visits.0.len())?; // includes everything that was answered before
-/// println!("{count} visits, {pages} pages");
-/// # Ok(())
-/// # }
-/// ```
+/// All initial members must pass equal states. The first one recorded in the log wins, and a member whose state differs stops with
+/// [`FoundersDiffer`](raft_replica::ApplyError::FoundersDiffer), which [`join`](Handle::join) returns.
 ///
 /// # Errors
 ///
-/// [`StartError`] names the problem and the remedy.
+/// [`StartError`] describes the problem and how to fix it.
 pub fn replicate<S>(settings: Settings, state: S) -> Result<Replicated<S>, StartError>
 where
     S: Storage + Send + Sync + 'static,
@@ -102,17 +69,20 @@ where
     start(settings, state, None)
 }
 
-/// Founds a new cluster from a [backup](Replicated::backup), whose state replaces `state`. Call it for the first start of each founder,
-/// with the same backup and a new state directory. Later starts use [`replicate`].
+/// Bootstraps a new cluster from a [backup](Replicated::backup), whose content replaces `state`. Call this for the first start of each
+/// initial member, with the same backup and a new data directory. Use [`replicate`] for later starts.
 ///
-/// The members may be others than before. Give the cluster a new name or key, so that no old member is heard. Its time and version go
-/// on, and its terms [begin above the old ones](raft_replica::term_after_loss). Indexes begin anew, so a fencing token must begin with the term.
+/// The members may differ from those of the old cluster. Give the new cluster another name or key, so that it ignores any old member. The
+/// cluster time and the state machine version continue from the backup, and terms [start above the old
+/// ones](raft_replica::term_after_loss). Log indexes start over, so a fencing token must compare the term first.
 ///
-/// The first founder in the log decides the state. A founder with another backup, or with none, stops: [`join`](Handle::join) tells why.
+/// The first initial member recorded in the log determines the state. A member with a different backup, or with none, stops, and
+/// [`join`](Handle::join) returns the reason.
 ///
 /// # Errors
 ///
-/// [`StartError::Backup`] before any file is made, or an error of [`replicate`]. A directory that holds a member is refused.
+/// [`StartError::Backup`] if the backup is unusable, before any file is created. Otherwise as for [`replicate`]. A directory that already
+/// contains a member's state is rejected.
 pub fn restore<S>(
     mut settings: Settings,
     state: S,
@@ -148,32 +118,32 @@ where
 }
 
 impl<S: Storage> Replicated<S> {
-    /// Runs a command on the state of all members, once, and returns its answer. It is then on the disks of a majority.
+    /// Applies a command exactly once on every member, and returns its result. By then, a majority has the command on disk.
     ///
-    /// Any member takes commands. While no node leads, or too many commands wait, the caller waits for up to 30 seconds.
+    /// You can call this on any member. If there is no leader, or too many commands are queued, it blocks for up to 30 seconds.
     ///
     /// # Errors
     ///
-    /// [`CommandError::Refused`] if the command has not run and never will. [`CommandError::Unknown`] if it may have run:
-    /// [`resume`](Replicated::resume) asks for its answer. Do not repeat it, or it may run twice.
+    /// [`CommandError::Refused`] if the command was not applied and never will be. [`CommandError::Unknown`] if it may have been applied.
+    /// In that case, get its result with [`resume`](Replicated::resume); proposing it again could apply it twice.
     pub fn propose(&self, command: S::Command) -> Result<S::Answer, CommandError> {
         self.proposal(command).wait(PATIENCE)
     }
 
-    /// The same as a future, for any runtime. The command is proposed when the future is polled first. The future has no time limit: see
-    /// [`Proposal`].
+    /// The asynchronous version of [`propose`](Replicated::propose), for any runtime. The command is proposed when the future is first
+    /// polled. The future has no timeout: see [`Proposal`].
     ///
-    /// Commands run in the order in which a thread or task proposes them on one member, also across a change of the leader. Later ones may
-    /// overtake only a command that has timed out, waits for a newer [version](StateMachine::needs), or [allows it](Proposal::in_any_order).
+    /// Commands that one thread or task proposes on one member are applied in order, even across a leader change. A command can be
+    /// overtaken only if it has timed out, is waiting for a newer [version](StateMachine::needs), or [allows it](Proposal::in_any_order).
     pub fn proposal(&self, command: S::Command) -> Proposal<S> {
         Proposal::new(Arc::clone(&self.shared.calls), &command)
     }
 
-    /// Proposes a command unless too many wait already. The answer is a future, which need not be polled for the command to run.
+    /// Proposes a command without blocking, unless too many are queued. The command is applied even if the returned future is never polled.
     ///
     /// # Errors
     ///
-    /// The command, if 16 MiB of commands wait on this member.
+    /// Returns the command if 16 MiB of commands are already queued on this member.
     pub fn try_propose(&self, command: S::Command) -> Result<Proposal<S>, S::Command> {
         let calls = &self.shared.calls;
         match Prepared::new(&command).and_then(|prepared| calls.submit(prepared, false)) {
@@ -182,7 +152,7 @@ impl<S: Storage> Replicated<S> {
         }
     }
 
-    /// Runs a loop on the thread of the state machine. Returns the loop if another one runs there.
+    /// Runs an event loop on the state machine's thread, or returns it if another one already runs there.
     #[cfg_attr(
         not(feature = "kv"),
         allow(dead_code, reason = "only the store calls it")
@@ -191,15 +161,15 @@ impl<S: Storage> Replicated<S> {
         self.shared.share_thread(waker, tenant)
     }
 
-    /// The answer to a command that [may have run](CommandError::Unknown). It never runs again.
+    /// Waits for the result of a command that [may have been applied](CommandError::Unknown). This never applies it a second time.
     pub fn resume(&self, ticket: Ticket) -> Proposal<S> {
         let calls = &self.shared.calls;
         Proposal::submitted(Arc::clone(calls), Ok(calls.resume(ticket)))
     }
 
-    /// Looks at the state. It includes every command that was answered on any member before this call.
+    /// Performs a linearizable read: the state includes every command that completed on any member before this call.
     ///
-    /// `look` runs on this thread. No command is applied meanwhile, so be quick, or clone.
+    /// `look` runs on the calling thread, and blocks the state machine. Keep it short, or clone what you need.
     ///
     /// # Errors
     ///
@@ -213,8 +183,8 @@ impl<S: Storage> Replicated<S> {
         self.try_peek(look)
     }
 
-    /// The same as a future, for any runtime. It has no time limit, and may be dropped at any time. Its last poll waits for a running
-    /// `apply`.
+    /// The asynchronous version of [`read`](Replicated::read), for any runtime. It has no timeout, and is cancel safe. Its final poll
+    /// blocks until any `apply` in progress has returned.
     ///
     /// # Errors
     ///
@@ -226,14 +196,14 @@ impl<S: Storage> Replicated<S> {
         self.try_peek(look)
     }
 
-    /// Writes the state to a file for [`restore`], and returns the last entry in it. It includes every command that was answered before
-    /// this call. Commands wait only while the [image](Storage::image) is taken.
+    /// Writes the state to a file for [`restore`], and returns the index of the last entry that it covers. The backup includes every
+    /// command that completed before this call. Commands are blocked only while the [image](Storage::image) is taken.
     ///
-    /// This thread writes the file with mode 0600, syncs it and reads it back. Only then it replaces an earlier one.
+    /// The calling thread writes the file with mode 0600, syncs it and verifies it. Only then does it replace an existing file.
     ///
     /// # Errors
     ///
-    /// Those of [`read`](Replicated::read), or of the file.
+    /// As for [`read`](Replicated::read), or an I/O error.
     pub fn backup(&self, path: impl AsRef<Path>) -> Result<LogIndex, BackupError> {
         self.read(|_| ())?;
         let path = path.as_ref();
@@ -244,14 +214,14 @@ impl<S: Storage> Replicated<S> {
         Ok(applied)
     }
 
-    /// Whether this member leads and its state includes everything that was committed. Nobody else can have committed more while it
-    /// has a lease.
+    /// Whether this member holds the lease and has applied every committed entry. No other node can commit during the lease, so the local
+    /// state is then up to date.
     pub(crate) fn is_latest(&self) -> bool {
         self.shared.readers.is_latest(self.node.shared())
     }
 
-    /// Waits until this member's state includes every command that was answered before this call. Then [`peek`](Replicated::peek).
-    /// The future has no time limit, and may be dropped at any time.
+    /// Waits until this member has applied every command that completed before this call, so that a following [`peek`](Replicated::peek) is
+    /// linearizable. The future has no timeout, and is cancel safe.
     ///
     /// # Errors
     ///
@@ -266,48 +236,48 @@ impl<S: Storage> Replicated<S> {
         async move { applied.await.ok_or_else(|| readers.refusal()) }
     }
 
-    /// Looks at the state of this member, which may lag behind the others.
+    /// Reads this member's local state, which may be stale.
     ///
     /// # Panics
     ///
-    /// If the state machine has panicked, because its state may be half changed. [`try_peek`](Replicated::try_peek) returns an error
+    /// Panics if the state machine has panicked, because its state may be inconsistent. [`try_peek`](Replicated::try_peek) returns an error
     /// instead.
     pub fn peek<T>(&self, look: impl FnOnce(&S) -> T) -> T {
         let seen = self.try_peek(look);
-        seen.expect("the state machine has panicked, and its state may be half changed")
+        seen.expect("the state machine has panicked, and its state may be inconsistent")
     }
 
-    /// The same as [`peek`](Replicated::peek), without its panic.
+    /// Like [`peek`](Replicated::peek), but returns an error instead of panicking.
     ///
     /// # Errors
     ///
-    /// [`Refusal::Stopped`] if the state machine has panicked. [`join`](Handle::join) tells where.
+    /// [`Refusal::Stopped`] if the state machine has panicked. [`join`](Handle::join) reports where.
     pub fn try_peek<T>(&self, look: impl FnOnce(&S) -> T) -> Result<T, Refusal> {
         self.shared.machine().state().map(look)
     }
 
-    /// The [version](StateMachine::VERSION) that all members know, as far as this member has applied the log.
+    /// The state machine [version](StateMachine::VERSION) that all members support, as of this member's last applied entry.
     pub fn version(&self) -> u32 {
         self.shared.machine().replica().version()
     }
 
-    /// The time of the cluster, as this member knows it ([`At::time`](raft_replica::At::time)).
+    /// This member's estimate of the cluster time ([`At::time`](raft_replica::At::time)).
     pub fn time(&self) -> Duration {
         self.shared.readers.time()
     }
 
-    /// The last entry that this member has applied.
+    /// The index of the last entry that this member has applied.
     pub fn applied(&self) -> LogIndex {
         self.shared.readers.applied()
     }
 
-    /// Waits until this member has applied an entry after `seen`, and returns its last applied entry. `None` after the timeout, and at
-    /// once if the member has stopped: [`try_wait`](Replicated::try_wait) tells these apart.
+    /// Waits until this member has applied an entry after `seen`, and returns its applied index. Returns `None` on timeout, and immediately
+    /// if the member has stopped. [`try_wait`](Replicated::try_wait) distinguishes the two.
     pub fn wait(&self, seen: LogIndex, timeout: Duration) -> Option<LogIndex> {
         self.try_wait(seen, timeout).ok().flatten()
     }
 
-    /// The same as [`wait`](Replicated::wait), with `None` only after the timeout.
+    /// Like [`wait`](Replicated::wait), but returns `None` only on timeout.
     ///
     /// # Errors
     ///
@@ -316,8 +286,9 @@ impl<S: Storage> Replicated<S> {
         wait(&mut std::pin::pin!(self.changed(seen)), timeout).transpose()
     }
 
-    /// The same as a future, for any runtime. It has no time limit, and may be dropped at any time. Take `seen` from
-    /// [`applied`](Replicated::applied) before you look at the state, and no change is missed. Some entries change nothing.
+    /// The asynchronous version of [`wait`](Replicated::wait), for any runtime. It has no timeout, and is cancel safe.
+    ///
+    /// To miss no change, get `seen` from [`applied`](Replicated::applied) before you read the state. Not every entry changes the state.
     ///
     /// # Errors
     ///
@@ -331,7 +302,7 @@ impl<S: Storage> Replicated<S> {
         async move { applied.await.ok_or_else(|| readers.refusal()) }
     }
 
-    /// The node: who leads, who is a member, and leadership transfer.
+    /// The node's handle, for leadership, membership and status.
     pub fn node(&self) -> &Handle {
         &self.node
     }

@@ -1,4 +1,4 @@
-//! A value that another thread will supply: a future, which can also be waited for without a runtime.
+//! A oneshot channel whose receiver is a future, and a way to block on a future without a runtime.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 #[derive(Debug)]
 pub(crate) struct Promise<T>(Arc<Mutex<Slot<T>>>);
 
-/// The supplying end. If it is dropped, the promise yields `None`. Unlike a channel, it can supply under a lock and wake after it.
+/// The sending end. If it is dropped, the promise yields `None`. Unlike with a channel, the value can be stored while a lock is held, and
+/// the receiver woken after the lock is released.
 #[derive(Debug)]
 pub(crate) struct Supplier<T>(Option<Arc<Mutex<Slot<T>>>>);
 
@@ -42,7 +43,7 @@ impl<T> Supplier<T> {
         }
     }
 
-    /// Whether somebody still has the promise.
+    /// Whether the receiver still exists.
     pub(crate) fn is_awaited(&self) -> bool {
         self.0
             .as_ref()
@@ -69,7 +70,7 @@ impl<T> Promise<T> {
 impl<T> Drop for Promise<T> {
     fn drop(&mut self) {
         if Arc::strong_count(&self.0) > 1 {
-            // The waker would keep its task in memory.
+            // Drop the waker, which would otherwise keep its task alive.
             let _waker = std::mem::replace(&mut *lock(&self.0), Slot::Closed(None));
         }
     }
@@ -95,7 +96,7 @@ impl Wake for Unpark {
     }
 }
 
-/// Waits for a future on this thread. `None` after the timeout.
+/// Blocks this thread on a future. Returns `None` on timeout.
 pub(crate) fn wait<F: Future + Unpin>(future: &mut F, timeout: Duration) -> Option<F::Output> {
     let waker = Arc::new(Unpark(std::thread::current())).into();
     let mut context = Context::from_waker(&waker);

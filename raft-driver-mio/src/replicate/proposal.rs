@@ -1,4 +1,4 @@
-//! A command on its way, as a future.
+//! The future for a proposed command.
 
 use std::fmt;
 use std::pin::Pin;
@@ -11,20 +11,20 @@ use raft_replica::{Caller, CommandError, Prepared, Refusal, StateMachine};
 use super::calls::{Answer, Call, Calls, Conclude};
 use super::promise::wait;
 
-/// The answer to a command: a future for any runtime. [`wait`](Proposal::wait) needs none.
+/// The pending result of a command. Await it on any runtime, or block on it with [`wait`](Proposal::wait).
 ///
-/// **The future has no time limit:** without a majority it waits until the member stops. To limit it, give `&mut proposal` to the
-/// timeout of your runtime, and then call [`give_up`](Proposal::give_up), which tells whether the command may have run.
+/// **The future has no timeout:** without a majority, it waits until the member stops. To bound it, pass `&mut proposal` to your runtime's
+/// timeout, and then call [`give_up`](Proposal::give_up) to learn whether the command may have been applied.
 ///
-/// If it is dropped after the command was proposed, the command runs all the same, unless it still waits for room.
-#[must_use = "the command may have run or not until this has an answer"]
+/// Dropping the future does not cancel a command that was already proposed, unless it is still waiting for space in the queue.
+#[must_use = "only the result shows whether the command was applied"]
 pub struct Proposal<S: StateMachine> {
     calls: Arc<Calls<S>>,
     stage: Stage<S>,
 }
 
 enum Stage<S: StateMachine> {
-    /// It was not polled yet.
+    /// Not polled yet.
     New(Prepared<S>),
     Proposed(Call<S>),
     Refused(Refusal),
@@ -44,8 +44,8 @@ impl<S: StateMachine> Proposal<S> {
         Proposal { calls, stage }
     }
 
-    /// Lets later commands of this member run before this one, so that they are sent without waiting for its answer. Call it before the
-    /// first poll.
+    /// Allows later commands from this member to overtake this one, so that they can be sent without waiting for its result. Call this
+    /// before the first poll.
     pub fn in_any_order(mut self) -> Self {
         self.stage = match self.take_stage() {
             Stage::New(command) => Stage::New(command.in_any_order()),
@@ -58,32 +58,34 @@ impl<S: StateMachine> Proposal<S> {
         std::mem::replace(&mut self.stage, Stage::Refused(Refusal::Busy))
     }
 
-    /// Waits for the answer on this thread.
+    /// Blocks the calling thread until the result arrives, for at most `timeout`.
     ///
     /// # Errors
     ///
-    /// The errors of [`Replicated::propose`](crate::Replicated::propose), also after the timeout.
+    /// As for [`Replicated::propose`](crate::Replicated::propose), including on timeout.
     pub fn wait(self, timeout: Duration) -> Result<S::Answer, CommandError> {
-        // This thread proposes nothing meanwhile, and other threads expect no order.
+        // This thread cannot propose anything while it blocks, and there is no ordering between threads.
         let mut proposal = self.in_any_order();
         wait(&mut proposal, timeout).unwrap_or_else(|| proposal.give_up())
     }
 
-    /// Does not wait any longer, and learns what to conclude.
+    /// Stops waiting, and returns the result if it has already arrived.
     ///
     /// # Errors
     ///
-    /// There is none if the answer has arrived.
+    /// Without a result, the error says whether the command may have been applied.
     pub fn give_up(self) -> Result<S::Answer, CommandError> {
         self.end(Caller::give_up)
     }
 
-    /// The same, and never [resumes](crate::Replicated::resume) it. A command that has not run soon after this never will. One that is only
-    /// given up may run up to an hour later, over newer values.
+    /// Like [`give_up`](Proposal::give_up), for a command that you will never [resume](crate::Replicated::resume).
+    ///
+    /// An abandoned command is applied either soon or never. In contrast, a command that was only given up may be applied up to an hour
+    /// later, and overwrite newer values.
     ///
     /// # Errors
     ///
-    /// There is none if the answer has arrived.
+    /// Without a result, the error says whether the command may have been applied.
     pub fn abandon(self) -> Result<S::Answer, CommandError> {
         self.end(Caller::abandon)
     }
@@ -101,7 +103,7 @@ impl<S: StateMachine> Proposal<S> {
 
 impl<S: StateMachine> Drop for Proposal<S> {
     fn drop(&mut self) {
-        // Beyond the limit, a command takes memory only while its owner waits.
+        // A command that exceeds the queue limit may use memory only while its owner is waiting for it.
         if let Stage::Proposed(call) = &self.stage
             && !call.had_room
         {
@@ -121,7 +123,7 @@ impl<S: StateMachine> Future for Proposal<S> {
         };
         let answer = match &mut call {
             Ok(call) => Pin::new(&mut call.answer).poll(context).map(|answer| {
-                // Without an answer, another proposal has resumed the same ticket.
+                // The promise is empty if another proposal has resumed the same ticket.
                 answer.unwrap_or_else(|| self.calls.end(call, Caller::give_up))
             }),
             Err(refusal) => Poll::Ready(Err(CommandError::Refused(*refusal))),

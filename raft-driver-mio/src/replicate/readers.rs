@@ -11,7 +11,7 @@ use raft_replica::member::{Input, PendingReads, Token};
 use super::promise::{Promise, Supplier, promise};
 use crate::shared::Shared;
 
-/// How far the state machine is, and the threads and tasks that wait for it.
+/// The state machine's progress, and the threads and tasks that are waiting for it.
 #[derive(Default)]
 pub(super) struct Readers(Mutex<Reached>);
 
@@ -25,12 +25,12 @@ struct Reached {
     /// The readers that are not ready, in the order of their tokens.
     reads: Waiting<Token>,
     time: Duration,
-    /// When the last entry with a time was applied, or when this node began to lead: the time stands still while nobody leads.
+    /// When the last timestamped entry was applied, or when this node became leader. Cluster time does not advance without a leader.
     at: Option<Instant>,
     end: Option<Refusal>,
 }
 
-/// Before the list grows, it forgets the waits that have timed out.
+/// Adds a waiter. Abandoned waiters are removed before the list grows, so that timeouts do not leak memory.
 fn push<K>(waiting: &mut Waiting<K>, key: K, supplier: Supplier<LogIndex>) {
     if waiting.len() == waiting.capacity() {
         waiting.retain(|(_, supplier)| supplier.is_awaited());
@@ -60,7 +60,7 @@ impl Readers {
         self.lock().applied
     }
 
-    /// The cluster's time: that of the last entry, and the time since it was applied.
+    /// The cluster time: the timestamp of the last entry, plus the time since it was applied.
     pub(super) fn time(&self) -> Duration {
         let reached = self.lock();
         reached.time + reached.at.map_or(Duration::ZERO, |at| at.elapsed())
@@ -70,12 +70,12 @@ impl Readers {
         self.lock().at = Some(Instant::now());
     }
 
-    /// Why a promise has ended without a value.
+    /// The reason why a promise was closed without a value.
     pub(super) fn refusal(&self) -> Refusal {
         self.lock().end.unwrap_or(Refusal::Stopped)
     }
 
-    /// Promises the index of the last applied entry, once that is `index` or a later one.
+    /// Returns a promise of the applied index, which resolves once that has reached `index`.
     pub(super) fn reaches(&self, index: LogIndex) -> Promise<LogIndex> {
         let ((supplier, promise), mut reached) = (promise(), self.lock());
         if reached.applied >= index {
@@ -92,7 +92,7 @@ impl Readers {
         node.judge(|view, now| reached.pending.is_latest(view, now))
     }
 
-    /// Begins a linearizable read. Returns a promise of the applied index, and perhaps an input for the member.
+    /// Starts a linearizable read. Returns a promise of the applied index, and an input if the member must obtain a read index.
     pub(super) fn begin_read(&self, node: &Shared) -> (Promise<LogIndex>, Option<Input>) {
         let ((supplier, promise), mut reached) = (promise(), self.lock());
         if reached.end.is_some() {
@@ -128,7 +128,7 @@ impl Readers {
         let mut reached = self.lock();
         reached.end.get_or_insert(reason);
         let ended = (take(&mut reached.waiting), take(&mut reached.reads));
-        // The lock goes first: a waker may poll its task at once.
+        // Release the lock first, because a waker may poll its task immediately.
         drop(reached);
         drop(ended);
     }

@@ -1,4 +1,4 @@
-//! How a cluster goes on that has lost its majority for good.
+//! Disaster recovery for a cluster that has permanently lost its majority.
 
 use std::path::Path;
 use std::time::UNIX_EPOCH;
@@ -10,16 +10,16 @@ use rand_core::UnwrapErr;
 
 use crate::error::StartError;
 
-/// Makes a stopped member the only voter of its cluster, for the case that a majority is lost for good. Returns whether
-/// `confirm` agreed; if not, nothing has changed.
+/// Makes a stopped member the only voter, after its cluster has permanently lost its majority. Returns whether `confirm` agreed. If it did
+/// not, nothing has changed.
 ///
-/// Start the member again afterwards. Other nodes can then join it, under new ids. The removed members must never run
-/// again with their state: together they could still elect a leader. The term [leaps ahead](raft_replica::term_after_loss), so that
-/// no fencing token is given out twice.
+/// Restart the member afterwards. Other nodes can then join it under new ids. The removed members must never run again with their old data,
+/// because together they could still elect a leader. The term [jumps ahead](raft_replica::term_after_loss), so that no fencing token is
+/// issued twice.
 ///
 /// # Errors
 ///
-/// The node runs, its files cannot be used, or it has never received the log.
+/// The node is running, its files are unusable, or it has never received the log.
 pub fn recover(
     state_dir: &Path,
     confirm: impl FnOnce(&Survivor) -> bool,

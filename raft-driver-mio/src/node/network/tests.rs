@@ -24,7 +24,7 @@ use crate::clock::now;
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
-/// The longest wait before a test fails. No machine that works takes so long.
+/// A timeout that only a hung test reaches.
 const PATIENCE: Duration = Duration::from_secs(120);
 const BYTES: usize = 1 << 30;
 const HEARTBEAT: Duration = Duration::from_millis(5);
@@ -68,7 +68,7 @@ fn connected() -> [Node; 2] {
         let config = Config::new(id, Options::default()).unwrap();
         let listen = socket.local_addr().unwrap();
         let mut settings = Settings::new(identity, &config, listen, Instant::now());
-        // So long that no pause of a busy machine counts as an interruption of the network.
+        // Long enough that a pause on a busy machine is not mistaken for a network outage.
         settings.election_timeout = PATIENCE;
         settings.peers = vec![peer];
         socket.set_nonblocking(true).unwrap();
@@ -99,7 +99,7 @@ fn run_until(nodes: &mut [Node; 2], condition: impl Fn(&[Node; 2]) -> bool) {
     }
 }
 
-/// Also if the system or a network card can join no datagrams.
+/// Runs with and without segmentation offload.
 #[test]
 fn frames_arrive_whole_and_in_order() {
     for joins in [true, false] {
@@ -136,7 +136,7 @@ fn speed_of_a_bulk_transfer_and_of_heartbeats_beside_it() {
     delays.sort_unstable();
     let at = |percent: usize| delays[(delays.len() - 1) * percent / 100];
     println!(
-        "{} of {sent} heartbeats were answered, after {:?} (median), {:?} (99 %), {:?} (longest)",
+        "{} of {sent} heartbeats were acknowledged, after {:?} (median), {:?} (99 %), {:?} (longest)",
         delays.len(),
         at(50),
         at(99),
@@ -151,7 +151,7 @@ fn speed_of_a_bulk_transfer_and_of_heartbeats_beside_it() {
     }
 }
 
-/// Sends the bytes, and heartbeats beside them. Returns their number, and how long each answer took.
+/// Sends the bulk data along with heartbeats. Returns the number of heartbeats, and the round-trip time of each response.
 fn lead(node: &mut Node, done: &AtomicBool) -> (usize, Vec<Duration>) {
     let piece = Bytes::from(vec![7; 1 << 18]);
     let (mut left, mut sent, mut delays) = (BYTES, Vec::<Instant>::new(), Vec::new());
@@ -189,7 +189,7 @@ fn lead(node: &mut Node, done: &AtomicBool) -> (usize, Vec<Duration>) {
     (sent.len(), delays)
 }
 
-/// Takes the bytes, and answers heartbeats.
+/// Receives the bulk data, and responds to heartbeats.
 fn follow(node: &mut Node, done: &AtomicBool) {
     let mut received = 0;
     while !done.load(Ordering::Relaxed) {
