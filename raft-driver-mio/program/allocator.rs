@@ -1,27 +1,28 @@
-//! Under writes, a member would spend a tenth of its time in the allocator of glibc.
+//! The binary uses mimalloc, because under write load a member would spend a tenth of its time in glibc's allocator.
 
 use std::time::Duration;
 
-/// How long freed memory stays for the next request, in milliseconds, and how long at most in a member that falls idle.
+/// How long freed memory is kept for reuse, in milliseconds.
 const KEPT: std::ffi::c_long = 100;
+/// How often freed memory is returned to the system, so that an idle member does not keep it.
 const SWEEP: Duration = Duration::from_secs(3);
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 pub(crate) fn configure() {
-    // Freed memory goes back at once.
+    // By default, return freed memory immediately.
     mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, 0);
-    // The allocator asks for no huge pages, which would cost 25 MB. It has also forbidden them, and hooks and the program of
-    // `raft exec` would inherit that.
+    // Huge pages would cost 25 MB, so the allocator is built not to request them. It also disables them for the whole process, which hooks
+    // and the child of `raft exec` would inherit. Undo that.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(false);
 }
 
-/// Lets a member reuse freed memory. To get it from the system again would cost a fifth of the time of large writes.
+/// Lets a member reuse freed memory. Requesting it from the system again would take a fifth of the time of large writes.
 pub(crate) fn keep_freed_memory() -> std::io::Result<()> {
     mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, KEPT);
-    // The allocator looks at its clock only when it is called.
+    // The allocator checks its purge delay only when it is called.
     let sweep = || {
         loop {
             std::thread::sleep(SWEEP);

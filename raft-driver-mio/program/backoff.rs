@@ -1,10 +1,10 @@
-//! Exponential back-off before a program is started again.
+//! Exponential backoff before a child process or hook is restarted.
 
 use std::time::{Duration, Instant};
 
-/// The first delay. Each further one is twice as long.
+/// The initial delay, which doubles after each failure.
 const FIRST: Duration = Duration::from_secs(1);
-/// The longest delay. A run of this length resets the back-off.
+/// The maximum delay. A run that lasts this long resets the backoff.
 const LONGEST: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
@@ -14,7 +14,7 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
-    /// Begins a delay after a run of length `ran`, and returns its length.
+    /// Starts a delay after a run that lasted for `ran`, and returns the delay.
     pub(crate) fn begin(&mut self, ran: Duration) -> Duration {
         let delay = match self.last {
             Some(last) if ran < LONGEST => (last * 2).min(LONGEST),
@@ -25,7 +25,7 @@ impl Backoff {
         delay
     }
 
-    /// Whether a delay was begun and not finished.
+    /// Whether a delay has started and `finish` has not cleared it yet.
     pub(crate) fn waiting(&self) -> bool {
         self.until.is_some()
     }
@@ -35,7 +35,7 @@ impl Backoff {
         self.until
     }
 
-    /// Ends a delay whose time is over. True if there was one.
+    /// Clears the delay if it has expired, and returns whether it did.
     pub(crate) fn finish(&mut self) -> bool {
         let over = self.until.is_some_and(|until| until <= Instant::now());
         if over {

@@ -77,12 +77,12 @@ fn check(options: &Options) -> Result<String, String> {
     Ok(text)
 }
 
-/// Checks the options of one node, as [`config::read`] finds it.
+/// Validates the options of one node, which [`config::read`] selects.
 fn check_node(node: Option<u64>) -> Result<String, String> {
     let (mut args, _) = config::read::<Args>(node)?;
     let options = &mut args.options;
     let encrypted = options.key_file.is_some();
-    // Only the service knows its directories, and can read its credentials.
+    // These paths are defined, and credentials are readable, only inside the systemd service.
     for path in [&mut options.state_dir, &mut options.trace] {
         if path.as_deref().is_some_and(needs_service) {
             *path = Some(".".into());
@@ -101,7 +101,7 @@ fn check_node(node: Option<u64>) -> Result<String, String> {
     Ok(describe(&settings, &config, encrypted))
 }
 
-/// The consequences of the configuration, a line each.
+/// Describes the effects of the configuration, one per line.
 fn describe(settings: &Settings, config: &Config, encrypted: bool) -> String {
     let voters = voters(settings);
     let failures = (voters - 1) / 2;
@@ -156,7 +156,7 @@ fn voters(settings: &Settings) -> u32 {
     others.count() as u32 + 1
 }
 
-/// The time without an active leader after a crash. A new leader waits for `wait` before it is active.
+/// Describes how long there is no active leader after a crash. A new leader becomes active after `wait`.
 fn failover(settings: &Settings, config: &Config, wait: Duration) -> String {
     let voters = voters(settings);
     let (heartbeat, t) = (config.heartbeat_interval(), config.election_timeout());
@@ -164,8 +164,8 @@ fn failover(settings: &Settings, config: &Config, wait: Duration) -> String {
         return "none: without the crashed node there is no majority".to_owned();
     }
     let usual = if settings.prefer.is_empty() {
-        // The last heartbeat is half an interval old on average. The survivors wait for T, and then for a random
-        // part of T each, of which the smallest is T / n on average.
+        // On average, the last heartbeat is half an interval old. Each survivor waits for T plus a random fraction of T, and the smallest
+        // of those fractions averages T / n.
         format!("{} on average", ms(t + t / voters - heartbeat / 2 + wait))
     } else {
         // The first candidate depends on the nodes that run.
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn the_figures_follow_from_the_frames_and_the_timers() {
+    fn the_reported_times_follow_from_the_timeouts() {
         let (settings, config) = settings(50);
         let text = describe(&settings, &config, true);
         for part in [

@@ -1,4 +1,5 @@
-//! The options of all subcommands. Each subcommand needs them, because all share one file and one environment.
+//! The definition of the whole command line. Each subcommand needs the options of all others, because they share one configuration file and
+//! one environment.
 
 use std::sync::OnceLock;
 
@@ -9,7 +10,7 @@ use crate::notification::VARIABLES;
 
 static SUBCOMMANDS: OnceLock<fn() -> Command> = OnceLock::new();
 
-/// Takes the subcommands from `main`, so that none of them imports the others.
+/// Receives the definition from `main`, so that no subcommand has to import the others.
 pub(crate) fn set(subcommands: fn() -> Command) {
     SUBCOMMANDS.get_or_init(|| subcommands);
 }
@@ -26,10 +27,10 @@ pub(crate) fn command() -> Command {
     subcommands().mut_subcommands(|command| command.mut_args(adjust))
 }
 
-/// The command line without the variables that are empty, as in a template that was not filled in.
+/// The command line definition, ignoring environment variables that are empty, as they are in an unfilled template.
 pub(crate) fn parser() -> Command {
     let adjust = |option: Arg| match option.get_env().and_then(std::env::var_os) {
-        // An empty fencing token is a mistake, and raft fence names it.
+        // An empty fencing token is an error, which `raft fence` reports.
         Some(value)
             if value.as_encoded_bytes().trim_ascii().is_empty() && option.get_id() != "term" =>
         {
@@ -40,7 +41,7 @@ pub(crate) fn parser() -> Command {
     command().mut_subcommands(|command| command.mut_args(adjust))
 }
 
-/// Whether an option or a hook has this variable.
+/// Whether this environment variable belongs to an option, or is passed to hooks.
 pub(crate) fn knows_variable(variable: &str) -> bool {
     let cli = command();
     let mut options = cli.get_subcommands().flat_map(Command::get_arguments);

@@ -1,4 +1,5 @@
-//! `raft fence`: runs a program only if its term is the highest so far.
+//! `raft fence` runs a command only if its term is at least as high as any seen before. A lock serializes the commands, so a deposed leader
+//! cannot write after its successor has.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -18,12 +19,12 @@ use crate::program::ProgramError;
 
 /// Exit status: the term is lower than the highest in the file.
 const STALE: u8 = 76;
-/// Exit status: the lock is taken (EX_TEMPFAIL of sysexits.h).
+/// Exit status: another command holds the lock (EX_TEMPFAIL of sysexits.h).
 const BUSY: u8 = 75;
 /// Exit status: raft itself failed, as in env(1) and timeout(1).
 const FAILED: u8 = 125;
 
-/// The beginning of a file.
+/// The header of the fence file.
 const MAGIC: &str = "raft-fence 1";
 /// Interval between attempts to take the lock.
 const RETRY: Duration = Duration::from_millis(10);
@@ -76,10 +77,10 @@ pub(crate) fn run(args: Args) -> ExitCode {
     ExitCode::from(status)
 }
 
-/// An error and the exit status.
+/// An error message and its exit status.
 struct Error(String, u8);
 
-/// Becomes CMD. Returns only if that fails.
+/// Replaces this process with CMD. Returns only if that fails.
 fn fence(args: &Args) -> Error {
     let lock = match pass(args) {
         Ok(lock) => lock,
@@ -135,17 +136,17 @@ fn pass(args: &Args) -> Result<File, Error> {
             STALE,
         ));
     }
-    // Also if it is the same: its first writer may have died before the file was durable.
+    // Write even an unchanged term, because its first writer may have crashed before the file was durable.
     record(&state, term).map_err(|error| in_file(&error))?;
     Ok(lock)
 }
 
-/// FILE without symbolic links, so that all names of a file share its lock. FILE need not exist yet.
+/// Resolves symbolic links, so that all names of a file share one lock. The file need not exist yet.
 fn resolve(file: &Path) -> io::Result<PathBuf> {
     let mut path = file.to_owned();
     loop {
         match fs::canonicalize(&path) {
-            // A link may lead to a file that does not exist yet. A link to itself is another error.
+            // A link may point to a file that does not exist yet. A link loop produces a different error.
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             known => return known,
         }
@@ -211,7 +212,7 @@ fn lock_within(file: &File, wait: Duration, began: Instant) -> Result<(), TryLoc
     }
 }
 
-/// Whether `path` still names the file. A removed lock file does not keep others out.
+/// Whether `path` still refers to `file`. A lock on a file that has been removed excludes nobody.
 pub(crate) fn is_at(file: &File, path: &Path) -> io::Result<bool> {
     let opened = file.metadata()?;
     match fs::metadata(path) {

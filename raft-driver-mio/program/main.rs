@@ -1,4 +1,4 @@
-//! The program `raft`: one active instance of a program among several hosts.
+//! The `raft` binary: runs a cluster member, and provides the commands that operate a cluster.
 
 mod allocator;
 mod ask;
@@ -119,10 +119,10 @@ fn main() -> ExitCode {
     }
 }
 
-/// Prints the help, or an error in the options. The exit status of an error is 2, or 125 for a subcommand that passes
-/// on the status of another program.
+/// Prints the help or a usage error. An error exits with status 2, or with 125 for subcommands that pass through the status of another
+/// command.
 fn print_help_or_error(error: &clap::Error) -> ExitCode {
-    // It fails if nobody reads the output.
+    // This fails if the output is closed.
     let _ = error.print();
     match std::env::args_os().nth(1) {
         _ if !error.use_stderr() => ExitCode::SUCCESS,

@@ -71,7 +71,7 @@ pub(crate) fn completions(args: CompletionsArgs, mut cli: Command) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// All pages, by file name.
+/// All manual pages, with their file names.
 fn pages(mut cli: Command) -> io::Result<Vec<(String, String)>> {
     cli.build();
     let mut pages = Vec::new();

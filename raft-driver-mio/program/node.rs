@@ -90,7 +90,7 @@ pub(crate) fn run() -> ExitCode {
 
 fn start_and_wait() -> Result<(), Refusal> {
     let failed = |error| Refusal { error, status: 1 };
-    // Before the node starts, so that no signal is missed.
+    // Install the handlers before the node starts, so that no signal is missed.
     let signals = Signals::new(SIGNALS).map_err(|error| failed(format!("signals: {error}")))?;
     let (args, texts) = config::read::<Args>(None)?;
     let programs = args.hooks.check()?;
@@ -108,7 +108,7 @@ fn start_and_wait() -> Result<(), Refusal> {
         Some(hooks) => Box::new(hooks.stopper()),
         None => {
             let handle = handle.clone();
-            // Jobs that asked `raft is-leader` may still run.
+            // Jobs that checked `raft is-leader` may still be running.
             Box::new(move || handle.shutdown(Work::MayRun))
         }
     };
@@ -120,7 +120,7 @@ fn start_and_wait() -> Result<(), Refusal> {
     if args.exit_on_stdin_eof {
         let handle = handle.clone();
         thread::spawn(move || {
-            // An error ends the input too.
+            // Treat a read error like the end of the input.
             let _ = io::copy(&mut io::stdin(), &mut io::sink());
             handle.abort();
         });
@@ -154,7 +154,7 @@ fn log_status(handle: &Handle) {
     );
 }
 
-/// The first signal to stop ends the node in order, the second ends the process, even if the node hangs.
+/// The first termination signal shuts the node down gracefully. The second exits the process, even if the node hangs.
 fn obey_signals(
     mut signals: Signals,
     handle: Handle,

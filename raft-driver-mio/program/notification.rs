@@ -1,4 +1,4 @@
-//! Notifications about leadership for programs: variables, and for hooks also a line of JSON.
+//! Describes leadership events to child processes and hooks, as environment variables and, for hooks, as a line of JSON.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, absolute};
@@ -7,10 +7,10 @@ use raft_core::Term;
 use raft_driver_mio::{Handle, Settings, Status};
 use serde_json::{Map, Value, json};
 
-/// Version of the JSON object. It grows when a field changes its meaning or is removed, not when one is added.
+/// The schema version of the JSON object. It increases when a field is removed or changes its meaning, but not when one is added.
 const SCHEMA: u32 = 1;
 
-/// Variables of programs that are not options.
+/// The variables that are passed to child processes and hooks, and that do not correspond to options.
 pub(crate) const VARIABLES: [&str; 8] = [
     "RAFT_TERM",
     "RAFT_HOOK",
@@ -22,10 +22,10 @@ pub(crate) const VARIABLES: [&str; 8] = [
     "RAFT_LEASE_SECONDS",
 ];
 
-/// What a program is notified of.
+/// The reason for a notification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
-    /// This member leads in this term with a lease.
+    /// This member is the leader of this term, and holds the lease.
     Leader(Term),
     /// Another member leads.
     Follower,
@@ -65,7 +65,7 @@ pub(crate) struct Notifier {
 
 impl Notifier {
     pub(crate) fn new(settings: &Settings, kv: Option<SocketAddr>) -> Notifier {
-        // The program may run in another directory.
+        // The child may run in another working directory.
         let state_dir: &Path = &settings.state_dir;
         let state_dir = absolute(state_dir).unwrap_or_else(|_| state_dir.to_owned());
         Notifier {

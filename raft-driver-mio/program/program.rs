@@ -1,4 +1,4 @@
-//! Finds a program before it is needed.
+//! Checks at startup that a command exists and is executable, instead of failing only after an election.
 
 use std::env;
 use std::ffi::{OsStr, OsString};
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, access};
 
-/// The search path without PATH, as in execvp(3).
+/// The search path if PATH is not set, as in execvp(3).
 const DEFAULT_PATH: &str = "/bin:/usr/bin";
 
 /// A program that cannot be executed.
@@ -47,7 +47,7 @@ impl fmt::Display for ProgramError {
     }
 }
 
-/// Searches for a program as execvp(3) does, so that a member without its program does not start.
+/// Searches for the command as execvp(3) does.
 pub(crate) fn find(command: &[OsString]) -> Result<(), ProgramError> {
     let program = command.first().map_or(OsStr::new(""), OsString::as_os_str);
     let mut reason = io::ErrorKind::NotFound.into();

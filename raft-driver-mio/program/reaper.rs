@@ -1,7 +1,7 @@
-//! Process 1 of a container inherits all orphans, and must wait for them.
+//! PID 1 in a container inherits all orphans, and must reap them.
 //!
-//! A member cannot do that itself: it would take the exit statuses of its own hooks, and `raft exec` would kill the orphans as
-//! remains of its program. So process 1 runs the member as its child.
+//! A member cannot do that itself: it would consume the exit statuses of its own hooks, and `raft exec` would mistake the orphans for
+//! descendants of its child and kill them. So PID 1 only reaps, and runs the member as its child.
 
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
 use signal_hook::iterator::Signals;
 
-/// Runs this command again as a child, passes signals on to it, and returns its exit status.
+/// Runs this command again as a child, forwards signals to it, and returns its exit status.
 pub(crate) fn run(subcommand: &str, failure: u8) -> ExitCode {
     reap().unwrap_or_else(|error| {
         let remedy = "start it under an init, as with docker run --init";
@@ -47,7 +47,7 @@ fn spawn() -> io::Result<Pid> {
     let name = arguments.next().unwrap_or_default();
     // There may be no /proc.
     let mut command = Command::new(env::current_exe().unwrap_or_else(|_| name.clone().into()));
-    // In the group of this process it would get Ctrl-C twice, which ends a member without a hand-over.
+    // In this process's group, the member would receive Ctrl-C twice, and so exit without transferring leadership.
     command.arg0(name).args(arguments).process_group(0);
     if env::var_os("WATCHDOG_PID").is_some_and(|pid| pid == "1") {
         command.env_remove("WATCHDOG_PID");

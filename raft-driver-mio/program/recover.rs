@@ -1,4 +1,4 @@
-//! `raft recover`: goes on with one node after a majority was lost for good.
+//! `raft recover` continues with a single node after the majority is permanently lost.
 
 use std::io;
 use std::process::ExitCode;
@@ -81,6 +81,6 @@ Stop them if you can: until they reach this node, they could still elect a leade
 fn agrees() -> bool {
     crate::output::print("Go on with this node alone? Type yes: ");
     let mut line = String::new();
-    // Without an answer, nothing changes.
+    // If the input is closed, the answer is no.
     io::stdin().read_line(&mut line).is_ok() && line.trim().eq_ignore_ascii_case("yes")
 }

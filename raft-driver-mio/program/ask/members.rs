@@ -16,9 +16,9 @@ use super::{Failure, NO, TIMED_OUT, Target};
 use crate::member::options::parse_id;
 use crate::member::peers::{Peer, parse_peer};
 
-/// Interval between the steps of a change.
+/// The interval at which a change request is repeated.
 const REPEAT: Duration = Duration::from_millis(50);
-/// What a change waits for is told after this time. Most steps take less.
+/// How long a step must be stuck before its reason is printed. Most steps are faster.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Show the members of the cluster
@@ -42,7 +42,7 @@ pub(crate) struct MembersArgs {
     json: bool,
 }
 
-/// What the changes of members have in common.
+/// The options that all membership changes share.
 #[derive(Debug, clap::Args)]
 struct Change {
     #[command(flatten)]
@@ -232,7 +232,7 @@ impl Change {
     }
 }
 
-/// Repeats a change until it is done, and tells once what it waits for.
+/// Repeats a change request until it is done. Each reason for waiting is printed once.
 fn repeat(
     command: &str,
     state_dir: &Path,

@@ -1,4 +1,4 @@
-//! Commands that ask a running node over its control socket.
+//! Subcommands that talk to a running node over its control socket.
 
 pub(crate) mod leader;
 pub(crate) mod members;
@@ -17,16 +17,16 @@ use raft_driver_mio::control::client::AskError;
 use crate::input::path;
 use crate::member::{EX_CONFIG, config, options};
 
-/// Exit status: the answer is no, or the node refused.
+/// Exit status: the condition is false, or the node rejected the request.
 pub(crate) const NO: u8 = 1;
 /// Exit status: no leader is known.
 const NO_LEADER: u8 = 2;
-/// Exit status: no node answers.
+/// Exit status: the node does not respond.
 pub(crate) const NO_ANSWER: u8 = 3;
 /// Exit status after a timeout, as in timeout(1).
 const TIMED_OUT: u8 = 124;
 
-/// The node that a command asks.
+/// The node that a subcommand talks to.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Target {
     /// State directory of the node
@@ -50,7 +50,7 @@ impl Target {
     }
 }
 
-/// An error and the exit status.
+/// An error message and its exit status.
 pub(crate) struct Failure(pub(crate) String, pub(crate) u8);
 
 impl From<AskError> for Failure {

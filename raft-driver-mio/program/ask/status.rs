@@ -12,7 +12,7 @@ use raft_driver_mio::{Cause, LogStatus, ProgramEnd, ProgramStatus, Status};
 
 use super::{Failure, NO, NO_LEADER, Target, describe_flags, describe_leader};
 
-/// Interval between requests to the peers, whose datagrams may be lost.
+/// How often the request to the peers is repeated, because datagrams can be lost.
 const REPEAT_REQUEST: Duration = Duration::from_millis(100);
 const PEERS_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -45,7 +45,7 @@ pub(crate) struct Args {
     json: bool,
 }
 
-/// The output of `--json`. Scripts may test `ok`, as in an answer of the control socket.
+/// The output of `--json`. It includes `ok`, like a response of the control socket, because scripts may test it.
 #[derive(serde::Serialize)]
 struct Answer<'a> {
     #[serde(flatten)]
@@ -97,7 +97,7 @@ fn exit_status(status: &Status, all: bool) -> u8 {
     }
 }
 
-/// The status of a node when all its peers have answered it, or after the timeout.
+/// Returns the node's status once all its peers have reported, or after the timeout.
 pub(super) fn status_of_all(
     state_dir: &Path,
     timeout: Option<Duration>,
@@ -110,7 +110,7 @@ pub(super) fn status_of_all(
             client::ask_within(state_dir, &Request::AskPeers, own_timeout)?;
             requested = Some(Instant::now());
         }
-        // Before the status is made, so that a report of this age or less answers this command.
+        // Measure before fetching the status, so that any report at most this old arrived after the command started.
         let waited = began.elapsed();
         let mut status = client::status_within(state_dir, own_timeout)?;
         for peer in &mut status.peers {
@@ -125,7 +125,7 @@ pub(super) fn status_of_all(
     }
 }
 
-/// One line for the node, and one for its program, each peer and each reason for dropped datagrams.
+/// Formats one line for the node, and one each for its child process, its peers and its reasons for dropping datagrams.
 fn describe(status: &Status, all: bool) -> String {
     let mut text = super::describe(status);
     if status.lease_remaining_seconds > 0.0 {
@@ -193,7 +193,7 @@ fn describe_log(log: &LogStatus) -> String {
 
 fn describe_member(log: &LogStatus, id: NodeId) -> String {
     match log.members.iter().find(|member| member.id == id) {
-        // A node that joins knows no members yet.
+        // A joining node does not know the membership yet.
         None if log.members.is_empty() => String::new(),
         None => ", no member".to_owned(),
         Some(member) => {

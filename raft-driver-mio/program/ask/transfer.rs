@@ -126,8 +126,8 @@ fn send(target: &Target, request: &Request) -> Result<u8, Failure> {
     Ok(0)
 }
 
-/// Asks for a transfer, and waits until the leadership has ended, or with `await_successor` until another node leads.
-/// Returns the next leader and its term, if they are known.
+/// Requests a transfer, and waits until this node has stepped down or, with `await_successor`, until another node is leader. Returns the
+/// new leader and its term, if they are known.
 fn hand_over(
     state_dir: &Path,
     to: Option<NodeId>,
@@ -135,7 +135,7 @@ fn hand_over(
     await_successor: bool,
 ) -> Result<Option<(NodeId, Term)>, Failure> {
     let deadline = Instant::now().checked_add(timeout);
-    // Before the request, so that no change after it is missed.
+    // Subscribe before sending the request, so that no change is missed.
     let mut states = client::watch(state_dir)?;
     states.next(deadline)?;
     let answer = client::ask(state_dir, &Request::Transfer { to })?;
@@ -147,7 +147,7 @@ fn hand_over(
         let (me, now) = (change.node_id, change.term);
         let lost = change.lost.as_ref().is_some_and(|lost| lost.term == term);
         if now < term {
-            // From before the request.
+            // This status predates the request.
         } else if now == term && change.role == RoleKind::Leader && !lost {
             if stopping && !change.handing_over {
                 return failed(format!(

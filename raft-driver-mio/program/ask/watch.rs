@@ -9,7 +9,7 @@ use raft_driver_mio::duration;
 
 use super::{Failure, NO_ANSWER, TIMED_OUT, Target, describe};
 
-/// Interval between attempts to reach a node that does not answer.
+/// The interval between attempts to reach a node that does not respond.
 const RETRY: Duration = Duration::from_millis(50);
 
 /// Print the state of a running node now, and after each change
@@ -108,13 +108,13 @@ fn wait_for(args: &WaitArgs) -> Result<u8, Failure> {
     let mut latest = "the node has not answered".to_owned();
     loop {
         let mut states = client::watch_within(&state_dir, left().min(client::TIMEOUT));
-        // Until the node ends or the time is over.
+        // Follow the node until it stops or the timeout expires.
         loop {
             match states.as_mut().map(|states| states.next(deadline)) {
                 Ok(Ok(Some(change))) if holds(&change) => return Ok(0),
                 Ok(Ok(Some(change))) => {
                     latest = describe(&change);
-                    // A watch does not report the progress of the log.
+                    // A watch does not report log progress, so poll by reconnecting.
                     if args.ready {
                         break;
                     }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 pub(super) type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-/// The state that the members keep.
+/// The replicated state.
 #[derive(Clone, Serialize, Deserialize)]
 struct Count(u64);
 
@@ -26,7 +26,7 @@ impl StateMachine for Count {
     }
 }
 
-/// A line that a member prints for the demo.
+/// A line that a member prints for the demo's main process.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Line {
     Counted(u64),
@@ -38,7 +38,7 @@ pub(super) fn now() -> f64 {
     Instant::now().since_start().as_secs_f64()
 }
 
-/// Counts once for each line on standard input. The process ends with the demo, whose end closes the pipe.
+/// Increments the counter once per line on standard input. When the demo exits, the pipe closes and this process exits too.
 pub(super) fn run(dir: &Path, numbers: &[String], options: Options) -> Result<()> {
     let numbers: Vec<u16> = numbers
         .iter()

@@ -1,4 +1,4 @@
-//! `raft demo`: a count that no killed leader can lose.
+//! `raft demo`: increments a replicated counter while killing leaders, and checks that no increment is lost.
 
 mod args;
 mod member;
@@ -23,9 +23,9 @@ pub(crate) use args::Args;
 use member::{Line, Result, now};
 use report::{Kill, Process, Report};
 
-/// How long the members may take for a count, beside the time for elections.
+/// The timeout for one increment, in addition to the time allowed for elections.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// How far the client counts between two kills.
+/// The number of increments between two kills.
 const COUNTS: u64 = 100;
 
 pub(crate) fn run(args: Args) -> ExitCode {
@@ -79,7 +79,7 @@ struct Member(Child, Process);
 
 impl Drop for Member {
     fn drop(&mut self) {
-        // Both fail only for a process that has ended.
+        // Both fail only if the process has already exited.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -97,7 +97,7 @@ impl Demo {
         });
         let dir = tempfile::Builder::new().prefix("raft-demo-").tempdir();
         let dir = dir.map_err(|error| format!("{error}: set TMPDIR to a directory that exists"))?;
-        // All are bound before the first is closed, so that all ports differ.
+        // Bind all sockets before closing any, so that the ports are distinct.
         let sockets: io::Result<Vec<_>> = (0..args.nodes)
             .map(|_| UdpSocket::bind("127.0.0.1:0"))
             .collect();
@@ -142,7 +142,7 @@ impl Demo {
             .arg(self.state_dir(index))
             .arg((index + 1).to_string())
             .args(&self.ports);
-        // Ctrl-C is for the demo alone.
+        // A separate process group keeps Ctrl-C from reaching the members.
         command
             .process_group(0)
             .stdin(Stdio::piped())
@@ -189,7 +189,7 @@ impl Demo {
         Ok(())
     }
 
-    /// Counts for a while and kills the leader. Returns the milliseconds until the next count.
+    /// Increments the counter for a while, and kills the leader. Returns the milliseconds until the next increment succeeded.
     fn kill_leader(&mut self) -> Result<u128> {
         let follower = (self.leader()? + 1) % self.members.len();
         for _ in 0..COUNTS {
@@ -227,7 +227,7 @@ impl Demo {
         TIMEOUT + 10 * self.args.election_timeout
     }
 
-    /// Counts once, on one of the members.
+    /// Increments the counter through one member.
     fn count_on(&mut self, index: usize) -> Result<()> {
         self.members[index]
             .0
@@ -243,7 +243,7 @@ impl Demo {
         Ok(())
     }
 
-    /// Waits until a member leads and no member lacks a count.
+    /// Waits until there is an active leader and no member lags, and returns the leader's index.
     fn leader(&mut self) -> Result<usize> {
         let deadline = Instant::now() + self.timeout();
         while Instant::now() < deadline {
@@ -264,7 +264,7 @@ impl Demo {
         Err(format!("no leader within {:?}", self.timeout()).into())
     }
 
-    /// Handles events until a member has counted, or the time is over.
+    /// Handles events until a member reports an increment, or the timeout expires.
     fn next_count(&mut self, timeout: Duration) -> Result<Option<u64>> {
         let began = Instant::now();
         loop {
@@ -287,7 +287,7 @@ impl Demo {
         }
     }
 
-    /// Prints a line; an error if nobody reads it any more.
+    /// Prints a line. Fails if the output has been closed.
     fn say(&self, line: &str) -> Result<()> {
         let is_read = match self.args.json {
             true => writeln!(io::stderr(), "{line}").is_ok(),

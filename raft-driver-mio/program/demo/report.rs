@@ -1,4 +1,4 @@
-//! The elections of a demo, for `--json`. Times are in seconds.
+//! Records the elections of a demo, for `--json`. Times are in seconds.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::args::Args;
 use super::member::Result;
 
-/// A process: its member, and how often that member was started before.
+/// Identifies a process by its node id, and by how often that node was started before.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) struct Process {
     pub(super) node: usize,
@@ -32,13 +32,13 @@ pub(super) struct Kill {
 pub(super) struct Report {
     pub(super) began: f64,
     pub(super) kills: Vec<Kill>,
-    /// The status of the latest leader, which has timed round trips and syncs.
+    /// The status of the latest leader, which has measured round trips and syncs.
     pub(super) status: Status,
     leaders: BTreeMap<u64, Leader>,
 }
 
 impl Report {
-    /// Records a leadership. An error if another process has led in its term.
+    /// Records a leadership. Fails if another process was leader in the same term.
     pub(super) fn leads(
         &mut self,
         process: Process,
@@ -119,7 +119,7 @@ impl Report {
         })
     }
 
-    /// The average failover that the timers, the network and the disk imply, and its parts.
+    /// The average failover time that the timeouts, the network and the disk predict, and its components.
     fn implied(&self, args: &Args) -> (f64, Value) {
         let (t, heartbeat) = (
             args.election_timeout.as_secs_f64(),
@@ -132,8 +132,8 @@ impl Report {
             .first()
             .map_or(0.0, |peer| mean(&peer.rtt_seconds));
         let sync = mean(&self.status.sync_seconds);
-        // Each of k candidates waits for T and a random part of T, and the least part is T / (k + 1) on average. The
-        // survivors count from the last heartbeat. With one or two members the killed one is a candidate again.
+        // Each of k candidates waits for T plus a random fraction of T, and the smallest fraction averages T / (k + 1). The survivors'
+        // timers started at the last heartbeat. With one or two members, the killed one is restarted and is a candidate too.
         let (timers, steps) = match args.nodes {
             1 => (t + t / 2.0, 1.0),
             2 => (t + t / 3.0 - heartbeat / 4.0, 2.0),

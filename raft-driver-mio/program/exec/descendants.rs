@@ -1,4 +1,4 @@
-//! Kills all descendants of this process, also those that left their process group or session.
+//! Kills all descendants of this process, including those that have left their process group or session.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Seek};
@@ -10,15 +10,15 @@ use rustix::process::{
     set_child_subreaper, wait,
 };
 
-/// Pause before /proc is read again after it could not be read.
+/// The delay before retrying a failed read of /proc.
 const RETRY: Duration = Duration::from_millis(10);
 
 /// The descendants of this process, which adopts their orphans.
 pub(crate) struct Descendants {
-    /// The kernel's list of the children of the main thread, orphans included. It is opened at the start, because no
-    /// file descriptor may be free later. `None` if the kernel has no such list (CONFIG_PROC_CHILDREN).
+    /// The kernel's list of the main thread's children, including adopted orphans. It is opened at startup, because the process may be out
+    /// of file descriptors later. `None` if the kernel was built without CONFIG_PROC_CHILDREN.
     main_thread: Option<File>,
-    /// Children that this process had at its start. They do not belong to the program.
+    /// Children that this process already had at startup. They are unrelated to CMD, and are not killed.
     spared: Vec<Pid>,
 }
 
@@ -27,7 +27,7 @@ impl Descendants {
     ///
     /// # Errors
     ///
-    /// /proc does not show this process under its own id, so it cannot show its children either.
+    /// Fails if /proc belongs to another PID namespace, because it then cannot list this process's children.
     pub(crate) fn adopt() -> io::Result<Descendants> {
         let me = getpid();
         let shown = fs::read_link("/proc/self").ok();
@@ -46,20 +46,19 @@ impl Descendants {
         Ok(descendants)
     }
 
-    /// Kills `group` and every descendant that is not spared, and returns when all of them are dead. `ended` is called
-    /// with each child that has ended.
+    /// Kills `group` and every descendant that is not spared, and returns once all of them are dead. Calls `ended` for each reaped child.
     ///
     /// A descendant that left the group becomes a child of this process when its parent dies, and is killed then.
     pub(crate) fn kill(&mut self, group: Option<Pid>, mut ended: impl FnMut(Pid, WaitStatus)) {
         if let Some(group) = group {
-            // It fails if the group has ended.
+            // This fails if the group no longer exists.
             let _ = kill_process_group(group, Signal::KILL);
         }
         let mut options = WaitOptions::NOHANG;
         loop {
             match wait(options) {
                 Ok(Some((child, status))) => {
-                    // Its id can be given to another process from now on.
+                    // Its pid can now be reused by another process.
                     self.spared.retain(|spared| *spared != child);
                     ended(child, status);
                     options = WaitOptions::NOHANG;
@@ -77,13 +76,13 @@ impl Descendants {
                     options = WaitOptions::empty();
                 }
                 Ok(_) if !self.spared.is_empty() => return,
-                // There are children, but they cannot be listed now: too many files are open, say.
+                // There are children, but they cannot be listed right now, for example because too many files are open.
                 Ok(_) | Err(_) => std::thread::sleep(RETRY),
             }
         }
     }
 
-    /// The children of this process that are not spared, including those that have ended and were not waited for.
+    /// The children of this process that are not spared, including zombies.
     fn children(&mut self) -> io::Result<Vec<Pid>> {
         let spared = &self.spared;
         let not_spared = |mut children: Vec<Pid>| {
@@ -95,7 +94,7 @@ impl Descendants {
             None => Vec::new(),
         });
         if children.is_empty() {
-            // The list may lack a child while another one ends, and lacks those that another thread started.
+            // The list can miss a child while another one exits, and omits children that other threads started.
             return children_among_all().map(not_spared);
         }
         Ok(children)
@@ -109,7 +108,7 @@ fn read_children(list: &mut File) -> io::Result<Vec<Pid>> {
     Ok(text.split_whitespace().filter_map(parse).collect())
 }
 
-/// Looks at every process of the machine.
+/// Finds the children by scanning all of /proc.
 fn children_among_all() -> io::Result<Vec<Pid>> {
     let me = getpid();
     let mut children = Vec::new();
@@ -123,18 +122,18 @@ fn children_among_all() -> io::Result<Vec<Pid>> {
     Ok(children)
 }
 
-/// The parent of a process, or `None` if the process has ended or belongs to another user.
+/// The parent of a process, or `None` if the process has exited or belongs to another user.
 fn parent(pid: Pid) -> io::Result<Option<Pid>> {
     let stat = match fs::read_to_string(format!("/proc/{pid}/stat")) {
         Ok(stat) => stat,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        // With `hidepid=1` (ProtectProc=noaccess of systemd), /proc lists the processes of other users, but hides their
-        // parents. A child has the user of this process.
+        // With `hidepid=1` (systemd's ProtectProc=noaccess), /proc lists other users' processes but denies access to them. Skipping those
+        // is safe, because children run as the same user.
         Err(error) if error.kind() == ErrorKind::PermissionDenied => return Ok(None),
         Err(error) if Errno::from_io_error(&error) == Some(Errno::SRCH) => return Ok(None),
         Err(error) => return Err(error),
     };
-    // The name is in parentheses and may hold any character. The state and the parent follow it.
+    // The name is in parentheses, and may contain any character. The state and the parent's pid follow it.
     let after_name = stat.rsplit_once(')').map(|(_, after)| after);
     Ok(after_name.and_then(|fields| parse(fields.split_whitespace().nth(1)?)))
 }

@@ -1,4 +1,4 @@
-//! The threads of the supervisor. They report events, and extend the lease of the program.
+//! The supervisor's helper threads, which report events and forward lease extensions to the keeper.
 
 use std::io;
 use std::sync::mpsc::Sender;
@@ -20,9 +20,9 @@ pub(super) enum Event {
     /// The state of the node changed.
     Changed,
     Signal(i32),
-    /// The node has answered the request to hand over.
+    /// The node has responded to the leadership transfer request.
     HandedOver,
-    /// A notice of the keeper with this number, or `None` at its end.
+    /// A notice from the keeper with this number, or `None` when its connection closes.
     Keeper(u64, Option<Notice>),
 }
 
@@ -45,17 +45,17 @@ pub(super) fn report_signals(mut signals: Signals, events: &Sender<Event>) {
     });
 }
 
-/// Starts the task that hands the leadership over after the program has ended.
+/// Starts the task that transfers leadership after the child has exited.
 pub(super) fn start_hand_over(handle: &Handle, events: &Sender<Event>) -> io::Result<Task> {
     let (handle, events) = (handle.clone(), events.clone());
     Task::start("raft-hand-over", move || {
-        // The node may refuse: nobody can take over, or it does not lead any more.
+        // This fails if no other node can take over, or if this one is not the leader.
         let _ = handle.hand_over(None, Work::Ended);
         let _ = events.send(Event::HandedOver);
     })
 }
 
-/// Tells the keeper each extension of the lease, on a thread that nothing else can block.
+/// Forwards each lease extension to the keeper, on a thread that nothing else can block.
 pub(super) fn extend_lease(handle: &Handle, link: &SharedLink) {
     let (handle, link) = (handle.clone(), Arc::clone(link));
     thread::spawn(move || {

@@ -1,6 +1,6 @@
 //! The exit statuses of `raft exec`.
 
-/// Exit status for failures of the program raft itself, as in timeout(1) and env(1).
+/// Exit status for a failure of `raft` itself, as in timeout(1) and env(1).
 pub(super) const FAILED: u8 = 125;
 /// Exit status of `--once` after the leadership was lost, EX_TEMPFAIL of sysexits.h.
 pub(super) const LEADERSHIP_LOST: u8 = 75;

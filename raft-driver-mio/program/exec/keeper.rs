@@ -1,7 +1,7 @@
-//! The keeper: the parent process of the program. It kills the program when the lease or the supervisor ends.
+//! The keeper is the process between the supervisor and the child. It kills the child when the lease expires or the supervisor exits.
 //!
-//! The supervisor sends it the end of the lease, as a reading of CLOCK_BOOTTIME, which counts suspended time. The
-//! keeper sets a timer to it. It uses neither disk nor network.
+//! The supervisor sends it the lease's expiry as a reading of CLOCK_BOOTTIME, which includes time spent suspended, and the keeper sets a
+//! timer. It uses neither disk nor network, so the child is killed on time even if the supervisor hangs.
 
 use std::ffi::OsString;
 use std::io::{self, ErrorKind, Read, Write};
@@ -51,26 +51,26 @@ struct Keeper {
     command: Vec<OsString>,
     grace: Duration,
     supervisor: UnixStream,
-    /// Bytes of orders that are not complete.
+    /// The start of an order that has not been received completely.
     received: Vec<u8>,
-    /// Readable when a child has ended.
+    /// Becomes readable on SIGCHLD.
     child_ended: UnixStream,
     timer: OwnedFd,
     descendants: Descendants,
     program: Option<Program>,
 }
 
-/// The running program.
+/// The running child process.
 struct Program {
     term: u64,
-    /// The process, which leads a process group.
+    /// The child is also the leader of its process group.
     pid: Pid,
     lease_end: Instant,
-    /// Whether the lease has ended. No late order can extend it.
+    /// Whether the lease has expired. After that, a late order cannot extend it.
     lease_over: bool,
-    /// When the program is killed, if it was asked to end.
+    /// When to kill the child, if it has been asked to exit.
     kill_at: Option<Instant>,
-    /// How the process ended.
+    /// The exit status, once the child has been reaped.
     status: Option<WaitStatus>,
 }
 
@@ -80,8 +80,8 @@ impl Keeper {
         let (child_ended, sender) = UnixStream::pair()?;
         child_ended.set_nonblocking(true)?;
         signal_hook::low_level::pipe::register(SIGCHLD, sender)?;
-        // A signal to all processes of a service must not end the keeper before the program. Handle it: the program
-        // would inherit an ignored signal.
+        // A signal sent to all processes of a service must not terminate the keeper before the child. Install handlers instead of ignoring
+        // the signals, because the child would inherit that.
         for signal in [SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2] {
             signal_hook::flag::register(signal, Arc::<AtomicBool>::default())?;
         }
@@ -104,7 +104,7 @@ impl Keeper {
         loop {
             self.set_timer()?;
             self.wait()?;
-            // Orders first: one that extends the lease may have arrived in time.
+            // Read orders first, because a lease extension may have arrived just in time.
             let connected = self.read_orders();
             self.reap();
             self.enforce();
@@ -115,7 +115,7 @@ impl Keeper {
         }
     }
 
-    /// Waits for an order, the end of a child, or the timer.
+    /// Waits for an order, SIGCHLD, or the timer.
     fn wait(&self) -> io::Result<()> {
         let mut sources = [
             PollFd::new(&self.supervisor, PollFlags::IN),
@@ -128,7 +128,7 @@ impl Keeper {
         }
     }
 
-    /// Sets the timer to the next deadline of the program. Zero clears it.
+    /// Sets the timer to the child's next deadline. A value of zero disarms it.
     fn set_timer(&self) -> io::Result<()> {
         let due = self.program.as_ref().map(Program::due);
         let since_start = due.map_or(Duration::ZERO, Instant::since_start);
@@ -146,7 +146,7 @@ impl Keeper {
         Ok(())
     }
 
-    /// Carries out the orders that have arrived. False if the supervisor is gone.
+    /// Executes the orders that have arrived. Returns false if the supervisor is gone.
     fn read_orders(&mut self) -> bool {
         let mut buffer = [0; 4096];
         loop {
@@ -192,7 +192,7 @@ impl Keeper {
                     program.ask_to_end(signal);
                 }
             }
-            // A late order, for a program that has ended. The supervisor will learn of the end.
+            // A late order for a child that has already exited. The supervisor is about to receive that notice.
             (Order::Start { .. } | Order::Extend { .. }, _)
             | (Order::GiveUp | Order::Signal { .. } | Order::Stop { .. }, None) => {}
         }
@@ -228,7 +228,7 @@ impl Keeper {
         }
     }
 
-    /// Reaps the children that have ended, and notes how the program did.
+    /// Reaps exited processes, and records the child's exit status.
     fn reap(&mut self) {
         let mut buffer = [0; 64];
         while self
@@ -245,7 +245,7 @@ impl Keeper {
         }
     }
 
-    /// Ends a program whose lease or time is over, and what a program that has ended left behind.
+    /// Kills the child once its deadline has passed. If it has exited by itself, kills any processes that it left behind.
     fn enforce(&mut self) {
         let Some(program) = &mut self.program else {
             return;
@@ -259,7 +259,7 @@ impl Keeper {
         }
     }
 
-    /// Kills the program and all its descendants, and reports the end.
+    /// Kills the child and all its descendants, and notifies the supervisor.
     fn kill(&mut self) {
         let Some(mut program) = self.program.take() else {
             return self.descendants.kill(None, |_, _| {});
@@ -277,7 +277,7 @@ impl Keeper {
     }
 
     fn tell(&mut self, notice: &Notice) {
-        // Notices are few and short, so they fit into the buffer. If the supervisor is gone, the next read shows it.
+        // Notices are few and short, so they fit into the socket's buffer. If the supervisor is gone, the next read detects that.
         let _ = self.supervisor.write_all(&line(notice));
     }
 }
@@ -290,7 +290,7 @@ impl Program {
         deadlines.min().unwrap_or(self.lease_end)
     }
 
-    /// The lease ended at `ended`. The program has `grace` to end by itself.
+    /// Handles the lease expiring at `ended`. The child has `grace` to exit by itself.
     fn end_lease(&mut self, ended: Instant, grace: Duration) {
         if self.lease_over {
             return;
@@ -308,14 +308,14 @@ impl Program {
 
     fn ask_to_end(&self, signal: i32) {
         self.send(signal);
-        // A stopped process gets the signal when it continues.
+        // A stopped process handles the signal only once it continues.
         self.send(SIGCONT);
     }
 
     /// Sends a signal to the process group.
     fn send(&self, signal: i32) {
         if let Some(signal) = Signal::from_named_raw(signal) {
-            // It fails if the group has ended.
+            // This fails if the group no longer exists.
             let _ = kill_process_group(self.pid, signal);
         }
     }

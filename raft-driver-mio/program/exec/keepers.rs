@@ -1,4 +1,4 @@
-//! The keeper of the supervisor, and its successor if it is lost.
+//! Manages the supervisor's keeper process, and replaces it if it dies.
 
 use std::ffi::OsString;
 use std::io;
@@ -12,7 +12,7 @@ use super::events::{Event, SharedLink, lock};
 use super::link::Keeper;
 use super::protocol::Order;
 
-/// The shortest time between two starts of a keeper.
+/// The minimum time between two keeper starts.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Keepers {
@@ -22,7 +22,7 @@ pub(super) struct Keepers {
     events: Sender<Event>,
     link: SharedLink,
     current: Option<Keeper>,
-    /// Number of keepers so far.
+    /// The number of keepers started so far, which identifies the current one.
     number: u64,
     last_start: Option<Instant>,
 }
@@ -50,7 +50,7 @@ impl Keepers {
         &self.link
     }
 
-    /// When the next keeper may start. `None` if one runs.
+    /// When the next keeper may start, or `None` if one is running.
     pub(super) fn next_start(&self) -> Option<Instant> {
         match self.last_start {
             _ if self.current.is_some() => None,
@@ -76,23 +76,23 @@ impl Keepers {
         number == self.number
     }
 
-    /// False if there is no keeper.
+    /// Returns false if there is no keeper.
     pub(super) fn send(&self, order: &Order) -> bool {
         let link = lock(&self.link);
         link.as_ref().inspect(|link| link.send(order)).is_some()
     }
 
-    /// Kills the keeper, and with it the program.
+    /// Kills the keeper, and with it the child.
     pub(super) fn kill(&mut self) {
         self.current.iter_mut().for_each(Keeper::kill);
     }
 
-    /// Cleans up after a keeper whose connection has ended. The system kills the program of a dead keeper. The
-    /// descendants of the program are children of this process now.
+    /// Cleans up after a keeper whose connection has closed. The kernel kills the child of a dead keeper, but the child's descendants are
+    /// reparented to this process, and must be killed here.
     pub(super) fn clean_up(&mut self, program: Option<Pid>) {
         *lock(&self.link) = None;
         if let Some(mut keeper) = self.current.take() {
-            // A keeper that was stopped for long has only lost its connection.
+            // A keeper that was stopped for a long time has lost its connection, but is still alive.
             keeper.kill();
             keeper.wait();
         }

@@ -15,26 +15,25 @@ use rustix::net::{SendFlags, send};
 
 use super::protocol::{Notice, Order, line, next_line};
 
-/// This program, even if its file was replaced or removed.
+/// The running binary, even if its file has been replaced or removed.
 pub(crate) const THIS_PROGRAM: &str = "/proc/self/exe";
 
-/// Timeout for the end of a keeper after its connection was closed.
+/// How long a keeper may take to exit after its connection is closed.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A running keeper. If it is dropped, the connection closes, and the keeper kills the program and ends.
+/// A running keeper. Dropping it closes the connection, which makes the keeper kill the child and exit.
 #[derive(Debug)]
 pub(crate) struct Keeper {
     process: Child,
     link: Link,
 }
 
-/// Sends orders to a keeper. It closes if the keeper reads too slowly, which ends the program.
+/// Sends orders to a keeper. If the keeper reads too slowly, the link is closed, which terminates the child.
 #[derive(Clone, Debug)]
 pub(crate) struct Link(Arc<UnixStream>);
 
 impl Keeper {
-    /// Starts a keeper for `command`. `heard` is called with each notice, and with `None` at the end, on a thread of
-    /// its own.
+    /// Starts a keeper for `command`. A separate thread calls `heard` with each notice, and with `None` when the connection closes.
     pub(crate) fn start(
         command: &[OsString],
         grace: Duration,
@@ -66,14 +65,13 @@ impl Keeper {
         self.link.clone()
     }
 
-    /// Kills the keeper, even if it is stopped. The system then kills the program, and descendants of the program
-    /// become orphans.
+    /// Kills the keeper, even if it is stopped. The kernel then kills the child, whose descendants become orphans.
     pub(crate) fn kill(&mut self) {
-        // It fails if the keeper has ended.
+        // This fails if the keeper has already exited.
         let _ = self.process.kill();
     }
 
-    /// Waits for the end of the keeper.
+    /// Waits for the keeper to exit.
     pub(crate) fn wait(&mut self) {
         let _ = self.process.wait();
     }
@@ -86,7 +84,7 @@ impl Drop for Keeper {
         while matches!(self.process.try_wait(), Ok(None)) && Instant::now() < deadline {
             thread::sleep(TIMEOUT / 100);
         }
-        // A keeper that is stopped has not ended.
+        // A keeper that was stopped by a signal cannot exit by itself.
         self.kill();
         self.wait();
     }
@@ -97,14 +95,14 @@ impl Link {
     pub(crate) fn send(&self, order: &Order) {
         let line = line(order);
         let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
-        // The buffer holds hundreds of orders. A keeper that leaves them unread does not work.
+        // The buffer holds hundreds of orders, so it fills up only if the keeper is stuck.
         if send(&*self.0, &line, flags) != Ok(line.len()) {
             self.close();
         }
     }
 
     fn close(&self) {
-        // It fails if the other end is closed.
+        // This fails if the other end is already closed.
         let _ = self.0.shutdown(Shutdown::Both);
     }
 }

@@ -1,9 +1,10 @@
-//! `raft exec`: a program that runs on one host of the cluster at a time.
+//! `raft exec` runs a command, called the child, on one host of the cluster at a time. The child must be dead before another node can start
+//! its own, even if any of the processes involved is killed or stopped.
 //!
-//! Three processes stand between the cluster and the program. The *supervisor* (this process) is a member of the
-//! cluster. The *keeper* is the parent of the program. It knows the end of the lease, and kills the program and all its
-//! descendants when the lease or the supervisor ends. The *shim* asks the system to be killed with the keeper, and
-//! becomes the program. So the program ends whichever of them is killed, and also if the supervisor is stopped.
+//! - The *supervisor* (this process) is a member of the cluster.
+//! - The *keeper* is the child's parent. It knows when the lease expires, and kills the child and all its descendants then, or when the
+//!   supervisor exits.
+//! - The *shim* asks the kernel to kill it when the keeper dies, and then executes the command, becoming the child.
 
 mod descendants;
 mod events;
@@ -121,9 +122,9 @@ pub(crate) fn run(args: Args) -> ExitCode {
     ExitCode::from(status)
 }
 
-/// Runs the member, and the program while the member leads. Returns the exit status.
+/// Runs the member, and the child while the member is leader. Returns the exit status.
 fn supervise() -> Result<u8, Refusal> {
-    // Before the member starts, so that no signal is missed.
+    // Install the handlers before the member starts, so that no signal is missed.
     let signals = Signals::new(signals::HANDLED).map_err(|error| Refusal {
         error: format!("signals: {error}"),
         status: FAILED,
@@ -136,12 +137,12 @@ fn supervise() -> Result<u8, Refusal> {
             .into());
     }
     let mut settings = args.options.settings()?;
-    // The supervisor has its own timeout for the program.
+    // The supervisor enforces its own timeout for stopping the child.
     settings.stop_timeout = Some(Duration::MAX);
     let notifier = Notifier::new(&settings, args.options.kv);
     let time_to_kill = match settings.validate() {
         Ok(config) => member::time_to_kill(&config, settings.kill_delay, args.program.grace)?,
-        // The start of the member reports the error.
+        // Starting the member reports this error.
         Err(_) => Duration::ZERO,
     };
     let started = member::start(&args.options, settings, texts);

@@ -1,4 +1,4 @@
-//! The options of `raft exec` for its program.
+//! The options of `raft exec` that concern the child process.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use raft_driver_mio::duration;
 
 use super::signals::{self, List};
 
-// No doc comment: clap would take it for the description of the subcommand.
+// No doc comment, because clap would use it as the subcommand's description.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ProgramOptions {
     /// Time between --stop-signal and SIGKILL in an orderly hand-over

@@ -1,4 +1,4 @@
-//! The messages between supervisor and keeper: one JSON object a line, over a socket.
+//! The messages between supervisor and keeper, sent over a socket as one JSON object per line.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,19 +6,19 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Order {
-    /// Start the program. Its lease ends at `until`.
+    /// Start the child. Its lease expires at `until`.
     Start {
         term: u64,
         until: u64,
         environment: Vec<(String, String)>,
     },
-    /// The lease of this term is extended until then.
+    /// The lease of this term now expires at `until`.
     Extend { term: u64, until: u64 },
     /// The lease has ended.
     GiveUp,
-    /// Send a signal to the process group of the program.
+    /// Send a signal to the child's process group.
     Signal { signal: i32 },
-    /// End the program: send this signal, and SIGKILL after `timeout` nanoseconds.
+    /// Stop the child: send this signal, and SIGKILL after `timeout` nanoseconds.
     Stop { signal: i32, timeout: u64 },
 }
 
@@ -26,17 +26,17 @@ pub(crate) enum Order {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Notice {
-    /// The program runs. Its process leads its process group.
+    /// The child is running, as the leader of its own process group.
     Started { pid: i32 },
-    /// The program and all its descendants are dead, or were not started.
+    /// The child and all its descendants are dead, or were never started.
     Ended(End),
 }
 
-/// How the program ended.
+/// Why the child is not running.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum End {
-    /// By itself or after [`Order::Stop`], with this exit status; 128+N after signal N.
+    /// It exited by itself or after [`Order::Stop`], with this status, which is 128+N for signal N.
     Status(u8),
     /// The lease ended.
     LeaseOver,
@@ -46,7 +46,7 @@ pub(crate) enum End {
 
 /// Encodes a message as a line.
 pub(crate) fn line(message: &impl Serialize) -> Vec<u8> {
-    // These messages can always be encoded.
+    // Encoding these types cannot fail.
     let mut line = serde_json::to_vec(message).unwrap_or_default();
     line.push(b'\n');
     line

@@ -1,4 +1,4 @@
-//! The shim: a process that the system kills with its parent, and that becomes the program.
+//! The shim arranges to be killed when its parent dies, and then executes the command.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
@@ -27,7 +27,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
         );
         return ExitCode::from(FAILED);
     }
-    // The keeper may have ended before the request.
+    // The keeper may have died before the death signal was set.
     if getppid() != Pid::from_raw(args.parent) {
         return ExitCode::from(FAILED);
     }

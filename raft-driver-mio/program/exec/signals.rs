@@ -1,11 +1,11 @@
-//! The names of signals.
+//! Parses signal names.
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
 
 /// The signals that the supervisor handles.
 pub(crate) const HANDLED: [i32; 6] = [SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2];
 
-/// The signals that can be passed on to the program.
+/// The signals that can be forwarded to the child.
 const FORWARDABLE: [(&str, i32); 4] = [
     ("HUP", SIGHUP),
     ("QUIT", SIGQUIT),

@@ -1,4 +1,4 @@
-//! The supervisor runs the program while this member leads, and only then.
+//! The supervisor runs the child while this member is the active leader, and at no other time.
 
 use std::ffi::OsString;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
@@ -24,39 +24,39 @@ use crate::member::background::Task;
 use crate::member::{Member, Refusal, systemd};
 use crate::notification::{Event as LeaderEvent, Notifier};
 
-/// Time for the keeper to report the end of the program, in addition to the time that the program has.
+/// How long the keeper may take to report the child's exit, in addition to the child's own stop timeout.
 const KEEPER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What to run, and how.
 pub(crate) struct Plan {
     pub(crate) command: Vec<OsString>,
     pub(crate) options: ProgramOptions,
-    /// Time for the program to die after SIGKILL when the lease is lost.
+    /// How long the child may take to die from SIGKILL after the lease is lost.
     pub(crate) time_to_kill: Duration,
     pub(crate) descendants: Descendants,
     pub(crate) notifier: Notifier,
 }
 
-/// A run of the program.
+/// One run of the child.
 struct Run {
     term: Term,
     began: StdInstant,
-    /// The process group of the program, once it has started.
+    /// The child's process group, once it has started.
     group: Option<Pid>,
-    /// Whether the program was asked to end.
+    /// Whether the child has been asked to exit.
     stopping: bool,
     /// Whether the lease is lost.
     lost: bool,
-    /// When the supervisor kills the keeper, because the program should have ended.
+    /// When to kill the keeper, because the child should have exited by then.
     deadline: Option<StdInstant>,
 }
 
-/// The decision that this member ends.
+/// A decision to exit, which is pending until the child and the node have stopped.
 struct Exit {
     status: u8,
     /// The signal that requested it.
     signal: Option<i32>,
-    /// Whether the node was told.
+    /// Whether the node has been told to shut down.
     shutting_down: bool,
 }
 
@@ -68,19 +68,19 @@ struct Supervisor {
     notifier: Notifier,
     keepers: Keepers,
     run: Option<Run>,
-    /// The program as the status of the node shows it.
+    /// The child's status, as published through the node.
     program: ProgramStatus,
     backoff: Backoff,
     reload: Task,
     hand_over: Task,
-    /// Whether the node has not answered a request to hand over.
+    /// Whether a leadership transfer request is awaiting the node's response.
     handing_over: bool,
     exit: Option<Exit>,
 }
 
-/// Runs until the member ends, and returns the exit status.
+/// Runs until the member stops, and returns the exit status.
 pub(crate) fn run(member: Member, signals: Signals, plan: Plan) -> Result<u8, Refusal> {
-    // Dropped at the end of this function, so that the last lines are written.
+    // Keep the logger until the end of this function, so that the last lines are written.
     let Member {
         handle,
         reload,
@@ -147,7 +147,7 @@ impl Supervisor {
         }
     }
 
-    /// Does what is due. Returns the exit status when the member has ended.
+    /// Performs the actions that are due. Returns the exit status once the member has stopped.
     fn advance(&mut self) -> Option<Result<u8, Refusal>> {
         if self.run.is_some() {
             self.oversee();
@@ -158,7 +158,7 @@ impl Supervisor {
             return Some(self.finish());
         }
         if self.handing_over {
-            // The answer decides what comes next.
+            // The next step depends on the node's response.
             return None;
         }
         if let Some(exit) = &mut self.exit {
@@ -192,7 +192,7 @@ impl Supervisor {
     }
 
     fn start_program(&mut self, term: Term) {
-        // Before the check that this member is active: a later extension reaches the keeper by itself.
+        // Read the lease before checking that this member is active. Any later extension reaches the keeper through `extend_lease`.
         let lease = self.handle.wait_lease(None, Duration::ZERO);
         let active = |_: &_| self.handle.active().is_some_and(|(now, _)| now == term);
         let Some((_, until)) = lease.filter(active) else {
@@ -217,7 +217,7 @@ impl Supervisor {
         }
     }
 
-    /// Ends the program when its lease is lost or it is asked to end.
+    /// Stops the child if the lease is lost, or if a shutdown or leadership transfer was requested.
     fn oversee(&mut self) {
         let Some(run) = &mut self.run else {
             return;
@@ -228,13 +228,12 @@ impl Supervisor {
         if !run.lost && !self.handle.lease().is_some_and(leased) {
             run.lost = true;
             warn!(event = "lease_lost", node = self.node.0, term = run.term.0);
-            // The keeper has half of the time. The other half is for the system, if the supervisor has to kill the
-            // keeper.
+            // The keeper gets half of the time. The other half is left for the kernel, in case the supervisor has to kill the keeper.
             run.deadline = Some(now + self.options.grace + self.time_to_kill / 2);
             self.keepers.send(&Order::GiveUp);
         } else if asked && !run.stopping && !run.lost {
             run.stopping = true;
-            // Load balancers and jobs must not rely on the program any more.
+            // From here on, load balancers and jobs must not rely on the child.
             self.handle.set_idle(true);
             let timeout = self.options.stop_timeout;
             run.deadline = now.checked_add(timeout + KEEPER_TIMEOUT);
@@ -262,7 +261,7 @@ impl Supervisor {
         }
     }
 
-    /// The program and all its descendants are dead.
+    /// Handles the notice that the child and all its descendants are dead.
     fn ended(&mut self, end: End) {
         let Some(run) = self.run.take() else {
             return;
@@ -303,7 +302,7 @@ impl Supervisor {
             let remedy = "find out why the program ended: it must stay in the foreground";
             let seconds = delay.as_secs_f64();
             warn!(event = "program_waits", node, seconds, remedy);
-            // Another host may succeed. This one does not take over again during the delay.
+            // The child may succeed on another host, so do not campaign during the backoff.
             let _ = self.handle.set_fit(false);
             self.request_hand_over();
         } else if lost {
@@ -316,7 +315,7 @@ impl Supervisor {
         }
     }
 
-    /// A leader whose program failed may have found nobody to take over. Another member may be able to by now.
+    /// Retries the transfer of a leader whose child failed, in case another member has become able to take over.
     fn retry_hand_over(&mut self) {
         let is_idle = self.run.is_none() && self.exit.is_none() && !self.handing_over;
         if is_idle && self.backoff.waiting() && self.handle.leadership().is_some() {
@@ -324,7 +323,7 @@ impl Supervisor {
         }
     }
 
-    /// Does not wait for the node, which may wait for its disk for ever.
+    /// Does not wait for the node, which may be blocked on its disk indefinitely.
     fn request_hand_over(&mut self) {
         self.handing_over = true;
         self.hand_over.request();
@@ -336,7 +335,7 @@ impl Supervisor {
         }
     }
 
-    /// Ends this member. The first decision counts.
+    /// Schedules the exit of this member. The first call determines the status.
     fn exit_with(&mut self, status: u8, signal: Option<i32>) {
         self.exit.get_or_insert(Exit {
             status,
@@ -356,7 +355,7 @@ impl Supervisor {
         Err(Refusal { error, status })
     }
 
-    /// Returns an exit status if the signal ends this process at once.
+    /// Returns an exit status if the signal must terminate this process immediately.
     fn on_signal(&mut self, signal: i32) -> Option<u8> {
         if ![SIGTERM, SIGINT].contains(&signal) {
             if signal == SIGHUP {
@@ -375,7 +374,7 @@ impl Supervisor {
                 self.exit_with(0, Some(signal));
             }
             Some(exit) if exit.signal.is_none() => exit.signal = Some(signal),
-            // The second signal kills the program, the third ends this process, even if the node hangs.
+            // The second signal kills the child. The third terminates this process, even if the node hangs.
             Some(exit) if self.run.is_some() && exit.status == 0 => {
                 exit.status = killed;
                 let (signal, timeout) = (SIGKILL, 0);
@@ -390,11 +389,11 @@ impl Supervisor {
         let program = self.run.as_ref().and_then(|run| run.group);
         self.keepers.clean_up(program);
         error!(event = "keeper_lost", node = self.node.0);
-        // If this member still leads, the program starts again with the next keeper.
+        // If this member is still leader, the next keeper restarts the child.
         self.ended(End::LeaseOver);
     }
 
-    /// Time until something is due.
+    /// The time until the next deadline.
     fn timeout(&self) -> Duration {
         let now = StdInstant::now();
         let until = |at: StdInstant| at.saturating_duration_since(now);
@@ -414,7 +413,7 @@ impl Supervisor {
         let keeper = self.keepers.next_start().map(until);
         let due = [may_start, keeper, self.backoff.until().map(until)];
         match due.into_iter().flatten().min() {
-            // A missing lease comes with a change of the state, or with the next heartbeat.
+            // The lease is not there yet. It arrives with a status change, or after the next heartbeat.
             Some(Duration::ZERO) => self.handle.config().heartbeat_interval(),
             due => due.unwrap_or(LONG),
         }

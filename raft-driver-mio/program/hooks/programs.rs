@@ -1,4 +1,4 @@
-//! The options that name the hooks.
+//! The options that configure hooks.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,10 +8,10 @@ use raft_driver_mio::duration;
 use crate::input::path;
 use crate::program;
 
-/// A hand-over waits for a hook, and for this time.
+/// How much longer than the hook timeout a leadership transfer waits.
 const SLACK: Duration = Duration::from_secs(1);
 
-// No doc comment: clap would take it for the description of the subcommand.
+// No doc comment, because clap would use it as the subcommand's description.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Programs {
     /// Program to run when this node leads with a lease
@@ -49,7 +49,7 @@ impl Hook {
 }
 
 impl Programs {
-    /// The hooks, if there are any. An error if one cannot be executed.
+    /// Returns the hooks, or `None` if none is configured. Fails if one is not executable.
     pub(crate) fn check(self) -> Result<Option<Programs>, String> {
         let mut any = false;
         for hook in Hook::ALL {
@@ -70,7 +70,7 @@ impl Programs {
         }
     }
 
-    /// How long a hand-over waits for the hooks.
+    /// How long a leadership transfer waits for the hooks.
     pub(crate) fn stop_timeout(&self) -> Duration {
         self.hook_timeout.saturating_add(SLACK)
     }

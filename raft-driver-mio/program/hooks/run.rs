@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
-/// Variables that a hook inherits. Others may be secret.
+/// The environment variables that a hook inherits. Others may contain secrets.
 const INHERITED: [&str; 10] = [
     "PATH",
     "HOME",
@@ -22,18 +22,18 @@ const INHERITED: [&str; 10] = [
     "TMPDIR",
     "XDG_RUNTIME_DIR",
 ];
-/// Time between two looks at a running hook.
+/// The interval at which a running hook is polled.
 const INTERVAL: Duration = Duration::from_millis(5);
 
 #[derive(Debug)]
 pub(crate) enum Outcome {
     Succeeded,
     Failed(String),
-    /// It was killed, because it was outdated.
+    /// It was killed, because the state that it was started for has passed.
     Outdated,
 }
 
-/// Runs a hook to its end. Kills its process group after `timeout`, or when `outdated` returns true.
+/// Runs a hook until it exits. Kills its process group after `timeout`, or when `outdated` returns true.
 pub(crate) fn run(
     program: &Path,
     environment: Vec<(String, String)>,
@@ -77,14 +77,14 @@ fn spawn(program: &Path, environment: Vec<(String, String)>, input: &str) -> io:
         .process_group(0)
         .spawn()?;
     if let Some(mut stdin) = child.stdin.take() {
-        // The line fits into the pipe. A hook need not read it.
+        // The line fits into the pipe's buffer, so this does not block if the hook never reads it.
         let _ = stdin.write_all(input.as_bytes());
     }
     Ok(child)
 }
 
 fn kill(child: &mut Child) {
-    // The process was not waited for, so no other process can have its id.
+    // The process has not been reaped, so its pid cannot have been reused.
     let _ = kill_process_group(Pid::from_child(child), Signal::KILL);
     let _ = child.wait();
 }
@@ -105,7 +105,7 @@ mod tests {
     fn shell(script: &str, timeout: Duration, outdated: bool) -> Outcome {
         let dir = tempfile::tempdir().expect("a directory");
         let program = dir.path().join("hook");
-        // Another process writes it: a file that this process has open for writing cannot be executed.
+        // Write the script from another process, because a file that this process has open for writing cannot be executed.
         let write = "printf '#!/bin/sh\\n%s\\n' \"$1\" > \"$0\" && chmod 700 \"$0\"";
         let written = Command::new("sh")
             .args(["-c", write])

@@ -1,4 +1,7 @@
-//! Runs the hooks one after the other, according to the latest state of the node.
+//! Runs the hooks one at a time, based on the node's latest state.
+//!
+//! Every run of `--on-leader`, even a failed one, is followed by a successful `--on-follower` before the node campaigns again or reports
+//! its work as stopped.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -14,7 +17,7 @@ use super::run::{Outcome, run};
 use crate::backoff::Backoff;
 use crate::notification::{Event, Notifier};
 
-/// How often a hook failed or took too long, for the metrics.
+/// The number of hooks that failed or timed out, for the metrics.
 pub(crate) static FAILURES: AtomicU64 = AtomicU64::new(0);
 
 /// Timeout when nothing is due.
@@ -42,7 +45,7 @@ impl Hooks {
         }
     }
 
-    /// Waits for the last hook. False if work of the leadership may still run.
+    /// Waits for the last hook. Returns false if the leader's work may still be running.
     pub(crate) fn join(self) -> bool {
         self.thread.join().unwrap_or(false)
     }
@@ -50,7 +53,7 @@ impl Hooks {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// Work of an earlier leadership may still run. `--on-follower` has to end it.
+    /// Work from an earlier leadership may still be running, and `--on-follower` must stop it.
     Unclean,
     Clean,
     /// `--on-leader` has succeeded in this term.
@@ -71,7 +74,7 @@ struct Worker {
     leader_backoff: Backoff,
     /// Back-off after `--on-follower` failed.
     follower_backoff: Backoff,
-    /// The latest notification of `--on-change`.
+    /// The last state that was passed to `--on-change`.
     told: Option<(Event, Term, Option<NodeId>)>,
 }
 
@@ -84,7 +87,7 @@ pub(crate) fn start(handle: &Handle, notifier: Notifier, programs: Programs) -> 
     });
     let unclean = programs.on_follower.is_some();
     if unclean {
-        // In time: a node that was just started does not campaign before its first election timeout.
+        // This is early enough, because a node does not campaign before its first election timeout.
         let _ = handle.set_fit(false);
     }
     let worker = Worker {
@@ -127,7 +130,7 @@ impl Worker {
                 State::Unclean if may_clean || ending => {
                     self.clean(&status);
                     if self.state == State::Unclean && ending {
-                        // End as in a crash. In an orderly end the successor would start its work at once.
+                        // Stop as if crashed. After a graceful shutdown, the successor would start its work immediately.
                         self.handle.abort();
                         return false;
                     }
@@ -149,12 +152,12 @@ impl Worker {
         }
     }
 
-    /// The term in which `--on-leader` should have run.
+    /// The term for which this node should be doing a leader's work, if any.
     fn entitled(&self, status: &Status) -> Option<Term> {
         let leadership = status.leadership?;
         let free = !status.handing_over && !self.stopping && !self.leader_backoff.waiting();
         let (term, _) = self.handle.active()?;
-        // Hooks are told `status`, so it must show the confirmed leadership.
+        // `status` is passed to the hooks, so it must show the confirmed leadership too.
         (free && leadership.confirmed && term == leadership.term).then_some(term)
     }
 
@@ -170,7 +173,7 @@ impl Worker {
             self.handle.shutdown(self.work());
         } else if status.handing_over || self.leader_backoff.waiting() {
             if status.leadership.is_some() {
-                // The node may refuse: nobody can take over, or it does not lead any more.
+                // This fails if no other node can take over, or if this one is not the leader.
                 let _ = self.handle.hand_over(None, self.work());
             }
         } else if let Some(term) = entitled {
@@ -178,7 +181,7 @@ impl Worker {
         }
     }
 
-    /// What the successor is told. Only `--on-follower` ends the work of jobs that asked `raft is-leader`.
+    /// What to report to the successor. Jobs that checked `raft is-leader` are stopped only if there is an `--on-follower` hook.
     fn work(&self) -> Work {
         match self.programs.on_follower {
             Some(_) => Work::Ended,
@@ -213,7 +216,7 @@ impl Worker {
     }
 
     fn clean(&mut self, status: &Status) {
-        // From now until `--on-leader`, `raft is-leader` starts no work that the hook would miss.
+        // Make `raft is-leader` fail until the next `--on-leader`, so that no job starts that this hook would miss.
         self.handle.set_idle(self.programs.on_follower.is_some());
         let event = if status.stopped || self.stopping {
             Event::Stopping
@@ -240,7 +243,7 @@ impl Worker {
         }
     }
 
-    /// Runs `--on-change` if it was not told the latest state. False if there was nothing to tell.
+    /// Runs `--on-change` if it has not seen the latest state. Returns false if there was nothing to report.
     fn report_change(&mut self) -> bool {
         let status = self.handle.latest();
         let clean_first = self.state == State::Unclean && !self.follower_backoff.waiting();
@@ -267,7 +270,7 @@ impl Worker {
         self.run(Hook::Change, event, status, while_leading)
     }
 
-    /// Runs a hook, if it is given. With `while_leading`, kills it when this node does not lead in that term any more.
+    /// Runs a hook, if it is configured. With `while_leading`, kills it as soon as this node stops being the leader of that term.
     fn run(
         &mut self,
         hook: Hook,
@@ -305,13 +308,13 @@ impl Worker {
             }
         }
         if changes > 1 {
-            // The next hook is told only the latest state.
+            // The next hook sees only the latest state.
             info!(event = "hook_changes_merged", node, hook = path, changes);
         }
         outcome
     }
 
-    /// Waits for a message for `timeout`, and takes all that have arrived. Returns the number of changes.
+    /// Waits at most `timeout` for a message, and then drains the channel. Returns the number of status changes.
     fn take_wakes(&mut self, timeout: Duration) -> u64 {
         let mut changes = 0;
         let mut next = self.wake.recv_timeout(timeout).ok();
@@ -325,7 +328,7 @@ impl Worker {
         changes
     }
 
-    /// Time until something is due.
+    /// The time until the next deadline.
     fn timeout(&self) -> Duration {
         let now = StdInstant::now();
         let until = |at: StdInstant| at.saturating_duration_since(now);
@@ -339,7 +342,7 @@ impl Worker {
         };
         let backoff = self.leader_backoff.until().map(until);
         match [by_state, backoff].into_iter().flatten().min() {
-            // A missing lease comes with a change of the state, or with the next heartbeat.
+            // The lease is not there yet. It arrives with a status change, or after the next heartbeat.
             Some(Duration::ZERO) => self.handle.config().heartbeat_interval(),
             due => due.unwrap_or(LONG),
         }

@@ -1,4 +1,4 @@
-//! Addresses to listen on, and the address of the store.
+//! Parses listen addresses, and the store's address or URL.
 
 use std::net::SocketAddr;
 
@@ -24,7 +24,7 @@ pub(crate) fn listen_http(text: &str) -> Result<SocketAddr, String> {
     listen(url.map_or(text, |rest| rest.trim_end_matches('/')))
 }
 
-/// A member and its clients share `kv` and `RAFT_KV`, so both take a URL.
+/// A member and its clients share the `kv` key and `RAFT_KV`, so both accept a URL.
 pub(crate) fn listen_kv(text: &str) -> Result<SocketAddr, String> {
     let store = Store::parse(text)?;
     if store.password.is_some() {
@@ -53,7 +53,7 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    /// An error does not repeat the text, which may hold a password.
+    /// Errors never quote the input, which may contain a password.
     pub(crate) fn parse(text: &str) -> Result<Store, &'static str> {
         let text = text.trim();
         let (scheme, rest) = text.split_once("://").unwrap_or(("redis", text));
@@ -73,7 +73,7 @@ impl Store {
                 "the store has only database 0, and its URL takes no parameters: write redis://HOST:PORT",
             );
         }
-        // The resolver would take a port alone for an IPv4 address.
+        // The resolver would interpret a bare port number as an IPv4 address.
         if host.starts_with(':') && !host.starts_with("::")
             || host.bytes().all(|byte| byte.is_ascii_digit())
         {

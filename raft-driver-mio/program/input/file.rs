@@ -1,4 +1,4 @@
-//! Small text files: the configuration and the password.
+//! Reads small text files, such as the configuration and the password.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -8,10 +8,10 @@ use std::sync::{Mutex, PoisonError};
 
 const MAX_LENGTH: usize = 1 << 20;
 
-/// A pipe gives its text once, but a process reads its options several times.
+/// Caches the content of pipes, which can be read only once, because a process parses its options several times.
 static PIPES: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::new());
 
-/// The text of a file or a pipe, without a byte order mark.
+/// Reads a file or a pipe as text, and removes any byte order mark.
 pub(crate) fn read(path: &Path) -> io::Result<String> {
     let mut pipes = PIPES.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(text) = pipes.get(path) {

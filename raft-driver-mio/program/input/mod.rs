@@ -1,10 +1,10 @@
-//! Input as people type and save it.
+//! Parsers for option values, which tolerate the variations that people and editors produce.
 
 pub(crate) mod address;
 pub(crate) mod file;
 pub(crate) mod path;
 
-/// The value of a switch in a variable or in the configuration file.
+/// Parses a boolean from an environment variable or the configuration file.
 pub(crate) fn switch(text: &str) -> Result<bool, String> {
     match &*text.trim().to_ascii_lowercase() {
         "true" | "1" | "yes" | "on" => Ok(true),
@@ -13,22 +13,22 @@ pub(crate) fn switch(text: &str) -> Result<bool, String> {
     }
 }
 
-/// A value without the spaces around it. A file of variables that was saved with CRLF leaves a CR in each value.
+/// Parses a value, ignoring surrounding whitespace. An environment file with CRLF line endings leaves a CR in each value.
 pub(crate) fn trimmed<T: std::str::FromStr>(text: &str) -> Result<T, T::Err> {
     text.trim().parse()
 }
 
-/// Values with commas or spaces between them. Spaces around `=` separate nothing.
+/// Parses a list separated by commas or spaces. Spaces around `=` are not separators.
 pub(crate) fn list<T>(text: &str, item: fn(&str) -> Result<T, String>) -> Result<Box<[T]>, String> {
     let text = text.split('=').map(str::trim).collect::<Vec<_>>().join("=");
     let items = text.split(|c: char| c == ',' || c.is_whitespace());
     items.filter(|text| !text.is_empty()).map(item).collect()
 }
 
-/// A number of bytes above zero.
+/// Parses a positive number of bytes, with an optional unit.
 pub(crate) fn size(text: &str) -> Result<usize, String> {
     let size = trimmed::<bytesize::ByteSize>(text).ok();
-    // The parser saturates, so the largest number stands for an overflow.
+    // The parser saturates, so a very large result indicates an overflow.
     let size = size.and_then(|size| isize::try_from(size.as_u64()).ok());
     size.filter(|size| *size > 0)
         .map(isize::unsigned_abs)

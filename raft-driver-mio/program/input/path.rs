@@ -1,4 +1,4 @@
-//! `~` and `$NAME` in paths. No shell expands them in a configuration file, or in `--state-dir=~/raft`.
+//! Expands `~` and `$NAME` in paths, because no shell does so in a configuration file or in `--state-dir=~/raft`.
 
 use std::ffi::OsString;
 use std::io::ErrorKind;
@@ -6,17 +6,17 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
 
-/// For an option whose path is expanded at once.
+/// A value parser that expands the path while the options are parsed.
 pub(crate) fn parser() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().try_map(|path| expand_with(&path, &variable))
 }
 
-/// The path that `option` means.
+/// Expands the path that was given for `option`.
 pub(crate) fn expand(option: &str, path: &Path) -> Result<PathBuf, String> {
     expand_with(path, &variable).map_err(|error| format!("{option}: {}: {error}", path.display()))
 }
 
-/// Whether the path begins with a variable that systemd sets for a service, and this process lacks it.
+/// Whether the path starts with a variable that systemd sets for services, and that is not set in this process.
 pub(crate) fn needs_service(path: &Path) -> bool {
     ["CREDENTIALS", "STATE", "LOGS", "RUNTIME", "CONFIGURATION"]
         .iter()
@@ -27,7 +27,7 @@ pub(crate) fn needs_service(path: &Path) -> bool {
         })
 }
 
-/// An empty variable counts as unset: `$NAME/raft` must not become `/raft`.
+/// Treats an empty variable as unset, so that `$NAME/raft` does not become `/raft`.
 fn variable(name: &str) -> Option<OsString> {
     std::env::var_os(name).filter(|value| !value.is_empty())
 }
@@ -45,7 +45,7 @@ fn expand_with(path: &Path, variable: Variables) -> Result<PathBuf, String> {
         }
         let mut literal = expanded.clone();
         literal.push(part);
-        // A file or directory with this very name may hold a node's state.
+        // Prefer an existing file or directory with this literal name, because it may hold a node's state.
         let found = Path::new(&literal).symlink_metadata();
         let is_hidden =
             |error: std::io::Error| index > 0 && error.kind() == ErrorKind::PermissionDenied;
@@ -66,7 +66,7 @@ fn expand_with(path: &Path, variable: Variables) -> Result<PathBuf, String> {
     Ok(expanded.into())
 }
 
-/// Replaces the variables in one name of a path.
+/// Replaces the variables in one path component.
 fn substitute(part: &str, variable: Variables) -> Result<OsString, String> {
     let mut pieces = part.split('$');
     let mut result = OsString::from(pieces.next().unwrap_or_default());
@@ -80,7 +80,7 @@ fn substitute(part: &str, variable: Variables) -> Result<OsString, String> {
         match is_name.then(|| variable(name)) {
             Some(Some(value)) => result.extend([value, rest.into()]),
             Some(None) if braced.is_some() || result.is_empty() => return Err(unset(name)),
-            // As in `cost$5` or `a$b`, where the dollar sign is text.
+            // In `cost$5` or `a$b`, the dollar sign is literal.
             _ => result.push(format!("${piece}")),
         }
     }

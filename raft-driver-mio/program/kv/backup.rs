@@ -15,7 +15,7 @@ use crate::ask::{self, Failure, NO};
 use crate::fence::is_at;
 use crate::input::path;
 
-/// How much is sent before the answers are read, in bytes. A member takes about as many commands into one log entry.
+/// How many bytes are pipelined before the responses are read. A member packs about this much into one log entry.
 const BATCH: usize = 64 << 10;
 
 /// Save the key/value store in a file
@@ -97,7 +97,7 @@ fn save(client: &mut Client, path: &Path) -> Result<u64, Failure> {
         let remedy = "name a file in a directory that you may write to";
         Failure(format!("{}: {error}: {remedy}", path.display()), NO)
     };
-    // To rename a file to a device would replace the device.
+    // Renaming a file onto a device would replace the device.
     if path == Path::new("-") || path.metadata().is_ok_and(|found| !found.is_file()) {
         return Err(failed(io::Error::other("this is no regular file")));
     }
@@ -127,7 +127,7 @@ fn save(client: &mut Client, path: &Path) -> Result<u64, Failure> {
     finish().map_err(failed)
 }
 
-/// A file beside FILE. It has the same name each time, so a backup replaces what a killed one has left.
+/// Opens FILE.part. The name is fixed, so that a backup overwrites whatever a killed one left behind.
 fn partial(path: &Path) -> io::Result<NamedTempFile> {
     let mut name = path.as_os_str().to_owned();
     name.push(".part");
@@ -136,7 +136,7 @@ fn partial(path: &Path) -> io::Result<NamedTempFile> {
         let mut options = File::options();
         let options = options.write(true).create(true).truncate(false);
         let file = options.mode(0o600).open(&name)?;
-        // Another backup that writes it will rename it.
+        // A concurrent backup may rename the file while this one waits for the lock.
         file.lock()?;
         if is_at(&file, &name)? {
             file.set_len(0)?;
@@ -157,7 +157,7 @@ fn load(args: &RestoreArgs) -> Result<u64, Failure> {
     let (file, term) = checked(&args.file).map_err(unusable)?;
     let mut client = args.target.connect()?;
     if !args.same_cluster && !fencing::raise(&mut client, term)? {
-        // The keys matter more, and a restore must work during an upgrade.
+        // Only warn: the keys matter more, and a restore must work during an upgrade.
         crate::output::complain(
             "restore",
             "terms and fencing tokens were not raised, because a member is of an older release or has never run: start or upgrade all members, and restore again before clients take locks",
@@ -170,7 +170,7 @@ fn load(args: &RestoreArgs) -> Result<u64, Failure> {
     })
 }
 
-/// Checks the whole backup, and returns a file from which it can be read again, and its term.
+/// Verifies the whole backup. Returns a file from which it can be read again, and the backup's term.
 fn checked(path: &Path) -> io::Result<(File, Option<u64>)> {
     if path == Path::new("-") && !path.exists() {
         return checked_copy(&mut io::stdin().lock());
@@ -185,7 +185,7 @@ fn checked(path: &Path) -> io::Result<(File, Option<u64>)> {
     Ok((file, term))
 }
 
-/// The copy has no name, so it is gone with this process.
+/// Verifies a pipe while copying it to an unnamed file, which disappears when this process exits.
 fn checked_copy(pipe: &mut dyn BufRead) -> io::Result<(File, Option<u64>)> {
     let failed = |error| {
         io::Error::other(format!(
@@ -202,7 +202,7 @@ fn checked_copy(pipe: &mut dyn BufRead) -> io::Result<(File, Option<u64>)> {
     Ok((copy, reader.term))
 }
 
-/// Sets the keys of a checked file, and returns their number.
+/// Sets the keys from a verified file, and returns their number.
 fn write(client: &mut Client, mut file: &File) -> Result<u64, Failure> {
     let failed = |error: io::Error| Failure(error.to_string(), NO);
     file.rewind().map_err(failed)?;

@@ -73,17 +73,17 @@ pub(super) struct Client {
     pub(super) unsent: Vec<u8>,
 }
 
-/// The values in an answer, without the arrays around them.
+/// The values in a response, with nested arrays flattened.
 pub(super) type Values = Vec<Vec<u8>>;
 
 impl Client {
-    /// Prepares a command. [`answer`](Client::answer) sends it.
+    /// Buffers a command. [`response`](Client::response) sends it.
     pub(super) fn send(&mut self, words: &[impl AsRef<[u8]>]) {
         let words = words.iter().map(|word| Reply::Bytes(word.as_ref().into()));
         Reply::Array(words.collect()).write(2, &mut self.unsent);
     }
 
-    /// The answer to the first command that has none yet.
+    /// Sends the buffered commands, and reads the next response.
     pub(super) fn answer(&mut self) -> Result<Values, Failure> {
         let sent = self.socket.get_mut().write_all(&self.unsent);
         self.unsent.clear();
@@ -96,7 +96,7 @@ impl Client {
         self.answer()
     }
 
-    /// Gives each key that begins with `prefix` to `take`, with its value and its expiry, all as of one log entry.
+    /// Calls `take` with the key, value and expiry of each key that starts with `prefix`. All are read at the same log index.
     pub(super) fn scan(
         &mut self,
         prefix: &str,
@@ -121,7 +121,7 @@ impl Client {
     }
 }
 
-/// Reads an answer in version 2 of the protocol.
+/// Reads one RESP2 response.
 fn read(input: &mut impl BufRead) -> io::Result<Values> {
     let (mut values, mut missing) = (Vec::new(), 1);
     while missing > 0 {

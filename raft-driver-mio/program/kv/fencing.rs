@@ -1,4 +1,4 @@
-//! Keeps terms and fencing tokens from falling when a backup is restored on a new cluster.
+//! Keeps terms and fencing tokens from decreasing when a backup is restored into a new cluster.
 
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
@@ -8,18 +8,19 @@ use raft_driver_mio::raft_replica::term_after_loss;
 use super::client::Client;
 use crate::ask::{Failure, NO_ANSWER};
 
-/// How long the members of a new cluster may take to agree on their version, and to elect a leader in the higher term.
+/// How long the members of a new cluster may take to agree on their store version.
 const AGREEMENT: Duration = Duration::from_secs(5);
+/// How long they may take to elect a leader in the higher term.
 const ELECTION: Duration = Duration::from_secs(60);
 
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// The term for a backup. An older release tells none.
+/// The term to record in a backup. Older releases do not report one.
 pub(super) fn term(client: &mut Client) -> Result<Option<u64>, Failure> {
     field(client, "fencing_term:")
 }
 
-/// Returns once the cluster has a term above that of the lost one, or with `false` if some member is too old for that.
+/// Raises the term above any that the lost cluster can have reached. Returns false if a member's release is too old to support that.
 pub(super) fn raise(client: &mut Client, known: Option<u64>) -> Result<bool, Failure> {
     let began = Instant::now();
     loop {

@@ -1,21 +1,21 @@
-//! The format of a backup: a line of JSON for each key, and a last line with their number and checksum.
+//! The backup format: one line of JSON per key, and a final line with their count and checksum.
 //!
-//! The fuzz target `backup` includes this file, so it uses nothing else of the program.
+//! The fuzz target `backup` includes this file, so it must not depend on the rest of the binary.
 
 use std::io::{self, BufRead, Read, Write};
 
 use crc32fast::Hasher;
 use serde::{Deserialize, Serialize};
 
-/// A log entry holds 5 MiB, and JSON needs up to six bytes for one.
+/// A log entry holds up to 5 MiB, and JSON needs up to six bytes to encode one.
 const MAX_LINE: usize = 32 << 20;
 
-/// Bytes in JSON.
+/// A byte string in JSON.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub(crate) enum Text {
     Text(String),
-    /// They are not UTF-8.
+    /// Bytes that are not valid UTF-8.
     Numbers(Vec<u8>),
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct Entry {
     pub(crate) expires: Option<u64>,
 }
 
-/// The last line, which sums up the lines before it.
+/// The final line, which summarizes the preceding ones.
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Summary {
@@ -89,7 +89,7 @@ impl Summary {
     }
 }
 
-/// Reads a backup. The checksum leaves out the additions of editors: a byte order mark, CR, and empty lines.
+/// Reads a backup. The checksum ignores what editors may add: a byte order mark, CRs and empty lines.
 pub(crate) struct Reader<R> {
     input: R,
     seen: Summary,
@@ -108,7 +108,7 @@ impl<R: BufRead> Reader<R> {
         }
     }
 
-    /// The next key, or `None` at the end of a whole backup. Trust no key before that.
+    /// Returns the next key, or `None` at the end of an intact backup. No key is verified until then.
     pub(crate) fn entry(&mut self) -> io::Result<Option<Entry>> {
         let Some(line) = self.line()? else {
             return Err(self.damaged("the checksum is missing"));

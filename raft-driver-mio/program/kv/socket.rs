@@ -8,10 +8,10 @@ use std::time::Duration;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, Stream};
 
-/// Longer than a member waits for a leader before it refuses a command.
+/// Longer than a member waits for a leader before it rejects a command.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A port without TLS may wait for the end of a line, and never answer.
+/// A port without TLS may wait for the end of a line, and never respond to the handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);
 
 pub(super) struct Socket(TcpStream, Option<ClientConnection>);
@@ -40,7 +40,7 @@ fn shake_hands(
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let name = match ServerName::try_from(host.to_owned()) {
         Ok(name @ ServerName::DnsName(_)) => name,
-        // The member's own `kv` may be 0.0.0.0, which leads to loopback.
+        // The member's own `kv` setting may be 0.0.0.0, which connects to loopback.
         _ => socket.peer_addr()?.ip().into(),
     };
     let mut session = ClientConnection::new(config, name).map_err(io::Error::other)?;
@@ -82,7 +82,7 @@ impl Write for Socket {
         }
     }
 
-    /// Each write sends its bytes, and a read sends any rest first.
+    /// Each write sends its bytes, and a read first sends any that remain.
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }

@@ -10,26 +10,27 @@ use super::client::{Client, Target};
 use super::format::Text;
 use crate::ask::{Failure, NO_ANSWER};
 
-/// Interval between attempts to go on after an error.
+/// The interval between attempts to reconnect.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// How long the store waits for a change, in milliseconds. It forgets old changes, so a busy one must be asked often.
+/// How long each request blocks, in milliseconds. The store discards old changes, so the cursor must advance often even if only other keys
+/// change.
 const BLOCK: &str = "1000";
 
-/// A member that is cut off or hangs is reported after this time. Each turn asks for a read, which needs a leader.
+/// A partitioned or hung member is reported after this time. Each iteration includes a read, which needs a leader.
 const SILENCE: Duration = Duration::from_secs(5);
 
 struct Watch<'a> {
     prefix: &'a str,
-    /// The keys and values as they were printed last. So a new connection goes on without a gap.
+    /// The values that were last printed, so that only differences are printed after reconnecting.
     shown: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// Whether anybody reads the output.
+    /// Whether standard output is still open.
     is_read: bool,
-    /// Whether the store has ever answered.
+    /// Whether the store has ever responded.
     has_begun: bool,
 }
 
-/// Returns when nobody reads the output any more, if the store refuses from the beginning, or if the member was removed.
+/// Returns when standard output is closed, if the very first request fails, or if the member was removed.
 pub(super) fn run(mut client: Client, target: &Target, prefix: &str) -> Result<(), Failure> {
     let mut watch = Watch {
         prefix,
@@ -61,7 +62,7 @@ pub(super) fn run(mut client: Client, target: &Target, prefix: &str) -> Result<(
 
 impl Watch<'_> {
     fn follow(&mut self, client: &mut Client) -> Result<(), Failure> {
-        // What changes after this is read again.
+        // Take the cursor before the scan, so that changes during the scan are not missed.
         let mut last = client.ask(&["RAFT", "LAST"])?.concat();
         let mut now = BTreeMap::new();
         client.scan(self.prefix, |key, value, _| {
@@ -86,11 +87,11 @@ impl Watch<'_> {
             let words = ["XREAD", "BLOCK", BLOCK, "STREAMS"].map(str::as_bytes);
             let answer = client.ask(&[&words[..], &[&stream, &last]].concat())?;
             if answer.is_empty() {
-                // Up to there, only other keys have changed.
+                // Up to `latest`, only other keys have changed.
                 last = latest;
             }
             let mut changed = BTreeSet::new();
-            // After the name of the stream.
+            // Skip the stream's name.
             for change in answer.get(1..).unwrap_or_default().chunks_exact(5) {
                 last.clone_from(&change[0]);
                 match &change[2][..] {

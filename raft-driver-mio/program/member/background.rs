@@ -1,4 +1,4 @@
-//! Tasks that may block on the node, which may block on its disk. Each runs on a thread of its own.
+//! Background tasks for calls that can block on the node, and so on its disk. Each task has its own thread.
 
 use std::io;
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -18,7 +18,7 @@ impl Task {
     }
 
     pub(crate) fn request(&self) {
-        // It fails if a request is waiting already.
+        // This fails if a request is already pending.
         let _ = self.0.try_send(());
     }
 }

@@ -1,4 +1,4 @@
-//! The file of `--config`: its keys are the options of the command line.
+//! Reads the `--config` file. Its keys are converted to command-line arguments, so that one parser handles both.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -13,14 +13,13 @@ use super::peers::this_host;
 use super::table::{Entry, find};
 use crate::input;
 
-/// The text of each option that a process was given, by name. `None` for an option without a value.
+/// The raw value of each option, by name, or `None` if it has no value. A reload compares these to detect changes.
 pub(crate) type Texts = BTreeMap<String, Option<String>>;
 
-/// Reads the options of this process again. Options that are neither on the command line nor in the environment come
-/// from the file of `--config`.
+/// Parses this process's options again. Those that are set neither on the command line nor in the environment come from the `--config`
+/// file.
 ///
-/// In a file for all hosts, `node` selects the entry of the `[[node]]` table. `None` selects it by `--id` or by the
-/// name of this host.
+/// If the file has a `[[node]]` table, `node` selects the entry. With `None`, it is selected by `--id` or by this host's name.
 pub(crate) fn read<A: FromArgMatches>(node: Option<u64>) -> Result<(A, Texts), String> {
     let mut arguments: Vec<OsString> = std::env::args_os().collect();
     let (mut command, mut given) = parse(&arguments)?;
@@ -33,7 +32,7 @@ pub(crate) fn read<A: FromArgMatches>(node: Option<u64>) -> Result<(A, Texts), S
         } else {
             file.select_store();
         }
-        // After the name of the subcommand.
+        // Insert them after the name of the subcommand.
         arguments.splice(2..2, file.arguments(&command, &given).map_err(named)?);
         (command, given) = parse(&arguments).map_err(named)?;
     }
@@ -145,7 +144,7 @@ impl File {
         self.options
             .extend(options.map(|(name, value)| (name.to_owned(), value)));
         if self.node.iter().any(Entry::names_store) {
-            // With --kv, the file no longer says where this node serves.
+            // --kv overrides the file, whose address for this node's store may then be wrong.
             let is_true = |entry: &&Entry| {
                 entry.id != me.id || entry.kv_address.is_some() || !is_given(given, "kv")
             };
@@ -163,7 +162,7 @@ impl File {
         Ok(())
     }
 
-    /// For a client: the store on this host, or else the first in the table. Any member takes any command.
+    /// For a client, selects the store on this host, or else the first in the table. Any member accepts any command.
     fn select_store(&mut self) {
         if !self.node.iter().any(Entry::names_store) {
             return;
@@ -184,7 +183,7 @@ impl File {
         self.options.get("kv")?.as_str()
     }
 
-    /// The options of the file that `command` has and that are not `given`, as arguments.
+    /// Converts the file's keys to arguments, skipping those that `command` does not have or that are already `given`.
     fn arguments(&self, command: &Command, given: &ArgMatches) -> Result<Vec<OsString>, String> {
         let cli = crate::definition::command();
         let known = |name: &String| {
@@ -234,7 +233,7 @@ fn text(value: &Value) -> String {
         .map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// Whether the opposite of a key is given, which has precedence over the file.
+/// Whether the opposite option is given, which overrides the key in the file.
 fn is_opposed(given: &ArgMatches, name: &str) -> bool {
     match name {
         "once" => given.get_flag("restart"),

@@ -6,7 +6,7 @@ use raft_driver_mio::Keyring;
 
 const DIRECTORY: &str = "CREDENTIALS_DIRECTORY";
 
-/// Reads a key file or a credential of systemd.
+/// Reads a key file, which may be a systemd credential.
 pub(crate) fn read(path: &Path) -> Result<Keyring, String> {
     let path = crate::input::path::expand("key-file", path)?;
     let directory = std::env::var_os(DIRECTORY);

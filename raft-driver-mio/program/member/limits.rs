@@ -5,10 +5,10 @@ use raft_driver_mio::kv::Limits;
 
 use crate::input::{self, size};
 
-/// A request shares its log entry with the pipeline before it, and the encoding of the entry needs room too.
+/// The space in a log entry for one request and the pipelined commands before it. The rest is reserved for the encoding.
 const ENTRY: usize = MAX_COMMAND - (512 << 10);
 
-// No doc comment: clap would take it for the description of the subcommand.
+// No doc comment, because clap would use it as the subcommand's description.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct LimitOptions {
     /// Largest key of the store
@@ -52,7 +52,7 @@ impl LimitOptions {
             ));
         }
         for (name, size, least, reason) in [
-            // The limit holds for every argument, even for the name of a command.
+            // The value limit applies to every argument, including the command's name.
             ("value", value, 64, "the words of a command"),
             ("value", value, key, "--kv-max-key"),
             ("request", request, value, "--kv-max-value"),

@@ -31,7 +31,7 @@ use http::Http;
 use log::Log;
 use options::Options;
 
-/// Exit status EX_CONFIG of sysexits.h: only the operator can mend the error.
+/// EX_CONFIG from sysexits.h: restarting does not help, and the operator must fix the error.
 pub(crate) const EX_CONFIG: u8 = 78;
 
 /// A running member.
@@ -45,18 +45,18 @@ pub(crate) struct Member {
     pub(crate) log: Log,
 }
 
-/// Why a member does not start, and the exit status.
+/// Why a member failed to start or has stopped, and the exit status.
 pub(crate) struct Refusal {
     pub(crate) error: String,
     pub(crate) status: u8,
 }
 
 impl Refusal {
-    /// A node has stopped by itself. It exits with `status`, unless a restart does not help.
+    /// For an error that stopped the node. The exit status is `status`, or [`EX_CONFIG`] if a restart would not help.
     pub(crate) fn stopped(error: &NodeError, status: u8) -> Refusal {
         let text = without_fields(&error.to_string());
         match error {
-            // The next start finds the damage too, and heals it with --auto.
+            // A restart helps here: with --auto, it detects the corruption and self-heals.
             NodeError::Lost(StoreError::LogDamaged(..)) => Refusal {
                 error: text,
                 status,
@@ -85,7 +85,7 @@ impl From<String> for Refusal {
     }
 }
 
-/// Starts the log, the node, HTTP and the messages to systemd. `texts` are the options as they were given.
+/// Starts the logger, the node, the servers and the systemd notifications. `texts` holds the raw options, for reloads.
 pub(crate) fn start(
     options: &Options,
     settings: Settings,
@@ -102,7 +102,7 @@ pub(crate) fn start(
             1,
         )
     };
-    // Before the node creates any file.
+    // Bind the ports before the node creates any file.
     let http = options
         .http
         .map(Http::bind)
@@ -150,7 +150,7 @@ pub(crate) fn start(
     })
 }
 
-/// How a host comes back whose state is lost.
+/// Instructions for replacing a node whose data is lost.
 fn comeback(settings: &Settings) -> String {
     let ids = settings.peers.iter().map(|(id, _)| id.0);
     let (old, new) = (
@@ -168,14 +168,14 @@ fn comeback(settings: &Settings) -> String {
     )
 }
 
-/// An address or a path as one word of a shell command, which no program takes for an option.
+/// Quotes an address or a path as one shell word that cannot be mistaken for an option.
 fn quoted(text: &str) -> String {
     let here = if text.starts_with('-') { "./" } else { "" };
     format!("{here}{}", shlex::try_quote(text).unwrap_or(text.into()))
 }
 
-/// Time that the program of `raft exec` has to die after SIGKILL when the lease is lost. An error if `kill_delay`
-/// leaves no such time after `grace`.
+/// How long the child of `raft exec` may take to die from SIGKILL after the lease is lost. Fails if `grace` leaves too little of
+/// `kill_delay` for that.
 pub(crate) fn time_to_kill(
     config: &Config,
     kill_delay: Duration,
@@ -192,7 +192,7 @@ pub(crate) fn time_to_kill(
     Ok(budget.max(kill_delay.saturating_sub(grace)))
 }
 
-/// The error, with the names of options in place of the fields of the library.
+/// Formats the error for the command line, replacing the library's field names with option names.
 pub(crate) fn explain(error: &StartError) -> String {
     let text = match error {
         StartError::Settings(SettingsError::Core(
@@ -213,7 +213,7 @@ fn without_fields(text: &str) -> String {
     })
 }
 
-/// [`EX_CONFIG`] for a wrong configuration or state: a restart does not help.
+/// The exit status for the error. It is [`EX_CONFIG`] if the configuration or state is wrong, so that a restart would not help.
 pub(crate) fn status_of(error: &StartError) -> u8 {
     match error {
         StartError::Settings(_)

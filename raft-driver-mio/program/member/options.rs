@@ -16,11 +16,11 @@ use super::peers::{self, Peer, parse_peer};
 use super::store::StoreOptions;
 use crate::input::{self, address, path};
 
-/// Without --kv, the log holds little more than the members, so the smallest disk is enough.
+/// The log size limit without --kv. The log then holds little more than the membership, so a tiny disk is enough.
 const MAX_LOG: u64 = 16 << 10;
 
-// An option with a variable of the environment is also a key of the file of --config.
-// No doc comment: clap would take it for the description of the subcommand.
+// Every option that has an environment variable is also a key in the --config file.
+// No doc comment, because clap would use it as the subcommand's description.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Options {
     /// Name of the cluster, the same on all nodes

@@ -14,7 +14,7 @@ pub(super) fn this_host() -> String {
         .into_owned()
 }
 
-/// Whether `HOST:PORT` names this host. Either name may have more labels: the pod `raft-0` is `raft-0.raft:7400`.
+/// Whether `HOST:PORT` refers to this host. Either name may have additional labels, so the pod `raft-0` matches `raft-0.raft:7400`.
 pub(super) fn is_at(address: &str, host: &str) -> bool {
     let name = address.rsplit_once(':').map_or(address, |(name, _)| name);
     let mut labels = name.split('.').zip(host.split('.'));

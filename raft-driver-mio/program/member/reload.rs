@@ -1,4 +1,4 @@
-//! SIGHUP: the node reads its secrets and the addresses of its peers again while it runs.
+//! Reloads the secrets and the peers' addresses on SIGHUP.
 
 use std::collections::BTreeSet;
 use std::sync::Weak;
@@ -13,7 +13,7 @@ use super::options::Options;
 use super::peers::Peer;
 use super::systemd;
 
-/// Reloads `node`, which was started with `texts`. An error is logged, and changes nothing.
+/// Reloads `node`, which was started with the options in `texts`. On an error, it logs the error and changes nothing.
 pub(crate) fn reload(node: &Handle, server: &Weak<Server>, texts: &Texts) {
     let id = node.id().0;
     systemd::reloading(|| match try_reload(node, server, texts) {
@@ -48,7 +48,7 @@ fn try_reload(node: &Handle, server: &Weak<Server>, before: &Texts) -> Result<()
         ));
     }
     let access = options.store.access(options.kv)?;
-    // The addresses first: the node may refuse them.
+    // Replace the addresses first, because the node may reject them.
     let replaced = node.replace_addresses(settings.peers.clone());
     replaced.map_err(|error| error.to_string())?;
     warn_of_other_members(node, &settings.peers);
@@ -63,13 +63,13 @@ fn try_reload(node: &Handle, server: &Weak<Server>, before: &Texts) -> Result<()
     }
 }
 
-/// The log decides who is a member. An operator may think that --peer does.
+/// Warns if --peer differs from the membership. The log determines the membership, but an operator may assume that --peer does.
 pub(super) fn warn_of_other_members(node: &Handle, peers: &[Peer]) {
     let log = node.latest().log.unwrap_or_default();
     let members: BTreeSet<NodeId> = log.members.iter().map(|member| member.id).collect();
     let mut named: BTreeSet<NodeId> = peers.iter().map(|(id, _)| *id).collect();
     named.insert(node.id());
-    // A node that joins knows no members, and one without --peer names none.
+    // A joining node does not know the membership yet, and --peer is optional after the first start.
     if !members.is_empty() && !peers.is_empty() && members != named {
         let list = |ids: &BTreeSet<NodeId>| {
             let ids: Vec<_> = ids.iter().map(NodeId::to_string).collect();

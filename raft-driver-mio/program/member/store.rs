@@ -8,9 +8,9 @@ use raft_driver_mio::kv::Access;
 use super::peers::{Peer, parse_peer};
 use crate::input::{self, path};
 
-// No doc comment: clap would take it for the description of the subcommand.
+// No doc comment, because clap would use it as the subcommand's description.
 #[derive(Clone, Debug, clap::Args)]
-// In a file for all hosts, some nodes may serve no store.
+// Accept --config instead of --kv, because in a shared file some nodes may not serve the store.
 #[command(group = clap::ArgGroup::new("served").args(["kv", "config"]).multiple(true))]
 pub(crate) struct StoreOptions {
     /// File with the password for --kv
@@ -77,7 +77,7 @@ impl StoreOptions {
         Ok(access)
     }
 
-    /// Whether only a service of systemd can read one of the files.
+    /// Whether one of the files is accessible only inside the systemd service.
     pub(crate) fn needs_service(&self) -> bool {
         let files = [
             &self.kv_password_file,

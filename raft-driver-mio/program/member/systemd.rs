@@ -1,5 +1,4 @@
-//! Messages to systemd: ready, status, watchdog, reload, stop. Without NOTIFY_SOCKET in the environment nothing is
-//! sent.
+//! Sends readiness, status, watchdog, reload and stop notifications to systemd, if NOTIFY_SOCKET is set.
 //!
 //! Errors are ignored: a node must not stop because the service manager does not listen.
 
@@ -17,7 +16,7 @@ use sd_notify::NotifyState;
 
 /// Sends READY now, and STATUS and WATCHDOG from now on.
 ///
-/// READY does not wait for a leader: units that wait for each other on three hosts would wait forever.
+/// READY does not wait for a leader, because units on three hosts that start one after another would deadlock.
 pub(crate) fn follow(node: &Handle) -> io::Result<()> {
     if std::env::var_os("NOTIFY_SOCKET").is_none() {
         return Ok(());
@@ -38,7 +37,7 @@ pub(crate) fn follow(node: &Handle) -> io::Result<()> {
     Ok(())
 }
 
-/// Sends WATCHDOG after each answer of the node's loop. A loop that hangs does not answer.
+/// Sends WATCHDOG only after the node's event loop has responded, so that systemd restarts a hung node.
 fn feed_watchdog(node: &Handle, interval: Duration) {
     while let Ok(answer) = node.request_status() {
         loop {
@@ -66,7 +65,7 @@ pub(crate) fn stopping() {
     let _ = notify(&[NotifyState::Stopping]);
 }
 
-/// `sd_notify::notify` takes an abstract name, which begins with `@`, for a path.
+/// Replaces `sd_notify::notify`, which mistakes an abstract socket name (starting with `@`) for a path.
 fn notify(states: &[NotifyState]) -> io::Result<()> {
     let name = std::env::var_os("NOTIFY_SOCKET").ok_or(io::ErrorKind::NotFound)?;
     let address = match name.as_encoded_bytes() {

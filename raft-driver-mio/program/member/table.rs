@@ -1,11 +1,11 @@
-//! The `[[node]]` table of a file for all hosts.
+//! The `[[node]]` table of a configuration file that all hosts share.
 
 use serde::Deserialize;
 
 use super::peers::is_at;
 use crate::input::address;
 
-/// One node, in a file for all hosts.
+/// One node's entry in the table.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Entry {
@@ -31,7 +31,7 @@ impl Entry {
         if self.kv_address.is_some() {
             return self.kv_address.clone();
         }
-        // A wrong address is reported by its own node.
+        // An invalid address is reported by the node that it belongs to.
         let kv = address::listen_kv(self.kv.as_deref().or(common)?).ok()?;
         let is_here =
             is_here || address::listen(&self.address).is_ok_and(|at| at.ip().is_loopback());

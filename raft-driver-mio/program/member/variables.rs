@@ -1,4 +1,4 @@
-//! Warns of misspelt variables of the environment: the option that they should set would silently keep its default.
+//! Warns about misspelled environment variables, whose options would otherwise silently keep their defaults.
 
 use raft_core::NodeId;
 use tracing::warn;

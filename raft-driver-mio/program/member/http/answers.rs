@@ -1,4 +1,4 @@
-//! The answers to HTTP requests.
+//! The HTTP routes and their responses.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -62,7 +62,7 @@ pub(super) fn too_large() -> Answer {
     Answer::error(status, "the headers are too many or too long")
 }
 
-/// The answer to a request. Load balancers use HEAD and OPTIONS too.
+/// Routes a request. HEAD and OPTIONS are supported because load balancers use them.
 pub(super) fn to(method: &str, target: &str, source: &Mutex<Source>) -> Answer {
     if !["GET", "HEAD", "OPTIONS"].contains(&method) {
         return Answer::error("405 Method Not Allowed", "use GET, HEAD or OPTIONS");
@@ -92,7 +92,7 @@ pub(super) fn to(method: &str, target: &str, source: &Mutex<Source>) -> Answer {
     answer
 }
 
-/// Whether this node is ready, and the facts behind that.
+/// Reports whether this node is ready, and why.
 fn ready(status: Option<&Status>) -> Answer {
     let Some(status @ Status { log: Some(log), .. }) = status else {
         return Answer::json(false, &json!({ "ready": false }));
@@ -113,7 +113,7 @@ fn ready(status: Option<&Status>) -> Answer {
     Answer::json(ready, &body)
 }
 
-/// Whether this node does a leader's work at this moment. Never waits for the node.
+/// Reports whether this node may act as leader right now. Never waits for the node.
 fn leader(source: &Source) -> Answer {
     let active = source.node.serving().is_some();
     let lease = source.node.lease();

@@ -1,4 +1,4 @@
-//! The metrics, in the text format of Prometheus.
+//! The metrics, in the Prometheus text format.
 
 use std::fmt::{Display, Write};
 use std::sync::atomic::Ordering;
@@ -9,8 +9,10 @@ use serde_json::{Value, json};
 use super::source::Source;
 use crate::hooks;
 
-/// Metrics that are fields of the status: name, label, field, help. Labels `peer` and `member`: the field of each. Label `dir`:
-/// two fields, received and sent. Another label: the field is an object, and its keys are the values of the label.
+/// Metrics that are copied from the status, as (name, label, field, help). The label determines how the field is read:
+/// - `peer` or `member`: from each peer or member;
+/// - `dir`: from the two fields that end in `_received` and `_sent`;
+/// - any other: the field is an object, whose keys become the label's values.
 #[rustfmt::skip]
 const FROM_STATUS: [(&str, &str, &str, &str); 14] = [
     ("paused", "", "paused", "Whether the node votes without campaigning."),
@@ -29,7 +31,7 @@ const FROM_STATUS: [(&str, &str, &str, &str); 14] = [
     ("peer_rtt_seconds", "peer", "rtt_seconds", "Time until a heartbeat was answered."),
 ];
 
-/// The same for fields of the log.
+/// Likewise, for the fields of the log's status.
 #[rustfmt::skip]
 const FROM_LOG: [(&str, &str, &str, &str); 9] = [
     ("log_last_index", "", "last", "Last entry of the log."),
@@ -43,7 +45,7 @@ const FROM_LOG: [(&str, &str, &str, &str); 9] = [
     ("log_lacks", "member", "lacks", "Entries that a member lacks."),
 ];
 
-/// All metrics. If the loop of the node does not answer, those of the status are missing.
+/// Renders all metrics. If the node's event loop does not respond, those that come from the status are omitted.
 pub(super) fn render(source: &mut Source) -> String {
     let node = source.node.clone();
     let (latest, program) = (node.latest(), node.program());

@@ -1,4 +1,4 @@
-//! HTTP for monitoring and load balancers. Each connection has a thread of its own and one request.
+//! The HTTP server for monitoring and load balancers. Each connection has its own thread, and serves one request.
 
 mod answers;
 mod metrics;
@@ -17,17 +17,17 @@ use tracing::info;
 use answers::Answer;
 use source::Source;
 
-/// One more connection closes the oldest.
+/// Beyond this limit, a new connection evicts the oldest.
 const MAX_CONNECTIONS: usize = 64;
-/// The longest time for a connection.
+/// The maximum lifetime of a connection.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Pause after an error of accept(2), such as too many open files.
+/// The delay after accept(2) fails, for example because too many files are open.
 const RETRY: Duration = Duration::from_millis(100);
-/// The longest head of a request, in bytes.
+/// The maximum size of the request line and headers, in bytes.
 const MAX_HEAD: usize = 8192;
 const MAX_HEADERS: usize = 64;
 
-/// A bound address. Requests are answered after [`serve`](Http::serve).
+/// A bound listener. Requests are handled once [`serve`](Http::serve) is called.
 pub(super) struct Http(TcpListener);
 
 impl Http {
@@ -35,7 +35,7 @@ impl Http {
         TcpListener::bind(address).map(Http)
     }
 
-    /// Answers requests until the process ends.
+    /// Serves requests in the background until the process exits.
     pub(super) fn serve(self, node: Handle, cluster: String) -> io::Result<()> {
         info!(event = "http", node = node.id().0, listen = %self.0.local_addr()?);
         let source = Arc::new(Mutex::new(Source::new(node, cluster)));
@@ -57,19 +57,19 @@ fn accept(listener: &TcpListener, source: &Arc<Mutex<Source>>) {
         if connections.len() == MAX_CONNECTIONS
             && let Some(oldest) = connections.pop_front().and_then(|oldest| oldest.upgrade())
         {
-            // Its thread sees the end. It may have ended by itself.
+            // This unblocks its thread. It fails if the connection is already closed.
             let _ = oldest.shutdown(Shutdown::Both);
         }
         connections.push_back(Arc::downgrade(&stream));
         let source = Arc::clone(source);
-        // Without a thread, the connection is closed.
+        // If no thread can be started, the connection is dropped.
         let _ = thread::Builder::new()
             .name("raft-http-client".to_owned())
             .spawn(move || serve(&stream, &source));
     }
 }
 
-/// Answers one request. An error ends the connection.
+/// Serves one request. Any error closes the connection.
 fn serve(mut stream: &TcpStream, source: &Mutex<Source>) -> io::Result<()> {
     let deadline = Instant::now() + TIMEOUT;
     let left = || match deadline.saturating_duration_since(Instant::now()) {
@@ -91,7 +91,7 @@ fn serve(mut stream: &TcpStream, source: &Mutex<Source>) -> io::Result<()> {
     stream.set_write_timeout(left()?)?;
     stream.write_all(&answer.bytes())?;
     stream.shutdown(Shutdown::Write)?;
-    // The client closes first. Otherwise bytes that it still sends reset the connection before it has read the answer.
+    // Wait for the client to close. Otherwise, bytes that it is still sending would reset the connection before it has read the response.
     loop {
         stream.set_read_timeout(left()?)?;
         if stream.read(&mut buffer)? == 0 {
@@ -100,7 +100,7 @@ fn serve(mut stream: &TcpStream, source: &Mutex<Source>) -> io::Result<()> {
     }
 }
 
-/// The answer to a request whose head is complete or wrong.
+/// Returns the response, or `None` if the request is still incomplete.
 fn answer_to(head: &[u8], source: &Mutex<Source>) -> Option<Answer> {
     let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
     let mut request = httparse::Request::new(&mut headers);

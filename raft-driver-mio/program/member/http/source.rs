@@ -1,21 +1,21 @@
-//! The node as HTTP sees it. Many requests cause few questions to the node, and none waits for a node that hangs.
+//! Caches the node's status for the HTTP server, so that a flood of requests cannot overload the node, and a hung node cannot block them.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError};
 use std::time::{Duration, Instant};
 
 use raft_driver_mio::{Handle, Status};
 
-/// The greatest age of a status. A newer one is not requested before.
+/// How long a status is cached.
 const MAX_AGE: Duration = Duration::from_millis(50);
-/// Timeout for an answer of the node.
+/// How long to wait for the node's response.
 const TIMEOUT: Duration = Duration::from_millis(250);
 
 pub(super) struct Source {
-    /// Gives the lease and the latest status without waiting.
+    /// Provides the lease and the last published status without blocking.
     pub(super) node: Handle,
     pub(super) cluster: String,
     latest: Option<(Instant, Status)>,
-    /// An answer that did not come in time.
+    /// A status request that timed out and is still outstanding.
     pending: Option<Receiver<Status>>,
 }
 
@@ -29,7 +29,7 @@ impl Source {
         }
     }
 
-    /// The status of the node, or `None` if its loop does not answer or has ended.
+    /// The node's status, or `None` if its event loop does not respond or has stopped.
     pub(super) fn status(&mut self) -> Option<&Status> {
         let fresh = |(at, _): &(Instant, Status)| at.elapsed() < MAX_AGE;
         if !self.latest.as_ref().is_some_and(fresh) {
@@ -40,7 +40,7 @@ impl Source {
                 self.pending = Some(late);
                 return None;
             }
-            // Ignore a late answer: its age is unknown.
+            // A late response is discarded, because its age is unknown.
             let answer = self.node.request_status().ok()?;
             match answer.recv_timeout(TIMEOUT) {
                 Ok(status) => self.latest = Some((Instant::now(), status)),
@@ -78,7 +78,7 @@ mod tests {
         assert!(source.status().is_none(), "it hangs");
         sender.send(late).expect("room");
         let mut shown = None;
-        // A busy machine may not answer in time.
+        // A busy machine may not respond in time.
         while shown.is_none() {
             shown = source.status().map(|status| status.uptime_seconds);
         }

@@ -29,7 +29,7 @@ pub(super) struct Style {
 impl Style {
     pub(super) fn of_stderr(format: Format) -> Style {
         let journal = std::env::var("JOURNAL_STREAM").ok().is_some_and(|stream| {
-            // A process whose standard error goes elsewhere may inherit the variable.
+            // The variable may have been inherited by a process whose standard error is redirected.
             rustix::fs::fstat(std::io::stderr().as_fd())
                 .is_ok_and(|stat| stream == format!("{}:{}", stat.st_dev, stat.st_ino))
         });

@@ -1,7 +1,7 @@
-//! The log: one line for each event, logfmt or JSON, on standard error.
+//! The logger, which writes one line of logfmt or JSON per event to standard error.
 //!
-//! A thread of its own writes the lines. If nobody reads standard error, lines are dropped and the node goes on. A line
-//! in their place says how many.
+//! A separate thread writes the lines, so that a blocked reader cannot stall the node. If the queue overflows, lines are dropped, and a
+//! `lines_dropped` event says how many.
 
 mod line;
 
@@ -18,7 +18,7 @@ use line::Style;
 
 pub(crate) use line::Format;
 
-/// Lines that wait to be written. Further ones are dropped.
+/// The capacity of the queue, in lines.
 const MAX_WAITING: usize = 1024;
 /// Timeout for writing the last lines.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -31,7 +31,7 @@ pub(crate) fn start(level: Level, format: Format) -> std::io::Result<Log> {
     thread::Builder::new()
         .name("raft-stderr".to_owned())
         .spawn(move || writer.write_all(style))?;
-    // It fails if the log was started before, which goes on.
+    // This fails if a logger is already installed, which then stays in use.
     let _ = tracing::subscriber::set_global_default(Logger {
         level,
         style,
@@ -40,7 +40,7 @@ pub(crate) fn start(level: Level, format: Format) -> std::io::Result<Log> {
     Ok(log)
 }
 
-/// The log. Dropping it waits until all lines are written.
+/// A guard that flushes the queued lines when it is dropped.
 #[must_use]
 pub(crate) struct Log(Arc<Queue>);
 
@@ -65,7 +65,7 @@ struct Waiting {
     lines: Vec<String>,
     /// Number of lines dropped after `lines`.
     dropped: u64,
-    /// Whether the thread is writing lines that it took out.
+    /// Whether the thread is still writing lines that it has dequeued.
     writing: bool,
 }
 
@@ -102,7 +102,7 @@ impl Queue {
                 lines.push(line.end());
             }
             for line in lines {
-                // In one piece, so that lines of several processes do not mix. An error must not stop the node.
+                // Use one write per line, so that the output of several processes does not interleave. An error must not stop the node.
                 let _ = std::io::stderr().write_all(line.as_bytes());
             }
         }
