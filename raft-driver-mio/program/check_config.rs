@@ -14,19 +14,19 @@ use crate::member::{self, EX_CONFIG, config};
 
 /// Check a configuration without starting a node
 ///
-/// Prints the consequences, such as the failover time. Checks the options and the key file, and every node of a file
-/// for all hosts. A key that is a credential of systemd is checked only if the service manager passes it.
+/// Validates the options, the key file, and every entry of a [[node]] table. Then prints the resulting timings, such as the failover time.
+/// A key that is a systemd credential is checked only when this command runs inside the service.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
-  0   the configuration is right
-  2   wrong option
-  78  the configuration is wrong: standard error says where, and what to do
+  0   the configuration is valid
+  2   invalid command line
+  78  the configuration is invalid; standard error says where, and how to fix it
 
 Example:
   raft check-config --config /etc/raft/cluster.toml
 
-The file for all hosts. Its keys are the options of raft node and raft exec:
+All hosts can share one file. Its keys are options of raft node and raft exec:
   cluster = \"billing\"
   state-dir = \"/var/lib/raft\"
   key-file = \"/etc/raft/key\"
@@ -49,7 +49,7 @@ The file for all hosts. Its keys are the options of raft node and raft exec:
 pub(crate) struct Args {
     #[command(flatten)]
     options: Options,
-    /// Time that the program of raft exec may need after SIGTERM when the lease is lost
+    /// Time between SIGTERM and SIGKILL when raft exec loses the lease
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, env = "RAFT_GRACE", default_value = "0s")]
     grace: Duration,
 }
@@ -136,7 +136,7 @@ fn describe(settings: &Settings, config: &Config, encrypted: bool) -> String {
         (
             "kill budget",
             format!(
-                "{}: time for its work to end, without delay for others",
+                "{}: time to stop the leader's work without delaying failover",
                 ms(kill_budget(config))
             ),
         ),
@@ -144,7 +144,7 @@ fn describe(settings: &Settings, config: &Config, encrypted: bool) -> String {
         ("failover", failover(settings, config, wait)),
         (
             "hand-over",
-            "at once, when the work of the old leader has ended".to_owned(),
+            "immediate, once the old leader's work has stopped".to_owned(),
         ),
     ];
     let line = |(name, value): (&str, String)| format!("{name:18}{value}\n");
@@ -161,14 +161,14 @@ fn failover(settings: &Settings, config: &Config, wait: Duration) -> String {
     let voters = voters(settings);
     let (heartbeat, t) = (config.heartbeat_interval(), config.election_timeout());
     if voters < 3 {
-        return "none: without the crashed node there is no majority".to_owned();
+        return "impossible: without the crashed node there is no majority".to_owned();
     }
     let usual = if settings.prefer.is_empty() {
         // On average, the last heartbeat is half an interval old. Each survivor waits for T plus a random fraction of T, and the smallest
         // of those fractions averages T / n.
         format!("{} on average", ms(t + t / voters - heartbeat / 2 + wait))
     } else {
-        // The first candidate depends on the nodes that run.
+        // Which node campaigns first depends on which ones are running.
         format!("at least {}", ms(t - heartbeat + wait))
     };
     format!(

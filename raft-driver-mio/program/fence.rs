@@ -29,44 +29,43 @@ const MAGIC: &str = "raft-fence 1";
 /// Interval between attempts to take the lock.
 const RETRY: Duration = Duration::from_millis(10);
 
-/// Run a program only if no later leader has run one
+/// Run a command unless a later leader has already run one
 ///
-/// This is fencing for resources that cannot check a term themselves. FILE holds the highest term so far. raft fence
-/// locks FILE, refuses a lower term, stores a higher term, and becomes CMD, which keeps the lock. So all CMDs with the
-/// same FILE run one at a time, in the order of their terms. This also holds for a leader that was paused for a long
-/// time before it writes.
+/// This provides fencing for resources that cannot check a term themselves. FILE stores the highest term seen so far. raft fence locks it,
+/// rejects a lower term, records a higher one, and then executes CMD, which keeps the lock. So all commands that share FILE run one at a
+/// time, in term order, even if an old leader was paused for a long time before it got here.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-RAFT_TERM is set by raft exec and for the hooks of raft node.
+raft exec and the hooks of raft node set RAFT_TERM.
 
 All users of FILE must be on one host, or on a file system that shares locks
-between hosts. raft fence protects only against writers that use it too.
+between hosts. raft fence protects only against writers that also use it.
 
-The lock is on FILE.lock, see flock(2). Processes that CMD leaves behind keep
-the lock. A CMD that hangs blocks all others: stop it, or use --wait. Do not
-remove FILE.lock while a CMD runs, or the next CMD does not wait for it.
+The lock is a flock(2) on FILE.lock, and processes that CMD leaves behind keep
+holding it. A hung CMD blocks all others: kill it, or use --wait. Do not remove
+FILE.lock while a CMD is running, or the next one will not wait for it.
 
 Exit status:
-  75   another CMD still runs after --wait
-  76   the term is too old: CMD was not started
-  125  raft itself failed, an option is wrong, or FILE is damaged
-  126  CMD cannot be executed
-  127  CMD is not found
-  otherwise the status of CMD
+  75   another CMD is still running after --wait
+  76   the term is stale, so CMD was not started
+  125  raft itself failed, the command line is invalid, or FILE is corrupt
+  126  CMD is not executable
+  127  CMD was not found
+  Otherwise, the status of CMD
 
 Example:
   raft fence --state /srv/billing/fence -- psql -c 'update job set owner = 1'")]
 pub(crate) struct Args {
-    /// File with the highest term. It is created at its first use; its directory must exist
+    /// File that stores the highest term. It is created on first use, but its directory must exist
     #[arg(long, value_name = "FILE", value_parser = crate::input::path::parser())]
     state: PathBuf,
     /// Term of the leader that runs CMD
     #[arg(long, value_name = "TERM", env = "RAFT_TERM")]
     term: Option<String>,
-    /// Wait no longer than this for another CMD [default: without limit]
+    /// How long to wait for another CMD to finish [default: no limit]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     wait: Option<Duration>,
-    /// Program and its arguments. They are not read by a shell
+    /// The command and its arguments. No shell is involved
     #[arg(last = true, required = true, value_name = "CMD")]
     command: Vec<OsString>,
 }
@@ -88,7 +87,7 @@ fn fence(args: &Args) -> Error {
     };
     // CMD inherits the lock, and holds it as long as it lives.
     if let Err(error) = fcntl_setfd(&lock, FdFlags::empty()) {
-        return Error(format!("the lock cannot be passed on: {error}"), FAILED);
+        return Error(format!("cannot pass the lock to CMD: {error}"), FAILED);
     }
     let Some((program, arguments)) = args.command.split_first() else {
         return Error("CMD is missing".to_owned(), FAILED);
@@ -102,21 +101,21 @@ fn pass(args: &Args) -> Result<File, Error> {
     let failed = |error: String| Error(error, FAILED);
     let text = args.term.as_deref().ok_or_else(|| {
         failed(
-            "RAFT_TERM: not set: run this under raft exec or in a hook of raft node, or give --term"
+            "RAFT_TERM: not set: run this under raft exec or in a hook of raft node, or pass --term"
                 .to_owned(),
         )
     })?;
     let term = text.trim().parse::<u64>().ok().filter(|term| *term > 0);
     let term = term.ok_or_else(|| {
         failed(format!(
-            "RAFT_TERM: `{text}` is no term: write a decimal number above 0"
+            "RAFT_TERM: `{text}` is not a valid term: use a positive decimal number"
         ))
     })?;
     let in_file = |error: &dyn fmt::Display| failed(format!("{}: {error}", args.state.display()));
     let place = |error: io::Error| {
         let (state, remedy) = (
             args.state.display(),
-            "give a file in a directory that exists and that you may write to",
+            "specify a file in an existing, writable directory",
         );
         failed(format!("state: {state}: {error}: {remedy}"))
     };
@@ -174,7 +173,7 @@ fn lock(state: &Path, wait: Option<Duration>) -> Result<File, Error> {
     let path = PathBuf::from(path);
     let failed = |error: io::Error| {
         let error = format!(
-            "state: {}: {error}: give a file that you may write to",
+            "state: {}: {error}: specify a writable file",
             path.display()
         );
         Error(error, FAILED)
@@ -189,7 +188,7 @@ fn lock(state: &Path, wait: Option<Duration>) -> Result<File, Error> {
             Some(wait) => lock_within(&file, wait, began).map_err(|error| match error {
                 TryLockError::Error(error) => failed(error),
                 TryLockError::WouldBlock => {
-                    let error = format!("{}: another CMD still runs", path.display());
+                    let error = format!("{}: another CMD is still running", path.display());
                     Error(error, BUSY)
                 }
             })?,
@@ -226,7 +225,7 @@ pub(crate) fn is_at(file: &File, path: &Path) -> io::Result<bool> {
 fn read(path: &Path) -> Result<Option<u64>, String> {
     match fs::read(path) {
         Ok(bytes) => parse(&bytes).map(Some).ok_or_else(|| {
-            "not a file of `raft fence`, or damaged: remove it when surely no earlier leader runs any more"
+            "corrupt, or not a `raft fence` file: remove it once you are sure that no earlier leader is still running"
                 .to_owned()
         }),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),

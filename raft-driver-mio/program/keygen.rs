@@ -7,24 +7,24 @@ use raft_driver_mio::Keyring;
 
 /// Create a key file for the nodes of a cluster
 ///
-/// Copy the file to every host, with mode 0600, and give it to the nodes with --key-file.
+/// Copy the file to every host with mode 0600, and pass it to the nodes with --key-file.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
-  0  done
-  1  the file exists, or cannot be written
-  2  a wrong option
+  0  success
+  1  the file already exists, or cannot be written
+  2  invalid command line
 
 Example:
   raft keygen /etc/raft/key
 
-To change the key while the nodes run, create one with another id, and copy it
-to every host:
+To rotate the key without downtime, create one with a new id, and copy it to
+every host:
   raft keygen --id 2 /etc/raft/key.2
   cd /etc/raft && cp -p key key.1
-Then take three steps. After each step send SIGHUP to all nodes, and wait for
-`keys_replaced` in their logs. A node encrypts with the first key of the file,
-and accepts all keys.
+Then run the following three steps on every host. After each step, send SIGHUP
+to all nodes, and wait for `keys_replaced` in their logs. A node encrypts with
+the first key in the file, and accepts all of them.
   1. cat key.1 key.2 > key
   2. cat key.2 key.1 > key
   3. cat key.2 > key")]

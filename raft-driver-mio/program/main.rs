@@ -29,7 +29,7 @@ use ask::{leader, members, status, transfer, watch};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use definition::{command, parser};
 
-/// Elect a leader among a few hosts, and run a program there
+/// Run a Raft cluster that keeps a command running on exactly one host, and serves a replicated key/value store
 #[derive(Debug, Parser)]
 #[command(name = "raft", version, propagate_version = true, max_term_width = 100)]
 struct Cli {

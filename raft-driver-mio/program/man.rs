@@ -9,11 +9,11 @@ use clap::Command;
 use clap_complete::Shell;
 use clap_mangen::Man;
 
-/// Print the manual page of raft, or write all pages to a directory
+/// Print the manual page, or write all manual pages to a directory
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
-  0  done
+  0  success
   1  a file cannot be written
 
 Examples:
@@ -47,7 +47,7 @@ pub(crate) fn man(args: ManArgs, cli: Command) -> ExitCode {
                 let named = |error| {
                     let (path, why) = (
                         path.display(),
-                        "give --out a directory that exists and that you may write to",
+                        "pass an existing, writable directory to --out",
                     );
                     io::Error::other(format!("out: {path}: {error}: {why}"))
                 };

@@ -17,63 +17,63 @@ use crate::notification::Notifier;
 
 /// Run one node of a cluster in the foreground
 ///
-/// The node elects a leader together with its peers, and logs each change on standard error.
+/// The node takes part in leader election and replication, and logs each change to standard error.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Signals:
-  TERM, INT  hand over the leadership, exit with 0; a second one exits at once
-  HUP        read keys, password, certificate and peers' addresses again
-  USR1       log the state of the node
-  USR2       give up the leadership, as raft step-down does
-  QUIT       as USR1, then as TERM
+  TERM, INT  transfer leadership and exit with 0; a second signal exits at once
+  HUP        reload the keys, password, certificate and peer addresses
+  USR1       log the node's status
+  USR2       give up leadership, like raft step-down
+  QUIT       like USR1 followed by TERM
 
-Hooks are programs that run without a shell, one at a time:
-  --on-leader    If it fails, the node gives up its leadership. It is killed if
-                 the lease ends.
-  --on-follower  Runs at the start, and after each leadership for which
-                 --on-leader was started. It is repeated if it fails, and until
-                 it succeeds the node does not campaign. In an orderly hand-over
-                 it runs while the node still leads.
-  --on-change    Runs after each change of the leader.
-After a crash another node may lead before --on-follower has run here. A program
-that must be dead before it starts elsewhere needs raft exec.
+Hooks are executables that run one at a time, without a shell:
+  --on-leader    If it fails, the node gives up leadership. It is killed if the
+                 lease expires.
+  --on-follower  Runs at startup, and after each leadership for which
+                 --on-leader was started. It is retried if it fails, and the
+                 node does not campaign until it succeeds. During a leadership
+                 transfer, it runs while the node is still the leader.
+  --on-change    Runs after each leader change.
+After a crash, another node may become leader before --on-follower has run here.
+If a process must be dead before it starts elsewhere, use raft exec.
 
-Hooks get these variables, and the same values as a line of JSON on standard
-input:
+Hooks receive these environment variables, and the RAFT_ values also as one line
+of JSON on standard input:
   RAFT_HOOK    on-leader, on-follower or on-change
-  RAFT_EVENT   leader     this node leads, and --on-leader has succeeded
-               follower   another node leads
-               no_leader  no leader is known, or this node has no lease or hands
-                          over
-               stopping   this node ends
-  RAFT_TERM    fencing token: pass it on with everything that the hook writes
-  RAFT_SEQ     grows while this process runs
+  RAFT_EVENT   leader     this node is the leader, and --on-leader has succeeded
+               follower   another node is the leader
+               no_leader  no leader is known, or this node has no lease or is
+                          transferring leadership
+               stopping   this node is shutting down
+  RAFT_TERM    fencing token: send it with everything that the hook writes
+  RAFT_SEQ     a counter that increases while this process runs
   RAFT_NODE_ID, RAFT_CLUSTER, RAFT_LEADER_ID, RAFT_LEADER_ADDR,
   RAFT_LEASE_SECONDS, RAFT_STATE_DIR
   PATH, HOME, USER, LOGNAME, SHELL, LANG, LC_ALL, TZ, TMPDIR, XDG_RUNTIME_DIR
 
 Exit status:
   0   stopped by a signal
-  1   failed while it ran, or a port, a lock or the disk is not available
-  2   wrong option
-  78  wrong configuration, hook or state: a restart does not help
+  1   a runtime failure, or a port, a lock or the disk is unavailable
+  2   invalid command line
+  78  invalid configuration, hook or data directory; restarting does not help
 
-Example, the first of three hosts, at its very first start:
+Example, bootstrapping the first of three hosts:
   raft node --cluster billing --id 1 --listen 10.0.0.1:7400 \\
     --peer 2=10.0.0.2:7400 --peer 3=host3.example:7400 \\
     --state-dir /var/lib/raft --key-file /etc/raft/key --init
 
-The same with a file for all hosts (see raft check-config):
+The same with a file that all hosts share (see raft check-config):
   raft node --config /etc/raft/cluster.toml --init")]
 pub(crate) struct Args {
     #[command(flatten)]
     options: Options,
     #[command(flatten)]
     hooks: hooks::Programs,
-    /// Exit as soon as the node has started. For the very first start, with --init or --join
+    /// Exit as soon as the node has started. Use it with --init or --join to create the data directory
     #[arg(long)]
     exit: bool,
-    /// Stop without a hand-over when standard input ends, so that the node ends with its parent
+    /// Stop without transferring leadership when standard input closes, so that the node exits with its parent
     #[arg(long, hide = true)]
     exit_on_stdin_eof: bool,
 }
@@ -133,7 +133,7 @@ fn start_and_wait() -> Result<(), Refusal> {
         Ok(())
     } else {
         Err(failed(
-            "--on-follower failed: what it should stop may still run".to_owned(),
+            "--on-follower failed: the work that it should stop may still be running".to_owned(),
         ))
     }
 }

@@ -40,7 +40,7 @@ impl fmt::Display for ProgramError {
         match self.error.kind() {
             io::ErrorKind::NotFound => write!(
                 f,
-                "{program}: not found: give the path of a program, or the name of a program in PATH"
+                "{program}: not found: specify the path of an executable, or the name of one in PATH"
             ),
             _ => write!(f, "{program}: cannot be executed: {}", self.error),
         }

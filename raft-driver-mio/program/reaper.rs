@@ -14,10 +14,10 @@ use signal_hook::iterator::Signals;
 /// Runs this command again as a child, forwards signals to it, and returns its exit status.
 pub(crate) fn run(subcommand: &str, failure: u8) -> ExitCode {
     reap().unwrap_or_else(|error| {
-        let remedy = "start it under an init, as with docker run --init";
+        let remedy = "start it under an init process, for example with docker run --init";
         crate::output::complain(
             subcommand,
-            format!("process 1 cannot run the member: {error}: {remedy}"),
+            format!("cannot start the member from PID 1: {error}: {remedy}"),
         );
         ExitCode::from(failure)
     })

@@ -9,17 +9,17 @@ use raft_driver_mio::{StartError, StoreError, Survivor, recover};
 use crate::ask::{self, Failure, NO, Target};
 use crate::member;
 
-/// Go on with this node alone, after a majority of the cluster was lost for good
+/// Continue with this node alone, after the majority is permanently lost
 ///
-/// While a majority can come back, repair that instead. Run this on one stopped node only: of several survivors, on the
-/// one whose last entry has the highest term, and then the highest number. It removes all other members. Then start the
-/// node, and the others with --auto and empty state directories (or see raft add).
+/// If you can bring a majority back, do that instead. Run this on only one stopped node. If several survived, choose the one whose last log
+/// entry has the highest term, and then the highest index. The command removes all other members. Afterwards, start this node, and then
+/// start the others with --auto and empty data directories (or see raft add).
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
-  0   this node is the only member now
-  1   nothing has changed: you did not agree, or the node runs
-  78  the state is missing or damaged, or no state directory is named
+  0   this node is now the only member
+  1   nothing has changed: you did not confirm, or the node is running
+  78  the data directory is missing or corrupt, or --state-dir is missing
 
 Example:
   systemctl stop raft
@@ -28,7 +28,7 @@ Example:
 pub(crate) struct Args {
     #[command(flatten)]
     target: Target,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
 }
@@ -45,13 +45,13 @@ fn go_on(args: &Args) -> Result<u8, Failure> {
     match recovered {
         Ok(true) => {
             crate::output::print(
-                "done: start the node, and then the others with --auto and empty state directories, or add others with raft add\n",
+                "done: start this node, then start the others with --auto and empty data directories, or add nodes with raft add\n",
             );
             Ok(0)
         }
         Ok(false) => Err(Failure("nothing has changed".to_owned(), NO)),
         Err(StartError::Store(StoreError::Locked(_))) => {
-            Err(Failure("the node runs: stop it first".to_owned(), NO))
+            Err(Failure("the node is running: stop it first".to_owned(), NO))
         }
         Err(error) => Err(Failure(member::explain(&error), member::status_of(&error))),
     }
@@ -79,7 +79,7 @@ Stop them if you can: until they reach this node, they could still elect a leade
 }
 
 fn agrees() -> bool {
-    crate::output::print("Go on with this node alone? Type yes: ");
+    crate::output::print("Continue with this node alone? Type yes: ");
     let mut line = String::new();
     // If the input is closed, the answer is no.
     io::stdin().read_line(&mut line).is_ok() && line.trim().eq_ignore_ascii_case("yes")

@@ -30,7 +30,7 @@ pub(crate) fn client(authorities: &Path) -> Result<Arc<ClientConfig>, String> {
     let certificates = CertificateDer::pem_slice_iter(text.as_bytes());
     roots.add_parsable_certificates(certificates.map_while(Result::ok));
     if roots.is_empty() {
-        let problem = "no certificate: give a PEM file with BEGIN CERTIFICATE";
+        let problem = "no certificate found: expected a PEM file with BEGIN CERTIFICATE";
         return Err(wrong(OPTION, authorities, problem));
     }
     let config = ClientConfig::builder_with_provider(default_provider().into())
@@ -46,7 +46,7 @@ fn read(option: &str, path: &Path) -> Result<Zeroizing<String>, String> {
         wrong(
             option,
             path,
-            format!("{error}: give a PEM file that you may read"),
+            format!("{error}: specify a readable PEM file"),
         )
     })
 }

@@ -56,14 +56,14 @@ pub(crate) fn check_peer(
     };
     let problem = match reachable_as(address, listen) {
         None => format!(
-            "{address} of node {id} cannot be reached from {listen}: give addresses of one family, or listen on [::]:{}",
+            "{address} of node {id} cannot be reached from {listen}: use IPv4 or IPv6 throughout, or listen on [::]:{}",
             listen.port()
         ),
         Some(_) if address.port() == 0 || address.ip().is_unspecified() => format!(
-            "nothing can be sent to {address} of node {id}: give the address and the port on which it listens"
+            "{address} of node {id} is not a valid destination: use the address and port at which that node can be reached"
         ),
         Some(reachable) if reachable == listen => format!(
-            "node {id} has the same address as this node, {address}: give the address on which node {id} listens"
+            "node {id} has the same address as this node, {address}: use the address on which node {id} listens"
         ),
         Some(_) => return Ok(()),
     };

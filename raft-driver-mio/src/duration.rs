@@ -8,7 +8,7 @@ const LIMIT: Duration = Duration::from_secs(1_000_000_000);
 /// The text is not a valid duration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "`{0}` is no duration: write a number and a unit (us, ms, s, m, h, d), as in 50ms, 1.5s or 1m30s"
+    "`{0}` is not a valid duration: use a number and a unit (us, ms, s, m, h, d), such as 50ms, 1.5s or 1m30s"
 )]
 pub struct DurationError(String);
 

@@ -36,20 +36,15 @@ pub enum StartError {
     #[error("{0}")]
     Restore(RestoreError),
     /// This address cannot be bound.
-    #[error(
-        "listen: {0} cannot be bound: {1}: give an address of this host and a port that is free"
-    )]
+    #[error("listen: {0} cannot be bound: {1}: use an address of this host and a free port")]
     Bind(SocketAddr, io::Error),
     /// The control socket cannot be created in this data directory.
     #[error(
-        "{0}: the control socket cannot be made: {1}: give a state directory that can be written and whose path is \
-         shorter than about 90 bytes"
+        "{0}: cannot create the control socket: {1}: use a writable data directory whose path is shorter than about 90 bytes"
     )]
     Control(PathBuf, io::Error),
     /// The trace cannot be written to this file.
-    #[error(
-        "{0}: the trace cannot be written: {1}: name a file in a directory that can be written"
-    )]
+    #[error("{0}: the trace cannot be written: {1}: specify a file in a writable directory")]
     Trace(PathBuf, io::Error),
     /// The log cannot be used.
     #[error("{0}")]
@@ -111,7 +106,7 @@ pub enum NodeError {
     #[error("waiting for events failed: {0}")]
     Poll(io::Error),
     /// The node's thread panicked, which is a bug.
-    #[error("the node's thread panicked: please report it")]
+    #[error("the node's thread panicked: please report this bug")]
     Panicked,
     /// The cluster has detected that this node's data directory must never vote again.
     #[error("{0}")]
@@ -130,7 +125,7 @@ pub struct Stopped;
 pub enum ReplaceError {
     /// The peer ids differ from those that the node was started with.
     #[error(
-        "peer: the numbers of the peers differ from those at the start: only addresses change while a node runs"
+        "peer: the peer ids differ from those at startup: only addresses can change while a node is running"
     )]
     OtherPeers,
     /// The address of a peer is unusable.

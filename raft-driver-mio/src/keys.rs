@@ -70,21 +70,21 @@ impl Keyring {
         let error = |problem| KeyError::new(path, problem);
         let io = |source: io::Error| {
             error(format!(
-                "cannot be read: {source}; give a file that `raft keygen` wrote and that this user may read"
+                "cannot be read: {source}; specify a readable file created by `raft keygen`"
             ))
         };
         let file = File::open(path).map_err(io)?;
         let metadata = file.metadata().map_err(io)?;
         if !metadata.is_file() {
             return Err(error(
-                "is no regular file; give the file that `raft keygen` wrote".to_owned(),
+                "is not a regular file; specify a file created by `raft keygen`".to_owned(),
             ));
         }
         let mode = metadata.permissions().mode() & 0o7777;
         let (forbidden, mounted) = match metadata.uid() {
             0 => (
                 0o037,
-                "a mounted secret needs mode 0440 and a group of this user; else ",
+                "for a mounted secret, use mode 0440 and one of this user's groups; otherwise ",
             ),
             _ => (forbidden, ""),
         };
@@ -92,13 +92,13 @@ impl Keyring {
             let name = path.to_string_lossy();
             let here = if name.starts_with('-') { "./" } else { "" };
             return Err(error(format!(
-                "has mode {mode:04o}, which lets others than its owner in; {mounted}run: chmod 600 {here}{}",
+                "has mode {mode:04o}, so other users can access it; {mounted}run: chmod 600 {here}{}",
                 shlex::try_quote(&name).unwrap_or_default()
             )));
         }
         if metadata.len() > MAX_FILE_LEN {
             return Err(error(format!(
-                "is longer than {MAX_FILE_LEN} bytes; is it a key file? `raft keygen` writes one"
+                "is longer than {MAX_FILE_LEN} bytes, too long for a key file; create one with `raft keygen`"
             )));
         }
         // Allocate up front, because a reallocation would leave copies of the keys in freed memory.
@@ -127,10 +127,11 @@ impl Keyring {
         let failed = |source: io::Error| {
             let problem = match source.kind() {
                 io::ErrorKind::AlreadyExists => {
-                    "exists and is left as it is; choose another name, or remove it if no node uses it".to_owned()
+                    "already exists; choose another name, or remove the file if no node uses it"
+                        .to_owned()
                 }
                 _ => format!(
-                    "cannot be written: {source}; name a file in a directory that exists and can be written"
+                    "cannot be written: {source}; specify a file in an existing, writable directory"
                 ),
             };
             KeyError::new(path, problem)

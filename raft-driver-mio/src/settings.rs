@@ -140,14 +140,14 @@ impl Settings {
         let name = &self.cluster;
         if !(1..=MAX_CLUSTER_NAME).contains(&name.len()) || !name.chars().all(is_plain) {
             return Err(format!(
-                "cluster: `{name}` is no name: take 1 to {MAX_CLUSTER_NAME} letters, digits, `.`, `_` and `-`"
+                "cluster: `{name}` is not a valid name: use 1 to {MAX_CLUSTER_NAME} letters, digits, `.`, `_` and `-`"
             )
             .into());
         }
         if self.peers.len() > self.others().count() + 1 {
             let id = self.id;
             return Err(
-                format!("peer: node {id} is named twice: give one address for each").into(),
+                format!("peer: node {id} is listed twice: specify one address per node").into(),
             );
         }
         let members = self.members()?;
@@ -156,15 +156,15 @@ impl Settings {
             self.check_preference(&members)?;
             options.turn = turn(&self.prefer, self.id, members.voters().count());
         } else if self.take_back {
-            return Err("take-back: nobody is preferred: name the preferred nodes with --prefer (Settings::prefer), or \
-                        leave --take-back (Settings::take_back) out"
+            return Err("take-back: no node is preferred: list the preferred nodes with --prefer (Settings::prefer), or remove \
+                --take-back (Settings::take_back)"
                 .to_owned()
                 .into());
         }
         let config = Config::new(self.id, options)?;
         if self.kill_delay > Config::MAX_ELECTION_TIMEOUT {
             return Err(format!(
-                "kill-delay: {:?} is longer than {:?}: give a shorter one with --kill-delay (Settings::kill_delay)",
+                "kill-delay: {:?} is longer than {:?}: reduce --kill-delay (Settings::kill_delay)",
                 self.kill_delay,
                 Config::MAX_ELECTION_TIMEOUT
             )
@@ -231,8 +231,8 @@ impl Settings {
             let is_stranger = !self.has_log && members.slot_of(*id).is_none();
             if is_repeated || is_stranger {
                 return Err(format!(
-                    "prefer: node {id} is no voter, or is named twice: --prefer (Settings::prefer) names some of this node \
-                     and its peers, the most preferred first"
+                    "prefer: node {id} is not a voter, or is listed twice: --prefer (Settings::prefer) takes distinct ids of this \
+                     node or its peers, most preferred first"
                 )
                 .into());
             }
@@ -246,8 +246,8 @@ impl Settings {
             listen.map_err(|error| format!("listen: the socket has no address: {error}"))?;
         if self.keys.is_none() && !self.insecure && !listen.ip().is_loopback() {
             return Err(format!(
-                "listen: {listen} is not loopback, and there is no key: make one with `raft keygen FILE` and \
-                 give --key-file FILE (Settings::keys) on every node, or insist with --insecure (Settings::insecure)"
+                "listen: {listen} is not loopback, and there is no key: create one with `raft keygen FILE` and pass --key-file FILE \
+                 (Settings::keys) to every node, or allow unencrypted traffic with --insecure (Settings::insecure)"
             )
             .into());
         }
@@ -261,12 +261,12 @@ impl Settings {
         let problem = match (self.alone, self.others().next().is_none()) {
             (true, true) | (false, false) => return Ok(()),
             (false, true) => {
-                "peer: there is none: name the other voters with --peer (Settings::peers), or insist with --alone \
-                 (Settings::alone); alone, a node leads without anybody's vote"
+                "peer: no peers are configured: list the other voters with --peer (Settings::peers), or use --alone \
+                 (Settings::alone) for a single-node cluster, in which the node elects itself"
             }
             (true, false) => {
-                "alone: there are peers: leave --alone (Settings::alone) out, for it is for a cluster of one node; \
-                 or leave out every --peer (Settings::peers)"
+                "alone: peers are configured, but --alone (Settings::alone) is for a single-node cluster: remove either it or every \
+                 --peer (Settings::peers)"
             }
         };
         Err(problem.to_owned().into())

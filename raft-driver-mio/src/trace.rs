@@ -55,7 +55,8 @@ impl Trace {
                 let _done = done;
                 if let Err(error) = writer.write_all(&waiting) {
                     let path = writer.path.display();
-                    warn!(event = "trace_failed", path = %path, error = %error, remedy = "free the disk, and start the node again to trace on");
+                    warn!(event = "trace_failed", path = %path, error = %error, remedy = "free disk space, and restart the node to \
+                        resume tracing");
                 }
             })?;
         Ok(Trace {

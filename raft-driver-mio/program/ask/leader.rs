@@ -9,24 +9,24 @@ use serde_json::json;
 
 use super::{Failure, NO, NO_LEADER, Target, describe_leader};
 
-/// Print the number and the address of the leader
+/// Print the id and address of the leader
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
   0   a leader is known
   2   no leader is known
-  3   the node does not run, or does not answer within --timeout
-  78  no state directory is named, or the configuration file is wrong
+  3   the node is not running, or did not respond within --timeout
+  78  --state-dir is missing, or the configuration file is invalid
 
-The answer may be out of date. Before it acts, the leader should ask itself
-(raft is-leader).
+The result may already be out of date. To decide whether a node may act as the
+leader, run raft is-leader on that node.
 
 Example:
   raft leader --state-dir /var/lib/raft")]
 pub(crate) struct LeaderArgs {
     #[command(flatten)]
     target: Target,
-    /// Wait no longer than this for the answer
+    /// How long to wait for the node's response
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "5s")]
     timeout: Duration,
     /// Print one JSON object: id, address, term
@@ -34,31 +34,32 @@ pub(crate) struct LeaderArgs {
     json: bool,
 }
 
-/// Tell whether this node leads and may act as the leader
+/// Check whether this node may act as the leader
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
-  0   yes: it leads with a lease, and the work of the previous leader has ended
-      (see --kill-delay of raft node). With raft exec, also the program runs.
-      With --on-follower, --on-leader has started and --on-follower has not
+  0   yes: it is the leader, holds the lease, and the previous leader's work has
+      stopped (see --kill-delay in raft help node). With raft exec, the child
+      process must also be running. With --on-follower, --on-leader must have
+      started more recently than --on-follower
   1   no
   2   no, and no leader is known
-  3   the node does not run, or does not answer within --timeout
-  78  no state directory is named, or the configuration file is wrong
+  3   the node is not running, or did not respond within --timeout
+  78  --state-dir is missing, or the configuration file is invalid
 
-The output is the term of the leader. The lease may end right after the answer:
-pass the term on with everything that you write, and let the receiver refuse a
-lower term (see raft fence).
+On success, the output includes the term. The lease may expire right after this
+check, so send the term with every write, and have the receiver reject lower
+terms (see raft fence).
 
 Example:
   raft is-leader -q --state-dir /var/lib/raft && run-the-report")]
 pub(crate) struct IsLeaderArgs {
     #[command(flatten)]
     target: Target,
-    /// Wait no longer than this for the answer
+    /// How long to wait for the node's response
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "5s")]
     timeout: Duration,
-    /// Print nothing but errors
+    /// Print only errors
     #[arg(short, long)]
     quiet: bool,
 }
@@ -93,11 +94,11 @@ fn test(args: &IsLeaderArgs) -> Result<u8, Failure> {
         (format!("yes: term {}", status.term), 0)
     } else if status.leader == Some(status.node_id) {
         let why = match &status.program {
-            _ if status.lease_remaining_seconds == 0.0 => "it has no lease now",
-            Some(_) => "its program does not run now (see raft status)",
-            None => "earlier work may still run (--kill-delay, --on-follower)",
+            _ if status.lease_remaining_seconds == 0.0 => "it does not hold the lease",
+            Some(_) => "its child process is not running (see raft status)",
+            None => "earlier work may still be running (--kill-delay, --on-follower)",
         };
-        (format!("no: this node leads, but {why}"), NO)
+        (format!("no: this node is the leader, but {why}"), NO)
     } else {
         let code = if status.leader.is_some() {
             NO

@@ -23,14 +23,14 @@ const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Show the members of the cluster
 ///
-/// LACKS is the number of log entries that a member has still to receive, or `-` if it does not answer.
+/// LACKS is the number of log entries by which a member lags, or `-` if it does not respond.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
-  0   done
+  0   success
   1   this node has not joined its cluster yet
-  3   the node does not run
-  78  no state directory is named, or the configuration file is wrong
+  3   the node is not running
+  78  --state-dir is missing, or the configuration file is invalid
 
 Example:
   raft members --state-dir /var/lib/raft")]
@@ -47,29 +47,29 @@ pub(crate) struct MembersArgs {
 struct Change {
     #[command(flatten)]
     target: Target,
-    /// Wait no longer than this. The same command goes on later, on any member
+    /// How long to wait for the change. To resume it after a timeout, repeat the command on any member
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "1m")]
     timeout: Duration,
 }
 
 /// Add a node to the cluster
 ///
-/// The new node receives the log, and then votes. Start it with --join before or after this command. Its --peer options
-/// name the present members. Any member takes this command.
+/// The new node catches up as a learner, and then becomes a voter. Start it with --join, before or after this command, and list the current
+/// members in its --peer option. You can run this command on any member.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
-  0    the node votes
-  1    refused
-  3    the node that was asked does not run
-  78   no state directory is named, or the configuration file is wrong
-  124  it does not vote within --timeout. Standard error says what is missing
+  0    the new node is a voter
+  1    the change was rejected
+  3    the local node is not running
+  78   --state-dir is missing, or the configuration file is invalid
+  124  the new node is not a voter after --timeout; standard error says why
 
-Example, on any member, and on the new host:
+Example (run the first command on any member, and the second on the new host):
   raft add 4=10.0.0.4:7400 --state-dir /var/lib/raft
   raft node --config /etc/raft/cluster.toml --id 4 --join")]
 pub(crate) struct AddArgs {
-    /// Number of the new node, which no member has, and where the others reach it
+    /// An unused node id, and the address at which the other nodes reach the new one
     #[arg(value_name = "ID=HOST:PORT", value_parser = parse_peer)]
     node: Peer,
     #[command(flatten)]
@@ -78,43 +78,43 @@ pub(crate) struct AddArgs {
 
 /// Remove a node from the cluster
 ///
-/// It is not removed while too few of the others answer: they could not elect a leader without it. Stop the node
-/// afterwards. Its number can be added again, with an empty directory. Any member takes this command.
+/// The removal waits until enough of the remaining members respond to elect a leader without the node. Stop the node afterwards. Its id can
+/// be added again with an empty data directory. You can run this command on any member.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
-  0    the node is no member
-  1    refused
-  3    the node that was asked does not run
-  78   no state directory is named, or the configuration file is wrong
-  124  it is still a member after --timeout. Standard error says why
+  0    the node is not a member
+  1    the change was rejected
+  3    the local node is not running
+  78   --state-dir is missing, or the configuration file is invalid
+  124  the node is still a member after --timeout; standard error says why
 
 Example:
   raft remove 3 --state-dir /var/lib/raft")]
 pub(crate) struct RemoveArgs {
-    /// Number of the node
+    /// Id of the node to remove
     #[arg(value_parser = parse_id)]
     id: u64,
     #[command(flatten)]
     change: Change,
 }
 
-/// Replace a node of the cluster by another one
+/// Replace a node with a new one
 ///
-/// Adds the new node, and then removes the old one, as raft add and raft remove do. Any member takes this command.
+/// Adds the new node and then removes the old one, like raft add followed by raft remove. You can run this command on any member.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Exit status: as raft add and raft remove
+Exit status: as for raft add and raft remove
 
-Example: host 3 has lost its disk, and comes back as node 4. On any other
-member, and on this host:
+Example: host 3 has lost its disk, and returns as node 4. Run the first command
+on any other member, and the second on host 3:
   raft replace 3 4=10.0.0.3:7400 --state-dir /var/lib/raft
   raft node --config /etc/raft/cluster.toml --id 4 --join")]
 pub(crate) struct ReplaceArgs {
-    /// Number of the old node
+    /// Id of the node to remove
     #[arg(value_parser = parse_id)]
     old: u64,
-    /// Number of the new node, which no member has, and where the others reach it
+    /// An unused node id, and the address at which the other nodes reach the new one
     #[arg(value_name = "NEW=HOST:PORT", value_parser = parse_peer)]
     new: Peer,
     #[command(flatten)]
@@ -223,8 +223,8 @@ impl Change {
         for change in changes {
             repeat(command, &state_dir, &change, deadline)?;
             crate::output::print(&match change {
-                MemberChange::Add(id, _) => format!("node {id} votes\n"),
-                MemberChange::Remove(id) => format!("node {id} is no member\n"),
+                MemberChange::Add(id, _) => format!("node {id} is a voter\n"),
+                MemberChange::Remove(id) => format!("node {id} is not a member\n"),
                 MemberChange::Known(_) => continue,
             });
         }

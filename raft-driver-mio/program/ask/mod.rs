@@ -29,10 +29,10 @@ const TIMED_OUT: u8 = 124;
 /// The node that a subcommand talks to.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Target {
-    /// State directory of the node
+    /// Data directory of the node
     #[arg(long, value_name = "DIR", env = "RAFT_STATE_DIR")]
     state_dir: Option<PathBuf>,
-    /// Configuration file of the node, which names the state directory
+    /// Configuration file from which to read the data directory
     #[arg(long, value_name = "FILE", value_parser = path::parser(), env = "RAFT_CONFIG")]
     config: Option<PathBuf>,
 }
@@ -89,7 +89,7 @@ fn describe(status: &Status) -> String {
     };
     let flags = describe_flags(&[
         (status.paused, "paused"),
-        (status.handing_over, "handing over"),
+        (status.handing_over, "transferring leadership"),
         (status.witness, "witness"),
         (status.isolated, "isolated"),
     ]);

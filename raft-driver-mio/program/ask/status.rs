@@ -17,16 +17,16 @@ const REPEAT_REQUEST: Duration = Duration::from_millis(100);
 const PEERS_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Show the state of a running node
+/// Show the status of a running node
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
-  0   a leader is known, and nothing keeps this node from committing
-  1   a leader is known, but this node cannot commit or waits for its seat;
-      with --all also: a member does not answer, or takes no entries
+  0   a leader is known, and this node can commit
+  1   a leader is known, but this node cannot commit or is waiting to rejoin;
+      with --all, also if a member does not respond or cannot accept entries
   2   no leader is known
-  3   the node does not run, or does not answer within --timeout
-  78  no state directory is named, or the configuration file is wrong
+  3   the node is not running, or did not respond within --timeout
+  78  --state-dir is missing, or the configuration file is invalid
 
 Examples:
   raft status --state-dir /var/lib/raft
@@ -34,10 +34,10 @@ Examples:
 pub(crate) struct Args {
     #[command(flatten)]
     target: Target,
-    /// Show the state of all nodes
+    /// Also request the status of the other nodes
     #[arg(long)]
     all: bool,
-    /// Wait no longer than this for answers [default: 5s for this node, 1s for the others]
+    /// How long to wait for responses [default: 5s for this node, 1s for the others]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     timeout: Option<Duration>,
     /// Print one JSON object
@@ -148,11 +148,11 @@ fn describe(status: &Status, all: bool) -> String {
         let report = match &peer.reported {
             _ if !all => String::new(),
             Some(reported) => describe_report(reported) + ", ",
-            None => "no answer, ".to_owned(),
+            None => "no response, ".to_owned(),
         };
         let heard = match peer.last_received_seconds {
-            Some(seconds) => format!("heard {seconds:.3} s ago"),
-            None => "not heard yet".to_owned(),
+            Some(seconds) => format!("last seen {seconds:.3} s ago"),
+            None => "not seen yet".to_owned(),
         };
         let member = status.log.as_ref().map(|log| describe_member(log, peer.id));
         let member = member.unwrap_or_default();
@@ -183,7 +183,7 @@ fn describe_log(log: &LogStatus) -> String {
         log.bytes.div_ceil(1000)
     );
     if !log.has_room {
-        text += ", the disk has no room for more: free it";
+        text += ", the disk is full: free some space";
     }
     if log.refused > 0 {
         text += &format!(", {} requests refused", log.refused);
@@ -195,11 +195,11 @@ fn describe_member(log: &LogStatus, id: NodeId) -> String {
     match log.members.iter().find(|member| member.id == id) {
         // A joining node does not know the membership yet.
         None if log.members.is_empty() => String::new(),
-        None => ", no member".to_owned(),
+        None => ", not a member".to_owned(),
         Some(member) => {
             let joining = if member.votes { "" } else { ", joining" };
             let lacks = member.lacks.filter(|lacks| *lacks > 0);
-            let lacks = lacks.map(|lacks| format!(", lacks {lacks} entries"));
+            let lacks = lacks.map(|lacks| format!(", lags by {lacks} entries"));
             let lost = log.lost.contains(&id).then_some(Cause::EntriesLost);
             let trouble = lost.or(member.trouble).map(|cause| format!(" ({cause})"));
             joining.to_owned() + &lacks.unwrap_or_default() + &trouble.unwrap_or_default()
@@ -210,7 +210,7 @@ fn describe_member(log: &LogStatus, id: NodeId) -> String {
 fn describe_program(program: &ProgramStatus) -> String {
     let seconds = program.since_seconds;
     let state = match program.pid {
-        Some(pid) => format!("runs for {seconds:.0} s, pid {pid}"),
+        Some(pid) => format!("running for {seconds:.0} s, pid {pid}"),
         None => format!("not running for {seconds:.0} s"),
     };
     let last = match (program.last_end, program.last_status) {

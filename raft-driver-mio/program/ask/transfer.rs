@@ -13,82 +13,82 @@ use serde_json::Value;
 use super::{Failure, NO, TIMED_OUT, Target};
 use crate::member::options::parse_id;
 
-/// Hand the leadership of this node to another node
+/// Transfer leadership from this node to another
 ///
-/// Waits until the other node leads. A member that runs a program (raft exec) stops the program first. The next leader
-/// starts its program at once.
+/// Waits until the other node is the leader. Under raft exec, the child process is stopped first, and the new leader starts its own
+/// immediately.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
-  0    another node leads; with ID, that node
-  1    refused: this node does not lead, or no other node can take over.
-       Or failed: this node leads again, or a node other than ID
-  3    the node does not run
-  78   no state directory is named, or the configuration file is wrong
-  124  no node leads within --timeout. The transfer continues
+  0    another node is the leader; if ID is given, that node
+  1    rejected: this node is not the leader, or no other node can take over
+       failed: this node was re-elected, or a node other than ID won
+  3    the node is not running
+  78   --state-dir is missing, or the configuration file is invalid
+  124  there is no new leader after --timeout; the transfer continues
 
 Example:
   raft transfer 2 --state-dir /var/lib/raft")]
 pub(crate) struct TransferArgs {
-    /// Number of the next leader [default: the node that answered last]
+    /// Id of the next leader [default: the node that responded most recently]
     #[arg(value_name = "ID", value_parser = parse_id)]
     id: Option<u64>,
-    /// The earlier spelling of ID
+    /// An alternative to ID, kept for compatibility
     #[arg(long, hide = true, value_name = "ID", value_parser = parse_id, conflicts_with = "id")]
     to: Option<u64>,
     #[command(flatten)]
     target: Target,
-    /// Wait no longer than this for the next leader
+    /// How long to wait for the new leader
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "30s")]
     timeout: Duration,
 }
 
-/// Give up the leadership of this node
+/// Make this node give up leadership
 ///
-/// Waits until the leadership has ended. A member that runs a program (raft exec) stops the program first.
+/// Waits until this node has stepped down. Under raft exec, the child process is stopped first.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
-  0    this node does not lead any more
-  1    refused: this node does not lead, or no other node can take over.
-       Or failed: this node leads again
-  3    the node does not run
-  78   no state directory is named, or the configuration file is wrong
-  124  this node still leads after --timeout: its program has not stopped yet
+  0    this node has stepped down
+  1    rejected: this node is not the leader, or no other node can take over
+       failed: this node was re-elected
+  3    the node is not running
+  78   --state-dir is missing, or the configuration file is invalid
+  124  this node is still the leader after --timeout, because its child process
+       has not stopped yet
 
-Example, before the maintenance of a host:
+Example, before maintenance on a host:
   export RAFT_STATE_DIR=/var/lib/raft
   raft pause && raft step-down")]
 pub(crate) struct StepDownArgs {
     #[command(flatten)]
     target: Target,
-    /// Wait no longer than this for the end of the leadership
+    /// How long to wait for the node to step down
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "30s")]
     timeout: Duration,
 }
 
-/// Keep this node from becoming the leader
+/// Prevent this node from becoming the leader
 ///
-/// The node still votes. This lasts until raft resume or a restart. A node that leads already stays the leader (see
-/// raft step-down).
+/// The node still votes. It stays paused until raft resume or a restart. If it is already the leader, it remains so (see raft step-down).
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
   0   the node is paused
-  3   the node does not run
-  78  no state directory is named, or the configuration file is wrong")]
+  3   the node is not running
+  78  --state-dir is missing, or the configuration file is invalid")]
 pub(crate) struct PauseArgs {
     #[command(flatten)]
     target: Target,
 }
 
-/// End raft pause
+/// Allow a paused node to become the leader again
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
   0   the node is not paused
-  3   the node does not run
-  78  no state directory is named, or the configuration file is wrong")]
+  3   the node is not running
+  78  --state-dir is missing, or the configuration file is invalid")]
 pub(crate) struct ResumeArgs {
     #[command(flatten)]
     target: Target,
@@ -151,17 +151,19 @@ fn hand_over(
         } else if now == term && change.role == RoleKind::Leader && !lost {
             if stopping && !change.handing_over {
                 return failed(format!(
-                    "node {me} still leads in term {term}: no other node can take over now"
+                    "node {me} is still the leader in term {term}: no other node can take over now"
                 ));
             }
             stopping = change.handing_over;
         } else {
             match (change.leader.filter(|_| now > term), to) {
                 (Some(leader), _) if leader == me => {
-                    return failed(format!("node {me} itself leads again, in term {now}"));
+                    return failed(format!("node {me} was re-elected in term {now}"));
                 }
                 (Some(leader), Some(to)) if leader != to => {
-                    return failed(format!("node {leader} leads in term {now}, not node {to}"));
+                    return failed(format!(
+                        "node {leader} was elected in term {now}, not node {to}"
+                    ));
                 }
                 (Some(leader), _) => return Ok(Some((leader, now))),
                 (None, _) if await_successor => {}
@@ -169,6 +171,6 @@ fn hand_over(
             }
         }
     }
-    let error = "timeout: the leadership has not passed on yet";
+    let error = "timeout: the leadership transfer has not completed yet";
     Err(Failure(error.to_owned(), TIMED_OUT))
 }

@@ -12,38 +12,38 @@ use super::{Failure, NO_ANSWER, TIMED_OUT, Target, describe};
 /// The interval between attempts to reach a node that does not respond.
 const RETRY: Duration = Duration::from_millis(50);
 
-/// Print the state of a running node now, and after each change
+/// Print a node's status now and after each change
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-If the state changes faster than you read, older lines are skipped, but never
-the latest. A line may be out of date: ask raft is-leader before you act.
+If the status changes faster than you read, intermediate lines are skipped, but
+never the latest. A line may be out of date: run raft is-leader before you act.
 
 Exit status:
-  0   nobody reads the output any more
-  3   the node does not run, or has stopped
-  78  no state directory is named, or the configuration file is wrong
+  0   the output was closed
+  3   the node is not running, or has stopped
+  78  --state-dir is missing, or the configuration file is invalid
 
 Example:
   raft watch --json --state-dir /var/lib/raft | jq --unbuffered .role")]
 pub(crate) struct WatchArgs {
     #[command(flatten)]
     target: Target,
-    /// Print a JSON object a line
+    /// Print one JSON object per line
     #[arg(long)]
     json: bool,
 }
 
-/// Wait until a node leads, knows a leader, or is ready
+/// Wait until a node is the leader, knows a leader, or is ready
 #[derive(Debug, clap::Args)]
 #[command(
     group = clap::ArgGroup::new("condition").required(true),
     after_help = "\
-The node need not run yet.
+The node does not have to be running yet.
 
 Exit status:
-  0    the condition holds
-  78   no state directory is named, or the configuration file is wrong
-  124  the condition does not hold within --timeout
+  0    the condition is met
+  78   --state-dir is missing, or the configuration file is invalid
+  124  the condition was not met within --timeout
 
 Example:
   raft wait --any --timeout 30s --state-dir /var/lib/raft"
@@ -51,16 +51,16 @@ Example:
 pub(crate) struct WaitArgs {
     #[command(flatten)]
     target: Target,
-    /// Wait until this node leads and may act as the leader (see raft is-leader)
+    /// Wait until this node may act as the leader (see raft is-leader)
     #[arg(long, group = "condition")]
     leader: bool,
     /// Wait until this node knows any leader
     #[arg(long, group = "condition")]
     any: bool,
-    /// Wait until this node votes and keeps up with a cluster that commits, as /readyz tells
+    /// Wait until this node is a voter, has caught up, and can commit, as reported by /readyz
     #[arg(long, group = "condition")]
     ready: bool,
-    /// Wait no longer than this [default: without limit]
+    /// How long to wait [default: no limit]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     timeout: Option<Duration>,
 }
@@ -105,7 +105,7 @@ fn wait_for(args: &WaitArgs) -> Result<u8, Failure> {
             at.saturating_duration_since(Instant::now())
         })
     };
-    let mut latest = "the node has not answered".to_owned();
+    let mut latest = "the node has not responded".to_owned();
     loop {
         let mut states = client::watch_within(&state_dir, left().min(client::TIMEOUT));
         // Follow the node until it stops or the timeout expires.

@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use raft_driver_mio::duration;
 
-/// Kill the leader of a cluster again and again while a client counts up
+/// Repeatedly kill the leader of a local cluster while a client increments a counter
 ///
-/// Three members keep the count, each a process on this machine. Shows that no count is lost, and how long no count was
-/// possible. All processes and files are removed at the end.
+/// Starts three member processes on this machine. Shows that no increment is lost, and how long each failover takes. All processes and
+/// files are removed afterwards.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
-  0      done
-  1      a count was lost, or a member failed
-  2      a wrong option
-  128+N  ended by signal N")]
+  0      success
+  1      an increment was lost, or a member failed
+  2      invalid command line
+  128+N  interrupted by signal N")]
 pub(crate) struct Args {
     /// Kill the leader this many times
     #[arg(long, value_name = "N", default_value_t = 3)]
@@ -34,7 +34,7 @@ pub(crate) struct Args {
     /// Print one JSON object at the end, and the lines on standard error
     #[arg(long, hide = true)]
     pub(super) json: bool,
-    /// Run as a member: its directory, its number and all ports
+    /// Run as a member, given its directory, its id and the ports of all members
     #[arg(hide = true)]
     pub(super) member: Vec<String>,
 }

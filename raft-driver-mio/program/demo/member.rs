@@ -47,7 +47,7 @@ pub(super) fn run(dir: &Path, numbers: &[String], options: Options) -> Result<()
     let found = numbers
         .split_first()
         .filter(|(id, ports)| (1..=ports.len()).contains(&usize::from(**id)));
-    let (id, ports) = found.ok_or("this command takes only options: see raft help demo")?;
+    let (id, ports) = found.ok_or("unexpected argument: see raft help demo")?;
     let address = |port: &u16| SocketAddr::from(([127, 0, 0, 1], *port));
     let mut members: Vec<_> = (1..).map(NodeId).zip(ports.iter().map(address)).collect();
     let (id, listen) = members.remove(usize::from(*id) - 1);

@@ -55,7 +55,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("ended by signal {0}")]
+#[error("interrupted by signal {0}")]
 struct Interrupted(i32);
 
 enum Event {
@@ -172,9 +172,11 @@ impl Demo {
     fn kill_leaders(&mut self) -> Result<()> {
         self.count_on(0)?;
         self.say(&match self.args.nodes {
-            1 => "one member counts, a process on this machine".to_owned(),
-            3 => "three members count, each a process on this machine".to_owned(),
-            nodes => format!("{nodes} members count, each a process on this machine"),
+            1 => "started a counter on one member, a process on this machine".to_owned(),
+            3 => "started a counter on three members, each a process on this machine".to_owned(),
+            nodes => {
+                format!("started a counter on {nodes} members, each a process on this machine")
+            }
         })?;
         let gaps = (0..self.args.kills)
             .map(|_| self.kill_leader())
@@ -183,7 +185,7 @@ impl Demo {
         if let (Some(shortest), Some(longest)) = (shortest, longest) {
             let count = self.count;
             self.say(&format!(
-                "{count} counts, none lost or doubled; no count was possible for {shortest} to {longest} ms"
+                "{count} increments, none lost or duplicated; failover took {shortest} to {longest} ms"
             ))?;
         }
         Ok(())
@@ -215,7 +217,7 @@ impl Demo {
         self.count_on((leader + 1) % self.members.len())?;
         let gap = killed.elapsed().as_millis();
         self.say(&format!(
-            "member {node} led and was killed after count {last}: the next count took {gap} ms"
+            "killed the leader, member {node}, at count {last}: the next increment took {gap} ms"
         ))?;
         if has_majority {
             self.members[leader] = self.start_member(leader)?;
@@ -237,8 +239,10 @@ impl Demo {
             .write_all(b"\n")?;
         match self.next_count(self.timeout())? {
             Some(count) if count == self.count + 1 => self.count = count,
-            Some(count) => return Err(format!("count {count} came after {}", self.count).into()),
-            None => return Err(format!("no count within {:?}", self.timeout()).into()),
+            Some(count) => {
+                return Err(format!("the counter jumped to {count} from {}", self.count).into());
+            }
+            None => return Err(format!("no increment within {:?}", self.timeout()).into()),
         }
         Ok(())
     }

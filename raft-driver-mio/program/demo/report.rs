@@ -52,7 +52,7 @@ impl Report {
             confirmed: None,
         });
         if leader.process != process {
-            return Err(format!("two processes led in term {term}").into());
+            return Err(format!("two processes were leader in term {term}").into());
         }
         leader.confirmed = leader.confirmed.or(confirmed.then_some(at));
         Ok(())

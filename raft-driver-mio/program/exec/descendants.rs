@@ -33,8 +33,8 @@ impl Descendants {
         let shown = fs::read_link("/proc/self").ok();
         if shown.as_deref().and_then(|pid| parse(pid.to_str()?)) != Some(me) {
             return Err(io::Error::other(
-                "/proc does not show the processes of this PID namespace, so not all descendants of the program could be \
-                 killed: mount the right /proc first (unshare --mount-proc, or mount -t proc proc /proc)",
+                "/proc belongs to another PID namespace, so the child's descendants could not be found and killed: mount the right \
+                 /proc first (unshare --mount-proc, or mount -t proc proc /proc)",
             ));
         }
         set_child_subreaper(Some(me))?;

@@ -27,12 +27,12 @@ use super::exit::FAILED;
 use super::link::THIS_PROGRAM;
 use super::protocol::{End, Notice, Order, line, next_line};
 
-/// Runs a program for the supervisor at the other end of standard input.
+/// Runs a command for the supervisor that is connected to standard input.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Time between SIGTERM at the end of the lease and SIGKILL, in nanoseconds
     grace: u64,
-    /// The program and its arguments
+    /// The command and its arguments
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
 }
@@ -41,7 +41,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
     match Keeper::new(args).and_then(|mut keeper| keeper.serve()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            crate::output::complain("exec", format!("the keeper of the program: {error}"));
+            crate::output::complain("exec", format!("keeper: {error}"));
             ExitCode::from(FAILED)
         }
     }

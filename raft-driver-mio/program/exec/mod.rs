@@ -38,64 +38,68 @@ use options::ProgramOptions;
 pub(crate) use keeper::{Args as KeeperArgs, run as keep};
 pub(crate) use shim::{Args as ProgramArgs, run as become_program};
 
-/// Run a program on one host of the cluster at a time
+/// Run a command on one host of the cluster at a time
 ///
-/// This process is a member of the cluster, as raft node is. It runs CMD while it leads with a valid lease, and only
-/// then. CMD runs without a shell and without standard input, in its own process group. CMD must stay in the
-/// foreground: when it ends, all processes that it left behind are killed. Needs Linux.
+/// This process is a cluster member, like raft node. It runs CMD as a child process only while it is the leader and holds the lease. CMD
+/// runs in its own process group, without a shell or standard input. It must stay in the foreground: when it exits, any processes that it
+/// left behind are killed. Requires Linux.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Guarantee:
-  T is --election-timeout and L the lease (0.8 T). G is --kill-delay, but at
-  least what L leaves of T (90 ms by default). At t0 the leader sent the last
-  heartbeat that a majority answered.
-  CMD on the old leader is dead at t0 + L + G at the latest. CMD on a new leader
-  starts no earlier, even if clocks drift by 1 %. After an orderly hand-over the
-  new leader starts CMD at once.
-  The system must carry out a SIGKILL within G minus --grace. Choose a longer
-  --kill-delay for hosts under heavy load. Each new leader then waits longer.
-  This also holds if this process is killed or stopped, or its disk, network or
-  host fails. It does not hold if the whole machine is paused, such as a virtual
-  machine: CMD runs on for a moment when the machine continues. To be safe from
-  that, the resource that CMD writes to must refuse a RAFT_TERM lower than the
-  highest that it has seen.
+  CMD on the old leader is dead before CMD starts on a new one, even if clocks
+  drift by 1 %. This holds if this process is killed or stopped, and if its
+  disk, network or host fails.
 
-When CMD ends:
-  By itself:   the leadership passes on, and another host starts CMD at once.
-               This member stays in the cluster, but does not lead for 1 s,
-               doubled after each further end up to 60 s. If no other member can
-               lead, CMD starts here again after that time.
-  Lease lost:  SIGKILL to CMD and its descendants. With --grace, SIGTERM first.
-  Hand-over:   --stop-signal while this member still leads, and SIGKILL after
-               --stop-timeout. The leadership passes on when CMD has ended.
-               Causes: SIGTERM or SIGINT to this process, raft transfer, raft
-               step-down, --take-back.
+  The lease lasts for 0.8 times --election-timeout from when the leader sent the
+  last heartbeat that a majority acknowledged. CMD is dead within a kill window
+  after that, and a new leader waits until the window is over. The window is
+  --kill-delay, but at least the rest of the election timeout (90 ms by
+  default). After a leadership transfer, the new leader does not wait.
 
-Environment of CMD: that of this process, and
-  RAFT_TERM           fencing token: grows with every leadership, never repeats
-                      on another host
-  RAFT_NODE_ID        this member        RAFT_CLUSTER      name of the cluster
-  RAFT_LEADER_ID      this member        RAFT_LEADER_ADDR  its address
-  RAFT_EVENT          leader             RAFT_SEQ          grows while raft runs
-  RAFT_LEASE_SECONDS  length of lease    RAFT_STATE_DIR    for raft status
+  The kernel must complete a SIGKILL within that window, minus --grace. On
+  heavily loaded hosts, increase --kill-delay, which makes failover slower.
+
+  The guarantee does not hold if the whole machine is paused, as a virtual
+  machine can be: CMD runs briefly after it resumes. To be safe from that, the
+  resource that CMD writes to must reject a RAFT_TERM lower than the highest
+  that it has seen.
+
+How CMD stops:
+  It exits:    Leadership is transferred, and another host starts CMD at once.
+               This member stays in the cluster, but does not campaign for 1 s.
+               The delay doubles with each further exit, up to 60 s. If no other
+               member can take over, CMD restarts here after the delay.
+  Lease lost:  CMD and its descendants get SIGKILL; with --grace, SIGTERM first.
+  Transfer:    CMD gets --stop-signal while this member is still the leader, and
+               SIGKILL after --stop-timeout. Leadership moves when CMD exits.
+               Triggered by SIGTERM or SIGINT to this process, raft transfer,
+               raft step-down and --take-back.
+
+CMD inherits the environment of this process, plus:
+  RAFT_TERM           fencing token: increases with each new leader, and is
+                      never reused on another host
+  RAFT_NODE_ID        this member's id   RAFT_CLUSTER      cluster name
+  RAFT_LEADER_ID      this member's id   RAFT_LEADER_ADDR  its address
+  RAFT_EVENT          always leader      RAFT_SEQ          status change counter
+  RAFT_LEASE_SECONDS  lease duration     RAFT_STATE_DIR    for raft status
   RAFT_KV             the key/value store on this host (--kv)
 
 Signals:
-  TERM, INT         stop CMD, hand over, exit with 0; a second one kills CMD and
-                    exits with 128+N
-  HUP               read keys, password, certificate and peers' addresses again
-  QUIT, USR1, USR2  pass on to CMD's group (see --forward)
+  TERM, INT         stop CMD, transfer leadership and exit with 0; a second
+                    signal kills CMD and exits with 128+N
+  HUP               reload the keys, password, certificate and peer addresses
+  QUIT, USR1, USR2  forward to CMD's process group (see --forward)
 
 Exit status:
   0    stopped by SIGTERM or SIGINT
-  78   wrong configuration or state, as with raft node: a restart does not help
-  125  raft itself failed, or an option is wrong
+  78   invalid configuration or data directory; restarting does not help
+  125  raft itself failed, or the command line is invalid
   126  CMD is not executable
-  127  CMD does not exist
-  With --once: the status of CMD, 128+N if signal N killed it, or 75 if CMD had
-  to end because the leadership was lost or handed over
+  127  CMD was not found
+  With --once: the status of CMD, 128+N if signal N killed it, or 75 if CMD was
+  stopped because leadership was lost or transferred
 
-Example, the first of three hosts, at its very first start:
+Example, bootstrapping the first of three hosts:
   raft exec --cluster billing --id 1 --listen 10.0.0.1:7400 \\
     --peer 2=10.0.0.2:7400 --peer 3=10.0.0.3:7400 \\
     --state-dir /var/lib/raft --key-file /etc/raft/key --init \\
@@ -105,7 +109,7 @@ pub(crate) struct Args {
     options: Options,
     #[command(flatten)]
     program: ProgramOptions,
-    /// The program and its arguments
+    /// The command and its arguments
     #[arg(last = true, required = true, value_name = "CMD")]
     command: Vec<OsString>,
 }
@@ -132,7 +136,7 @@ fn supervise() -> Result<u8, Refusal> {
     let descendants = Descendants::adopt().map_err(|error: io::Error| error.to_string())?;
     let (args, texts) = config::read::<Args>(None)?;
     if args.program.restart && args.program.once {
-        return Err("restart: `once` is set too: leave one of the two out"
+        return Err("restart: conflicts with `once`: remove one of them"
             .to_owned()
             .into());
     }

@@ -9,12 +9,12 @@ use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
 use super::exit::FAILED;
 use crate::program::ProgramError;
 
-/// Becomes a program that is killed when its parent ends.
+/// Executes a command that is killed when its parent dies.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The process of the keeper
+    /// The keeper's process id
     parent: i32,
-    /// The program and its arguments
+    /// The command and its arguments
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
 }
@@ -23,7 +23,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
     if let Err(error) = set_parent_process_death_signal(Some(Signal::KILL)) {
         crate::output::complain(
             "exec",
-            format!("the program cannot be tied to its keeper: {error}"),
+            format!("cannot set the child's parent-death signal: {error}"),
         );
         return ExitCode::from(FAILED);
     }

@@ -35,7 +35,11 @@ fn named(text: &str, signals: &[(&str, i32)]) -> Option<i32> {
 pub(crate) fn parse(text: &str) -> Result<i32, String> {
     named(text, &STOPPING)
         .or_else(|| named(text, &FORWARDABLE))
-        .ok_or_else(|| format!("`{text}` is not a signal that can stop a program: give TERM, INT, HUP, QUIT, USR1 or USR2"))
+        .ok_or_else(|| {
+            format!(
+                "`{text}` is not a supported stop signal: use TERM, INT, HUP, QUIT, USR1 or USR2"
+            )
+        })
 }
 
 /// Parses `--forward`.
@@ -46,7 +50,7 @@ pub(crate) fn parse_list(text: &str) -> Result<List, String> {
     let signal = |name: &str| {
         named(name, &FORWARDABLE).ok_or_else(|| {
             format!(
-                "`{name}` cannot be passed on: give some of HUP, QUIT, USR1 and USR2, separated by commas, or `none`"
+                "`{name}` cannot be forwarded: use a comma-separated list of HUP, QUIT, USR1 and USR2, or `none`"
             )
         })
     };

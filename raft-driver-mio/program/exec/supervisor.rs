@@ -244,7 +244,7 @@ impl Supervisor {
         }
         if run.deadline.is_some_and(|at| at <= now) {
             run.deadline = None;
-            let remedy = "if the host was busy, give all members a longer --kill-delay";
+            let remedy = "if the host was busy, increase --kill-delay on all members";
             error!(event = "keeper_overdue", node = self.node.0, remedy);
             self.keepers.kill();
         }
@@ -299,7 +299,7 @@ impl Supervisor {
         self.handle.set_program(self.program.clone());
         if restart {
             let delay = self.backoff.begin(run.began.elapsed());
-            let remedy = "find out why the program ended: it must stay in the foreground";
+            let remedy = "find out why the child process exited: it must stay in the foreground";
             let seconds = delay.as_secs_f64();
             warn!(event = "program_waits", node, seconds, remedy);
             // The child may succeed on another host, so do not campaign during the backoff.

@@ -14,13 +14,13 @@ const SLACK: Duration = Duration::from_secs(1);
 // No doc comment, because clap would use it as the subcommand's description.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Programs {
-    /// Program to run when this node leads with a lease
+    /// Executable to run when this node becomes the leader and holds the lease
     #[arg(long, value_name = "FILE", value_parser = path::parser(), env = "RAFT_ON_LEADER")]
     on_leader: Option<PathBuf>,
-    /// Program to run when this node does not lead with a lease any more, and once at the start
+    /// Executable to run at startup, and whenever this node stops being the leader or loses the lease
     #[arg(long, value_name = "FILE", value_parser = path::parser(), env = "RAFT_ON_FOLLOWER")]
     pub(super) on_follower: Option<PathBuf>,
-    /// Program to run when the leader changes or is lost
+    /// Executable to run when the leader changes or is lost
     #[arg(long, value_name = "FILE", value_parser = path::parser(), env = "RAFT_ON_CHANGE")]
     pub(super) on_change: Option<PathBuf>,
     /// Timeout after which a hook is killed

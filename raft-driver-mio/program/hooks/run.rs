@@ -91,8 +91,8 @@ fn kill(child: &mut Child) {
 
 fn describe(status: ExitStatus) -> String {
     match status.code() {
-        Some(code) => format!("it ended with status {code}"),
-        None => format!("it was ended by a signal: {status}"),
+        Some(code) => format!("it exited with status {code}"),
+        None => format!("it was killed by a signal: {status}"),
     }
 }
 

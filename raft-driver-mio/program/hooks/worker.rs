@@ -303,7 +303,7 @@ impl Worker {
             Outcome::Outdated => warn!(event = "hook_interrupted", node, hook = path),
             Outcome::Failed(error) => {
                 FAILURES.fetch_add(1, Ordering::Relaxed);
-                let remedy = "correct the hook, or give it a longer --hook-timeout";
+                let remedy = "fix the hook, or increase --hook-timeout";
                 error!(event = "hook_failed", node, hook = path, error, remedy);
             }
         }

@@ -13,8 +13,8 @@ pub(crate) fn listen(text: &str) -> Result<SocketAddr, String> {
     };
     address.map_err(|_| {
         format!(
-            "`{text}` is no address to listen on: write ADDRESS:PORT, as in 10.0.0.1:7400, [::1]:7400 or \
-             localhost:7400. A host name is no address: in a [[node]] table, add `listen`"
+            "`{text}` is not a valid listen address: use ADDRESS:PORT, such as 10.0.0.1:7400, [::1]:7400 or localhost:7400. If a \
+             [[node]] entry has a host name as its address, add `listen` to it"
         )
     })
 }
@@ -29,12 +29,14 @@ pub(crate) fn listen_kv(text: &str) -> Result<SocketAddr, String> {
     let store = Store::parse(text)?;
     if store.password.is_some() {
         return Err(
-            "a member takes its password from --kv-password-file: leave it out of the URL"
+            "a member reads its password from --kv-password-file: remove it from the URL"
                 .to_owned(),
         );
     }
     if store.needs_tls {
-        return Err("a member takes TLS from --kv-tls-cert-file: write ADDRESS:PORT".to_owned());
+        return Err(
+            "a member enables TLS with --kv-tls-cert-file: use ADDRESS:PORT here".to_owned(),
+        );
     }
     listen(&store.address)
 }
@@ -60,24 +62,28 @@ impl Store {
         let needs_tls = match &*scheme.to_ascii_lowercase() {
             "redis" | "valkey" => false,
             "rediss" | "valkeys" => true,
-            _ => return Err("write redis://HOST:PORT, or rediss://HOST:PORT for TLS"),
+            _ => {
+                return Err(
+                    "unsupported scheme: use redis://HOST:PORT, or rediss://HOST:PORT for TLS",
+                );
+            }
         };
         let (login, rest) = rest.rsplit_once('@').unwrap_or(("", rest));
         let (user, password) = login.split_once(':').unwrap_or(("", login));
         if !matches!(user, "" | "default") {
-            return Err("the only user is `default`: write redis://:PASSWORD@HOST:PORT");
+            return Err("the only user is `default`: use redis://:PASSWORD@HOST:PORT");
         }
         let (host, database) = rest.split_once('/').unwrap_or((rest, ""));
         if !matches!(database, "" | "0") || host.contains('?') {
             return Err(
-                "the store has only database 0, and its URL takes no parameters: write redis://HOST:PORT",
+                "only database 0 is supported, without URL parameters: use redis://HOST:PORT",
             );
         }
         // The resolver would interpret a bare port number as an IPv4 address.
         if host.starts_with(':') && !host.starts_with("::")
             || host.bytes().all(|byte| byte.is_ascii_digit())
         {
-            return Err("the host is missing: write HOST:PORT, as in localhost:6379");
+            return Err("the host is missing: use HOST:PORT, such as localhost:6379");
         }
         let password = percent_decode_str(password)
             .decode_utf8()

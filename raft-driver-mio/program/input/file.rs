@@ -25,7 +25,7 @@ pub(crate) fn read(path: &Path) -> io::Result<String> {
         return Err(io::Error::other("the file is longer than 1 MiB"));
     }
     let text = String::from_utf8(bytes)
-        .map_err(|_| io::Error::other("the file has another encoding: save it as UTF-8"))?;
+        .map_err(|_| io::Error::other("the file is not valid UTF-8: save it as UTF-8"))?;
     let text = text.trim_start_matches('\u{feff}').to_owned();
     if !file.metadata()?.is_file() {
         pipes.insert(path.to_owned(), text.clone());

@@ -9,7 +9,7 @@ pub(crate) fn switch(text: &str) -> Result<bool, String> {
     match &*text.trim().to_ascii_lowercase() {
         "true" | "1" | "yes" | "on" => Ok(true),
         "false" | "0" | "no" | "off" => Ok(false),
-        _ => Err("write true or false (or 1, yes, on; 0, no, off)".to_owned()),
+        _ => Err("expected true or false (or 1, yes, on; 0, no, off)".to_owned()),
     }
 }
 
@@ -34,7 +34,7 @@ pub(crate) fn size(text: &str) -> Result<usize, String> {
         .map(isize::unsigned_abs)
         .ok_or_else(|| {
             format!(
-                "`{text}` is no size: write a number of bytes above 0, as in 4096, 64KiB or 1.5GB"
+                "`{text}` is not a valid size: use a positive number of bytes, such as 4096, 64KiB or 1.5GB"
             )
         })
 }

@@ -57,7 +57,7 @@ fn expand_with(path: &Path, variable: Variables) -> Result<PathBuf, String> {
             "~" if index == 0 => expanded.push(variable("HOME").ok_or_else(|| unset("HOME"))?),
             part if index == 0 && part.starts_with('~') && text.contains('/') => {
                 return Err(format!(
-                    "`{part}` is not expanded: write the path of that home directory"
+                    "`{part}` cannot be expanded: use the full path of that home directory"
                 ));
             }
             part => expanded.push(substitute(part, variable)?),
@@ -92,7 +92,7 @@ fn unset(name: &str) -> String {
         "CREDENTIALS_DIRECTORY" => "let systemd set it with LoadCredential=",
         _ => "set it",
     };
-    format!("{name} is not set: {remedy}, or write the path in full")
+    format!("{name} is not set: {remedy}, or use the full path")
 }
 
 #[cfg(test)]

@@ -18,22 +18,22 @@ use crate::input::path;
 /// How many bytes are pipelined before the responses are read. A member packs about this much into one log entry.
 const BATCH: usize = 64 << 10;
 
-/// Save the key/value store in a file
+/// Back up the key/value store to a file
 ///
-/// The file has the state of one moment. Other clients can read and change the store all the time. An existing FILE is
-/// replaced once the new one is complete and on the disk.
+/// The backup is a consistent point-in-time copy. Other clients can keep reading and writing while it is taken. An existing FILE is
+/// replaced only after the new one is complete and synced to disk.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Each line is a JSON object with a key and its value. If the key expires,
-`expires` is that time in milliseconds since 1970. A key or a value that is not
-UTF-8 is an array of its bytes. The last line has the number of keys, the
-CRC-32 of all lines before it, and the cluster's term with a CRC-32 of its own.
+Each line is a JSON object with a key and its value. If the key has an expiry,
+`expires` is that time in Unix milliseconds. A key or value that is not UTF-8 is
+written as an array of bytes. The last line holds the number of keys, the CRC-32
+of all preceding lines, and the cluster's term with its own CRC-32.
 
 Exit status:
-  0   done
+  0   success
   1   the file cannot be written
-  3   the store does not answer, or refuses
-  78  no address is named, or the configuration file is wrong
+  3   the store did not respond, or returned an error
+  78  --kv is missing, or the configuration file is invalid
 
 Example:
   raft backup /var/backups/billing.jsonl --kv 127.0.0.1:6379")]
@@ -45,31 +45,31 @@ pub(crate) struct BackupArgs {
     file: PathBuf,
 }
 
-/// Restore the key/value store from a file of raft backup
+/// Restore the key/value store from a backup
 ///
-/// Each key in the file gets its value from there. Other keys stay as they are. Before the first change, the whole file
-/// is checked. If the command is interrupted, run it again.
+/// Sets each key in the backup, and leaves other keys unchanged. The whole file is verified before the first write. If the command is
+/// interrupted, run it again.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-A key expires at the same time as before the backup. If that has passed, the
-key is removed.
+Keys keep their original expiry time. If that has passed, the key is removed.
 
-First the term and the fencing tokens rise above those of the lost cluster, by
-this host's clock. That takes an election, which restarts the program of
-raft exec.
+The command first raises the term and the fencing tokens above those of the lost
+cluster, based on this host's clock. This forces an election, which restarts the
+child process of raft exec.
 
 Exit status:
-  0   done
-  1   the file cannot be read, or is damaged: nothing has changed
-  3   the store does not answer, or refuses: run the command again
-  78  no address is named, or the configuration file is wrong
+  0   success
+  1   the file is unreadable or corrupt; nothing has changed
+  3   the store did not respond, or returned an error; run the command again
+  78  --kv is missing, or the configuration file is invalid
 
 Example:
   raft restore /var/backups/billing.jsonl --kv 127.0.0.1:6379")]
 pub(crate) struct RestoreArgs {
     #[command(flatten)]
     target: Target,
-    /// The backup is of this very cluster, which was never founded anew: keep the term and the leader
+    /// Keep the term and the leader. Use this only if the backup is from this same cluster, and the cluster has not been bootstrapped again
+    /// since
     #[arg(long)]
     same_cluster: bool,
     /// File or pipe to read, or `-` for standard input. A pipe is copied to a file in TMPDIR
@@ -94,12 +94,12 @@ fn print_count(keys: u64) -> u8 {
 
 fn save(client: &mut Client, path: &Path) -> Result<u64, Failure> {
     let failed = |error: io::Error| {
-        let remedy = "name a file in a directory that you may write to";
+        let remedy = "specify a file in a writable directory";
         Failure(format!("{}: {error}: {remedy}", path.display()), NO)
     };
     // Renaming a file onto a device would replace the device.
     if path == Path::new("-") || path.metadata().is_ok_and(|found| !found.is_file()) {
-        return Err(failed(io::Error::other("this is no regular file")));
+        return Err(failed(io::Error::other("not a regular file")));
     }
     let directory = match path.parent() {
         Some(parent) if parent != Path::new("") => parent,
@@ -160,12 +160,13 @@ fn load(args: &RestoreArgs) -> Result<u64, Failure> {
         // Only warn: the keys matter more, and a restore must work during an upgrade.
         crate::output::complain(
             "restore",
-            "terms and fencing tokens were not raised, because a member is of an older release or has never run: start or upgrade all members, and restore again before clients take locks",
+            "terms and fencing tokens were not raised, because a member runs an older release or has never started: start or \
+             upgrade all members, and restore again before clients take locks",
         );
     }
     let written = write(&mut client, &file);
     written.map_err(|Failure(error, status)| {
-        let remedy = "some keys may be restored, run the command again";
+        let remedy = "the restore may be partial, so run the command again";
         Failure(format!("{error}: {remedy}"), status)
     })
 }
@@ -189,7 +190,7 @@ fn checked(path: &Path) -> io::Result<(File, Option<u64>)> {
 fn checked_copy(pipe: &mut dyn BufRead) -> io::Result<(File, Option<u64>)> {
     let failed = |error| {
         io::Error::other(format!(
-            "TMPDIR must name a directory with room for a copy: {error}"
+            "TMPDIR must be a directory with enough free space for a copy: {error}"
         ))
     };
     let mut copy = BufWriter::new(tempfile::tempfile().map_err(failed)?);

@@ -13,10 +13,10 @@ use crate::member::{EX_CONFIG, config, options, store};
 /// The store that a command uses.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Target {
-    /// Address at which any member serves the store, or its URL: redis://HOST:PORT or rediss://HOST:PORT
+    /// Address or URL of any member's store: HOST:PORT, redis://HOST:PORT or rediss://HOST:PORT
     #[arg(long, value_name = "HOST:PORT", env = "RAFT_KV", global = true)]
     kv: Option<String>,
-    /// File with the password of the store
+    /// File that contains the store's password
     #[arg(
         long,
         value_name = "FILE",
@@ -27,7 +27,7 @@ pub(crate) struct Target {
     /// Use TLS, and trust the certificates in this PEM file
     #[arg(long, value_name = "FILE", env = "RAFT_KV_TLS_CA_FILE", global = true)]
     kv_tls_ca_file: Option<PathBuf>,
-    /// Configuration file of the member, which names all these
+    /// A member's configuration file, from which to read these options
     #[arg(long, value_name = "FILE", value_parser = path::parser(), env = "RAFT_CONFIG", global = true)]
     config: Option<PathBuf>,
 }
@@ -48,7 +48,7 @@ impl Target {
         let password = target.kv_password_file.as_deref();
         let password = password.map(store::read_password).transpose();
         if needs_tls && target.kv_tls_ca_file.is_none() {
-            let text = "kv-tls-ca-file: missing: give the certificates that you trust, such as /etc/ssl/certs/ca-certificates.crt";
+            let text = "kv-tls-ca-file: missing: specify the trusted certificates, such as /etc/ssl/certs/ca-certificates.crt";
             return Err(wrong(text.to_owned()));
         }
         let tls = target.kv_tls_ca_file.as_deref().map(crate::tls::client);
@@ -106,7 +106,10 @@ impl Client {
         loop {
             let values = self.ask(&[b"RAFT", b"SCAN", &cursor[..], prefix.as_bytes()])?;
             let Some((next, entries)) = values.split_first() else {
-                let text = format!("{}: this is not the store of raft", self.address);
+                let text = format!(
+                    "{}: this server is not a raft key/value store",
+                    self.address
+                );
                 return Err(Failure(text, NO_ANSWER));
             };
             for entry in entries.chunks_exact(3) {
@@ -131,7 +134,7 @@ fn read(input: &mut impl BufRead) -> io::Result<Values> {
             .read_line(&mut line)
             .map_err(|error| match error.kind() {
                 ErrorKind::WouldBlock => {
-                    io::Error::other("timed out: the member hangs or has no leader")
+                    io::Error::other("timed out: the member is hung or has no leader")
                 }
                 _ => error,
             })?;

@@ -43,7 +43,7 @@ pub(super) fn raise(client: &mut Client, known: Option<u64>) -> Result<bool, Fai
         std::thread::sleep(PAUSE);
     }
     Err(Failure(
-        format!("{}: the term has not risen to {least}", client.address),
+        format!("{}: timed out raising the term to {least}", client.address),
         NO_ANSWER,
     ))
 }

@@ -127,9 +127,9 @@ impl<R: BufRead> Reader<R> {
                 return Ok(None);
             }
             Err(_) if str::from_utf8(&line).is_err() => {
-                "this is not UTF-8; unpack the file, or save it as UTF-8"
+                "not UTF-8; decompress the file, or save it as UTF-8"
             }
-            Err(_) => "this is no key with a value",
+            Err(_) => "expected a key with a value",
         };
         Err(self.damaged(problem))
     }
@@ -159,7 +159,7 @@ impl<R: BufRead> Reader<R> {
 
     fn damaged(&self, problem: &str) -> io::Error {
         io::Error::other(format!(
-            "the file was cut or changed (line {}: {problem})",
+            "the file is truncated or corrupt (line {}: {problem})",
             self.lines
         ))
     }

@@ -17,14 +17,14 @@ use client::Target;
 
 const STATUSES: &str = "\
 Exit status:
-  0   done
-  1   there is no such key (get)
-  3   the store does not answer, or refuses
-  78  no address is named, or the configuration file is wrong";
+  0   success
+  1   the key does not exist (get)
+  3   the store did not respond, or returned an error
+  78  --kv is missing, or the configuration file is invalid";
 
-/// Read, change and follow the key/value store
+/// Read, write and watch the key/value store
 ///
-/// It is for hosts without a client of Redis.
+/// This is a minimal client for hosts that have no Redis client.
 #[derive(Debug, clap::Args)]
 #[command(after_help = format!("\
 {STATUSES}
@@ -50,7 +50,7 @@ enum Command {
     /// Set a key
     #[command(after_help = STATUSES)]
     Set {
-        /// Key to set. An older value is replaced
+        /// Key to set. Any existing value is replaced
         key: String,
         /// New value
         #[arg(allow_negative_numbers = true)]
@@ -65,14 +65,14 @@ enum Command {
         /// Key to delete
         key: String,
     },
-    /// Print the keys that begin with PREFIX now, and each change
+    /// Print the keys that start with PREFIX, and then each change to them
     ///
-    /// Each line is a JSON object with a key and its value, or null when the key is gone. If a value changes faster than
-    /// you read, older values are skipped, but never the latest. While the member is down or cut off, standard error says
-    /// so and the command tries again. It ends if the member was removed.
+    /// Each line is a JSON object with a key and its value, which is null once the key is deleted. If a value changes faster than you read,
+    /// intermediate values are skipped, but never the latest. While the member is down or partitioned, the command warns on standard error
+    /// and retries. It exits if the member is removed.
     #[command(after_help = STATUSES)]
     Watch {
-        /// `''` stands for all keys
+        /// Key prefix; use `''` for all keys
         prefix: String,
     },
 }

@@ -18,7 +18,8 @@ pub(super) struct Socket(TcpStream, Option<ClientConnection>);
 
 impl Socket {
     pub(super) fn connect(address: &str, tls: Option<Arc<ClientConfig>>) -> Result<Socket, String> {
-        let failed = |error| format!("{error}: does a member run there with this --kv?");
+        let failed =
+            |error| format!("{error}: check that a member is running there with this --kv");
         let mut socket = TcpStream::connect(address).map_err(failed)?;
         socket.set_nodelay(true).map_err(failed)?;
         let session = tls.map(|config| shake_hands(&mut socket, address, config));
@@ -54,9 +55,10 @@ fn shake_hands(
 fn explain(error: io::Error) -> String {
     let remedy = match error.get_ref().and_then(|cause| cause.downcast_ref()) {
         Some(rustls::Error::InvalidCertificate(_)) => {
-            "the member's certificate must name the host of --kv, be signed by one in --kv-tls-ca-file, and not be a CA itself"
+            "the member's certificate must match the host in --kv, be signed by a certificate in --kv-tls-ca-file, and not be a CA \
+             itself"
         }
-        _ => "does the member run with --kv-tls-cert-file?",
+        _ => "check that the member runs with --kv-tls-cert-file",
     };
     format!("TLS: {error}: {remedy}")
 }

@@ -46,7 +46,7 @@ pub(super) fn run(mut client: Client, target: &Target, prefix: &str) -> Result<(
         crate::output::complain(
             "kv",
             format!(
-                "{}: the printed values may be out of date. Trying again",
+                "{}: the printed values may be out of date. Retrying",
                 error.trim_end_matches('.')
             ),
         );
@@ -70,7 +70,7 @@ impl Watch<'_> {
             Ok(())
         })?;
         if std::mem::replace(&mut self.has_begun, true) {
-            crate::output::complain("kv", "the member answers again");
+            crate::output::complain("kv", "the member is responding again");
         }
         let limited = client.socket.get_ref().set_read_timeout(Some(SILENCE));
         limited.map_err(|error| Failure(error.to_string(), NO_ANSWER))?;

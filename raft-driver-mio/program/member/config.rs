@@ -91,7 +91,7 @@ impl File {
     fn read(path: &Path) -> Result<File, String> {
         let text = input::file::read(path).map_err(|error| {
             format!(
-                "config: {}: {error}: give a text file that you may read",
+                "config: {}: {error}: specify a readable text file",
                 path.display()
             )
         })?;
@@ -100,7 +100,7 @@ impl File {
         for (name, value) in std::mem::take(&mut file.options) {
             if file.options.insert(name.replace('_', "-"), value).is_some() {
                 return Err(format!(
-                    "{path}: {name}: the file has this key with `-` and with `_`: leave one of the two out"
+                    "{path}: {name}: the key is spelled both with `-` and with `_`: remove one of them"
                 ));
             }
         }
@@ -114,7 +114,7 @@ impl File {
         }
         if is_given(given, "peer") {
             return Err(
-                "peer: the [[node]] table names the peers: leave one of the two out".to_owned(),
+                "peer: the [[node]] table already lists the peers: remove either --peer or the table".to_owned(),
             );
         }
         let misplaced = ["id", "listen", "peer", "witness"]
@@ -122,7 +122,7 @@ impl File {
             .find(|name| self.options.contains_key(*name));
         if let Some(name) = misplaced {
             return Err(format!(
-                "{name}: the file has a [[node]] table and is for all hosts: write it there, for each node"
+                "{name}: this key is per node, and the file has a [[node]] table: move it into the table"
             ));
         }
         let me = find(&self.node, id, &this_host())?;

@@ -11,32 +11,32 @@ const ENTRY: usize = MAX_COMMAND - (512 << 10);
 // No doc comment, because clap would use it as the subcommand's description.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct LimitOptions {
-    /// Largest key of the store
+    /// Maximum size of a key in the store
     #[arg(long, value_name = "SIZE", value_parser = size, env = "RAFT_KV_MAX_KEY", default_value = "1KiB")]
     kv_max_key: usize,
-    /// Largest value, at most --kv-max-request
+    /// Maximum size of a value. At most --kv-max-request
     #[arg(long, value_name = "SIZE", value_parser = size, env = "RAFT_KV_MAX_VALUE", default_value = "1MiB")]
     kv_max_value: usize,
-    /// Largest command or transaction: at most 4MiB, and 4.5MiB together with --kv-max-pipeline
+    /// Maximum size of a command or transaction. At most 4MiB, and at most 4.5MiB together with --kv-max-pipeline
     #[arg(long, value_name = "SIZE", value_parser = size, env = "RAFT_KV_MAX_REQUEST", default_value = "4MiB")]
     kv_max_request: usize,
-    /// Memory for all keys and values
+    /// Memory limit for all keys and values
     #[arg(long, value_name = "SIZE", value_parser = size, env = "RAFT_KV_MAX_MEMORY", default_value = "1GiB")]
     kv_max_memory: usize,
-    /// Commands of one client that run together. Further commands wait
+    /// Maximum size of one client's pipelined commands that run as a batch. Further commands wait
     #[arg(long, value_name = "SIZE", value_parser = size, env = "RAFT_KV_MAX_PIPELINE", default_value = "64KiB")]
     kv_max_pipeline: usize,
-    /// Memory for the commands and answers of all clients of this member
+    /// Memory limit for the request and response buffers of all clients of this member
     #[arg(long, value_name = "SIZE", value_parser = size, env = "RAFT_KV_MAX_CLIENTS", default_value = "256MiB")]
     kv_max_clients: usize,
-    /// Number of connections to this member's store
+    /// Maximum number of connections to this member's store
     #[arg(long, value_name = "N", value_parser = connections, env = "RAFT_KV_MAX_CONNECTIONS", default_value = "10000")]
     pub(crate) kv_max_connections: usize,
 }
 
 fn connections(text: &str) -> Result<usize, &'static str> {
     let number = input::trimmed(text).ok().filter(|number| *number > 0);
-    number.ok_or("write a number above 0, such as 10000")
+    number.ok_or("expected a positive number, such as 10000")
 }
 
 impl LimitOptions {
@@ -47,8 +47,8 @@ impl LimitOptions {
         let entry = request.saturating_add(pipeline);
         if entry > ENTRY || request.max(pipeline) > 4 << 20 {
             return Err(format!(
-                "kv-max-request and kv-max-pipeline: {request} and {pipeline} bytes do not fit into a log entry: give \
-                 at most 4MiB each, and 4.5MiB together"
+                "kv-max-request and kv-max-pipeline: {request} and {pipeline} bytes do not fit into a log entry: use at most 4MiB \
+                 each, and 4.5MiB together"
             ));
         }
         for (name, size, least, reason) in [
@@ -67,7 +67,7 @@ impl LimitOptions {
         ] {
             if size < least {
                 return Err(format!(
-                    "kv-max-{name}: {size} bytes leave no room for {reason}: give at least {least}"
+                    "kv-max-{name}: {size} bytes is too small for {reason}: use at least {least}"
                 ));
             }
         }

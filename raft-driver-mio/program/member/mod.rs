@@ -98,7 +98,7 @@ pub(crate) fn start(
     let http_failed = |error| {
         let address = options.http.map(|at| at.to_string()).unwrap_or_default();
         refuse(
-            format!("http: {address}: {error}: give a free port of this host"),
+            format!("http: {address}: {error}: use a free port on this host"),
             1,
         )
     };
@@ -112,7 +112,7 @@ pub(crate) fn start(
     let kv = kv.map_err(|error| {
         let address = options.kv.map(|at| at.to_string()).unwrap_or_default();
         refuse(
-            format!("kv: {address}: {error}: give a free port of this host"),
+            format!("kv: {address}: {error}: use a free port on this host"),
             1,
         )
     })?;
@@ -163,8 +163,8 @@ fn comeback(settings: &Settings) -> String {
     };
     let state_dir = quoted(&settings.state_dir.to_string_lossy());
     format!(
-        "run `raft replace {old} {new}={address} --state-dir {state_dir}` on another host, and start this one with --id \
-         {new}, --join and an empty --state-dir. If {new} is taken, the command names another number"
+        "run `raft replace {old} {new}={address} --state-dir {state_dir}` on another host, and start this one with --id {new}, \
+         --join and an empty --state-dir. If {new} is taken, that command suggests another id"
     )
 }
 
@@ -185,8 +185,8 @@ pub(crate) fn time_to_kill(
     let least = grace.saturating_add(budget);
     if !grace.is_zero() && kill_delay < least {
         return Err(format!(
-            "grace: {grace:?} does not fit into the kill delay: give a --kill-delay of at least {least:?}, the same \
-             on all members, or a shorter --grace"
+            "grace: {grace:?} does not fit into the kill delay: use a --kill-delay of at least {least:?} on all members, or a \
+             shorter --grace"
         ));
     }
     Ok(budget.max(kill_delay.saturating_sub(grace)))
@@ -197,7 +197,7 @@ pub(crate) fn explain(error: &StartError) -> String {
     let text = match error {
         StartError::Settings(SettingsError::Core(
             ConfigError::HeartbeatInterval { .. } | ConfigError::ElectionTimeout { .. },
-        )) => format!("{error}: choose others with --heartbeat and --election-timeout")
+        )) => format!("{error}: adjust --heartbeat and --election-timeout")
             .replace("heartbeat_interval", "heartbeat")
             .replace("election_timeout", "election timeout"),
         _ => error.to_string(),

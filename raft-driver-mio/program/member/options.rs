@@ -23,7 +23,7 @@ const MAX_LOG: u64 = 16 << 10;
 // No doc comment, because clap would use it as the subcommand's description.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Options {
-    /// Name of the cluster, the same on all nodes
+    /// Name of the cluster. Must be the same on all nodes
     #[arg(
         long,
         value_name = "NAME",
@@ -32,76 +32,72 @@ pub(crate) struct Options {
         default_value = "raft"
     )]
     cluster: String,
-    /// Number of this node, unique in the cluster [default: that of the --peer with this host's name]
+    /// Id of this node, a number that is unique in the cluster [default: the id of the --peer with this host's name]
     #[arg(long, value_parser = parse_id, env = "RAFT_ID")]
     pub(crate) id: Option<u64>,
-    /// UDP address to listen on. Any address but loopback needs --key-file [default: this node's --peer, if that is no
-    /// host name]
+    /// UDP address to listen on. A non-loopback address requires --key-file [default: this node's --peer address, unless that is a host
+    /// name]
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = address::listen, env = "RAFT_LISTEN")]
     listen: Option<SocketAddr>,
-    /// Number and address of a member. Repeat the option, or separate several members with commas. The list may include
-    /// this node, so that all have the same. Needed at the very first start. Later the log names the members, and this
-    /// only replaces their addresses
+    /// Id and address of a member. Repeat the option, or separate members with commas. The list may include this node, so that all nodes
+    /// can share it. Required at the first start. After that, the log determines the membership, and this option only overrides addresses
     #[arg(long, value_name = "ID=HOST:PORT", value_parser = |text: &str| input::list(text, parse_peer), env = "RAFT_PEER")]
     peer: Vec<Box<[Peer]>>,
-    /// Found a cluster of one node. Never found a larger cluster like this: each node would be a leader
+    /// Bootstrap a single-node cluster. Never use this on the nodes of a larger cluster, because each would become a leader
     #[arg(long, env = "RAFT_ALONE")]
     alone: bool,
-    /// Directory of the state and the control socket of this node
+    /// Data directory, which holds this node's state, log and control socket
     #[arg(long, value_name = "DIR", env = "RAFT_STATE_DIR")]
     pub(crate) state_dir: Option<PathBuf>,
-    /// Found the cluster, restart, or take this node's place again after its state was lost: the same at every start. List
-    /// all members with --peer
+    /// Bootstrap, restart, or rejoin after losing the data directory, as needed, so that every start can use the same options. List all
+    /// members with --peer
     #[arg(long, env = "RAFT_AUTO")]
     auto: bool,
-    /// Found the cluster without --auto, together with each --peer. Only for the very first start of this node: a node that lost its
-    /// state needs a new --id
+    /// Bootstrap the cluster with the nodes in --peer, as an alternative to --auto. Use it only for this node's very first start: a node
+    /// that has lost its data needs a new --id
     #[arg(long)]
     init: bool,
-    /// Join a running cluster in place of --init. It may stay for later starts. Name its members with --peer, and
-    /// add this node with raft add on one of them
+    /// Join a running cluster instead of bootstrapping one. List its members with --peer, and run raft add on one of them. The option is
+    /// harmless at later starts
     #[arg(long, conflicts_with = "init")]
     join: bool,
-    /// File with the keys that all nodes share (see raft keygen). $CREDENTIALS_DIRECTORY/NAME is a credential of
-    /// systemd
+    /// File with the keys that all nodes share (see raft keygen). For a systemd credential, use $CREDENTIALS_DIRECTORY/NAME
     #[arg(long, value_name = "FILE", env = "RAFT_KEY_FILE")]
     pub(crate) key_file: Option<PathBuf>,
-    /// Interval between the heartbeats of a leader, the same on all nodes
+    /// Interval between the leader's heartbeats. Must be the same on all nodes
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, env = "RAFT_HEARTBEAT", default_value = "50ms")]
     heartbeat: Duration,
-    /// Nodes elect a new leader after this time without a heartbeat. At least 3 heartbeats, the same on all nodes
+    /// Minimum time without a heartbeat before nodes elect a new leader. Must be at least 3 heartbeats, and the same on all nodes
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, env = "RAFT_ELECTION_TIMEOUT", default_value = "500ms")]
     election_timeout: Duration,
-    /// Time that the work of a leader may need to end after its lease, the same on all nodes. A fifth of
-    /// --election-timeout is always there. If this is longer, each new leader waits for the rest, except after an
-    /// orderly hand-over
+    /// How long a leader's work may take to stop after its lease expires. Must be the same on all nodes. Up to a fifth of
+    /// --election-timeout costs nothing. Beyond that, each new leader waits for the difference, except after a leadership transfer
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, env = "RAFT_KILL_DELAY", default_value = "0s")]
     kill_delay: Duration,
-    /// Nodes that should lead, the most preferred first, the same on all nodes. An elected leader stays leader when a
-    /// preferred node returns (see --take-back)
+    /// Preferred leaders, most preferred first. Must be the same on all nodes. An elected leader remains leader when a preferred node
+    /// returns (see --take-back)
     #[arg(long, value_name = "ID,ID", value_parser = |text: &str| input::list(text, parse_id), env = "RAFT_PREFER")]
     prefer: Vec<Box<[u64]>>,
-    /// Hand the leadership to a node that comes earlier in --prefer, once it has answered for ten election timeouts
+    /// Transfer leadership to a node that comes earlier in --prefer, once it has responded for ten election timeouts
     #[arg(long, env = "RAFT_TAKE_BACK")]
     take_back: bool,
-    /// Vote, but never lead
+    /// Vote, but do not campaign for leadership
     #[arg(long, env = "RAFT_WITNESS")]
     witness: bool,
-    /// Allow any address without a key: everybody who can send to it can take part in the cluster
+    /// Allow a non-loopback address without a key. Anyone who can reach it can then act as a cluster member
     #[arg(long, env = "RAFT_INSECURE")]
     pub(crate) insecure: bool,
-    /// TOML file with the same options, for one node or for all hosts (see raft check-config). The command line and
-    /// the environment have precedence
+    /// TOML file with these options, for one node or shared by all hosts (see raft check-config). The command line and the environment take
+    /// precedence
     #[arg(long, value_name = "FILE", value_parser = path::parser(), env = "RAFT_CONFIG")]
     pub(crate) config: Option<PathBuf>,
-    /// Serve /metrics, /leader, /livez, /readyz and /status over HTTP. Any address but loopback needs --http-public
+    /// Serve /metrics, /leader, /livez, /readyz and /status over HTTP. A non-loopback address requires --http-public
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = address::listen_http, env = "RAFT_HTTP")]
     pub(crate) http: Option<SocketAddr>,
-    /// Allow any address for --http: everybody who can reach it can read the status, and change nothing
+    /// Allow a non-loopback address for --http. Anyone who can reach it can read the status, but cannot change anything
     #[arg(long, env = "RAFT_HTTP_PUBLIC")]
     http_public: bool,
-    /// Serve the key/value store that all members share to clients of Redis. Any address but loopback needs
-    /// --kv-password-file
+    /// Serve the replicated key/value store to Redis clients. A non-loopback address requires --kv-password-file
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = address::listen_kv, env = "RAFT_KV")]
     pub(crate) kv: Option<SocketAddr>,
     #[command(flatten)]
@@ -111,7 +107,7 @@ pub(crate) struct Options {
     /// Record every event of this node in FILE, for raft-sim view. At 256 MiB the file is renamed to FILE.1
     #[arg(long, value_name = "FILE", env = "RAFT_TRACE")]
     pub(crate) trace: Option<PathBuf>,
-    /// Log lines of this level and above: error, warn, info, debug or trace
+    /// Minimum log level: error, warn, info, debug or trace
     #[arg(
         long,
         value_name = "LEVEL",
@@ -180,8 +176,8 @@ impl Options {
             && !self.http_public
         {
             return Err(format!(
-                "http: {address} is not loopback: everybody who can reach it could read the status. Use 127.0.0.1 or \
-                 ::1, or allow it with --http-public"
+                "http: {address} is not loopback, so anyone who can reach it could read the status: use 127.0.0.1 or ::1, or allow \
+                 it with --http-public"
             ));
         }
         let mut seen = BTreeMap::new();
@@ -200,7 +196,7 @@ impl Options {
 
 pub(crate) fn required<T>(value: Option<T>, name: &str) -> Result<T, String> {
     value.ok_or_else(|| {
-        format!("{name}: missing: give --{name}, or `{name}` in the file of --config")
+        format!("{name}: missing: pass --{name}, or set `{name}` in the --config file")
     })
 }
 
@@ -208,14 +204,14 @@ fn parse_level(text: &str) -> Result<tracing::Level, &'static str> {
     let level = text.trim().to_ascii_lowercase().replace("warning", "warn");
     level
         .parse()
-        .map_err(|_| "write error, warn, info, debug or trace")
+        .map_err(|_| "expected error, warn, info, debug or trace")
 }
 
 fn parse_format(text: &str) -> Result<Format, &'static str> {
-    clap::ValueEnum::from_str(text.trim(), true).map_err(|_| "write logfmt or json")
+    clap::ValueEnum::from_str(text.trim(), true).map_err(|_| "expected logfmt or json")
 }
 
 pub(crate) fn parse_id(text: &str) -> Result<u64, String> {
-    let error = |_| format!("`{text}` is not a node number: write a number such as 2");
+    let error = |_| format!("`{text}` is not a valid node id: use a number, such as 2");
     text.trim().parse().map_err(error)
 }

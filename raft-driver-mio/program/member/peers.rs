@@ -29,7 +29,7 @@ pub(super) fn own_id(peers: &[Peer], host: &str) -> Result<NodeId, String> {
     match (here.next(), here.next()) {
         (Some((id, _)), None) => Ok(*id),
         _ => Err(format!(
-            "id: missing: give --id, or `id` in the file of --config, or exactly one --peer with this host's name, {host}"
+            "id: missing: pass --id, set `id` in the --config file, or list exactly one --peer with this host's name, {host}"
         )),
     }
 }
@@ -40,7 +40,7 @@ pub(crate) fn parse_peer(text: &str) -> Result<Peer, String> {
         peer.and_then(|(id, address)| Some((id.trim().parse().ok()?, address)))
     else {
         return Err(format!(
-            "`{text}` is no peer: write ID=HOST:PORT, as in 2=10.0.0.2:7400"
+            "`{text}` is not a valid peer: use ID=HOST:PORT, such as 2=10.0.0.2:7400"
         ));
     };
     let address = address.trim().parse();

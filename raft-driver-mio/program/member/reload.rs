@@ -33,17 +33,17 @@ fn try_reload(node: &Handle, server: &Weak<Server>, before: &Texts) -> Result<()
             _ => before == now,
         };
         if !same {
-            let [before, now] = [before, now].map(|text| text.as_deref().unwrap_or("not given"));
+            let [before, now] = [before, now].map(|text| text.as_deref().unwrap_or("not set"));
             return Err(format!(
-                "{name}: it was {before} and is {now} now: only keys, password, certificate and the addresses of peers \
-                 can change while a node runs. Undo the change, or restart the node"
+                "{name}: changed from {before} to {now}, but only the keys, password, certificate and peer addresses can be \
+                 reloaded: undo the change, or restart the node"
             ));
         }
     }
     let settings = options.settings()?;
     if settings.id != node.id() {
         return Err(format!(
-            "peer: the list now gives this host the number {}: undo the change",
+            "peer: the new list would change this node's id to {}: undo the change",
             settings.id
         ));
     }
@@ -78,12 +78,12 @@ pub(super) fn warn_of_other_members(node: &Handle, peers: &[Peer]) {
         let (members, named) = (list(&members), list(&named));
         let remedy = match node.latest().term {
             Term(0) => {
-                "correct --peer; if the cluster was founded with a wrong list, remove the state directory and start with \
-                 --init again"
+                "correct --peer; if the cluster was bootstrapped with a wrong list, remove the data directory and start with --init \
+                 again"
             }
             _ => {
-                "correct --peer, which only names addresses: raft members shows who is a member, and raft add, remove and \
-                 replace change it. Members that --auto is healing return by themselves"
+                "correct --peer, which only supplies addresses: raft members shows the membership, and raft add, remove and replace \
+                 change it. Members that are rejoining with --auto need no action"
             }
         };
         warn!(

@@ -13,7 +13,7 @@ use crate::input::{self, path};
 // Accept --config instead of --kv, because in a shared file some nodes may not serve the store.
 #[command(group = clap::ArgGroup::new("served").args(["kv", "config"]).multiple(true))]
 pub(crate) struct StoreOptions {
-    /// File with the password for --kv
+    /// File that contains the password for --kv
     #[arg(
         long,
         value_name = "FILE",
@@ -21,8 +21,8 @@ pub(crate) struct StoreOptions {
         requires = "served"
     )]
     kv_password_file: Option<PathBuf>,
-    /// PEM file with the certificate for --kv, and then its chain. With it, clients need TLS 1.3. Without it, their
-    /// connections are not encrypted
+    /// PEM file with the certificate for --kv, followed by its chain. Clients must then use TLS 1.3. Without it, their connections are not
+    /// encrypted
     #[arg(
         long,
         value_name = "FILE",
@@ -38,7 +38,7 @@ pub(crate) struct StoreOptions {
         requires = "served"
     )]
     kv_tls_key_file: Option<PathBuf>,
-    /// Where clients reach the store of each member, for answers to SENTINEL. Needed if ports differ or are translated
+    /// Address at which clients reach each member's store, for SENTINEL responses. Required if the ports differ or are translated
     #[arg(long, value_name = "ID=HOST:PORT", value_parser = |text: &str| input::list(text, parse_peer), env = "RAFT_KV_ADDRESS")]
     kv_address: Vec<Box<[Peer]>>,
 }
@@ -54,8 +54,8 @@ impl StoreOptions {
         access.password = password.map(read_password).transpose()?;
         if !listen.ip().is_loopback() && access.password.is_none() {
             return Err(format!(
-                "kv: {listen} is not loopback: everybody who can reach it could change the store. Use 127.0.0.1 or \
-                 ::1, or give --kv-password-file"
+                "kv: {listen} is not loopback, so anyone who can reach it could modify the store: use 127.0.0.1 or ::1, or pass \
+                 --kv-password-file"
             ));
         }
         match (&self.kv_tls_cert_file, &self.kv_tls_key_file) {
@@ -70,7 +70,7 @@ impl StoreOptions {
         for (id, address) in self.kv_address.concat() {
             if access.addresses.insert(id, address).is_some() {
                 return Err(format!(
-                    "kv-address: node {id} is named twice: give one address for each"
+                    "kv-address: node {id} is listed twice: specify one address per node"
                 ));
             }
         }

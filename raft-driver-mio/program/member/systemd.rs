@@ -90,7 +90,7 @@ fn describe(status: &Status) -> String {
         None => ", no leader known".to_owned(),
     };
     let handing_over = if status.handing_over {
-        ", handing over"
+        ", transferring leadership"
     } else {
         ""
     };

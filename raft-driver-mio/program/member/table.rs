@@ -65,9 +65,11 @@ pub(super) fn find<'a>(
     let all = all.join(", ");
     match (matching.collect::<Vec<_>>().as_slice(), id) {
         ([entry], _) => Ok(entry),
-        ([], Some(id)) => Err(format!("id: {id} is none of the nodes in the file: {all}")),
+        ([], Some(id)) => Err(format!(
+            "id: {id} is not among the nodes in the file: {all}"
+        )),
         ([], None) => Err(format!(
-            "id: no node in the file has the host {host}: give --id, or add `host` to one of the nodes {all}"
+            "id: no node in the file has the host {host}: pass --id, or add `host` to one of the nodes {all}"
         )),
         (_, Some(id)) => Err(format!("node: two nodes have the id {id}")),
         (_, None) => Err(format!("node: two nodes have the host {host}")),
@@ -108,9 +110,9 @@ mod tests {
             (
                 Some(4),
                 "alpha",
-                "id: 4 is none of the nodes in the file: 1, 2, 3",
+                "id: 4 is not among the nodes in the file: 1, 2, 3",
             ),
-            (None, "beta", "the host beta: give --id"),
+            (None, "the host beta: pass --id", "the host beta: give --id"),
             (Some(3), "alpha", "two nodes have the id 3"),
         ] {
             let error = find(id, host).expect_err(part);

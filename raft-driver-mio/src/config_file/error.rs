@@ -38,7 +38,7 @@ impl OptionError {
 #[non_exhaustive]
 pub enum FileError {
     /// The file cannot be read, or is not UTF-8.
-    #[error("config: {path}: {source}: give a UTF-8 file that you may read")]
+    #[error("config: {path}: {source}: specify a readable UTF-8 file")]
     Unreadable { path: PathBuf, source: io::Error },
     /// The file's content is invalid.
     #[error("{path}: {error}")]

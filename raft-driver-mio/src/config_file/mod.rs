@@ -119,7 +119,7 @@ impl File {
         ];
         if let Some((name, _)) = for_one_node.iter().find(|(_, given)| *given) {
             return Err(OptionError::of(format!(
-                "{name}: the file has a [[node]] table and is for all hosts: write it there, for each node"
+                "{name}: this key is per node, and the file has a [[node]] table: move it into the table"
             )));
         }
         check(&self.node)
@@ -166,7 +166,7 @@ pub fn parse_peer(text: &str) -> Result<(NodeId, PeerAddress), OptionError> {
         .and_then(|(id, address)| Some((id.parse().ok()?, address)));
     let Some((id, address)) = parsed else {
         return Err(OptionError::of(format!(
-            "peer: `{text}` is no peer: write ID=HOST:PORT, as in 2=10.0.0.2:7400"
+            "peer: `{text}` is not a valid peer: use ID=HOST:PORT, such as 2=10.0.0.2:7400"
         )));
     };
     match address.parse() {

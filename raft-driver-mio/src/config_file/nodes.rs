@@ -42,11 +42,10 @@ impl Node {
         match (self.listen, self.peer()?) {
             (Some(listen), _) | (None, (_, PeerAddress::Address(listen))) => Ok(listen),
             (None, (id, PeerAddress::Name { port, .. })) => Err(OptionError::of(format!(
-                "node: node {id}: its address is a host name, on which it cannot listen: give it \
-                 `listen = \"ADDRESS:{port}\"` as well"
+                "node: node {id}: cannot listen on a host name: add `listen = \"ADDRESS:{port}\"` to its entry"
             ))),
             (None, (id, _)) => Err(OptionError::of(format!(
-                "node: node {id}: give it `listen`"
+                "node: node {id}: add `listen` to its entry"
             ))),
         }
     }
@@ -59,7 +58,7 @@ pub(super) fn check(nodes: &[Node]) -> Result<(), OptionError> {
         for other in nodes.iter().take(index) {
             if other.id == node.id {
                 return Err(OptionError::of(format!(
-                    "node: two have the id {}: give each a number of its own",
+                    "node: two nodes have the id {}: give each node a unique id",
                     node.id
                 )));
             }
@@ -70,7 +69,7 @@ pub(super) fn check(nodes: &[Node]) -> Result<(), OptionError> {
             if let Some(host) = node.host.as_ref().filter(|host| same(host)) {
                 let (one, two) = (other.id, node.id);
                 return Err(OptionError::of(format!(
-                    "node: nodes {one} and {two} have the same host, {host}: leave `host` out and choose with --id"
+                    "node: nodes {one} and {two} have the same host, {host}: remove `host` and select the node with --id"
                 )));
             }
         }
@@ -95,9 +94,9 @@ pub(super) fn pick<'a>(
         let all: Vec<String> = nodes.iter().map(named).collect();
         let all = all.join(", ");
         OptionError::of(match id {
-            Some(id) => format!("id: {id} is none of the nodes in the file: {all}"),
+            Some(id) => format!("id: {id} is not among the nodes in the file: {all}"),
             None => format!(
-                "id: no node in the file has the host {host}: give --id, or `host` to one of its nodes: {all}"
+                "id: no node in the file has the host {host}: pass --id, or add `host` to one of the nodes {all}"
             ),
         })
     })
@@ -128,8 +127,7 @@ pub(super) fn optional_address<'de, D: Deserializer<'de>>(
 pub fn parse_listen(text: &str) -> Result<SocketAddr, OptionError> {
     text.parse().map_err(|_| {
         OptionError::of(format!(
-            "`{text}` is no address to listen on: write ADDRESS:PORT, as in 10.0.0.1:7400 or [::1]:7400; \
-             a host name will not do"
+            "`{text}` is not a valid listen address: use an IP address and a port, such as 10.0.0.1:7400 or [::1]:7400"
         ))
     })
 }

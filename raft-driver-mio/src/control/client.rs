@@ -214,7 +214,8 @@ fn send(path: &Path, request: &Request, until: Instant) -> io::Result<UnixStream
 pub enum AskError {
     /// The control socket cannot be reached.
     #[error(
-        "{path}: no node answers: {error}: is one running with this state directory, and is it yours?"
+        "{path}: cannot reach the node: {error}: check that a node is running with this data directory, and that you have \
+         permission to access it"
     )]
     Unreachable {
         /// The control socket.
@@ -223,7 +224,7 @@ pub enum AskError {
         error: io::Error,
     },
     /// A process listens on the control socket, but does not respond.
-    #[error("{path}: no answer within {} s: the process hangs or is stopped", (.timeout.as_secs_f64() * 1e3).round() / 1e3)]
+    #[error("{path}: no response within {} s: the process is hung or stopped", (.timeout.as_secs_f64() * 1e3).round() / 1e3)]
     Silent {
         /// The control socket.
         path: PathBuf,
@@ -234,6 +235,6 @@ pub enum AskError {
     #[error("{0}")]
     Refused(String),
     /// The response cannot be parsed, probably because the node runs another release.
-    #[error("the node's answer is not understood: is it of another version?")]
+    #[error("cannot parse the node's response: check that the node runs the same release")]
     Incomprehensible,
 }

@@ -161,7 +161,7 @@ impl Control {
         let mut watchers = clients.filter(|client| client.watching.is_some()).count();
         let mut answer = |line: &[u8]| match answer(line) {
             Answer::Watch if watchers == MAX_WATCHERS => Answer::Line(refusal(&format!(
-                "{MAX_WATCHERS} clients already watch this node, which is the limit: end one of them"
+                "the limit of {MAX_WATCHERS} clients watching this node is reached: close one of them"
             ))),
             answer => {
                 watchers += usize::from(answer == Answer::Watch);

@@ -39,7 +39,7 @@ impl Access {
         if listen.ip().is_loopback() || self.password.is_some() {
             return Ok(());
         }
-        let text = format!("{listen} is not loopback: give a password, or listen on loopback");
+        let text = format!("{listen} is not loopback: set a password, or listen on loopback");
         Err(io::Error::new(ErrorKind::InvalidInput, text))
     }
 

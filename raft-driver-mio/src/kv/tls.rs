@@ -14,15 +14,19 @@ pub(super) type Config = Arc<ServerConfig>;
 pub(super) fn config(chain: &str, key: &str) -> Result<Config, String> {
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(chain.as_bytes()).collect();
     let chain = chain.ok().filter(|chain| !chain.is_empty());
-    let chain = chain.ok_or("no certificate: give PEM with BEGIN CERTIFICATE")?;
+    let chain = chain.ok_or("no certificate found: expected PEM with BEGIN CERTIFICATE")?;
     // The parser's error may quote the key.
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes());
-    let key = key.or(Err("no private key: give PEM without a passphrase"))?;
+    let key = key.or(Err(
+        "no private key found: expected PEM without a passphrase",
+    ))?;
     ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
         .with_safe_default_protocol_versions()
         .and_then(|it| it.with_no_client_auth().with_single_cert(chain, key))
         .map(Arc::new)
-        .map_err(|error| format!("{error}: give the key of the first certificate (X.509 v3)"))
+        .map_err(|error| {
+            format!("{error}: use the key that belongs to the first certificate (X.509 v3)")
+        })
 }
 
 /// The number of TLS failures since the last report, and the latest error.

@@ -257,7 +257,7 @@ impl Driver {
     fn answer(&mut self, line: &[u8]) -> Answer {
         match serde_json::from_slice(line) {
             Err(error) => {
-                return Answer::Line(refusal(&format!("the request is not understood: {error}")));
+                return Answer::Line(refusal(&format!("invalid request: {error}")));
             }
             Ok(Request::Status) => return Answer::Line(self.status().to_line()),
             Ok(Request::Watch) => return Answer::Watch,

@@ -51,14 +51,14 @@ pub(super) fn open(path: &Path, check: Check) -> io::Result<BufReader<File>> {
     let mut file = BufReader::new(File::open(path)?);
     check_image(&mut file).map_err(|error| match error.kind() {
         ErrorKind::InvalidData => {
-            invalid("it is damaged, incomplete or no backup: use another copy")
+            invalid("it is corrupt, incomplete or not a backup: use another copy")
         }
         _ => error,
     })?;
     file.rewind()?;
     check(&mut file).map_err(|error| match error.kind() {
         ErrorKind::InvalidData => invalid(&format!(
-            "it holds a state of another type ({error}): use the program that wrote it, or mark new fields with #[serde(default)]"
+            "it holds a state of another type ({error}): use the application that wrote it, or mark new fields with #[serde(default)]"
         )),
         _ => error,
     })?;
@@ -69,7 +69,7 @@ pub(super) fn open(path: &Path, check: Check) -> io::Result<BufReader<File>> {
 /// A pipe cannot be read twice, and a rename would replace a device.
 fn refuse_special(path: &Path) -> io::Result<()> {
     match path.metadata() {
-        Ok(found) if !found.is_file() => Err(io::Error::other("it is no regular file: name one")),
+        Ok(found) if !found.is_file() => Err(io::Error::other("it is not a regular file")),
         _ => Ok(()),
     }
 }

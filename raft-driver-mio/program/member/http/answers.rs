@@ -59,7 +59,7 @@ pub(super) fn not_understood() -> Answer {
 
 pub(super) fn too_large() -> Answer {
     let status = "431 Request Header Fields Too Large";
-    Answer::error(status, "the headers are too many or too long")
+    Answer::error(status, "too many headers, or headers too long")
 }
 
 /// Routes a request. HEAD and OPTIONS are supported because load balancers use them.

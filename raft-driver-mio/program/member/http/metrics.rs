@@ -18,17 +18,17 @@ const FROM_STATUS: [(&str, &str, &str, &str); 14] = [
     ("paused", "", "paused", "Whether the node votes without campaigning."),
     ("uptime_seconds", "", "uptime_seconds", "How long the node has been running."),
     ("quorum_voters", "", "voters", "Number of voters, this node included."),
-    ("quorum_reachable_voters", "", "voters_reachable", "Number of voters heard lately."),
+    ("quorum_reachable_voters", "", "voters_reachable", "Number of voters that were recently reachable."),
     ("leader_changes_total", "", "leader_changes", "How often the leader changed."),
     ("elections_total", "result", "elections", "Campaigns of the node, by result."),
     ("state_fsync_seconds", "", "sync_seconds", "Time to make the state durable."),
-    ("loop_stall_seconds", "", "loop_seconds", "Time of each turn of the node's loop."),
+    ("loop_stall_seconds", "", "loop_seconds", "Duration of each iteration of the event loop."),
     ("datagrams_total", "dir", "datagrams", "Datagrams, dropped ones included."),
     ("datagram_bytes_total", "dir", "bytes", "Bytes of datagrams without IP headers."),
     ("datagrams_dropped_total", "reason", "dropped", "Dropped datagrams and messages."),
     ("peer_last_received_seconds", "peer", "last_received_seconds", "Age of the last datagram."),
-    ("peer_last_ack_seconds", "peer", "last_ack_seconds", "Time since the last answer."),
-    ("peer_rtt_seconds", "peer", "rtt_seconds", "Time until a heartbeat was answered."),
+    ("peer_last_ack_seconds", "peer", "last_ack_seconds", "Time since the last heartbeat response."),
+    ("peer_rtt_seconds", "peer", "rtt_seconds", "Round-trip time of heartbeats."),
 ];
 
 /// Likewise, for the fields of the log's status.
@@ -39,10 +39,10 @@ const FROM_LOG: [(&str, &str, &str, &str); 9] = [
     ("log_applied_index", "", "applied", "Last entry that the state machine has applied."),
     ("log_snapshot_index", "", "snapshot", "Last entry in the newest snapshot."),
     ("log_bytes", "", "bytes", "Size of the log's files."),
-    ("log_has_room", "", "has_room", "Whether the disk has room for more entries."),
+    ("log_has_room", "", "has_room", "Whether the disk has free space for more entries."),
     ("log_fsync_seconds", "", "sync_seconds", "Time to make entries durable."),
-    ("log_refused_total", "", "refused", "Requests that the leader refused for lack of room."),
-    ("log_lacks", "member", "lacks", "Entries that a member lacks."),
+    ("log_refused_total", "", "refused", "Requests that the leader rejected for lack of space."),
+    ("log_lacks", "member", "lacks", "Entries by which a member lags."),
 ];
 
 /// Renders all metrics. If the node's event loop does not respond, those that come from the status are omitted.
@@ -56,47 +56,47 @@ pub(super) fn render(source: &mut Source) -> String {
     let active = node.serving().is_some();
     text.value("is_leader", "Whether the node is active.", u8::from(active));
     let lease = node.lease().map_or(0.0, |(_, left)| left.as_secs_f64());
-    text.value("lease_remaining_seconds", "Time left of the lease.", lease);
+    text.value("lease_remaining_seconds", "Time left on the lease.", lease);
     let has_leader = u8::from(latest.leader.is_some());
     text.value("has_leader", "Whether the node knows a leader.", has_leader);
     text.value("term", "Term of the node.", latest.term.0);
     let restarts = program.as_ref().map_or(0, |program| program.restarts);
-    let help = "How often the program of raft exec ended by itself, to be started again.";
+    let help = "How often the child of raft exec exited by itself and was scheduled for a restart.";
     text.value("child_restarts_total", help, restarts);
     let failures = hooks::FAILURES.load(Ordering::Relaxed);
-    let help = "How often a hook of raft node failed or took too long.";
+    let help = "How often a hook of raft node failed or timed out.";
     text.value("hook_failures_total", help, failures);
     if let Some(program) = program {
         let running = u8::from(program.pid.is_some());
         text.value(
             "program_running",
-            "Whether the program of raft exec runs.",
+            "Whether the child of raft exec is running.",
             running,
         );
-        let help = "How long the program has been running, or has not been running.";
+        let help = "Time since the child last started or exited.";
         text.value("program_since_seconds", help, program.since_seconds);
         if let Some(status) = program.last_status {
-            let help = "Exit status of the last run of the program.";
+            let help = "Last exit status of the child.";
             text.value("program_last_exit_status", help, status);
         }
     }
     let status = source
         .status()
         .and_then(|status| serde_json::to_value(status).ok());
-    let help = "Whether the loop of the node answers. If it does not, many metrics are missing.";
+    let help = "Whether the node's event loop responds. If it does not, many metrics are missing.";
     text.value("loop_responsive", help, u8::from(status.is_some()));
     if let Some(status) = status {
         let version = format!(",version={}", status["version"]);
         text.family(
             "build_info",
-            "Version of the program.",
+            "Version of the raft binary.",
             &[(version, &json!(1))],
         );
         for (name, label, field, help) in FROM_STATUS {
             text.family(name, help, &samples(&status, label, field));
         }
         let is_stuck = !status["log"]["cannot_commit"].is_null();
-        let help = "Whether commands that are given to this node cannot be committed.";
+        let help = "Whether commands sent to this node cannot be committed.";
         text.value("log_cannot_commit", help, is_stuck);
         for (name, label, field, help) in FROM_LOG {
             text.family(name, help, &samples(&status["log"], label, field));

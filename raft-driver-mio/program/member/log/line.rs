@@ -14,7 +14,7 @@ use tracing::field::{Field, Visit};
 pub(crate) enum Format {
     /// key=value
     Logfmt,
-    /// One JSON object a line
+    /// One JSON object per line
     Json,
 }
 

@@ -117,7 +117,7 @@ struct Logger {
 
 impl Subscriber for Logger {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        // Other libraries log each of their packets.
+        // Filter by target, because other libraries log every packet.
         *metadata.level() <= self.level && metadata.target().starts_with("raft")
     }
 
