@@ -108,7 +108,7 @@ fn catch_up(
     follower.abort();
     follower.join().expect("it stops");
     for _ in 0..1000 {
-        leader.propose("x".repeat(1_000_000)).expect("an answer");
+        leader.propose("x".repeat(1_000_000)).expect("a result");
     }
     let term = leader.latest().term;
     let index = usize::try_from(follower.id().0 - 1).expect("small");
@@ -165,7 +165,7 @@ fn measure(member: &Replicated<Register>, callers: usize, bytes: usize) {
             let mut times = Vec::new();
             while !ends.load(Ordering::Relaxed) {
                 let began = Instant::now();
-                member.propose("x".repeat(bytes)).expect("an answer");
+                member.propose("x".repeat(bytes)).expect("a result");
                 times.push(began.elapsed());
             }
             times
@@ -201,8 +201,8 @@ fn measure_futures(member: &Replicated<Register>, futures: usize) {
             let mut proposal = member.proposal("x".repeat(16));
             match Pin::new(&mut proposal).poll(&mut context) {
                 Poll::Pending => in_flight.push_back((now, proposal)),
-                Poll::Ready(answer) => {
-                    answer.expect("an answer");
+                Poll::Ready(result) => {
+                    result.expect("a result");
                     times.push(now.elapsed());
                     now = Instant::now();
                 }
@@ -213,7 +213,7 @@ fn measure_futures(member: &Replicated<Register>, futures: usize) {
         };
         while Pin::new(&mut oldest)
             .poll(&mut context)
-            .map(|it| it.expect("an answer"))
+            .map(|it| it.expect("a result"))
             .is_pending()
         {
             std::thread::park();

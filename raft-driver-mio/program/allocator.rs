@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 /// How long freed memory is kept for reuse, in milliseconds.
-const KEPT: std::ffi::c_long = 100;
+const PURGE_DELAY_MILLIS: std::ffi::c_long = 100;
 /// How often freed memory is returned to the system, so that an idle member does not keep it.
-const SWEEP: Duration = Duration::from_secs(3);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(3);
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -21,11 +21,11 @@ pub(crate) fn configure() {
 
 /// Lets a member reuse freed memory. Requesting it from the system again would take a fifth of the time of large writes.
 pub(crate) fn keep_freed_memory() -> std::io::Result<()> {
-    mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, KEPT);
+    mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, PURGE_DELAY_MILLIS);
     // The allocator checks its purge delay only when it is called.
     let sweep = || {
         loop {
-            std::thread::sleep(SWEEP);
+            std::thread::sleep(SWEEP_INTERVAL);
             // A thread that has never allocated collects nothing.
             drop(std::hint::black_box(Box::new(0)));
             mimalloc::collect(true);

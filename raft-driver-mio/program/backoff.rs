@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 /// The initial delay, which doubles after each failure.
-const FIRST: Duration = Duration::from_secs(1);
+const INITIAL_DELAY: Duration = Duration::from_secs(1);
 /// The maximum delay. A run that lasts this long resets the backoff.
-const LONGEST: Duration = Duration::from_secs(60);
+const MAX_DELAY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(crate) struct Backoff {
@@ -17,8 +17,8 @@ impl Backoff {
     /// Starts a delay after a run that lasted for `ran`, and returns the delay.
     pub(crate) fn begin(&mut self, ran: Duration) -> Duration {
         let delay = match self.last {
-            Some(last) if ran < LONGEST => (last * 2).min(LONGEST),
-            Some(_) | None => FIRST,
+            Some(last) if ran < MAX_DELAY => (last * 2).min(MAX_DELAY),
+            Some(_) | None => INITIAL_DELAY,
         };
         self.last = Some(delay);
         self.until = Some(Instant::now() + delay);
@@ -55,6 +55,6 @@ mod tests {
         let delays = [(); 8].map(|()| backoff.begin(Duration::ZERO).as_secs());
         assert_eq!(delays, [1, 2, 4, 8, 16, 32, 60, 60]);
         assert!(backoff.waiting() && !backoff.finish());
-        assert_eq!(backoff.begin(LONGEST), FIRST);
+        assert_eq!(backoff.begin(MAX_DELAY), INITIAL_DELAY);
     }
 }

@@ -8,7 +8,7 @@ use raft_driver_mio::duration;
 use raft_driver_mio::{Settings, StartError, kill_budget, takeover_wait};
 
 use crate::ask::{self, Failure};
-use crate::input::path::needs_service;
+use crate::input::path::requires_systemd;
 use crate::member::options::Options;
 use crate::member::{self, EX_CONFIG, config};
 
@@ -55,7 +55,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: Args) -> ExitCode {
-    let checked = check(&args.options).map_err(|error| Failure(error, EX_CONFIG));
+    let checked = check(&args.options).map_err(|error| Failure::new(error, EX_CONFIG));
     let printed = checked.map(|text| {
         crate::output::print(&text);
         0
@@ -84,14 +84,15 @@ fn check_node(node: Option<u64>) -> Result<String, String> {
     let encrypted = options.key_file.is_some();
     // These paths are defined, and credentials are readable, only inside the systemd service.
     for path in [&mut options.state_dir, &mut options.trace] {
-        if path.as_deref().is_some_and(needs_service) {
+        if path.as_deref().is_some_and(requires_systemd) {
             *path = Some(".".into());
         }
     }
-    if options.key_file.as_deref().is_some_and(needs_service) {
-        (options.key_file, options.insecure) = (None, true);
+    if options.key_file.as_deref().is_some_and(requires_systemd) {
+        options.key_file = None;
+        options.insecure = true;
     }
-    if options.store.needs_service() {
+    if options.store.requires_systemd() {
         options.kv = None;
     }
     let settings = options.settings()?;
@@ -107,7 +108,7 @@ fn describe(settings: &Settings, config: &Config, encrypted: bool) -> String {
     let failures = (voters - 1) / 2;
     let lease = config.lease().unwrap_or_default();
     let wait = takeover_wait(config, settings.kill_delay);
-    let seal = if encrypted {
+    let encryption = if encrypted {
         "encrypted"
     } else {
         "not encrypted: there is no key"
@@ -126,7 +127,7 @@ fn describe(settings: &Settings, config: &Config, encrypted: bool) -> String {
             "cluster",
             format!("{}, {voters} voters, {failures} may fail", settings.cluster),
         ),
-        ("datagrams", seal.to_owned()),
+        ("datagrams", encryption.to_owned()),
         ("heartbeat", ms(config.heartbeat_interval())),
         ("election timeout", ms(config.election_timeout())),
         (

@@ -42,7 +42,7 @@ pub(crate) fn parser() -> Command {
 }
 
 /// Whether this environment variable belongs to an option, or is passed to hooks.
-pub(crate) fn knows_variable(variable: &str) -> bool {
+pub(crate) fn is_known_variable(variable: &str) -> bool {
     let cli = command();
     let mut options = cli.get_subcommands().flat_map(Command::get_arguments);
     VARIABLES.contains(&variable)

@@ -15,7 +15,8 @@ use raft_driver_mio::duration;
 
 use rustix::io::{FdFlags, fcntl_setfd};
 
-use crate::program::ProgramError;
+use crate::ask::Failure;
+use crate::executable::ExecError;
 
 /// Exit status: the term is lower than the highest in the file.
 const STALE: u8 = 76;
@@ -27,7 +28,7 @@ const FAILED: u8 = 125;
 /// The header of the fence file.
 const MAGIC: &str = "raft-fence 1";
 /// Interval between attempts to take the lock.
-const RETRY: Duration = Duration::from_millis(10);
+const LOCK_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// Run a command unless a later leader has already run one
 ///
@@ -71,34 +72,31 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: Args) -> ExitCode {
-    let Error(error, status) = fence(&args);
-    crate::output::complain("fence", error);
+    let Failure { error, status } = fence(&args);
+    crate::output::print_error("fence", error);
     ExitCode::from(status)
 }
 
-/// An error message and its exit status.
-struct Error(String, u8);
-
 /// Replaces this process with CMD. Returns only if that fails.
-fn fence(args: &Args) -> Error {
-    let lock = match pass(args) {
+fn fence(args: &Args) -> Failure {
+    let lock = match acquire(args) {
         Ok(lock) => lock,
         Err(error) => return error,
     };
     // CMD inherits the lock, and holds it as long as it lives.
     if let Err(error) = fcntl_setfd(&lock, FdFlags::empty()) {
-        return Error(format!("cannot pass the lock to CMD: {error}"), FAILED);
+        return Failure::new(format!("cannot pass the lock to CMD: {error}"), FAILED);
     }
     let Some((program, arguments)) = args.command.split_first() else {
-        return Error("CMD is missing".to_owned(), FAILED);
+        return Failure::new("CMD is missing".to_owned(), FAILED);
     };
-    let error = ProgramError::new(program, Command::new(program).args(arguments).exec());
-    Error(error.to_string(), error.status())
+    let error = ExecError::new(program, Command::new(program).args(arguments).exec());
+    Failure::new(error.to_string(), error.status())
 }
 
 /// Takes the lock and stores the term.
-fn pass(args: &Args) -> Result<File, Error> {
-    let failed = |error: String| Error(error, FAILED);
+fn acquire(args: &Args) -> Result<File, Failure> {
+    let failed = |error: String| Failure::new(error, FAILED);
     let text = args.term.as_deref().ok_or_else(|| {
         failed(
             "RAFT_TERM: not set: run this under raft exec or in a hook of raft node, or pass --term"
@@ -112,22 +110,22 @@ fn pass(args: &Args) -> Result<File, Error> {
         ))
     })?;
     let in_file = |error: &dyn fmt::Display| failed(format!("{}: {error}", args.state.display()));
-    let place = |error: io::Error| {
+    let bad_path = |error: io::Error| {
         let (state, remedy) = (
             args.state.display(),
             "specify a file in an existing, writable directory",
         );
         failed(format!("state: {state}: {error}: {remedy}"))
     };
-    let state = resolve(&args.state).map_err(place)?;
+    let state = resolve(&args.state).map_err(bad_path)?;
     if state.is_dir() {
-        return Err(place(ErrorKind::IsADirectory.into()));
+        return Err(bad_path(ErrorKind::IsADirectory.into()));
     }
     let lock = lock(&state, args.wait)?;
     let highest = read(&state).map_err(|error| in_file(&error))?;
     if highest.is_some_and(|highest| term < highest) {
         let highest = highest.unwrap_or_default();
-        return Err(Error(
+        return Err(Failure::new(
             format!(
                 "{}: term {term} is lower than {highest}: there is a later leader",
                 args.state.display()
@@ -167,7 +165,7 @@ fn directory(path: &Path) -> &Path {
 }
 
 /// Locks FILE.lock. FILE itself is replaced at each change, so a lock on it would be lost.
-fn lock(state: &Path, wait: Option<Duration>) -> Result<File, Error> {
+fn lock(state: &Path, wait: Option<Duration>) -> Result<File, Failure> {
     let mut path = state.as_os_str().to_owned();
     path.push(".lock");
     let path = PathBuf::from(path);
@@ -176,7 +174,7 @@ fn lock(state: &Path, wait: Option<Duration>) -> Result<File, Error> {
             "state: {}: {error}: specify a writable file",
             path.display()
         );
-        Error(error, FAILED)
+        Failure::new(error, FAILED)
     };
     let began = Instant::now();
     loop {
@@ -189,7 +187,7 @@ fn lock(state: &Path, wait: Option<Duration>) -> Result<File, Error> {
                 TryLockError::Error(error) => failed(error),
                 TryLockError::WouldBlock => {
                     let error = format!("{}: another CMD is still running", path.display());
-                    Error(error, BUSY)
+                    Failure::new(error, BUSY)
                 }
             })?,
         }
@@ -204,7 +202,7 @@ fn lock_within(file: &File, wait: Duration, began: Instant) -> Result<(), TryLoc
     loop {
         match file.try_lock() {
             Err(TryLockError::WouldBlock) if began.elapsed() < wait => {
-                std::thread::sleep(RETRY.min(wait.saturating_sub(began.elapsed())));
+                std::thread::sleep(LOCK_RETRY_DELAY.min(wait.saturating_sub(began.elapsed())));
             }
             done => return done,
         }

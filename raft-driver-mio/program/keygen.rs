@@ -41,7 +41,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
     match Keyring::write_new_with_id(&args.file, args.id) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            crate::output::complain("keygen", error);
+            crate::output::print_error("keygen", error);
             ExitCode::FAILURE
         }
     }

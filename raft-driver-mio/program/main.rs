@@ -8,6 +8,7 @@ mod definition;
 mod demo;
 #[cfg(target_os = "linux")]
 mod exec;
+mod executable;
 mod fence;
 mod hooks;
 mod input;
@@ -18,7 +19,6 @@ mod member;
 mod node;
 mod notification;
 mod output;
-mod program;
 mod reaper;
 mod recover;
 mod tls;
@@ -160,7 +160,7 @@ mod tests {
             ("RAFT_PEERS", false),
             ("RAFT_INIT", false),
         ] {
-            assert_eq!(definition::knows_variable(variable), known, "{variable}");
+            assert_eq!(definition::is_known_variable(variable), known, "{variable}");
         }
     }
 }

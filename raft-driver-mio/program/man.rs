@@ -58,7 +58,7 @@ pub(crate) fn man(args: ManArgs, cli: Command) -> ExitCode {
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            crate::output::complain("man", error);
+            crate::output::print_error("man", error);
             ExitCode::FAILURE
         }
     }

@@ -69,7 +69,7 @@ pub(crate) struct Args {
     #[command(flatten)]
     options: Options,
     #[command(flatten)]
-    hooks: hooks::Programs,
+    hooks: hooks::HookOptions,
     /// Exit as soon as the node has started. Use it with --init or --join to create the data directory
     #[arg(long)]
     exit: bool,
@@ -82,7 +82,7 @@ pub(crate) fn run() -> ExitCode {
     match start_and_wait() {
         Ok(()) => ExitCode::SUCCESS,
         Err(Refusal { error, status }) => {
-            crate::output::complain("node", error);
+            crate::output::print_error("node", error);
             ExitCode::from(status)
         }
     }
@@ -92,17 +92,17 @@ fn start_and_wait() -> Result<(), Refusal> {
     let failed = |error| Refusal { error, status: 1 };
     // Install the handlers before the node starts, so that no signal is missed.
     let signals = Signals::new(SIGNALS).map_err(|error| failed(format!("signals: {error}")))?;
-    let (args, texts) = config::read::<Args>(None)?;
+    let (args, raw_options) = config::read::<Args>(None)?;
     let programs = args.hooks.check()?;
     let mut settings = args.options.settings()?;
-    settings.stop_timeout = programs.as_ref().map(hooks::Programs::stop_timeout);
+    settings.stop_timeout = programs.as_ref().map(hooks::HookOptions::stop_timeout);
     let notifier = Notifier::new(&settings, args.options.kv);
     let Member {
         handle,
         reload,
         kv: _kv,
         log,
-    } = member::start(&args.options, settings, texts)?;
+    } = member::start(&args.options, settings, raw_options)?;
     let hooks = programs.map(|programs| hooks::start(&handle, notifier, programs));
     let stop: Box<dyn Fn() + Send> = match &hooks {
         Some(hooks) => Box::new(hooks.stopper()),
@@ -112,7 +112,7 @@ fn start_and_wait() -> Result<(), Refusal> {
             Box::new(move || handle.shutdown(Work::MayRun))
         }
     };
-    obey_signals(signals, handle.clone(), reload, stop)
+    handle_signals(signals, handle.clone(), reload, stop)
         .map_err(|error| failed(format!("a thread cannot be started: {error}")))?;
     if args.exit {
         handle.abort();
@@ -155,7 +155,7 @@ fn log_status(handle: &Handle) {
 }
 
 /// The first termination signal shuts the node down gracefully. The second exits the process, even if the node hangs.
-fn obey_signals(
+fn handle_signals(
     mut signals: Signals,
     handle: Handle,
     reload: Task,

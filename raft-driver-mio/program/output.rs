@@ -11,6 +11,6 @@ pub(crate) fn print(text: impl AsRef<[u8]>) -> bool {
 }
 
 /// Prints an error to standard error, unless that is closed.
-pub(crate) fn complain(subcommand: &str, error: impl Display) {
+pub(crate) fn print_error(subcommand: &str, error: impl Display) {
     let _ = writeln!(std::io::stderr(), "raft {subcommand}: {error}");
 }

@@ -34,13 +34,13 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: Args) -> ExitCode {
-    ask::exit("recover", go_on(&args))
+    ask::exit("recover", confirm_and_recover(&args))
 }
 
-fn go_on(args: &Args) -> Result<u8, Failure> {
+fn confirm_and_recover(args: &Args) -> Result<u8, Failure> {
     let recovered = recover(&args.target.state_dir()?, |survivor| {
         crate::output::print(describe(survivor));
-        args.yes || agrees()
+        args.yes || confirms()
     });
     match recovered {
         Ok(true) => {
@@ -49,11 +49,15 @@ fn go_on(args: &Args) -> Result<u8, Failure> {
             );
             Ok(0)
         }
-        Ok(false) => Err(Failure("nothing has changed".to_owned(), NO)),
-        Err(StartError::Store(StoreError::Locked(_))) => {
-            Err(Failure("the node is running: stop it first".to_owned(), NO))
-        }
-        Err(error) => Err(Failure(member::explain(&error), member::status_of(&error))),
+        Ok(false) => Err(Failure::new("nothing has changed".to_owned(), NO)),
+        Err(StartError::Store(StoreError::Locked(_))) => Err(Failure::new(
+            "the node is running: stop it first".to_owned(),
+            NO,
+        )),
+        Err(error) => Err(Failure::new(
+            member::explain(&error),
+            member::status_of(&error),
+        )),
     }
 }
 
@@ -78,7 +82,7 @@ Stop them if you can: until they reach this node, they could still elect a leade
     )
 }
 
-fn agrees() -> bool {
+fn confirms() -> bool {
     crate::output::print("Continue with this node alone? Type yes: ");
     let mut line = String::new();
     // If the input is closed, the answer is no.

@@ -18,7 +18,7 @@ use crate::status::Status;
 #[derive(Debug)]
 pub(crate) enum Command {
     Input(Input),
-    Ask(Admin, SyncSender<Reply>),
+    Admin(Admin, SyncSender<Reply>),
     Status(SyncSender<Status>),
     Isolate(bool),
     ReplaceKeys(Keyring, SyncSender<()>),
@@ -42,17 +42,17 @@ pub(crate) trait Turns: Send + Sync + std::panic::RefUnwindSafe {
 
 /// Wakes a node's thread. It makes a system call only if that thread is asleep.
 #[derive(Debug)]
-pub(crate) struct Bell {
+pub(crate) struct Wakeup {
     waker: Arc<Waker>,
     state: AtomicU8,
     pub(crate) node: OnceLock<Weak<dyn Turns>>,
 }
 
 const AWAKE: u8 = 0;
-const RUNG: u8 = 1;
+const NOTIFIED: u8 = 1;
 const ASLEEP: u8 = 2;
 
-impl Bell {
+impl Wakeup {
     /// The node's thread calls this before it checks for commands.
     pub(crate) fn reset(&self) {
         self.state.swap(AWAKE, Ordering::SeqCst);
@@ -68,17 +68,17 @@ impl Bell {
 #[derive(Clone, Debug)]
 pub(crate) struct Requests {
     commands: Sender<Command>,
-    pub(crate) bell: Arc<Bell>,
+    pub(crate) wakeup: Arc<Wakeup>,
 }
 
 impl Requests {
     pub(crate) fn new(commands: Sender<Command>, waker: Arc<Waker>) -> Requests {
-        let bell = Arc::new(Bell {
+        let wakeup = Arc::new(Wakeup {
             waker,
             state: AWAKE.into(),
             node: OnceLock::new(),
         });
-        Requests { commands, bell }
+        Requests { commands, wakeup }
     }
 
     pub(crate) fn send(&self, command: Command) -> Result<(), Stopped> {
@@ -88,22 +88,26 @@ impl Requests {
 
     /// Queues an input for the next turn, without waking the node. An error can be ignored: a stopped node has already released all
     /// waiters.
-    pub(crate) fn leave(&self, input: Input) {
+    pub(crate) fn enqueue(&self, input: Input) {
         let _ = self.commands.send(Command::Input(input));
     }
 
     /// Returns the result of a job to the node.
     pub(crate) fn done(&self, done: Done, turn: Turn) {
         let is_urgent = done.is_urgent();
-        self.leave(Input::Done(done));
+        self.enqueue(Input::Done(done));
         if is_urgent {
-            self.cause(turn);
+            self.schedule(turn);
         }
     }
 
     /// Makes the node process the queued inputs.
-    pub(crate) fn cause(&self, turn: Turn) {
-        let node = self.bell.node.get().filter(|_| turn == Turn::Here);
+    pub(crate) fn schedule(&self, turn: Turn) {
+        let node = self
+            .wakeup
+            .node
+            .get()
+            .filter(|_| turn == Turn::CurrentThread);
         if !node
             .and_then(Weak::upgrade)
             .is_some_and(|node| node.try_turn())
@@ -113,8 +117,8 @@ impl Requests {
     }
 
     pub(crate) fn wake(&self) -> Result<(), Stopped> {
-        match self.bell.state.swap(RUNG, Ordering::SeqCst) {
-            ASLEEP => self.bell.waker.wake().map_err(|_| Stopped),
+        match self.wakeup.state.swap(NOTIFIED, Ordering::SeqCst) {
+            ASLEEP => self.wakeup.waker.wake().map_err(|_| Stopped),
             _ => Ok(()),
         }
     }
@@ -125,7 +129,7 @@ impl Requests {
 pub(crate) enum Turn {
     /// The calling thread, if the node is idle, because waking a thread costs more than a turn. Never use this on the application's
     /// threads, whose stack sizes and priorities are unknown.
-    Here,
+    CurrentThread,
     /// The node's thread.
-    There,
+    NodeThread,
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// About 31 years, so that sums of durations do not overflow.
-const LIMIT: Duration = Duration::from_secs(1_000_000_000);
+const MAX_DURATION: Duration = Duration::from_secs(1_000_000_000);
 
 /// The text is not a valid duration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -29,7 +29,7 @@ pub fn parse(text: &str) -> Result<Duration, DurationError> {
         sum(&plain)
     };
     duration
-        .filter(|duration| *duration < LIMIT)
+        .filter(|duration| *duration < MAX_DURATION)
         .ok_or_else(|| DurationError(text.to_owned()))
 }
 

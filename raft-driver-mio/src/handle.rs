@@ -189,9 +189,9 @@ impl Handle {
 
     /// Requests a fresh status without waiting for it. The node's thread responds, so this also works as a liveness check.
     pub fn request_status(&self) -> Result<Receiver<Status>, Stopped> {
-        let (reply, answer) = sync_channel(1);
+        let (reply, response) = sync_channel(1);
         self.send(Command::Status(reply))?;
-        Ok(answer)
+        Ok(response)
     }
 
     /// Transfers leadership to `to`, or with `None` to the voter that responded most recently. Returns the successor.
@@ -238,7 +238,7 @@ impl Handle {
     /// Start a new member with [`Settings::join`](crate::Settings::join). It catches up as a learner, and then becomes a voter.
     #[cfg(feature = "replication")]
     pub fn change_members(&self, change: MemberChange) -> Result<Step, Stopped> {
-        match self.ask(|reply| Command::Ask(Admin::ChangeMembers(change), reply))? {
+        match self.ask(|reply| Command::Admin(Admin::ChangeMembers(change), reply))? {
             Reply::Step(step) => Ok(step),
             _ => Err(Stopped),
         }
@@ -322,7 +322,7 @@ impl Handle {
     }
 
     fn find_successor(&self, request: Admin) -> Result<NodeId, TransferError> {
-        match self.ask(|reply| Command::Ask(request, reply)) {
+        match self.ask(|reply| Command::Admin(request, reply)) {
             Ok(Reply::Transfer(successor)) => successor,
             _ => Err(TransferError::Stopped),
         }
@@ -343,9 +343,9 @@ impl Handle {
     }
 
     fn ask<T>(&self, command: impl FnOnce(SyncSender<T>) -> Command) -> Result<T, Stopped> {
-        let (reply, answer) = sync_channel(1);
+        let (reply, response) = sync_channel(1);
         self.send(command(reply))?;
-        answer.recv().map_err(|_| Stopped)
+        response.recv().map_err(|_| Stopped)
     }
 }
 

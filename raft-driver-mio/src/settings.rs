@@ -212,8 +212,10 @@ impl Settings {
         } else {
             Vec::new()
         };
-        (member.stop_timeout, member.kill_delay) = (self.stop_timeout, self.kill_delay);
-        (member.last_log, member.trace) = (self.last_log, self.trace.is_some());
+        member.stop_timeout = self.stop_timeout;
+        member.kill_delay = self.kill_delay;
+        member.last_log = self.last_log;
+        member.trace = self.trace.is_some();
         #[cfg(feature = "replication")]
         {
             member.limits.log = self.max_log;
@@ -226,10 +228,10 @@ impl Settings {
     }
 
     fn check_preference(&self, members: &Membership) -> Result<(), SettingsError> {
-        for (place, id) in self.prefer.iter().enumerate() {
-            let is_repeated = self.prefer.iter().take(place).any(|other| other == id);
-            let is_stranger = !self.has_log && members.slot_of(*id).is_none();
-            if is_repeated || is_stranger {
+        for (index, id) in self.prefer.iter().enumerate() {
+            let is_repeated = self.prefer.iter().take(index).any(|other| other == id);
+            let is_unknown = !self.has_log && members.slot_of(*id).is_none();
+            if is_repeated || is_unknown {
                 return Err(format!(
                     "prefer: node {id} is not a voter, or is listed twice: --prefer (Settings::prefer) takes distinct ids of this \
                      node or its peers, most preferred first"
@@ -287,8 +289,8 @@ impl Settings {
 /// The election priority of `id`. Each preferred voter has its own, in order, and all others share the lowest.
 fn turn(prefer: &[NodeId], id: NodeId, voters: usize) -> Turn {
     let turns = prefer.len() + usize::from(voters > prefer.len());
-    let place = prefer.iter().position(|preferred| *preferred == id);
-    let index = place.unwrap_or(prefer.len());
+    let index = prefer.iter().position(|preferred| *preferred == id);
+    let index = index.unwrap_or(prefer.len());
     match (u8::try_from(index), u8::try_from(turns)) {
         (Ok(index), Ok(of)) if of > 0 => Turn { index, of },
         _ => Turn::ANY,

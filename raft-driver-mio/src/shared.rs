@@ -35,12 +35,15 @@ struct Watched {
 }
 
 /// Unregisters a task when its future is dropped.
-struct Wait<'a>(&'a Shared, u64);
+struct Wait<'a> {
+    shared: &'a Shared,
+    id: u64,
+}
 
 impl Drop for Wait<'_> {
     fn drop(&mut self) {
         // Drop the waker outside the lock: it may own a task whose own drop takes the lock.
-        let _waker = lock(&self.0.watched).tasks.remove(&self.1);
+        let _waker = lock(&self.shared.watched).tasks.remove(&self.id);
     }
 }
 
@@ -87,7 +90,7 @@ impl Shared {
         if before.lease != view.lease && self.is_lease_watched.load(Ordering::SeqCst) {
             self.lease_changed.notify_all();
         }
-        let news = |view: View| {
+        let watched_fields = |view: View| {
             (
                 view.role,
                 view.term,
@@ -96,21 +99,21 @@ impl Shared {
                 view.handing_over,
             )
         };
-        news(before) != news(view)
+        watched_fields(before) != watched_fields(view)
     }
 
-    /// Evaluates `question` on the latest view. The clock is read after locking, so that waiting for the lock cannot extend the lease.
-    pub(crate) fn judge<T>(&self, question: impl FnOnce(&View, Duration) -> T) -> T {
+    /// Evaluates `f` on the latest view. The clock is read after locking, so that waiting for the lock cannot extend the lease.
+    pub(crate) fn with_view<T>(&self, f: impl FnOnce(&View, Duration) -> T) -> T {
         let view = lock(&self.view);
-        question(&view, Instant::now().since_start())
+        f(&view, Instant::now().since_start())
     }
 
     pub(crate) fn lease(&self) -> Option<(Term, Duration)> {
-        self.judge(View::lease_at)
+        self.with_view(View::lease_at)
     }
 
     pub(crate) fn active(&self) -> Option<(Term, Duration)> {
-        self.judge(View::active_at)
+        self.with_view(View::active_at)
     }
 
     /// Like [`active`](Shared::active), but `None` while the application is idle or its child process is not running.
@@ -157,18 +160,18 @@ impl Shared {
 
     /// Replaces the status, and wakes subscribers if a field that they watch has changed.
     pub(crate) fn write(&self, latest: Status) {
-        let news = |status: &Status| {
+        let watched_fields = |status: &Status| {
             let state = (status.role, status.term, status.leader);
             (state, status.leadership, status.handing_over)
         };
         let mut watched = lock(&self.watched);
-        let before = news(&watched.status);
+        let before = watched_fields(&watched.status);
         watched.status = Status {
             seq: watched.status.seq,
             ..latest
         };
         watched.written = StdInstant::now();
-        if news(&watched.status) != before {
+        if watched_fields(&watched.status) != before {
             self.announce(watched);
         }
     }
@@ -190,7 +193,10 @@ impl Shared {
         let wait = {
             let mut watched = lock(&self.watched);
             watched.last_wait += 1;
-            Wait(&self, watched.last_wait)
+            Wait {
+                shared: &self,
+                id: watched.last_wait,
+            }
         };
         poll_fn(|context| {
             let mut watched = lock(&self.watched);
@@ -198,7 +204,7 @@ impl Shared {
             if found.is_some() || watched.status.stopped {
                 return Poll::Ready(found.ok_or(Stopped));
             }
-            let _earlier = watched.tasks.insert(wait.1, context.waker().clone());
+            let _earlier = watched.tasks.insert(wait.id, context.waker().clone());
             drop(watched);
             Poll::Pending
         })

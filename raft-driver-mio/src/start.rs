@@ -16,7 +16,7 @@ use rustix::net::sockopt::{set_socket_recv_buffer_size, socket_recv_buffer_size}
 
 use crate::address::Listen;
 use crate::clock::Instant;
-use crate::command::{Bell, Requests};
+use crate::command::{Requests, Wakeup};
 use crate::control::Control;
 use crate::error::{NodeError, StartError};
 use crate::handle::Handle;
@@ -39,13 +39,22 @@ pub fn start(settings: Settings) -> Result<Handle, StartError> {
     let open = |settings, dir, _: &Requests| {
         let (member, files) =
             member::open_without_log(settings, dir as Arc<StateDir>, Box::new(UnwrapErr(SysRng)))?;
-        Ok(((member, files, None), ()))
+        let opened = Opened {
+            member,
+            files,
+            state: None,
+        };
+        Ok((opened, ()))
     };
     start_with(settings, open).map(|(handle, ())| handle)
 }
 
 /// A member, its files, and its state machine's thread if it has a log.
-pub(crate) type Opened = (Member, Opening, Option<Box<dyn StateThread>>);
+pub(crate) struct Opened {
+    pub(crate) member: Member,
+    pub(crate) files: Opening,
+    pub(crate) state: Option<Box<dyn StateThread>>,
+}
 
 /// Starts a node. `open` loads the member from the locked data directory.
 pub(crate) fn start_with<T>(
@@ -62,17 +71,17 @@ pub(crate) fn start_with<T>(
     let waker = Arc::new(Waker::new(poll.registry(), WAKER).map_err(system("a waker"))?);
     let (sender, commands) = channel();
     let requests = Requests::new(sender, Arc::clone(&waker));
-    let ((member, files, state), more) = open(
+    let (opened, more) = open(
         settings.of_member(config.clone(), listen),
         Arc::clone(&dir),
         &requests,
     )?;
-    let mut endpoint = raft_net::Settings::of(&member, listen, std::time::Instant::now())
+    let mut endpoint = raft_net::Settings::of(&opened.member, listen, std::time::Instant::now())
         .map_err(|error| StartError::Settings(error.into()))?;
     endpoint.keys = settings.keys.clone().map(|keys| keys.0);
     let shared = Arc::new(Shared::new());
     let driver = Driver {
-        member,
+        member: opened.member,
         shared: Arc::clone(&shared),
         network: Network::new(endpoint, socket, poll.registry(), waker)
             .map_err(system("the socket"))?,
@@ -87,18 +96,18 @@ pub(crate) fn start_with<T>(
         started: Instant::now(),
         turn: Default::default(),
         // Accept the files last, so that a failed start leaves them unchanged.
-        lanes: Lanes::start(dir, files.accept()?, state, &requests)?,
+        lanes: Lanes::start(dir, opened.files.accept()?, opened.state, &requests)?,
     };
     driver.status();
-    spawn(driver, poll, Arc::clone(&requests.bell))?;
+    spawn(driver, poll, Arc::clone(&requests.wakeup))?;
     Ok((Handle::new(config, listen, shared, requests), more))
 }
 
-fn spawn(driver: Driver, poll: Poll, bell: Arc<Bell>) -> Result<(), StartError> {
+fn spawn(driver: Driver, poll: Poll, wakeup: Arc<Wakeup>) -> Result<(), StartError> {
     let run = move || {
-        let ending = Ending(Arc::clone(&driver.shared));
-        let result = crate::turns::run(driver, poll, &bell);
-        ending.0.end(result);
+        let guard = PanicGuard(Arc::clone(&driver.shared));
+        let result = crate::turns::run(driver, poll, &wakeup);
+        guard.0.end(result);
     };
     crate::worker::spawn("raft-node", run)
         .map(drop)
@@ -106,9 +115,9 @@ fn spawn(driver: Driver, poll: Poll, bell: Arc<Bell>) -> Result<(), StartError> 
 }
 
 /// Marks the node as stopped if its thread panics.
-struct Ending(Arc<Shared>);
+struct PanicGuard(Arc<Shared>);
 
-impl Drop for Ending {
+impl Drop for PanicGuard {
     fn drop(&mut self) {
         if thread::panicking() {
             self.0.end(Err(NodeError::Panicked));

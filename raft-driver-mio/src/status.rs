@@ -59,7 +59,7 @@ pub struct Status {
     /// Whether an operator paused the node: it votes but does not campaign.
     pub paused: bool,
     /// Whether the application is able to do a leader's work. If not, the node votes but does not campaign.
-    #[serde(default = "yes")]
+    #[serde(default = "default_true")]
     pub fit: bool,
     /// Whether a leadership transfer is pending. The application should stop its work, and then call
     /// [`Handle::hand_over`](crate::Handle::hand_over). This is also set while the successor catches up on the log.
@@ -174,7 +174,7 @@ impl Status {
     }
 
     /// Whether the fields that watchers care about are equal.
-    pub(crate) fn is_like(&self, other: &Status) -> bool {
+    pub(crate) fn is_equivalent(&self, other: &Status) -> bool {
         let watched = |status: &Status| {
             (
                 (status.role, status.term, status.leader, status.active),
@@ -187,9 +187,9 @@ impl Status {
 
     /// The status as a response of the control socket.
     pub(crate) fn to_line(&self) -> String {
-        let mut answer = serde_json::to_value(self).unwrap_or_default();
-        answer["ok"] = true.into();
-        answer.to_string()
+        let mut response = serde_json::to_value(self).unwrap_or_default();
+        response["ok"] = true.into();
+        response.to_string()
     }
 }
 
@@ -251,7 +251,7 @@ pub enum ProgramEnd {
 }
 
 // Fields added after the first release have defaults, so that the status of an older node can be parsed.
-fn yes() -> bool {
+fn default_true() -> bool {
     true
 }
 

@@ -17,7 +17,7 @@ use tracing::warn;
 use crate::clock::Instant;
 
 /// The capacity of the record queue, enough for a few seconds of heartbeats.
-const MAX_WAITING: usize = 8192;
+const QUEUE_CAPACITY: usize = 8192;
 /// At this size, the file is renamed to FILE.1, replacing any previous one.
 pub(crate) const MAX_FILE: u64 = 256 << 20;
 /// How long shutdown waits for the last records to be written.
@@ -47,7 +47,7 @@ impl Trace {
         };
         let header = serde_json::to_string(&header)?;
         let mut writer = Writer::open(path, header, MAX_FILE)?;
-        let (records, waiting) = sync_channel(MAX_WAITING);
+        let (records, waiting) = sync_channel(QUEUE_CAPACITY);
         let (done, written) = sync_channel(0);
         std::thread::Builder::new()
             .name("raft-trace".to_owned())
@@ -71,19 +71,19 @@ impl Trace {
     pub(crate) fn push(&mut self, what: What, state: Option<State>) {
         if self.dropped > 0 {
             let count = self.dropped;
-            if !self.offer(What::Dropped { count }, None) {
+            if !self.try_send(What::Dropped { count }, None) {
                 self.dropped += 1;
                 return;
             }
             self.dropped = 0;
         }
-        if !self.offer(what, state) {
+        if !self.try_send(what, state) {
             self.dropped += 1;
         }
     }
 
     /// Returns false if the queue is full. After the writer has failed, records are silently discarded.
-    fn offer(&self, what: What, state: Option<State>) -> bool {
+    fn try_send(&self, what: What, state: Option<State>) -> bool {
         let record = Record {
             t: nanos(Instant::now().saturating_duration_since(self.began)),
             node: self.node,
@@ -147,7 +147,7 @@ impl Writer {
             };
             self.line(&serde_json::to_string(&record)?)?;
             if self.size >= self.max {
-                self.put_aside()?;
+                self.rotate()?;
             }
         }
     }
@@ -158,7 +158,7 @@ impl Writer {
         self.out.write_all(b"\n")
     }
 
-    fn put_aside(&mut self) -> io::Result<()> {
+    fn rotate(&mut self) -> io::Result<()> {
         self.out.flush()?;
         let mut aside = self.path.clone().into_os_string();
         aside.push(".1");

@@ -9,7 +9,7 @@ use mio::{Events, Poll};
 use tracing::info;
 
 use crate::clock::now;
-use crate::command::{Bell, Turns};
+use crate::command::{Turns, Wakeup};
 use crate::error::NodeError;
 use crate::node::Driver;
 
@@ -17,20 +17,20 @@ struct Slot {
     /// `None` after the node has stopped.
     driver: Option<Driver>,
     /// The latest time at which the node's thread will wake up.
-    wakes: Duration,
+    wakes_at: Duration,
 }
 
 /// `poll` rounds its timeout up to this, so a deadline that moves forward by less is no reason to wake the thread.
-const PRECISION: Duration = Duration::from_millis(1);
+const POLL_RESOLUTION: Duration = Duration::from_millis(1);
 
 impl Turns for Mutex<Slot> {
     fn try_turn(&self) -> bool {
         let Ok(mut slot) = self.try_lock() else {
             return false;
         };
-        let wakes = slot.wakes;
+        let wakes_at = slot.wakes_at;
         let due = slot.driver.as_mut().and_then(Driver::take_guest_turn);
-        due.is_some_and(|due| wakes <= due + PRECISION)
+        due.is_some_and(|due| wakes_at <= due + POLL_RESOLUTION)
     }
 }
 
@@ -45,30 +45,31 @@ impl Drop for Owner {
     }
 }
 
-pub(crate) fn run(mut driver: Driver, mut poll: Poll, bell: &Bell) -> Result<(), NodeError> {
+pub(crate) fn run(mut driver: Driver, mut poll: Poll, wakeup: &Wakeup) -> Result<(), NodeError> {
     let node = driver.member.settings().config.id().0;
     let term = driver.member.state().current_term().0;
     info!(event = "ready", node, term, listen = %driver.network.listen);
-    driver.carry_out();
+    driver.process_outputs();
     let owner = Owner(Arc::new(Mutex::new(Slot {
         driver: Some(driver),
-        wakes: Duration::ZERO,
+        wakes_at: Duration::ZERO,
     })));
-    bell.node
+    wakeup
+        .node
         .get_or_init(|| Arc::downgrade(&owner.0) as Weak<dyn Turns>);
     let mut events = Events::with_capacity(64);
     loop {
-        bell.reset();
+        wakeup.reset();
         let mut slot = owner.0.lock().map_err(|_| NodeError::Panicked)?;
         let driver = slot.driver.as_mut().ok_or(NodeError::Panicked)?;
         let due = driver.take_own_turn(&events).unwrap_or_default();
         if let Some(result) = driver.take_end() {
             return result.inspect(|()| info!(event = "stopped", node));
         }
-        slot.wakes = due;
+        slot.wakes_at = due;
         drop(slot);
         let wait =
-            Some(due.saturating_sub(now())).filter(|wait| !wait.is_zero() && bell.may_sleep());
+            Some(due.saturating_sub(now())).filter(|wait| !wait.is_zero() && wakeup.may_sleep());
         match poll.poll(&mut events, Some(wait.unwrap_or_default())) {
             Err(error) if error.kind() != ErrorKind::Interrupted => {
                 return Err(NodeError::Poll(error));

@@ -6,7 +6,7 @@ use std::thread::{Builder, JoinHandle};
 use crate::error::StartError;
 
 /// The stack size of threads that serialize or deserialize the state. Serde is recursive, and unused stack pages cost no memory.
-const STACK: usize = 64 << 20;
+const STACK_SIZE: usize = 64 << 20;
 
 pub(crate) fn spawn(
     name: &str,
@@ -14,7 +14,7 @@ pub(crate) fn spawn(
 ) -> std::io::Result<JoinHandle<()>> {
     Builder::new()
         .name(name.to_owned())
-        .stack_size(STACK)
+        .stack_size(STACK_SIZE)
         .spawn(run)
 }
 

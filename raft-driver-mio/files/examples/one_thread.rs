@@ -110,12 +110,12 @@ fn main() -> Result {
     println!("the leader has added 5, and crashes before it responds to the follower");
 
     // The follower retries its command with the next leader.
-    let (_, answer) = cluster.until(follower, Inline::next_answer)?;
-    println!("the follower gets the result {}", answer?);
+    let (_, result) = cluster.until(follower, Inline::next_answer)?;
+    println!("the follower gets the result {}", result?);
     let now = cluster.now;
     cluster.member(follower)?.propose(&2, now)?;
-    let (_, answer) = cluster.until(follower, Inline::next_answer)?;
-    println!("it adds 2, and gets {}", answer?);
+    let (_, result) = cluster.until(follower, Inline::next_answer)?;
+    println!("it adds 2, and gets {}", result?);
 
     cluster.start(folder.path(), leader, Start::Restart)?;
     let now = cluster.now;

@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 /// The packets for one channel of one peer. `None` requests send credit.
 type Queue = UnboundedSender<Option<Packet>>;
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
 struct Visits(BTreeMap<String, u64>);
@@ -69,13 +69,13 @@ async fn main() -> Result {
     loop {
         // `next` waits for the disk. Inside a spawned task, wrap it in `block_in_place`.
         let output = member.next(|| began.elapsed());
-        while let Some((_, answer)) = member.next_answer() {
-            println!("{answer:?}");
+        while let Some((_, result)) = member.next_answer() {
+            println!("{result:?}");
         }
         while let Some((_, visits)) = member.next_read() {
             println!("{visits:?}");
         }
-        let has_room = member.member().takes(Channel::Ordered);
+        let has_capacity = member.member().takes(Channel::Ordered);
         match output {
             Output::Send { to, packet } => send(to, packet.channel(), Some(packet)),
             Output::Link(LinkOrder::Connect(to, channel)) => send(to, channel, None),
@@ -85,19 +85,19 @@ async fn main() -> Result {
             Output::Wait(time) => tokio::select! {
                 () = sleep(time) => {}
                 Some(input) = urgents.recv() => member.handle(input),
-                Some(input) = others.recv(), if has_room => member.handle(input),
+                Some(input) = others.recv(), if has_capacity => member.handle(input),
                 Ok((stream, _)) = listener.accept() => {
                     tokio::spawn(receive(stream, urgent.clone(), other.clone()));
                 }
                 Some(Ok(line)) = lines.recv() => {
-                    obey(&mut member, &line, began.elapsed()).unwrap_or_else(|e| println!("{e}"));
+                    execute(&mut member, &line, began.elapsed()).unwrap_or_else(|e| println!("{e}"));
                 }
             },
         }
     }
 }
 
-fn obey(member: &mut Inline<Visits>, line: &str, now: Duration) -> Result {
+fn execute(member: &mut Inline<Visits>, line: &str, now: Duration) -> Result {
     let (verb, rest) = line.split_once(' ').unwrap_or((line, ""));
     match (verb, rest.parse().map(NodeId)) {
         ("visit", _) => _ = member.propose(&rest.to_owned(), now)?,
@@ -116,13 +116,13 @@ fn connect(own: NodeId, peer: NodeId, channel: Channel, member: Sender<Input>) -
     tokio::spawn(async move {
         let tell = |event| member.send(Input::Link { peer, event });
         let write = async {
-            let mut stream = timeout(PATIENCE, TcpStream::connect(address(peer))).await??;
+            let mut stream = timeout(TIMEOUT, TcpStream::connect(address(peer))).await??;
             stream.set_nodelay(true)?;
             stream.write_u64(own.0).await?;
             while let Some(packet) = packets.recv().await {
                 if let Some(bytes) = packet.as_ref().map(Packet::to_bytes) {
                     let frame = [&(bytes.len() as u32).to_be_bytes(), &*bytes].concat();
-                    timeout(PATIENCE, stream.write_all(&frame)).await??;
+                    timeout(TIMEOUT, stream.write_all(&frame)).await??;
                 } else {
                     _ = tell(LinkEvent::Room(channel, 1 << 20)).await;
                 }

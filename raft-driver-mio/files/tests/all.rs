@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn example(name: &str) -> Command {
     let test = std::env::current_exe().unwrap();
@@ -59,11 +59,11 @@ impl Member {
     }
 
     #[track_caller]
-    fn answer(&self) -> String {
+    fn result(&self) -> String {
         let began = Instant::now();
         loop {
-            let line = self.lines.recv_timeout(PATIENCE).expect("an answer");
-            if !line.starts_with("Waiting") || began.elapsed() > PATIENCE {
+            let line = self.lines.recv_timeout(TIMEOUT).expect("a result");
+            if !line.starts_with("Waiting") || began.elapsed() > TIMEOUT {
                 return line;
             }
         }
@@ -72,7 +72,7 @@ impl Member {
     #[track_caller]
     fn ask(&self, line: &str) -> String {
         self.send(line);
-        self.answer()
+        self.result()
     }
 
     /// Reads the visits of the only page.
@@ -125,7 +125,7 @@ fn tokio_members_are_killed_restarted_and_replaced() {
     let (old, mut leader) = (leader.id, Some(leader));
     (0..10).for_each(|_| members[0].send(&visit));
     for count in 4..=200 {
-        assert_eq!(members[0].answer(), format!("Ok({count})"));
+        assert_eq!(members[0].result(), format!("Ok({count})"));
         if count <= 190 {
             members[0].send(&visit);
         }

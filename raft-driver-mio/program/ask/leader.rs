@@ -71,7 +71,7 @@ pub(crate) fn leader(args: LeaderArgs) -> ExitCode {
 fn show(args: &LeaderArgs) -> Result<u8, Failure> {
     let status = client::status_within(&args.target.state_dir()?, args.timeout)?;
     let Some(leader) = status.leader else {
-        return Err(Failure("no leader is known".to_owned(), NO_LEADER));
+        return Err(Failure::new("no leader is known".to_owned(), NO_LEADER));
     };
     let text = match status.leader_address {
         address if args.json => {

@@ -17,9 +17,9 @@ use crate::member::options::parse_id;
 use crate::member::peers::{Peer, parse_peer};
 
 /// The interval at which a change request is repeated.
-const REPEAT: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a step must be stuck before its reason is printed. Most steps are faster.
-const PATIENCE: Duration = Duration::from_secs(1);
+const REPORT_DELAY: Duration = Duration::from_secs(1);
 
 /// Show the members of the cluster
 ///
@@ -135,18 +135,18 @@ fn show(args: &MembersArgs) -> Result<u8, Failure> {
     let mut commits: Vec<_> = status.peers.iter().filter_map(report).collect();
     commits.push((status.node_id, log.commit));
     let newest = commits.iter().map(|(_, commit)| *commit).max();
-    let lacks = |id| {
+    let lag = |id| {
         let (_, commit) = commits.iter().find(|(member, _)| *member == id)?;
         Some(newest?.0 - commit.0)
     };
     let mut members = log.members;
     members.sort_unstable_by_key(|member| member.id);
     for member in &mut members {
-        member.lacks = lacks(member.id);
+        member.lacks = lag(member.id);
     }
     if members.is_empty() {
         let error = "this node has not joined its cluster yet: run raft add on a member";
-        return Err(Failure(error.to_owned(), NO));
+        return Err(Failure::new(error.to_owned(), NO));
     }
     crate::output::print(&match args.json {
         true => serde_json::to_string(&members).map_err(|_| AskError::Incomprehensible)? + "\n",
@@ -162,28 +162,28 @@ fn table(members: &[Member]) -> String {
             member.id.to_string(),
             member.address.clone().unwrap_or_else(unknown),
             if member.votes { "voter" } else { "joining" }.to_owned(),
-            member.lacks.map_or_else(unknown, |lacks| lacks.to_string()),
+            member.lacks.map_or_else(unknown, |lag| lag.to_string()),
         ]
     };
     let mut rows = vec![["ID", "ADDRESS", "ROLE", "LACKS"].map(str::to_owned)];
     rows.extend(members.iter().map(row));
     let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
     let widths = [width(0), width(1), width(2)];
-    let line = |[id, address, role, lacks]: &[String; 4]| {
+    let line = |[id, address, role, lag]: &[String; 4]| {
         let [first, second, third] = widths;
-        format!("{id:first$}  {address:second$}  {role:third$}  {lacks}\n")
+        format!("{id:first$}  {address:second$}  {role:third$}  {lag}\n")
     };
     rows.iter().map(line).collect()
 }
 
 pub(crate) fn add(args: AddArgs) -> ExitCode {
-    super::exit("add", args.change.carry_out("add", [add_of(args.node)]))
+    super::exit("add", args.change.apply("add", [add_of(args.node)]))
 }
 
 pub(crate) fn remove(args: RemoveArgs) -> ExitCode {
     let id = NodeId(args.id);
     let changes = [MemberChange::Known(id), MemberChange::Remove(id)];
-    super::exit("remove", args.change.carry_out("remove", changes))
+    super::exit("remove", args.change.apply("remove", changes))
 }
 
 pub(crate) fn replace(args: ReplaceArgs) -> ExitCode {
@@ -198,14 +198,14 @@ fn replace_by_another(args: ReplaceArgs) -> Result<u8, Failure> {
         let highest = members.map(|member| member.id).fold(old, NodeId::max);
         let next = highest.0.saturating_add(1);
         let error = format!("a node that lost its state needs a new id, such as {next}");
-        return Err(Failure(error, NO));
+        return Err(Failure::new(error, NO));
     }
     let changes = [
         MemberChange::Known(old),
         add_of(args.new),
         MemberChange::Remove(old),
     ];
-    args.change.carry_out("replace", changes)
+    args.change.apply("replace", changes)
 }
 
 fn add_of((id, address): Peer) -> MemberChange {
@@ -213,7 +213,7 @@ fn add_of((id, address): Peer) -> MemberChange {
 }
 
 impl Change {
-    fn carry_out(
+    fn apply(
         &self,
         command: &str,
         changes: impl IntoIterator<Item = MemberChange>,
@@ -240,24 +240,27 @@ fn repeat(
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
     let (mut latest, mut since) = (String::new(), Instant::now());
-    let mut told = BTreeSet::new();
+    let mut reported = BTreeSet::new();
     loop {
         let change = change.clone();
-        let answer = client::ask(state_dir, &Request::ChangeMembers { change })?;
-        let step = answer.get("step").cloned().unwrap_or_default();
+        let response = client::ask(state_dir, &Request::ChangeMembers { change })?;
+        let step = response.get("step").cloned().unwrap_or_default();
         match serde_json::from_value(step).map_err(|_| AskError::Incomprehensible)? {
             Step::Done => return Ok(()),
-            Step::Refused(reason) => return Err(Failure(reason, NO)),
-            Step::Waiting(reason) if reason != latest => (latest, since) = (reason, Instant::now()),
+            Step::Refused(reason) => return Err(Failure::new(reason, NO)),
+            Step::Waiting(reason) if reason != latest => {
+                latest = reason;
+                since = Instant::now();
+            }
             Step::Waiting(reason) => {
-                if since.elapsed() >= PATIENCE && told.insert(reason) {
-                    crate::output::complain(command, format_args!("waiting: {latest}"));
+                if since.elapsed() >= REPORT_DELAY && reported.insert(reason) {
+                    crate::output::print_error(command, format_args!("waiting: {latest}"));
                 }
             }
         }
         if deadline.is_some_and(|at| at <= Instant::now()) {
-            return Err(Failure(format!("timeout: {latest}"), TIMED_OUT));
+            return Err(Failure::new(format!("timeout: {latest}"), TIMED_OUT));
         }
-        std::thread::sleep(REPEAT);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }

@@ -22,7 +22,7 @@ pub(crate) const NO: u8 = 1;
 /// Exit status: no leader is known.
 const NO_LEADER: u8 = 2;
 /// Exit status: the node does not respond.
-pub(crate) const NO_ANSWER: u8 = 3;
+pub(crate) const UNREACHABLE: u8 = 3;
 /// Exit status after a timeout, as in timeout(1).
 const TIMED_OUT: u8 = 124;
 
@@ -39,7 +39,7 @@ pub(crate) struct Target {
 
 impl Target {
     pub(crate) fn state_dir(&self) -> Result<PathBuf, Failure> {
-        let wrong = |error| Failure(error, EX_CONFIG);
+        let wrong = |error| Failure::new(error, EX_CONFIG);
         let dir = match (&self.state_dir, &self.config) {
             (None, Some(_)) => config::read::<Target>(None).map_err(wrong)?.0.state_dir,
             (dir, _) => dir.clone(),
@@ -51,22 +51,31 @@ impl Target {
 }
 
 /// An error message and its exit status.
-pub(crate) struct Failure(pub(crate) String, pub(crate) u8);
+pub(crate) struct Failure {
+    pub(crate) error: String,
+    pub(crate) status: u8,
+}
+
+impl Failure {
+    pub(crate) fn new(error: String, status: u8) -> Failure {
+        Failure { error, status }
+    }
+}
 
 impl From<AskError> for Failure {
     fn from(error: AskError) -> Failure {
         let status = match error {
             AskError::Refused(_) => NO,
-            _ => NO_ANSWER,
+            _ => UNREACHABLE,
         };
-        Failure(error.to_string(), status)
+        Failure::new(error.to_string(), status)
     }
 }
 
 /// Prints the error of `command`, if it failed, and returns its exit status.
 pub(crate) fn exit(command: &str, result: Result<u8, Failure>) -> ExitCode {
-    ExitCode::from(result.unwrap_or_else(|Failure(error, status)| {
-        crate::output::complain(command, error);
+    ExitCode::from(result.unwrap_or_else(|Failure { error, status }| {
+        crate::output::print_error(command, error);
         status
     }))
 }

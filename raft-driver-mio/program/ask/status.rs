@@ -13,7 +13,7 @@ use raft_driver_mio::{Cause, LogStatus, ProgramEnd, ProgramStatus, Status};
 use super::{Failure, NO, NO_LEADER, Target, describe_flags, describe_leader};
 
 /// How often the request to the peers is repeated, because datagrams can be lost.
-const REPEAT_REQUEST: Duration = Duration::from_millis(100);
+const RESEND_INTERVAL: Duration = Duration::from_millis(100);
 const PEERS_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -47,7 +47,7 @@ pub(crate) struct Args {
 
 /// The output of `--json`. It includes `ok`, like a response of the control socket, because scripts may test it.
 #[derive(serde::Serialize)]
-struct Answer<'a> {
+struct JsonOutput<'a> {
     #[serde(flatten)]
     status: &'a Status,
     ok: bool,
@@ -65,7 +65,7 @@ fn show(args: &Args) -> Result<u8, Failure> {
         client::status_within(&state_dir, args.timeout.unwrap_or(client::TIMEOUT))?
     };
     let text = if args.json {
-        let json = serde_json::to_string(&Answer {
+        let json = serde_json::to_string(&JsonOutput {
             status: &status,
             ok: true,
         });
@@ -86,13 +86,13 @@ fn exit_status(status: &Status, all: bool) -> u8 {
         .peers
         .iter()
         .any(|peer| peer.reported.is_none() && counts(peer.id));
-    let is_unwell = status.log.as_ref().is_some_and(|log| {
+    let is_unhealthy = status.log.as_ref().is_some_and(|log| {
         let has_trouble = !log.lost.is_empty() || log.members.iter().any(|it| it.trouble.is_some());
         log.cannot_commit.is_some() || log.waits_for.is_some() || all && has_trouble
     });
     match status.leader {
         None => NO_LEADER,
-        Some(_) if is_unwell || all && silent => NO,
+        Some(_) if is_unhealthy || all && silent => NO,
         Some(_) => 0,
     }
 }
@@ -106,7 +106,7 @@ pub(super) fn status_of_all(
     let began = Instant::now();
     let mut requested: Option<Instant> = None;
     loop {
-        if requested.is_none_or(|at| at.elapsed() >= REPEAT_REQUEST) {
+        if requested.is_none_or(|at| at.elapsed() >= RESEND_INTERVAL) {
             client::ask_within(state_dir, &Request::AskPeers, own_timeout)?;
             requested = Some(Instant::now());
         }
@@ -198,11 +198,11 @@ fn describe_member(log: &LogStatus, id: NodeId) -> String {
         None => ", not a member".to_owned(),
         Some(member) => {
             let joining = if member.votes { "" } else { ", joining" };
-            let lacks = member.lacks.filter(|lacks| *lacks > 0);
-            let lacks = lacks.map(|lacks| format!(", lags by {lacks} entries"));
+            let lag = member.lacks.filter(|lag| *lag > 0);
+            let lag = lag.map(|lag| format!(", lags by {lag} entries"));
             let lost = log.lost.contains(&id).then_some(Cause::EntriesLost);
             let trouble = lost.or(member.trouble).map(|cause| format!(" ({cause})"));
-            joining.to_owned() + &lacks.unwrap_or_default() + &trouble.unwrap_or_default()
+            joining.to_owned() + &lag.unwrap_or_default() + &trouble.unwrap_or_default()
         }
     }
 }
@@ -280,7 +280,8 @@ mod tests {
             ),
         ] {
             let mut status = Status::default();
-            (status.leader, status.log) = (Some(NodeId(1)), from_value(log).unwrap());
+            status.leader = Some(NodeId(1));
+            status.log = from_value(log).unwrap();
             status.peers = from_value(json!([{ "id": 2, "name": "b:1" }])).unwrap();
             status.peers[0].reported = Some(Status::default());
             assert_eq!([false, true].map(|all| exit_status(&status, all)), codes);

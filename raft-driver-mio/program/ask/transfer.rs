@@ -96,21 +96,21 @@ pub(crate) struct ResumeArgs {
 
 pub(crate) fn transfer(args: TransferArgs) -> ExitCode {
     let to = args.id.or(args.to).map(NodeId);
-    let handed_over = args.target.state_dir().and_then(|dir| {
-        if let Some((leader, term)) = hand_over(&dir, to, args.timeout, true)? {
+    let result = args.target.state_dir().and_then(|dir| {
+        if let Some((leader, term)) = request_transfer(&dir, to, args.timeout, true)? {
             crate::output::print(format!("node {leader} leads in term {term}\n"));
         }
         Ok(0)
     });
-    super::exit("transfer", handed_over)
+    super::exit("transfer", result)
 }
 
 pub(crate) fn step_down(args: StepDownArgs) -> ExitCode {
-    let handed_over = args.target.state_dir().and_then(|dir| {
-        hand_over(&dir, None, args.timeout, false)?;
+    let result = args.target.state_dir().and_then(|dir| {
+        request_transfer(&dir, None, args.timeout, false)?;
         Ok(0)
     });
-    super::exit("step-down", handed_over)
+    super::exit("step-down", result)
 }
 
 pub(crate) fn pause(args: PauseArgs) -> ExitCode {
@@ -128,7 +128,7 @@ fn send(target: &Target, request: &Request) -> Result<u8, Failure> {
 
 /// Requests a transfer, and waits until this node has stepped down or, with `await_successor`, until another node is leader. Returns the
 /// new leader and its term, if they are known.
-fn hand_over(
+fn request_transfer(
     state_dir: &Path,
     to: Option<NodeId>,
     timeout: Duration,
@@ -138,10 +138,10 @@ fn hand_over(
     // Subscribe before sending the request, so that no change is missed.
     let mut states = client::watch(state_dir)?;
     states.next(deadline)?;
-    let answer = client::ask(state_dir, &Request::Transfer { to })?;
-    let term = answer.get("term").and_then(Value::as_u64);
+    let response = client::ask(state_dir, &Request::Transfer { to })?;
+    let term = response.get("term").and_then(Value::as_u64);
     let term = Term(term.ok_or(AskError::Incomprehensible)?);
-    let failed = |error| Err(Failure(error, NO));
+    let failed = |error| Err(Failure::new(error, NO));
     let mut stopping = false;
     while let Some(change) = states.next(deadline)? {
         let (me, now) = (change.node_id, change.term);
@@ -172,5 +172,5 @@ fn hand_over(
         }
     }
     let error = "timeout: the leadership transfer has not completed yet";
-    Err(Failure(error.to_owned(), TIMED_OUT))
+    Err(Failure::new(error.to_owned(), TIMED_OUT))
 }

@@ -7,10 +7,10 @@ use raft_driver_mio::Status;
 use raft_driver_mio::control::client::{self, AskError};
 use raft_driver_mio::duration;
 
-use super::{Failure, NO_ANSWER, TIMED_OUT, Target, describe};
+use super::{Failure, TIMED_OUT, Target, UNREACHABLE, describe};
 
 /// The interval between attempts to reach a node that does not respond.
-const RETRY: Duration = Duration::from_millis(50);
+const RECONNECT_DELAY: Duration = Duration::from_millis(50);
 
 /// Print a node's status now and after each change
 #[derive(Debug, clap::Args)]
@@ -81,7 +81,7 @@ fn follow(args: &WatchArgs) -> Result<u8, Failure> {
         if !crate::output::print(&(line + "\n")) {
             break;
         }
-        let stopped = |_| Failure("the node has stopped".to_owned(), NO_ANSWER);
+        let stopped = |_| Failure::new("the node has stopped".to_owned(), UNREACHABLE);
         next = states.next(None).map_err(stopped)?;
     }
     Ok(0)
@@ -131,8 +131,8 @@ fn wait_for(args: &WaitArgs) -> Result<u8, Failure> {
             }
         }
         if left().is_zero() {
-            return Err(Failure(format!("timeout: {latest}"), TIMED_OUT));
+            return Err(Failure::new(format!("timeout: {latest}"), TIMED_OUT));
         }
-        std::thread::sleep(left().min(RETRY));
+        std::thread::sleep(left().min(RECONNECT_DELAY));
     }
 }

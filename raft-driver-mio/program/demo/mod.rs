@@ -24,9 +24,9 @@ use member::{Line, Result, now};
 use report::{Kill, Process, Report};
 
 /// The timeout for one increment, in addition to the time allowed for elections.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const INCREMENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of increments between two kills.
-const COUNTS: u64 = 100;
+const INCREMENTS_PER_KILL: u64 = 100;
 
 pub(crate) fn run(args: Args) -> ExitCode {
     let options = Options {
@@ -35,7 +35,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
         ..Options::default()
     };
     if let Err(error) = Config::new(NodeId(1), options) {
-        crate::output::complain("demo", error);
+        crate::output::print_error("demo", error);
         return ExitCode::from(2);
     }
     let done = match args.member.split_first() {
@@ -47,7 +47,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
         Err(error) => match error.downcast_ref() {
             Some(Interrupted(signal)) => ExitCode::from(128 + *signal as u8),
             None => {
-                crate::output::complain("demo", error);
+                crate::output::print_error("demo", error);
                 ExitCode::FAILURE
             }
         },
@@ -75,13 +75,16 @@ struct Demo {
     report: Report,
 }
 
-struct Member(Child, Process);
+struct Member {
+    child: Child,
+    process: Process,
+}
 
 impl Drop for Member {
     fn drop(&mut self) {
         // Both fail only if the process has already exited.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+        let _ = self.child.kill();
+        let _ = self.child.wait();
     }
 }
 
@@ -126,7 +129,10 @@ impl Demo {
     }
 
     fn start_member(&self, index: usize) -> Result<Member> {
-        let start = self.members.get(index).map_or(0, |old| old.1.start + 1);
+        let start = self
+            .members
+            .get(index)
+            .map_or(0, |old| old.process.start + 1);
         let process = Process {
             node: index + 1,
             start,
@@ -154,7 +160,7 @@ impl Demo {
             let mut lines = lines.map_while(|line| serde_json::from_str(&line).ok());
             lines.try_for_each(|line| sender.send(Event::Line(process, line)))
         });
-        Ok(Member(child, process))
+        Ok(Member { child, process })
     }
 
     fn run(mut self) -> Result<()> {
@@ -170,8 +176,8 @@ impl Demo {
     }
 
     fn kill_leaders(&mut self) -> Result<()> {
-        self.count_on(0)?;
-        self.say(&match self.args.nodes {
+        self.increment_on(0)?;
+        self.print_line(&match self.args.nodes {
             1 => "started a counter on one member, a process on this machine".to_owned(),
             3 => "started a counter on three members, each a process on this machine".to_owned(),
             nodes => {
@@ -184,7 +190,7 @@ impl Demo {
         let (shortest, longest) = (gaps.iter().min(), gaps.iter().max());
         if let (Some(shortest), Some(longest)) = (shortest, longest) {
             let count = self.count;
-            self.say(&format!(
+            self.print_line(&format!(
                 "{count} increments, none lost or duplicated; failover took {shortest} to {longest} ms"
             ))?;
         }
@@ -194,14 +200,14 @@ impl Demo {
     /// Increments the counter for a while, and kills the leader. Returns the milliseconds until the next increment succeeded.
     fn kill_leader(&mut self) -> Result<u128> {
         let follower = (self.leader()? + 1) % self.members.len();
-        for _ in 0..COUNTS {
-            self.count_on(follower)?;
+        for _ in 0..INCREMENTS_PER_KILL {
+            self.increment_on(follower)?;
         }
         let (leader, last) = (self.leader()?, self.count);
         let (node, term) = (leader + 1, self.report.status.term.0);
         let (killed, at) = (Instant::now(), now());
-        self.members[leader].0.kill()?;
-        self.members[leader].0.wait()?;
+        self.members[leader].child.kill()?;
+        self.members[leader].child.wait()?;
         let has_majority = self.members.len() >= 3;
         let mut without_majority = 0.0;
         if !has_majority {
@@ -214,9 +220,9 @@ impl Demo {
             at,
             without_majority,
         });
-        self.count_on((leader + 1) % self.members.len())?;
+        self.increment_on((leader + 1) % self.members.len())?;
         let gap = killed.elapsed().as_millis();
-        self.say(&format!(
+        self.print_line(&format!(
             "killed the leader, member {node}, at count {last}: the next increment took {gap} ms"
         ))?;
         if has_majority {
@@ -226,13 +232,13 @@ impl Demo {
     }
 
     fn timeout(&self) -> Duration {
-        TIMEOUT + 10 * self.args.election_timeout
+        INCREMENT_TIMEOUT + 10 * self.args.election_timeout
     }
 
     /// Increments the counter through one member.
-    fn count_on(&mut self, index: usize) -> Result<()> {
+    fn increment_on(&mut self, index: usize) -> Result<()> {
         self.members[index]
-            .0
+            .child
             .stdin
             .as_mut()
             .ok_or("no pipe")?
@@ -292,7 +298,7 @@ impl Demo {
     }
 
     /// Prints a line. Fails if the output has been closed.
-    fn say(&self, line: &str) -> Result<()> {
+    fn print_line(&self, line: &str) -> Result<()> {
         let is_read = match self.args.json {
             true => writeln!(io::stderr(), "{line}").is_ok(),
             false => crate::output::print(format!("{line}\n")),

@@ -11,7 +11,7 @@ use rustix::process::{
 };
 
 /// The delay before retrying a failed read of /proc.
-const RETRY: Duration = Duration::from_millis(10);
+const PROC_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// The descendants of this process, which adopts their orphans.
 pub(crate) struct Descendants {
@@ -77,7 +77,7 @@ impl Descendants {
                 }
                 Ok(_) if !self.spared.is_empty() => return,
                 // There are children, but they cannot be listed right now, for example because too many files are open.
-                Ok(_) | Err(_) => std::thread::sleep(RETRY),
+                Ok(_) | Err(_) => std::thread::sleep(PROC_RETRY_DELAY),
             }
         }
     }

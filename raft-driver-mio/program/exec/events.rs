@@ -14,14 +14,14 @@ use super::protocol::{Notice, Order};
 use crate::member::background::Task;
 
 /// Timeout when nothing is due.
-pub(super) const LONG: Duration = Duration::from_secs(3600);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 pub(super) enum Event {
     /// The state of the node changed.
     Changed,
     Signal(i32),
     /// The node has responded to the leadership transfer request.
-    HandedOver,
+    TransferFinished,
     /// A notice from the keeper with this number, or `None` when its connection closes.
     Keeper(u64, Option<Notice>),
 }
@@ -46,12 +46,12 @@ pub(super) fn report_signals(mut signals: Signals, events: &Sender<Event>) {
 }
 
 /// Starts the task that transfers leadership after the child has exited.
-pub(super) fn start_hand_over(handle: &Handle, events: &Sender<Event>) -> io::Result<Task> {
+pub(super) fn start_transfer_task(handle: &Handle, events: &Sender<Event>) -> io::Result<Task> {
     let (handle, events) = (handle.clone(), events.clone());
     Task::start("raft-hand-over", move || {
         // This fails if no other node can take over, or if this one is not the leader.
         let _ = handle.hand_over(None, Work::Ended);
-        let _ = events.send(Event::HandedOver);
+        let _ = events.send(Event::TransferFinished);
     })
 }
 
@@ -61,7 +61,7 @@ pub(super) fn extend_lease(handle: &Handle, link: &SharedLink) {
     thread::spawn(move || {
         let mut seen = None;
         while !handle.latest().stopped {
-            let lease = handle.wait_lease(seen, LONG);
+            let lease = handle.wait_lease(seen, IDLE_TIMEOUT);
             if let (Some((term, until)), Some(link)) = (lease, &*lock(&link)) {
                 link.send(&Order::Extend {
                     term: term.0,

@@ -24,7 +24,7 @@ use signal_hook::consts::{SIGCHLD, SIGCONT, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SI
 
 use super::descendants::Descendants;
 use super::exit::FAILED;
-use super::link::THIS_PROGRAM;
+use super::link::CURRENT_EXE;
 use super::protocol::{End, Notice, Order, line, next_line};
 
 /// Runs a command for the supervisor that is connected to standard input.
@@ -41,7 +41,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
     match Keeper::new(args).and_then(|mut keeper| keeper.serve()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            crate::output::complain("exec", format!("keeper: {error}"));
+            crate::output::print_error("exec", format!("keeper: {error}"));
             ExitCode::from(FAILED)
         }
     }
@@ -57,11 +57,11 @@ struct Keeper {
     child_ended: UnixStream,
     timer: OwnedFd,
     descendants: Descendants,
-    program: Option<Program>,
+    program: Option<ChildProcess>,
 }
 
 /// The running child process.
-struct Program {
+struct ChildProcess {
     term: u64,
     /// The child is also the leader of its process group.
     pid: Pid,
@@ -130,7 +130,7 @@ impl Keeper {
 
     /// Sets the timer to the child's next deadline. A value of zero disarms it.
     fn set_timer(&self) -> io::Result<()> {
-        let due = self.program.as_ref().map(Program::due);
+        let due = self.program.as_ref().map(ChildProcess::due);
         let since_start = due.map_or(Duration::ZERO, Instant::since_start);
         let time = Itimerspec {
             it_interval: Timespec {
@@ -158,7 +158,7 @@ impl Keeper {
                         let Ok(order) = serde_json::from_slice(&line) else {
                             return false;
                         };
-                        self.carry_out(order);
+                        self.execute(order);
                     }
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return true,
@@ -168,7 +168,7 @@ impl Keeper {
         }
     }
 
-    fn carry_out(&mut self, order: Order) {
+    fn execute(&mut self, order: Order) {
         let now = Instant::now();
         match (order, &mut self.program) {
             (
@@ -189,7 +189,7 @@ impl Keeper {
             (Order::Stop { signal, timeout }, Some(program)) => {
                 program.kill_by(now + Duration::from_nanos(timeout));
                 if timeout > 0 {
-                    program.ask_to_end(signal);
+                    program.ask_to_exit(signal);
                 }
             }
             // A late order for a child that has already exited. The supervisor is about to receive that notice.
@@ -200,9 +200,9 @@ impl Keeper {
 
     fn start(&mut self, term: u64, lease_end: Instant, environment: Vec<(String, String)>) {
         if lease_end <= Instant::now() {
-            return self.tell(&Notice::Ended(End::LeaseOver));
+            return self.notify(&Notice::Ended(End::LeaseOver));
         }
-        let spawned = Command::new(THIS_PROGRAM)
+        let spawned = Command::new(CURRENT_EXE)
             .arg0("raft")
             .args(["exec-program", &getpid().to_string(), "--"])
             .args(&self.command)
@@ -213,7 +213,7 @@ impl Keeper {
         match spawned {
             Ok(child) => {
                 let pid = Pid::from_child(&child);
-                self.program = Some(Program {
+                self.program = Some(ChildProcess {
                     term,
                     pid,
                     lease_end,
@@ -222,9 +222,9 @@ impl Keeper {
                     status: None,
                 });
                 let pid = pid.as_raw_nonzero().get();
-                self.tell(&Notice::Started { pid });
+                self.notify(&Notice::Started { pid });
             }
-            Err(error) => self.tell(&Notice::Ended(End::Failed(error.to_string()))),
+            Err(error) => self.notify(&Notice::Ended(End::Failed(error.to_string()))),
         }
     }
 
@@ -269,20 +269,20 @@ impl Keeper {
                 program.status = Some(status);
             }
         });
-        self.tell(&Notice::Ended(if program.lease_over {
+        self.notify(&Notice::Ended(if program.lease_over {
             End::LeaseOver
         } else {
             End::Status(program.status.map_or(FAILED, exit_status))
         }));
     }
 
-    fn tell(&mut self, notice: &Notice) {
+    fn notify(&mut self, notice: &Notice) {
         // Notices are few and short, so they fit into the socket's buffer. If the supervisor is gone, the next read detects that.
         let _ = self.supervisor.write_all(&line(notice));
     }
 }
 
-impl Program {
+impl ChildProcess {
     /// The next deadline.
     fn due(&self) -> Instant {
         let lease_end = (!self.lease_over).then_some(self.lease_end);
@@ -298,7 +298,7 @@ impl Program {
         self.lease_over = true;
         self.kill_by(ended + grace);
         if !grace.is_zero() {
-            self.ask_to_end(SIGTERM);
+            self.ask_to_exit(SIGTERM);
         }
     }
 
@@ -306,7 +306,7 @@ impl Program {
         self.kill_at = Some(self.kill_at.map_or(at, |earlier| earlier.min(at)));
     }
 
-    fn ask_to_end(&self, signal: i32) {
+    fn ask_to_exit(&self, signal: i32) {
         self.send(signal);
         // A stopped process handles the signal only once it continues.
         self.send(SIGCONT);

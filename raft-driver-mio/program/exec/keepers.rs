@@ -13,7 +13,7 @@ use super::link::Keeper;
 use super::protocol::Order;
 
 /// The minimum time between two keeper starts.
-const INTERVAL: Duration = Duration::from_secs(1);
+const MIN_RESTART_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Keepers {
     command: Vec<OsString>,
@@ -55,7 +55,7 @@ impl Keepers {
         match self.last_start {
             _ if self.current.is_some() => None,
             None => Some(Instant::now()),
-            Some(at) => Some(at + INTERVAL),
+            Some(at) => Some(at + MIN_RESTART_INTERVAL),
         }
     }
 

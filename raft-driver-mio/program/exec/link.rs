@@ -16,10 +16,10 @@ use rustix::net::{SendFlags, send};
 use super::protocol::{Notice, Order, line, next_line};
 
 /// The running binary, even if its file has been replaced or removed.
-pub(crate) const THIS_PROGRAM: &str = "/proc/self/exe";
+pub(crate) const CURRENT_EXE: &str = "/proc/self/exe";
 
 /// How long a keeper may take to exit after its connection is closed.
-const TIMEOUT: Duration = Duration::from_secs(1);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A running keeper. Dropping it closes the connection, which makes the keeper kill the child and exit.
 #[derive(Debug)]
@@ -33,15 +33,15 @@ pub(crate) struct Keeper {
 pub(crate) struct Link(Arc<UnixStream>);
 
 impl Keeper {
-    /// Starts a keeper for `command`. A separate thread calls `heard` with each notice, and with `None` when the connection closes.
+    /// Starts a keeper for `command`. A separate thread calls `on_notice` with each notice, and with `None` when the connection closes.
     pub(crate) fn start(
         command: &[OsString],
         grace: Duration,
-        mut heard: impl FnMut(Option<Notice>) + Send + 'static,
+        mut on_notice: impl FnMut(Option<Notice>) + Send + 'static,
     ) -> io::Result<Keeper> {
         let (ours, theirs) = UnixStream::pair()?;
         let grace = u64::try_from(grace.as_nanos()).unwrap_or(u64::MAX);
-        let process = Command::new(THIS_PROGRAM)
+        let process = Command::new(CURRENT_EXE)
             .arg0("raft")
             .args(["exec-keeper", &grace.to_string(), "--"])
             .args(command)
@@ -55,8 +55,8 @@ impl Keeper {
         thread::Builder::new()
             .name("raft-keeper".to_owned())
             .spawn(move || {
-                read_notices(&from, |notice| heard(Some(notice)));
-                heard(None);
+                read_notices(&from, |notice| on_notice(Some(notice)));
+                on_notice(None);
             })?;
         Ok(keeper)
     }
@@ -80,9 +80,9 @@ impl Keeper {
 impl Drop for Keeper {
     fn drop(&mut self) {
         self.link.close();
-        let deadline = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + EXIT_TIMEOUT;
         while matches!(self.process.try_wait(), Ok(None)) && Instant::now() < deadline {
-            thread::sleep(TIMEOUT / 100);
+            thread::sleep(EXIT_TIMEOUT / 100);
         }
         // A keeper that was stopped by a signal cannot exit by itself.
         self.kill();
@@ -107,7 +107,7 @@ impl Link {
     }
 }
 
-fn read_notices(mut from: &UnixStream, mut heard: impl FnMut(Notice)) {
+fn read_notices(mut from: &UnixStream, mut on_notice: impl FnMut(Notice)) {
     let (mut buffer, mut bytes) = ([0; 1024], Vec::new());
     loop {
         match from.read(&mut buffer) {
@@ -117,7 +117,7 @@ fn read_notices(mut from: &UnixStream, mut heard: impl FnMut(Notice)) {
         }
         while let Some(line) = next_line(&mut bytes) {
             match serde_json::from_slice(&line) {
-                Ok(notice) => heard(notice),
+                Ok(notice) => on_notice(notice),
                 Err(_) => return,
             }
         }

@@ -25,15 +25,15 @@ use std::time::Duration;
 
 use signal_hook::iterator::Signals;
 
+use crate::executable;
 use crate::member::config;
 use crate::member::options::Options;
 use crate::member::{self, EX_CONFIG, Refusal};
 use crate::notification::Notifier;
-use crate::program;
 
 use descendants::Descendants;
 use exit::FAILED;
-use options::ProgramOptions;
+use options::ChildOptions;
 
 pub(crate) use keeper::{Args as KeeperArgs, run as keep};
 pub(crate) use shim::{Args as ProgramArgs, run as become_program};
@@ -108,21 +108,21 @@ pub(crate) struct Args {
     #[command(flatten)]
     options: Options,
     #[command(flatten)]
-    program: ProgramOptions,
+    program: ChildOptions,
     /// The command and its arguments
     #[arg(last = true, required = true, value_name = "CMD")]
     command: Vec<OsString>,
 }
 
 pub(crate) fn run(args: Args) -> ExitCode {
-    let (error, status) = match program::find(&args.command) {
+    let (error, status) = match executable::find(&args.command) {
         Err(error) => (error.to_string(), error.status()),
         Ok(()) => match supervise() {
             Ok(status) => return ExitCode::from(status),
             Err(Refusal { error, status }) => (error, status),
         },
     };
-    crate::output::complain("exec", error);
+    crate::output::print_error("exec", error);
     ExitCode::from(status)
 }
 
@@ -134,7 +134,7 @@ fn supervise() -> Result<u8, Refusal> {
         status: FAILED,
     })?;
     let descendants = Descendants::adopt().map_err(|error: io::Error| error.to_string())?;
-    let (args, texts) = config::read::<Args>(None)?;
+    let (args, raw_options) = config::read::<Args>(None)?;
     if args.program.restart && args.program.once {
         return Err("restart: conflicts with `once`: remove one of them"
             .to_owned()
@@ -149,7 +149,7 @@ fn supervise() -> Result<u8, Refusal> {
         // Starting the member reports this error.
         Err(_) => Duration::ZERO,
     };
-    let started = member::start(&args.options, settings, texts);
+    let started = member::start(&args.options, settings, raw_options);
     let member = started.map_err(|Refusal { error, status }| Refusal {
         error,
         status: if status == EX_CONFIG { status } else { FAILED },

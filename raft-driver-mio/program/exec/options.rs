@@ -8,7 +8,7 @@ use super::signals::{self, List};
 
 // No doc comment, because clap would use it as the subcommand's description.
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct ProgramOptions {
+pub(crate) struct ChildOptions {
     /// Time between --stop-signal and SIGKILL during a leadership transfer or shutdown
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, env = "RAFT_STOP_TIMEOUT", default_value = "10s")]
     pub(crate) stop_timeout: Duration,

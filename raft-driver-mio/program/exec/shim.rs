@@ -7,7 +7,7 @@ use std::process::{Command, ExitCode};
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
 
 use super::exit::FAILED;
-use crate::program::ProgramError;
+use crate::executable::ExecError;
 
 /// Executes a command that is killed when its parent dies.
 #[derive(Debug, clap::Args)]
@@ -21,7 +21,7 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: Args) -> ExitCode {
     if let Err(error) = set_parent_process_death_signal(Some(Signal::KILL)) {
-        crate::output::complain(
+        crate::output::print_error(
             "exec",
             format!("cannot set the child's parent-death signal: {error}"),
         );
@@ -34,7 +34,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
     let Some((program, arguments)) = args.command.split_first() else {
         return ExitCode::from(FAILED);
     };
-    let error = ProgramError::new(program, Command::new(program).args(arguments).exec());
-    crate::output::complain("exec", &error);
+    let error = ExecError::new(program, Command::new(program).args(arguments).exec());
+    crate::output::print_error("exec", &error);
     ExitCode::from(error.status())
 }

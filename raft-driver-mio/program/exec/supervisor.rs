@@ -13,11 +13,12 @@ use tracing::{error, info, warn};
 
 use super::descendants::Descendants;
 use super::events::{
-    Event, LONG, extend_lease, nanoseconds, report_changes, report_signals, start_hand_over,
+    Event, IDLE_TIMEOUT, extend_lease, nanoseconds, report_changes, report_signals,
+    start_transfer_task,
 };
 use super::exit::{FAILED, LEADERSHIP_LOST};
 use super::keepers::Keepers;
-use super::options::ProgramOptions;
+use super::options::ChildOptions;
 use super::protocol::{End, Notice, Order};
 use crate::backoff::Backoff;
 use crate::member::background::Task;
@@ -30,7 +31,7 @@ const KEEPER_TIMEOUT: Duration = Duration::from_secs(1);
 /// What to run, and how.
 pub(crate) struct Plan {
     pub(crate) command: Vec<OsString>,
-    pub(crate) options: ProgramOptions,
+    pub(crate) options: ChildOptions,
     /// How long the child may take to die from SIGKILL after the lease is lost.
     pub(crate) time_to_kill: Duration,
     pub(crate) descendants: Descendants,
@@ -63,7 +64,7 @@ struct Exit {
 struct Supervisor {
     handle: Handle,
     node: NodeId,
-    options: ProgramOptions,
+    options: ChildOptions,
     time_to_kill: Duration,
     notifier: Notifier,
     keepers: Keepers,
@@ -72,9 +73,9 @@ struct Supervisor {
     program: ProgramStatus,
     backoff: Backoff,
     reload: Task,
-    hand_over: Task,
+    transfer: Task,
     /// Whether a leadership transfer request is awaiting the node's response.
-    handing_over: bool,
+    awaits_transfer: bool,
     exit: Option<Exit>,
 }
 
@@ -88,7 +89,7 @@ pub(crate) fn run(member: Member, signals: Signals, plan: Plan) -> Result<u8, Re
         log: _log,
     } = member;
     let (sender, events) = channel();
-    let hand_over = start_hand_over(&handle, &sender).map_err(|error| Refusal {
+    let transfer = start_transfer_task(&handle, &sender).map_err(|error| Refusal {
         error: format!("a thread cannot be started: {error}"),
         status: FAILED,
     })?;
@@ -108,8 +109,8 @@ pub(crate) fn run(member: Member, signals: Signals, plan: Plan) -> Result<u8, Re
         program: ProgramStatus::default(),
         backoff: Backoff::default(),
         reload,
-        hand_over,
-        handing_over: false,
+        transfer,
+        awaits_transfer: false,
         exit: None,
     };
     supervisor.serve(&events)
@@ -124,14 +125,14 @@ impl Supervisor {
             let event = match events.recv_timeout(self.timeout()) {
                 Ok(event) => event,
                 Err(RecvTimeoutError::Timeout) => {
-                    self.retry_hand_over();
+                    self.retry_transfer();
                     continue;
                 }
                 Err(RecvTimeoutError::Disconnected) => Event::Changed,
             };
             match event {
                 Event::Changed => {}
-                Event::HandedOver => self.handing_over = false,
+                Event::TransferFinished => self.awaits_transfer = false,
                 Event::Signal(signal) => {
                     if let Some(status) = self.on_signal(signal) {
                         return Ok(status);
@@ -150,14 +151,14 @@ impl Supervisor {
     /// Performs the actions that are due. Returns the exit status once the member has stopped.
     fn advance(&mut self) -> Option<Result<u8, Refusal>> {
         if self.run.is_some() {
-            self.oversee();
+            self.stop_if_needed();
             return None;
         }
         let status = self.handle.latest();
         if status.stopped {
             return Some(self.finish());
         }
-        if self.handing_over {
+        if self.awaits_transfer {
             // The next step depends on the node's response.
             return None;
         }
@@ -181,7 +182,7 @@ impl Supervisor {
             let _ = self.handle.set_fit(true);
         }
         if status.handing_over {
-            self.request_hand_over();
+            self.request_transfer();
         } else if let Some(leadership) = status.leadership
             && leadership.confirmed
             && !self.backoff.waiting()
@@ -218,7 +219,7 @@ impl Supervisor {
     }
 
     /// Stops the child if the lease is lost, or if a shutdown or leadership transfer was requested.
-    fn oversee(&mut self) {
+    fn stop_if_needed(&mut self) {
         let Some(run) = &mut self.run else {
             return;
         };
@@ -304,29 +305,29 @@ impl Supervisor {
             warn!(event = "program_waits", node, seconds, remedy);
             // The child may succeed on another host, so do not campaign during the backoff.
             let _ = self.handle.set_fit(false);
-            self.request_hand_over();
+            self.request_transfer();
         } else if lost {
             self.leadership_lost();
         } else if !run.stopping {
             self.exit_with(status.unwrap_or(FAILED), None);
         } else if self.exit.is_none() {
-            self.request_hand_over();
+            self.request_transfer();
             self.leadership_lost();
         }
     }
 
     /// Retries the transfer of a leader whose child failed, in case another member has become able to take over.
-    fn retry_hand_over(&mut self) {
-        let is_idle = self.run.is_none() && self.exit.is_none() && !self.handing_over;
+    fn retry_transfer(&mut self) {
+        let is_idle = self.run.is_none() && self.exit.is_none() && !self.awaits_transfer;
         if is_idle && self.backoff.waiting() && self.handle.leadership().is_some() {
-            self.request_hand_over();
+            self.request_transfer();
         }
     }
 
     /// Does not wait for the node, which may be blocked on its disk indefinitely.
-    fn request_hand_over(&mut self) {
-        self.handing_over = true;
-        self.hand_over.request();
+    fn request_transfer(&mut self) {
+        self.awaits_transfer = true;
+        self.transfer.request();
     }
 
     fn leadership_lost(&mut self) {
@@ -398,9 +399,9 @@ impl Supervisor {
         let now = StdInstant::now();
         let until = |at: StdInstant| at.saturating_duration_since(now);
         if let Some(run) = &self.run {
-            let deadline = run.deadline.map_or(LONG, until);
+            let deadline = run.deadline.map_or(IDLE_TIMEOUT, until);
             let lease = match self.handle.lease() {
-                _ if run.lost => LONG,
+                _ if run.lost => IDLE_TIMEOUT,
                 Some((_, left)) => left,
                 None => Duration::ZERO,
             };
@@ -415,7 +416,7 @@ impl Supervisor {
         match due.into_iter().flatten().min() {
             // The lease is not there yet. It arrives with a status change, or after the next heartbeat.
             Some(Duration::ZERO) => self.handle.config().heartbeat_interval(),
-            due => due.unwrap_or(LONG),
+            due => due.unwrap_or(IDLE_TIMEOUT),
         }
     }
 }

@@ -4,5 +4,5 @@ mod programs;
 mod run;
 mod worker;
 
-pub(crate) use programs::Programs;
+pub(crate) use programs::HookOptions;
 pub(crate) use worker::{FAILURES, Hooks, start};

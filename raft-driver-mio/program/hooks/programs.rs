@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use raft_driver_mio::duration;
 
+use crate::executable;
 use crate::input::path;
-use crate::program;
 
 /// How much longer than the hook timeout a leadership transfer waits.
-const SLACK: Duration = Duration::from_secs(1);
+const TRANSFER_MARGIN: Duration = Duration::from_secs(1);
 
 // No doc comment, because clap would use it as the subcommand's description.
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Programs {
+pub(crate) struct HookOptions {
     /// Executable to run when this node becomes the leader and holds the lease
     #[arg(long, value_name = "FILE", value_parser = path::parser(), env = "RAFT_ON_LEADER")]
     on_leader: Option<PathBuf>,
@@ -48,14 +48,14 @@ impl Hook {
     }
 }
 
-impl Programs {
+impl HookOptions {
     /// Returns the hooks, or `None` if none is configured. Fails if one is not executable.
-    pub(crate) fn check(self) -> Result<Option<Programs>, String> {
+    pub(crate) fn check(self) -> Result<Option<HookOptions>, String> {
         let mut any = false;
         for hook in Hook::ALL {
             if let Some(program) = self.get(hook) {
                 any = true;
-                program::find(&[program.into()])
+                executable::find(&[program.into()])
                     .map_err(|error| format!("{}: {error}", hook.name()))?;
             }
         }
@@ -72,6 +72,6 @@ impl Programs {
 
     /// How long a leadership transfer waits for the hooks.
     pub(crate) fn stop_timeout(&self) -> Duration {
-        self.hook_timeout.saturating_add(SLACK)
+        self.hook_timeout.saturating_add(TRANSFER_MARGIN)
     }
 }

@@ -23,7 +23,7 @@ const INHERITED: [&str; 10] = [
     "XDG_RUNTIME_DIR",
 ];
 /// The interval at which a running hook is polled.
-const INTERVAL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 #[derive(Debug)]
 pub(crate) enum Outcome {
@@ -61,7 +61,7 @@ pub(crate) fn run(
             kill(&mut child);
             return Outcome::Failed(format!("it took longer than {timeout:?}"));
         }
-        thread::sleep(INTERVAL);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -100,7 +100,7 @@ fn describe(status: ExitStatus) -> String {
 mod tests {
     use super::*;
 
-    const LONG: Duration = Duration::from_secs(600);
+    const TEST_TIMEOUT: Duration = Duration::from_secs(600);
 
     fn shell(script: &str, timeout: Duration, outdated: bool) -> Outcome {
         let dir = tempfile::tempdir().expect("a directory");
@@ -120,7 +120,7 @@ mod tests {
     fn a_hook_has_a_clean_environment_and_a_line_of_input() {
         let script = "read line && test \"$line\" = '{}' && test $RAFT_TERM = 7 && test -n \"$PATH\" \
                       && test -z \"$CARGO_MANIFEST_DIR\"";
-        let outcome = shell(script, LONG, false);
+        let outcome = shell(script, TEST_TIMEOUT, false);
         assert!(matches!(outcome, Outcome::Succeeded), "{outcome:?}");
     }
 
@@ -130,13 +130,19 @@ mod tests {
             Outcome::Failed(reason) => reason,
             outcome => panic!("{outcome:?}"),
         };
-        assert!(failed(shell("exit 3", LONG, false)).contains("status 3"));
-        assert!(failed(shell("kill -9 $$", LONG, false)).contains("signal"));
+        assert!(failed(shell("exit 3", TEST_TIMEOUT, false)).contains("status 3"));
+        assert!(failed(shell("kill -9 $$", TEST_TIMEOUT, false)).contains("signal"));
         let hangs = shell("sleep 10000 & wait", Duration::from_millis(20), false);
         assert!(failed(hangs).contains("longer"));
-        let outcome = shell("sleep 10000", LONG, true);
+        let outcome = shell("sleep 10000", TEST_TIMEOUT, true);
         assert!(matches!(outcome, Outcome::Outdated), "{outcome:?}");
-        let missing = run(Path::new("/no/such/hook"), Vec::new(), "", LONG, || false);
+        let missing = run(
+            Path::new("/no/such/hook"),
+            Vec::new(),
+            "",
+            TEST_TIMEOUT,
+            || false,
+        );
         assert!(failed(missing).contains("No such file"));
     }
 }

@@ -12,7 +12,7 @@ use raft_core::{NodeId, Term};
 use raft_driver_mio::{Handle, Instant, Status, Work};
 use tracing::{error, info, warn};
 
-use super::programs::{Hook, Programs};
+use super::programs::{Hook, HookOptions};
 use super::run::{Outcome, run};
 use crate::backoff::Backoff;
 use crate::notification::{Event, Notifier};
@@ -21,7 +21,7 @@ use crate::notification::{Event, Notifier};
 pub(crate) static FAILURES: AtomicU64 = AtomicU64::new(0);
 
 /// Timeout when nothing is due.
-const LONG: Duration = Duration::from_secs(3600);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 enum Wake {
     /// The state of the node changed.
@@ -63,7 +63,7 @@ enum State {
 struct Worker {
     handle: Handle,
     notifier: Notifier,
-    programs: Programs,
+    programs: HookOptions,
     wake: Receiver<Wake>,
     state: State,
     /// Whether the node may campaign.
@@ -75,11 +75,11 @@ struct Worker {
     /// Back-off after `--on-follower` failed.
     follower_backoff: Backoff,
     /// The last state that was passed to `--on-change`.
-    told: Option<(Event, Term, Option<NodeId>)>,
+    last_reported: Option<(Event, Term, Option<NodeId>)>,
 }
 
 /// Runs the hooks of a node on a thread of their own.
-pub(crate) fn start(handle: &Handle, notifier: Notifier, programs: Programs) -> Hooks {
+pub(crate) fn start(handle: &Handle, notifier: Notifier, programs: HookOptions) -> Hooks {
     let (sender, wake) = channel();
     let (mut states, changed) = (handle.subscribe(), sender.clone());
     thread::spawn(move || {
@@ -105,7 +105,7 @@ pub(crate) fn start(handle: &Handle, notifier: Notifier, programs: Programs) -> 
         shutting_down: false,
         leader_backoff: Backoff::default(),
         follower_backoff: Backoff::default(),
-        told: None,
+        last_reported: None,
     };
     Hooks {
         wake: sender,
@@ -118,9 +118,9 @@ impl Worker {
         loop {
             self.take_wakes(Duration::ZERO);
             let status = self.handle.latest();
-            let entitled = self.entitled(&status);
+            let active_term = self.active_term(&status);
             if let State::Leading(term) = self.state
-                && entitled != Some(term)
+                && active_term != Some(term)
             {
                 self.state = State::Unclean;
             }
@@ -136,7 +136,7 @@ impl Worker {
                     }
                     continue;
                 }
-                State::Clean => self.when_clean(&status, entitled),
+                State::Clean => self.when_clean(&status, active_term),
                 State::Unclean | State::Leading(_) => {}
             }
             if self.state == State::Unclean && !self.follower_backoff.waiting() {
@@ -153,7 +153,7 @@ impl Worker {
     }
 
     /// The term for which this node should be doing a leader's work, if any.
-    fn entitled(&self, status: &Status) -> Option<Term> {
+    fn active_term(&self, status: &Status) -> Option<Term> {
         let leadership = status.leadership?;
         let free = !status.handing_over && !self.stopping && !self.leader_backoff.waiting();
         let (term, _) = self.handle.active()?;
@@ -161,7 +161,7 @@ impl Worker {
         (free && leadership.confirmed && term == leadership.term).then_some(term)
     }
 
-    fn when_clean(&mut self, status: &Status, entitled: Option<Term>) {
+    fn when_clean(&mut self, status: &Status, active_term: Option<Term>) {
         self.leader_backoff.finish();
         self.set_fit(!self.leader_backoff.waiting());
         if status.stopped || self.shutting_down {
@@ -176,7 +176,7 @@ impl Worker {
                 // This fails if no other node can take over, or if this one is not the leader.
                 let _ = self.handle.hand_over(None, self.work());
             }
-        } else if let Some(term) = entitled {
+        } else if let Some(term) = active_term {
             self.lead(term, status);
         }
     }
@@ -253,11 +253,11 @@ impl Worker {
         let event = self.event(&status);
         let leader = status.leader.filter(|_| event != Event::NoLeader);
         let now = Some((event, status.term, leader));
-        if self.programs.on_change.is_none() || self.told == now {
+        if self.programs.on_change.is_none() || self.last_reported == now {
             return false;
         }
         if !matches!(self.run_on_change(event, &status), Outcome::Outdated) {
-            self.told = now;
+            self.last_reported = now;
         }
         true
     }
@@ -296,7 +296,7 @@ impl Worker {
         let (environment, input) = (notification.variables(), notification.line());
         let outcome = run(&program, environment, &input, timeout, || {
             changes += self.take_wakes(Duration::ZERO);
-            while_leading.is_some_and(|term| self.entitled(&self.handle.latest()) != Some(term))
+            while_leading.is_some_and(|term| self.active_term(&self.handle.latest()) != Some(term))
         });
         match &outcome {
             Outcome::Succeeded => {}
@@ -344,7 +344,7 @@ impl Worker {
         match [by_state, backoff].into_iter().flatten().min() {
             // The lease is not there yet. It arrives with a status change, or after the next heartbeat.
             Some(Duration::ZERO) => self.handle.config().heartbeat_interval(),
-            due => due.unwrap_or(LONG),
+            due => due.unwrap_or(IDLE_TIMEOUT),
         }
     }
 }

@@ -17,7 +17,7 @@ pub(crate) fn expand(option: &str, path: &Path) -> Result<PathBuf, String> {
 }
 
 /// Whether the path starts with a variable that systemd sets for services, and that is not set in this process.
-pub(crate) fn needs_service(path: &Path) -> bool {
+pub(crate) fn requires_systemd(path: &Path) -> bool {
     ["CREDENTIALS", "STATE", "LOGS", "RUNTIME", "CONFIGURATION"]
         .iter()
         .any(|kind| {

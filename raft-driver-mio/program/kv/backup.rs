@@ -16,7 +16,7 @@ use crate::fence::is_at;
 use crate::input::path;
 
 /// How many bytes are pipelined before the responses are read. A member packs about this much into one log entry.
-const BATCH: usize = 64 << 10;
+const BATCH_BYTES: usize = 64 << 10;
 
 /// Back up the key/value store to a file
 ///
@@ -95,7 +95,7 @@ fn print_count(keys: u64) -> u8 {
 fn save(client: &mut Client, path: &Path) -> Result<u64, Failure> {
     let failed = |error: io::Error| {
         let remedy = "specify a file in a writable directory";
-        Failure(format!("{}: {error}: {remedy}", path.display()), NO)
+        Failure::new(format!("{}: {error}: {remedy}", path.display()), NO)
     };
     // Renaming a file onto a device would replace the device.
     if path == Path::new("-") || path.metadata().is_ok_and(|found| !found.is_file()) {
@@ -152,22 +152,22 @@ fn load(args: &RestoreArgs) -> Result<u64, Failure> {
             args.file.display(),
             "nothing has changed, use another backup",
         );
-        Failure(format!("{file}: {error}: {remedy}"), NO)
+        Failure::new(format!("{file}: {error}: {remedy}"), NO)
     };
     let (file, term) = checked(&args.file).map_err(unusable)?;
     let mut client = args.target.connect()?;
     if !args.same_cluster && !fencing::raise(&mut client, term)? {
         // Only warn: the keys matter more, and a restore must work during an upgrade.
-        crate::output::complain(
+        crate::output::print_error(
             "restore",
             "terms and fencing tokens were not raised, because a member runs an older release or has never started: start or \
              upgrade all members, and restore again before clients take locks",
         );
     }
     let written = write(&mut client, &file);
-    written.map_err(|Failure(error, status)| {
+    written.map_err(|Failure { error, status }| {
         let remedy = "the restore may be partial, so run the command again";
-        Failure(format!("{error}: {remedy}"), status)
+        Failure::new(format!("{error}: {remedy}"), status)
     })
 }
 
@@ -205,10 +205,10 @@ fn checked_copy(pipe: &mut dyn BufRead) -> io::Result<(File, Option<u64>)> {
 
 /// Sets the keys from a verified file, and returns their number.
 fn write(client: &mut Client, mut file: &File) -> Result<u64, Failure> {
-    let failed = |error: io::Error| Failure(error.to_string(), NO);
+    let failed = |error: io::Error| Failure::new(error.to_string(), NO);
     file.rewind().map_err(failed)?;
     let mut reader = Reader::new(BufReader::new(file));
-    let (mut keys, mut answered) = (0, 0);
+    let (mut keys, mut acknowledged) = (0, 0);
     while let Some(entry) = reader.entry().map_err(failed)? {
         let (key, value) = (entry.key.as_ref(), entry.value.as_ref());
         match entry.expires.map(|time| time.to_string()) {
@@ -216,11 +216,11 @@ fn write(client: &mut Client, mut file: &File) -> Result<u64, Failure> {
             None => client.send(&[b"SET", key, value]),
         }
         keys += 1;
-        if client.unsent.len() >= BATCH {
-            (answered..keys).try_for_each(|_| client.answer().map(drop))?;
-            answered = keys;
+        if client.unsent.len() >= BATCH_BYTES {
+            (acknowledged..keys).try_for_each(|_| client.response().map(drop))?;
+            acknowledged = keys;
         }
     }
-    (answered..keys).try_for_each(|_| client.answer().map(drop))?;
+    (acknowledged..keys).try_for_each(|_| client.response().map(drop))?;
     Ok(keys)
 }

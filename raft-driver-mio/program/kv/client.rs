@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use raft_driver_mio::raft_replica::kv::Reply;
 
 use super::socket::Socket;
-use crate::ask::{Failure, NO_ANSWER};
+use crate::ask::{Failure, UNREACHABLE};
 use crate::input::{address, path};
 use crate::member::{EX_CONFIG, config, options, store};
 
@@ -34,7 +34,7 @@ pub(crate) struct Target {
 
 impl Target {
     pub(super) fn connect(&self) -> Result<Client, Failure> {
-        let wrong = |error| Failure(error, EX_CONFIG);
+        let wrong = |error| Failure::new(error, EX_CONFIG);
         let target = match &self.config {
             Some(_) => config::read::<Target>(None).map_err(wrong)?.0,
             None => self.clone(),
@@ -53,7 +53,8 @@ impl Target {
         }
         let tls = target.kv_tls_ca_file.as_deref().map(crate::tls::client);
         let socket = Socket::connect(&address, tls.transpose().map_err(wrong)?);
-        let socket = socket.map_err(|error| Failure(format!("{address}: {error}"), NO_ANSWER))?;
+        let socket =
+            socket.map_err(|error| Failure::new(format!("{address}: {error}"), UNREACHABLE))?;
         let mut client = Client {
             socket: BufReader::new(socket),
             address,
@@ -84,16 +85,16 @@ impl Client {
     }
 
     /// Sends the buffered commands, and reads the next response.
-    pub(super) fn answer(&mut self) -> Result<Values, Failure> {
+    pub(super) fn response(&mut self) -> Result<Values, Failure> {
         let sent = self.socket.get_mut().write_all(&self.unsent);
         self.unsent.clear();
-        let answer = sent.and_then(|()| read(&mut self.socket));
-        answer.map_err(|error| Failure(format!("{}: {error}", self.address), NO_ANSWER))
+        let response = sent.and_then(|()| read(&mut self.socket));
+        response.map_err(|error| Failure::new(format!("{}: {error}", self.address), UNREACHABLE))
     }
 
     pub(super) fn ask(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Values, Failure> {
         self.send(words);
-        self.answer()
+        self.response()
     }
 
     /// Calls `take` with the key, value and expiry of each key that starts with `prefix`. All are read at the same log index.
@@ -110,7 +111,7 @@ impl Client {
                     "{}: this server is not a raft key/value store",
                     self.address
                 );
-                return Err(Failure(text, NO_ANSWER));
+                return Err(Failure::new(text, UNREACHABLE));
             };
             for entry in entries.chunks_exact(3) {
                 let end = String::from_utf8_lossy(&entry[2]).parse().ok();

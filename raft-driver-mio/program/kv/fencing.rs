@@ -6,14 +6,14 @@ use raft_driver_mio::raft_core::Term;
 use raft_driver_mio::raft_replica::term_after_loss;
 
 use super::client::Client;
-use crate::ask::{Failure, NO_ANSWER};
+use crate::ask::{Failure, UNREACHABLE};
 
 /// How long the members of a new cluster may take to agree on their store version.
-const AGREEMENT: Duration = Duration::from_secs(5);
+const VERSION_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long they may take to elect a leader in the higher term.
-const ELECTION: Duration = Duration::from_secs(60);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
-const PAUSE: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The term to record in a backup. Older releases do not report one.
 pub(super) fn term(client: &mut Client) -> Result<Option<u64>, Failure> {
@@ -26,25 +26,25 @@ pub(super) fn raise(client: &mut Client, known: Option<u64>) -> Result<bool, Fai
     loop {
         match field(client, "store_version:")? {
             Some(2..) => break,
-            Some(_) if began.elapsed() < AGREEMENT => std::thread::sleep(PAUSE),
+            Some(_) if began.elapsed() < VERSION_TIMEOUT => std::thread::sleep(POLL_INTERVAL),
             _ => return Ok(false),
         }
     }
     let unix = UNIX_EPOCH.elapsed().unwrap_or_default();
     let Term(least) = term_after_loss(Term(known.unwrap_or(0)), unix);
-    while began.elapsed() < ELECTION {
-        let answer = client.ask(&["RAFT", "RAISE", &least.to_string()])?.concat();
-        if String::from_utf8_lossy(&answer)
+    while began.elapsed() < ELECTION_TIMEOUT {
+        let response = client.ask(&["RAFT", "RAISE", &least.to_string()])?.concat();
+        if String::from_utf8_lossy(&response)
             .parse()
             .is_ok_and(|term: u64| term >= least)
         {
             return Ok(true);
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
     }
-    Err(Failure(
+    Err(Failure::new(
         format!("{}: timed out raising the term to {least}", client.address),
-        NO_ANSWER,
+        UNREACHABLE,
     ))
 }
 

@@ -72,7 +72,8 @@ impl Summary {
         let mut sum = Hasher::new_with_initial(self.crc32);
         sum.update(line);
         sum.update(b"\n");
-        (self.keys, self.crc32) = (self.keys + 1, sum.finalize());
+        self.keys = self.keys + 1;
+        self.crc32 = sum.finalize();
     }
 
     /// Writes the line of a key, and counts it.

@@ -78,10 +78,10 @@ enum Command {
 }
 
 pub(crate) fn run(args: Args) -> ExitCode {
-    ask::exit("kv", carry_out(&args))
+    ask::exit("kv", execute(&args))
 }
 
-fn carry_out(args: &Args) -> Result<u8, Failure> {
+fn execute(args: &Args) -> Result<u8, Failure> {
     let mut client = args.target.connect()?;
     match &args.command {
         Command::Get { key } => {

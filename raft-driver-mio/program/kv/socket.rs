@@ -9,12 +9,15 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, Stream};
 
 /// Longer than a member waits for a leader before it rejects a command.
-const PATIENCE: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A port without TLS may wait for the end of a line, and never respond to the handshake.
-const HANDSHAKE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) struct Socket(TcpStream, Option<ClientConnection>);
+pub(super) struct Socket {
+    socket: TcpStream,
+    session: Option<ClientConnection>,
+}
 
 impl Socket {
     pub(super) fn connect(address: &str, tls: Option<Arc<ClientConfig>>) -> Result<Socket, String> {
@@ -22,18 +25,20 @@ impl Socket {
             |error| format!("{error}: check that a member is running there with this --kv");
         let mut socket = TcpStream::connect(address).map_err(failed)?;
         socket.set_nodelay(true).map_err(failed)?;
-        let session = tls.map(|config| shake_hands(&mut socket, address, config));
+        let session = tls.map(|config| handshake(&mut socket, address, config));
         let session = session.transpose().map_err(explain)?;
-        socket.set_read_timeout(Some(PATIENCE)).map_err(failed)?;
-        Ok(Socket(socket, session))
+        socket
+            .set_read_timeout(Some(RESPONSE_TIMEOUT))
+            .map_err(failed)?;
+        Ok(Socket { socket, session })
     }
 
     pub(super) fn set_read_timeout(&self, timeout: Option<Duration>) -> io::Result<()> {
-        self.0.set_read_timeout(timeout)
+        self.socket.set_read_timeout(timeout)
     }
 }
 
-fn shake_hands(
+fn handshake(
     socket: &mut TcpStream,
     address: &str,
     config: Arc<ClientConfig>,
@@ -45,7 +50,7 @@ fn shake_hands(
         _ => socket.peer_addr()?.ip().into(),
     };
     let mut session = ClientConnection::new(config, name).map_err(io::Error::other)?;
-    socket.set_read_timeout(Some(HANDSHAKE))?;
+    socket.set_read_timeout(Some(HANDSHAKE_TIMEOUT))?;
     while session.is_handshaking() {
         session.complete_io(socket)?;
     }
@@ -65,8 +70,12 @@ fn explain(error: io::Error) -> String {
 
 impl Read for Socket {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let Socket(socket, Some(session)) = self else {
-            return self.0.read(buffer);
+        let Socket {
+            socket,
+            session: Some(session),
+        } = self
+        else {
+            return self.socket.read(buffer);
         };
         let closed = |error: io::Error| match error.kind() {
             ErrorKind::UnexpectedEof => io::Error::other("the member closed the connection"),
@@ -79,8 +88,14 @@ impl Read for Socket {
 impl Write for Socket {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
-            Socket(socket, Some(session)) => Stream::new(session, socket).write(bytes),
-            Socket(socket, None) => socket.write(bytes),
+            Socket {
+                socket,
+                session: Some(session),
+            } => Stream::new(session, socket).write(bytes),
+            Socket {
+                socket,
+                session: None,
+            } => socket.write(bytes),
         }
     }
 

@@ -8,17 +8,17 @@ use serde_json::json;
 
 use super::client::{Client, Target};
 use super::format::Text;
-use crate::ask::{Failure, NO_ANSWER};
+use crate::ask::{Failure, UNREACHABLE};
 
 /// The interval between attempts to reconnect.
-const RETRY: Duration = Duration::from_millis(500);
+const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 
 /// How long each request blocks, in milliseconds. The store discards old changes, so the cursor must advance often even if only other keys
 /// change.
-const BLOCK: &str = "1000";
+const BLOCK_MILLIS: &str = "1000";
 
 /// A partitioned or hung member is reported after this time. Each iteration includes a read, which needs a leader.
-const SILENCE: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 struct Watch<'a> {
     prefix: &'a str,
@@ -27,7 +27,7 @@ struct Watch<'a> {
     /// Whether standard output is still open.
     is_read: bool,
     /// Whether the store has ever responded.
-    has_begun: bool,
+    has_connected: bool,
 }
 
 /// Returns when standard output is closed, if the very first request fails, or if the member was removed.
@@ -36,14 +36,14 @@ pub(super) fn run(mut client: Client, target: &Target, prefix: &str) -> Result<(
         prefix,
         shown: BTreeMap::new(),
         is_read: true,
-        has_begun: false,
+        has_connected: false,
     };
     let mut followed = watch.follow(&mut client);
-    while let Err(Failure(error, status)) = followed {
-        if !watch.has_begun || error.contains(&Refusal::Removed.to_string()) {
-            return Err(Failure(error, status));
+    while let Err(Failure { error, status }) = followed {
+        if !watch.has_connected || error.contains(&Refusal::Removed.to_string()) {
+            return Err(Failure::new(error, status));
         }
-        crate::output::complain(
+        crate::output::print_error(
             "kv",
             format!(
                 "{}: the printed values may be out of date. Retrying",
@@ -51,7 +51,7 @@ pub(super) fn run(mut client: Client, target: &Target, prefix: &str) -> Result<(
             ),
         );
         let again = std::iter::repeat_with(|| {
-            std::thread::sleep(RETRY);
+            std::thread::sleep(RECONNECT_DELAY);
             target.connect().ok()
         });
         let again = again.flatten().next();
@@ -69,11 +69,11 @@ impl Watch<'_> {
             now.insert(key.to_vec(), value.to_vec());
             Ok(())
         })?;
-        if std::mem::replace(&mut self.has_begun, true) {
-            crate::output::complain("kv", "the member is responding again");
+        if std::mem::replace(&mut self.has_connected, true) {
+            crate::output::print_error("kv", "the member is responding again");
         }
-        let limited = client.socket.get_ref().set_read_timeout(Some(SILENCE));
-        limited.map_err(|error| Failure(error.to_string(), NO_ANSWER))?;
+        let limited = client.socket.get_ref().set_read_timeout(Some(READ_TIMEOUT));
+        limited.map_err(|error| Failure::new(error.to_string(), UNREACHABLE))?;
         let shown: Vec<_> = self.shown.keys().cloned().collect();
         for key in shown.into_iter().filter(|key| !now.contains_key(key)) {
             self.show(key, None);
@@ -84,15 +84,15 @@ impl Watch<'_> {
         let stream = format!("changes:{}", self.prefix).into_bytes();
         while self.is_read {
             let latest = client.ask(&["RAFT", "LAST"])?.concat();
-            let words = ["XREAD", "BLOCK", BLOCK, "STREAMS"].map(str::as_bytes);
-            let answer = client.ask(&[&words[..], &[&stream, &last]].concat())?;
-            if answer.is_empty() {
+            let words = ["XREAD", "BLOCK", BLOCK_MILLIS, "STREAMS"].map(str::as_bytes);
+            let response = client.ask(&[&words[..], &[&stream, &last]].concat())?;
+            if response.is_empty() {
                 // Up to `latest`, only other keys have changed.
                 last = latest;
             }
             let mut changed = BTreeSet::new();
             // Skip the stream's name.
-            for change in answer.get(1..).unwrap_or_default().chunks_exact(5) {
+            for change in response.get(1..).unwrap_or_default().chunks_exact(5) {
                 last.clone_from(&change[0]);
                 match &change[2][..] {
                     b"flushall" => changed.extend(self.shown.keys().cloned()),

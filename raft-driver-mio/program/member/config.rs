@@ -14,13 +14,13 @@ use super::table::{Entry, find};
 use crate::input;
 
 /// The raw value of each option, by name, or `None` if it has no value. A reload compares these to detect changes.
-pub(crate) type Texts = BTreeMap<String, Option<String>>;
+pub(crate) type RawOptions = BTreeMap<String, Option<String>>;
 
 /// Parses this process's options again. Those that are set neither on the command line nor in the environment come from the `--config`
 /// file.
 ///
 /// If the file has a `[[node]]` table, `node` selects the entry. With `None`, it is selected by `--id` or by this host's name.
-pub(crate) fn read<A: FromArgMatches>(node: Option<u64>) -> Result<(A, Texts), String> {
+pub(crate) fn read<A: FromArgMatches>(node: Option<u64>) -> Result<(A, RawOptions), String> {
     let mut arguments: Vec<OsString> = std::env::args_os().collect();
     let (mut command, mut given) = parse(&arguments)?;
     if let Some(path) = given.get_one::<PathBuf>("config") {
@@ -37,7 +37,7 @@ pub(crate) fn read<A: FromArgMatches>(node: Option<u64>) -> Result<(A, Texts), S
         (command, given) = parse(&arguments).map_err(named)?;
     }
     let args = A::from_arg_matches(&given).map_err(|error| first_line(&error))?;
-    Ok((args, texts(&command, &given)))
+    Ok((args, raw_options(&command, &given)))
 }
 
 /// The subcommand, and its arguments.
@@ -58,7 +58,7 @@ fn first_line(error: &clap::Error) -> String {
     line.trim_start_matches("error: ").to_owned()
 }
 
-fn texts(command: &Command, given: &ArgMatches) -> Texts {
+fn raw_options(command: &Command, given: &ArgMatches) -> RawOptions {
     let text = |arg: &Arg| {
         let values = given.get_raw(arg.get_id().as_str())?;
         let values: Vec<_> = values.map(|value| value.to_string_lossy()).collect();
@@ -145,10 +145,10 @@ impl File {
             .extend(options.map(|(name, value)| (name.to_owned(), value)));
         if self.node.iter().any(Entry::names_store) {
             // --kv overrides the file, whose address for this node's store may then be wrong.
-            let is_true = |entry: &&Entry| {
+            let is_accurate = |entry: &&Entry| {
                 entry.id != me.id || entry.kv_address.is_some() || !is_given(given, "kv")
             };
-            let stores = self.node.iter().filter(is_true).filter_map(|entry| {
+            let stores = self.node.iter().filter(is_accurate).filter_map(|entry| {
                 let store = entry.store(self.common_store(), entry.id == me.id)?;
                 Some(format!("{}={store}", entry.id))
             });

@@ -6,7 +6,7 @@ use raft_driver_mio::kv::Limits;
 use crate::input::{self, size};
 
 /// The space in a log entry for one request and the pipelined commands before it. The rest is reserved for the encoding.
-const ENTRY: usize = MAX_COMMAND - (512 << 10);
+const ENTRY_CAPACITY: usize = MAX_COMMAND - (512 << 10);
 
 // No doc comment, because clap would use it as the subcommand's description.
 #[derive(Clone, Debug, clap::Args)]
@@ -45,7 +45,7 @@ impl LimitOptions {
         let (key, value, request) = (self.kv_max_key, self.kv_max_value, self.kv_max_request);
         let (pipeline, clients) = (self.kv_max_pipeline, self.kv_max_clients);
         let entry = request.saturating_add(pipeline);
-        if entry > ENTRY || request.max(pipeline) > 4 << 20 {
+        if entry > ENTRY_CAPACITY || request.max(pipeline) > 4 << 20 {
             return Err(format!(
                 "kv-max-request and kv-max-pipeline: {request} and {pipeline} bytes do not fit into a log entry: use at most 4MiB \
                  each, and 4.5MiB together"

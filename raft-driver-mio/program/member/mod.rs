@@ -26,7 +26,7 @@ use raft_driver_mio::{
 };
 
 use background::Task;
-use config::Texts;
+use config::RawOptions;
 use http::Http;
 use log::Log;
 use options::Options;
@@ -85,16 +85,16 @@ impl From<String> for Refusal {
     }
 }
 
-/// Starts the logger, the node, the servers and the systemd notifications. `texts` holds the raw options, for reloads.
+/// Starts the logger, the node, the servers and the systemd notifications. `raw_options` holds the raw options, for reloads.
 pub(crate) fn start(
     options: &Options,
     settings: Settings,
-    texts: Texts,
+    raw_options: RawOptions,
 ) -> Result<Member, Refusal> {
     let refuse = |error, status| Refusal { error, status };
     let thread = |error| refuse(format!("a thread cannot be started: {error}"), 1);
     let log = log::start(options.log_level, options.log_format).map_err(thread)?;
-    variables::warn_of_unknown(settings.id);
+    variables::warn_about_unknown(settings.id);
     let http_failed = |error| {
         let address = options.http.map(|at| at.to_string()).unwrap_or_default();
         refuse(
@@ -119,12 +119,13 @@ pub(crate) fn start(
     let (access, limits) = (options.store.access(options.kv)?, options.limits.limits()?);
     let cluster = settings.cluster.clone();
     let peers = settings.peers.clone();
-    let comeback = comeback(&settings);
+    let replacement_steps = replacement_steps(&settings);
     let started = replicate(settings, Store::default());
     let store = started.map_err(|error| match &error {
-        StartError::Store(lost) if lost.is_lost() => {
-            refuse(format!("{}: {comeback}", explain(&error)), EX_CONFIG)
-        }
+        StartError::Store(lost) if lost.is_lost() => refuse(
+            format!("{}: {replacement_steps}", explain(&error)),
+            EX_CONFIG,
+        ),
         _ => refuse(explain(&error), status_of(&error)),
     })?;
     crate::allocator::keep_freed_memory().map_err(thread)?;
@@ -133,14 +134,14 @@ pub(crate) fn start(
     let serve = |listener| kv::serve_with(listener, store, limits, most, access).map(Arc::new);
     let kv = kv.map(serve).transpose();
     let kv = kv.map_err(|error| refuse(format!("kv: {error}"), EX_CONFIG))?;
-    reload::warn_of_other_members(&handle, &peers);
+    reload::warn_if_members_differ(&handle, &peers);
     if let Some(http) = http {
         http.serve(handle.clone(), cluster).map_err(http_failed)?;
     }
     systemd::follow(&handle).map_err(thread)?;
     let node = handle.clone();
     let server = kv.as_ref().map(Arc::downgrade).unwrap_or_default();
-    let reload = move || reload::reload(&node, &server, &texts);
+    let reload = move || reload::reload(&node, &server, &raw_options);
     let reload = Task::start("raft-reload", reload).map_err(thread)?;
     Ok(Member {
         handle,
@@ -151,7 +152,7 @@ pub(crate) fn start(
 }
 
 /// Instructions for replacing a node whose data is lost.
-fn comeback(settings: &Settings) -> String {
+fn replacement_steps(settings: &Settings) -> String {
     let ids = settings.peers.iter().map(|(id, _)| id.0);
     let (old, new) = (
         settings.id,

@@ -8,21 +8,21 @@ use raft_driver_mio::Handle;
 use raft_driver_mio::kv::Server;
 use tracing::{error, info, warn};
 
-use super::config::{self, Texts};
+use super::config::{self, RawOptions};
 use super::options::Options;
 use super::peers::Peer;
 use super::systemd;
 
-/// Reloads `node`, which was started with the options in `texts`. On an error, it logs the error and changes nothing.
-pub(crate) fn reload(node: &Handle, server: &Weak<Server>, texts: &Texts) {
+/// Reloads `node`, which was started with the options in `raw_options`. On an error, it logs the error and changes nothing.
+pub(crate) fn reload(node: &Handle, server: &Weak<Server>, raw_options: &RawOptions) {
     let id = node.id().0;
-    systemd::reloading(|| match try_reload(node, server, texts) {
+    systemd::reloading(|| match try_reload(node, server, raw_options) {
         Ok(()) => info!(event = "reloaded", node = id),
         Err(error) => error!(event = "reload_failed", node = id, error),
     });
 }
 
-fn try_reload(node: &Handle, server: &Weak<Server>, before: &Texts) -> Result<(), String> {
+fn try_reload(node: &Handle, server: &Weak<Server>, before: &RawOptions) -> Result<(), String> {
     let (options, now) = config::read::<Options>(None)?;
     for ((name, before), now) in before.iter().zip(now.values()) {
         let same = match name.as_str() {
@@ -51,7 +51,7 @@ fn try_reload(node: &Handle, server: &Weak<Server>, before: &Texts) -> Result<()
     // Replace the addresses first, because the node may reject them.
     let replaced = node.replace_addresses(settings.peers.clone());
     replaced.map_err(|error| error.to_string())?;
-    warn_of_other_members(node, &settings.peers);
+    warn_if_members_differ(node, &settings.peers);
     if let Some(server) = server.upgrade() {
         server
             .replace_access(access)
@@ -64,7 +64,7 @@ fn try_reload(node: &Handle, server: &Weak<Server>, before: &Texts) -> Result<()
 }
 
 /// Warns if --peer differs from the membership. The log determines the membership, but an operator may assume that --peer does.
-pub(super) fn warn_of_other_members(node: &Handle, peers: &[Peer]) {
+pub(super) fn warn_if_members_differ(node: &Handle, peers: &[Peer]) {
     let log = node.latest().log.unwrap_or_default();
     let members: BTreeSet<NodeId> = log.members.iter().map(|member| member.id).collect();
     let mut named: BTreeSet<NodeId> = peers.iter().map(|(id, _)| *id).collect();

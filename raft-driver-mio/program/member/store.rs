@@ -78,7 +78,7 @@ impl StoreOptions {
     }
 
     /// Whether one of the files is accessible only inside the systemd service.
-    pub(crate) fn needs_service(&self) -> bool {
+    pub(crate) fn requires_systemd(&self) -> bool {
         let files = [
             &self.kv_password_file,
             &self.kv_tls_cert_file,
@@ -87,7 +87,7 @@ impl StoreOptions {
         files
             .into_iter()
             .flatten()
-            .any(|file| path::needs_service(file))
+            .any(|file| path::requires_systemd(file))
     }
 }
 

@@ -39,9 +39,9 @@ pub(crate) fn follow(node: &Handle) -> io::Result<()> {
 
 /// Sends WATCHDOG only after the node's event loop has responded, so that systemd restarts a hung node.
 fn feed_watchdog(node: &Handle, interval: Duration) {
-    while let Ok(answer) = node.request_status() {
+    while let Ok(response) = node.request_status() {
         loop {
-            match answer.recv_timeout(interval) {
+            match response.recv_timeout(interval) {
                 Ok(_) => break,
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,

@@ -146,7 +146,8 @@ impl File {
             Some(listen) => Some(listen),
             None => Some(me.listen()?),
         };
-        (self.id, self.witness) = (Some(me.id), me.witness);
+        self.id = Some(me.id);
+        self.witness = me.witness;
         let others = self.node.iter().filter(|node| node.id != id);
         self.peer = others
             .map(|node| format!("{}={}", node.id, node.address))

@@ -16,7 +16,7 @@ use crate::status::Status;
 /// The default timeout for a request.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
 /// Stands in for a timeout that would overflow an `Instant`.
-const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+const FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 /// Sends a request to the node that uses `state_dir`, and returns its successful response. Waits for at most [`TIMEOUT`].
 ///
 /// # Errors
@@ -32,14 +32,14 @@ pub fn ask_within(
     request: &Request,
     timeout: Duration,
 ) -> Result<Value, AskError> {
-    let deadline = end_of(timeout);
+    let deadline = deadline_after(timeout);
     let mut node = Watch::open(state_dir, request, timeout)?;
-    let answer: Value = match node.next_line(Some(deadline))? {
-        Some(answer) => answer,
+    let response: Value = match node.next_line(Some(deadline))? {
+        Some(response) => response,
         None => return Err(node.silent()),
     };
-    match (answer.get("ok"), answer.get("error")) {
-        (Some(Value::Bool(true)), _) => Ok(answer),
+    match (response.get("ok"), response.get("error")) {
+        (Some(Value::Bool(true)), _) => Ok(response),
         (_, Some(Value::String(error))) => Err(AskError::Refused(error.clone())),
         _ => Err(AskError::Incomprehensible),
     }
@@ -56,8 +56,8 @@ pub fn status(state_dir: &Path) -> Result<Status, AskError> {
 
 /// Like [`status`], with a custom timeout.
 pub fn status_within(state_dir: &Path, timeout: Duration) -> Result<Status, AskError> {
-    let answer = ask_within(state_dir, &Request::Status, timeout)?;
-    serde_json::from_value(answer).map_err(|_| AskError::Incomprehensible)
+    let response = ask_within(state_dir, &Request::Status, timeout)?;
+    serde_json::from_value(response).map_err(|_| AskError::Incomprehensible)
 }
 
 /// Subscribes to the node that uses `state_dir`. It sends its status immediately, and again after each change.
@@ -82,7 +82,7 @@ pub struct Watch {
     line: Vec<u8>,
     /// Timeout for the first status.
     timeout: Duration,
-    heard: bool,
+    has_received: bool,
 }
 
 impl Watch {
@@ -100,13 +100,13 @@ impl Watch {
         // Zero would mean no timeout.
         let timeout = timeout.max(Duration::from_micros(1));
         let path = state_dir.join(SOCKET_NAME);
-        match send(&path, request, end_of(timeout)) {
+        match send(&path, request, deadline_after(timeout)) {
             Ok(stream) => Ok(Watch {
                 path,
                 stream: BufReader::new(stream),
                 line: Vec::new(),
                 timeout,
-                heard: false,
+                has_received: false,
             }),
             Err(error) if is_timeout(&error) => Err(AskError::Silent { path, timeout }),
             Err(error) => Err(AskError::Unreachable { path, error }),
@@ -128,7 +128,7 @@ impl Watch {
         };
         loop {
             let left = deadline.map(|at| at.saturating_duration_since(Instant::now()));
-            let timeout = match (left, self.heard) {
+            let timeout = match (left, self.has_received) {
                 (Some(Duration::ZERO), _) => return Ok(None),
                 (Some(left), true) => Some(left),
                 (left, false) => Some(left.map_or(self.timeout, |left| left.min(self.timeout))),
@@ -143,11 +143,11 @@ impl Watch {
                 Err(error) if !is_timeout(&error) => return Err(unreachable(error)),
                 // The bytes received so far stay in `self.line`.
                 Err(_) if deadline.is_some_and(|at| at <= Instant::now()) => return Ok(None),
-                Err(_) if self.heard => {}
+                Err(_) if self.has_received => {}
                 Err(_) => return Err(self.silent()),
             }
         }
-        self.heard = true;
+        self.has_received = true;
         let line = std::mem::take(&mut self.line);
         serde_json::from_slice(&line).map(Some).map_err(|_| {
             let response: Value = serde_json::from_slice(&line).unwrap_or_default();
@@ -186,9 +186,9 @@ fn connect(path: &Path, _timeout: Duration) -> io::Result<UnixStream> {
 }
 
 /// Deadline `timeout` from now; saturates on overflow.
-fn end_of(time: Duration) -> Instant {
+fn deadline_after(time: Duration) -> Instant {
     let now = Instant::now();
-    now.checked_add(time).unwrap_or(now + FOR_EVER)
+    now.checked_add(time).unwrap_or(now + FOREVER)
 }
 
 /// The time until the deadline, as a socket's timeout. Zero would mean no timeout, so it is an error.

@@ -29,10 +29,10 @@ const MAX_LINE: usize = 1024;
 /// The maximum number of watching clients. They are never evicted, because they would conclude that the node has stopped.
 const MAX_WATCHERS: usize = 64;
 /// The number of slots reserved for other clients. If all are in use, a new client evicts the one that has been idle longest.
-const RESERVED: usize = 16;
-const MAX_CLIENTS: usize = MAX_WATCHERS + RESERVED;
+const RESERVED_SLOTS: usize = 16;
+const MAX_CLIENTS: usize = MAX_WATCHERS + RESERVED_SLOTS;
 /// Limits the work for one client in one turn of the event loop.
-const STEPS_A_TURN: usize = 16;
+const MAX_STEPS_PER_TURN: usize = 16;
 
 /// A request to the control socket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,7 +72,7 @@ pub enum Request {
 
 /// The response to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum Response {
     /// A single line.
     Line(String),
     /// The current status, and each change from now on.
@@ -80,7 +80,7 @@ pub(crate) enum Answer {
 }
 
 /// An error response.
-pub(crate) fn refusal(error: &str) -> String {
+pub(crate) fn error_response(error: &str) -> String {
     serde_json::json!({ "ok": false, "error": error }).to_string()
 }
 
@@ -122,8 +122,8 @@ impl Control {
         // Bind in a private directory, so that no other user can connect before the mode is set. The temporary path is as long as the final
         // one, so if it fits into a socket address, clients can connect too.
         let (private, unready) = (dir.join("control"), dir.join("control/sock"));
-        absent(fs::remove_file(&unready))?;
-        absent(fs::remove_dir(&private))?;
+        ignore_missing(fs::remove_file(&unready))?;
+        ignore_missing(fs::remove_dir(&private))?;
         fs::DirBuilder::new().mode(0o700).create(&private)?;
         let mut listener = UnixListener::bind(&unready)?;
         fs::set_permissions(&unready, fs::Permissions::from_mode(0o600))?;
@@ -156,23 +156,25 @@ impl Control {
     }
 
     /// Serves the clients that are ready, for a bounded time.
-    pub(crate) fn serve(&mut self, mut answer: impl FnMut(&[u8]) -> Answer) {
+    pub(crate) fn serve(&mut self, mut respond: impl FnMut(&[u8]) -> Response) {
         let clients = self.clients.iter().flatten();
         let mut watchers = clients.filter(|client| client.watching.is_some()).count();
-        let mut answer = |line: &[u8]| match answer(line) {
-            Answer::Watch if watchers == MAX_WATCHERS => Answer::Line(refusal(&format!(
-                "the limit of {MAX_WATCHERS} clients watching this node is reached: close one of them"
-            ))),
-            answer => {
-                watchers += usize::from(answer == Answer::Watch);
-                answer
+        let mut respond = |line: &[u8]| match respond(line) {
+            Response::Watch if watchers == MAX_WATCHERS => {
+                Response::Line(error_response(&format!(
+                    "the limit of {MAX_WATCHERS} clients watching this node is reached: close one of them"
+                )))
+            }
+            response => {
+                watchers += usize::from(response == Response::Watch);
+                response
             }
         };
         for slot in &mut self.clients {
             let Some(client) = slot else {
                 continue;
             };
-            if client.ready && client.serve(&mut answer) == Progress::Close {
+            if client.ready && client.serve(&mut respond) == Progress::Close {
                 *slot = None;
             }
         }
@@ -184,7 +186,7 @@ impl Control {
         if clients.any(|client| client.watching.is_some()) {
             let latest = latest();
             let clients = self.clients.iter_mut().flatten();
-            clients.for_each(|client| client.tell(&latest));
+            clients.for_each(|client| client.send_status(&latest));
         }
     }
 
@@ -200,7 +202,7 @@ impl Control {
 
     /// Accepts pending connections, at most as many as there are reserved slots.
     pub(crate) fn accept(&mut self, registry: &Registry) {
-        for _ in 0..RESERVED {
+        for _ in 0..RESERVED_SLOTS {
             if !self.acceptable {
                 break;
             }
@@ -236,7 +238,7 @@ impl Control {
 }
 
 /// Ignores that a file is already gone.
-fn absent(removed: io::Result<()>) -> io::Result<()> {
+fn ignore_missing(removed: io::Result<()>) -> io::Result<()> {
     match removed {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
         Ok(()) | Err(_) => Ok(()),
@@ -263,10 +265,10 @@ impl Client {
         }
     }
 
-    fn serve(&mut self, answer: &mut impl FnMut(&[u8]) -> Answer) -> Progress {
+    fn serve(&mut self, respond: &mut impl FnMut(&[u8]) -> Response) -> Progress {
         self.last_active = Instant::now();
-        for _ in 0..STEPS_A_TURN {
-            match self.advance(answer) {
+        for _ in 0..MAX_STEPS_PER_TURN {
+            match self.advance(respond) {
                 Ok(Progress::More) => {}
                 Ok(Progress::Wait) => {
                     self.ready = false;
@@ -285,7 +287,7 @@ impl Client {
     }
 
     /// Takes one step: writes pending output, handles a request, or reads.
-    fn advance(&mut self, answer: &mut impl FnMut(&[u8]) -> Answer) -> io::Result<Progress> {
+    fn advance(&mut self, respond: &mut impl FnMut(&[u8]) -> Response) -> io::Result<Progress> {
         if !self.output.is_empty() {
             let written = self.stream.write(&self.output)?;
             self.output.drain(..written);
@@ -299,18 +301,18 @@ impl Client {
             return Ok(Progress::Close);
         }
         if self.watching.is_some() {
-            return self.hear_out();
+            return self.discard_input();
         }
         if let Some(end) = self.input.iter().position(|byte| *byte == b'\n') {
             let line: Vec<u8> = self.input.drain(..=end).collect();
-            match answer(&line) {
-                Answer::Line(text) => self.reply(text),
-                Answer::Watch => self.watching = Some(None),
+            match respond(&line) {
+                Response::Line(text) => self.reply(text),
+                Response::Watch => self.watching = Some(None),
             }
             return Ok(Progress::More);
         }
         if self.input.len() >= MAX_LINE {
-            self.reply(refusal(&format!(
+            self.reply(error_response(&format!(
                 "the request is longer than {MAX_LINE} bytes"
             )));
             self.closing = true;
@@ -327,7 +329,7 @@ impl Client {
     }
 
     /// Discards the input of a watching client, and detects when it closes the connection.
-    fn hear_out(&mut self) -> io::Result<Progress> {
+    fn discard_input(&mut self) -> io::Result<Progress> {
         self.input.clear();
         let read = self.stream.read(&mut [0; MAX_LINE])?;
         Ok(if read == 0 {
@@ -338,19 +340,23 @@ impl Client {
     }
 
     /// Sends the status to a watching client, if it has changed and the previous one has been written.
-    fn tell(&mut self, latest: &Status) {
-        let Some(told) = &mut self.watching else {
+    fn send_status(&mut self, latest: &Status) {
+        let Some(last_sent) = &mut self.watching else {
             return;
         };
-        if self.output.is_empty() && told.as_ref().is_none_or(|told| !told.is_like(latest)) {
-            *told = Some(latest.clone());
+        if self.output.is_empty()
+            && last_sent
+                .as_ref()
+                .is_none_or(|last_sent| !last_sent.is_equivalent(latest))
+        {
+            *last_sent = Some(latest.clone());
             self.reply(latest.to_line());
             self.ready = true;
         }
     }
 
-    fn reply(&mut self, answer: String) {
-        self.output = answer.into_bytes();
+    fn reply(&mut self, response: String) {
+        self.output = response.into_bytes();
         self.output.push(b'\n');
     }
 }

@@ -44,7 +44,7 @@ impl Access {
     }
 
     /// The configured host and port of a member's store.
-    pub(super) fn given(&self, id: NodeId) -> Option<(String, u16)> {
+    pub(super) fn configured(&self, id: NodeId) -> Option<(String, u16)> {
         match self.addresses.get(&id)? {
             PeerAddress::Name { host, port } => Some((host.clone(), *port)),
             PeerAddress::Address(at) if !at.ip().is_unspecified() => Some(parts(*at)),
@@ -66,12 +66,12 @@ impl Access {
                 .filter(|at| may_infer && at.port() == status.listen.port())?;
             Some(parts((node.ip(), listen.port()).into()))
         };
-        let mut addresses = vec![self.given(status.node_id).unwrap_or(parts(listen))];
+        let mut addresses = vec![self.configured(status.node_id).unwrap_or(parts(listen))];
         let mut leader = 0;
         for peer in &status.peers {
             let mut members = status.log.iter().flat_map(|log| &log.members);
             if members.any(|member| member.id == peer.id)
-                && let Some(address) = self.given(peer.id).or_else(|| inferred(peer))
+                && let Some(address) = self.configured(peer.id).or_else(|| inferred(peer))
             {
                 if status.leader == Some(peer.id) {
                     leader = addresses.len();

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::replicate::{Replicated, Tenant};
+use crate::replicate::{Replicated, SharedLoop};
 
 pub use access::Access;
 pub use raft_replica::kv::{Limits, Settings, Store};
@@ -27,7 +27,7 @@ use sockets::{Signal, Sockets};
 pub const CONNECTIONS: usize = 10_000;
 
 /// File descriptors reserved for the log and the network.
-const OWN_FILES: u64 = 200;
+const RESERVED_FILES: u64 = 200;
 
 /// A running server. It stops when it is dropped, or when its member stops.
 #[derive(Debug)]
@@ -112,11 +112,16 @@ pub fn serve_with(
     access.check(address)?;
     let password = access.password.clone();
     let settings = Settings { limits, password };
-    let sockets = Sockets::new(listener, store.clone(), settings, allow_files(connections))?;
+    let sockets = Sockets::new(
+        listener,
+        store.clone(),
+        settings,
+        raise_file_limit(connections),
+    )?;
     *sockets.signal.access() = access;
     let signal = Arc::clone(&sockets.signal);
     let (runs, running) = channel();
-    let serve: Tenant = Box::new(move |apply| {
+    let serve: SharedLoop = Box::new(move |apply| {
         sockets.run(apply);
         drop(runs);
     });
@@ -131,14 +136,14 @@ pub fn serve_with(
 }
 
 /// Raises the open file limit to fit `connections` clients, and returns how many do fit.
-fn allow_files(connections: usize) -> usize {
+fn raise_file_limit(connections: usize) -> usize {
     let limit = getrlimit(Resource::Nofile);
-    let wanted = (connections as u64).saturating_add(OWN_FILES);
+    let wanted = (connections as u64).saturating_add(RESERVED_FILES);
     let most = limit.maximum.unwrap_or(wanted).min(wanted);
     if limit.current.is_some_and(|current| current < most) {
         let current = Some(most);
         // Raising the soft limit up to the hard limit is always allowed.
         let _ = setrlimit(Resource::Nofile, Rlimit { current, ..limit });
     }
-    most.saturating_sub(OWN_FILES) as usize
+    most.saturating_sub(RESERVED_FILES) as usize
 }

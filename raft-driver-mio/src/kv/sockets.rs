@@ -22,7 +22,7 @@ const LISTENER: Token = Token(0);
 const WAKER: Token = Token(1);
 
 /// How often to refresh the member list, and to retry connections that could not be accepted for lack of file descriptors.
-const REFRESH: Duration = Duration::from_secs(1);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The idle time after which TCP keepalive probes start.
 const KEEPALIVE: Duration = Duration::from_secs(300);
@@ -44,7 +44,7 @@ pub(super) struct Sockets {
 pub(super) struct Signal {
     waker: Waker,
     is_woken: AtomicBool,
-    ends: AtomicBool,
+    is_stopping: AtomicBool,
     access: Mutex<Access>,
 }
 
@@ -60,7 +60,7 @@ impl Signal {
     }
 
     pub(super) fn end(&self) {
-        self.ends.store(true, Ordering::SeqCst);
+        self.is_stopping.store(true, Ordering::SeqCst);
         let _ = self.waker.wake();
     }
 }
@@ -90,7 +90,7 @@ impl Sockets {
         let signal = Arc::new(Signal {
             waker: Waker::new(poll.registry(), WAKER)?,
             is_woken: false.into(),
-            ends: false.into(),
+            is_stopping: false.into(),
             access: Mutex::default(),
         });
         Ok(Sockets {
@@ -106,12 +106,12 @@ impl Sockets {
         })
     }
 
-    /// `apply` applies committed entries: see [`Tenant`](crate::replicate::Tenant).
+    /// `apply` applies committed entries: see [`SharedLoop`](crate::replicate::Tenant).
     pub(super) fn run(mut self, apply: &mut dyn FnMut() -> bool) {
         let (mut events, started) = (Events::with_capacity(1024), Instant::now());
         let (mut wait, mut next_refresh, mut has_stopped) = (Duration::ZERO, started, false);
         info!(event = "kv_ready", node = self.member.store.id().0, listen = %self.address);
-        while !has_stopped && !self.signal.ends.load(Ordering::SeqCst) {
+        while !has_stopped && !self.signal.is_stopping.load(Ordering::SeqCst) {
             match self.poll.poll(&mut events, Some(wait)) {
                 Err(error) if error.kind() != ErrorKind::Interrupted => {
                     return warn!(event = "kv_failed", %error);
@@ -127,7 +127,7 @@ impl Sockets {
             }
             let mut may_accept = next_refresh <= Instant::now();
             if may_accept {
-                next_refresh = Instant::now() + REFRESH;
+                next_refresh = Instant::now() + REFRESH_INTERVAL;
                 let status = self.member.store.latest();
                 let members = self.signal.access().members(status, self.address);
                 self.service.set_members(members);
@@ -171,8 +171,8 @@ impl Sockets {
         sockopt::set_tcp_keepidle(&socket, KEEPALIVE)?;
         let reached = socket.local_addr()?.ip().to_canonical();
         let access = self.signal.access();
-        let is_given = access.given(self.member.store.id()).is_some();
-        let reached = (self.address.ip().is_unspecified() && !is_given).then_some(reached);
+        let is_configured = access.configured(self.member.store.id()).is_some();
+        let reached = (self.address.ip().is_unspecified() && !is_configured).then_some(reached);
         self.last_token.0 += 1;
         let both = Interest::READABLE | Interest::WRITABLE;
         self.poll

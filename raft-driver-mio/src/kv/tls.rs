@@ -42,7 +42,10 @@ impl Failures {
     }
 }
 
-pub(super) struct Stream(TcpStream, Option<Box<Tls>>);
+pub(super) struct Stream {
+    socket: TcpStream,
+    tls: Option<Box<Tls>>,
+}
 
 struct Tls {
     session: ServerConnection,
@@ -64,7 +67,10 @@ impl Stream {
             encrypted: 0,
             failures: Arc::clone(failures),
         });
-        Ok(Stream(socket, tls.map(Box::new)))
+        Ok(Stream {
+            socket,
+            tls: tls.map(Box::new),
+        })
     }
 }
 
@@ -99,8 +105,12 @@ impl Tls {
 
 impl Read for Stream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let Stream(socket, Some(tls)) = self else {
-            return self.0.read(buffer);
+        let Stream {
+            socket,
+            tls: Some(tls),
+        } = self
+        else {
+            return self.socket.read(buffer);
         };
         // Fill the buffer, because the service treats a short read as the end of the available input.
         let mut length = 0;
@@ -118,8 +128,12 @@ impl Read for Stream {
 
 impl Write for Stream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let Stream(socket, Some(tls)) = self else {
-            return self.0.write(bytes);
+        let Stream {
+            socket,
+            tls: Some(tls),
+        } = self
+        else {
+            return self.socket.write(bytes);
         };
         if tls.encrypted == 0 {
             // rustls accepts at most 64 KiB at a time.
@@ -138,7 +152,11 @@ impl Write for Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        if let Stream(socket, Some(tls)) = self {
+        if let Stream {
+            socket,
+            tls: Some(tls),
+        } = self
+        {
             tls.session.send_close_notify();
             let _ = tls.send(socket);
         }

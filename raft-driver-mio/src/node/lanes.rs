@@ -42,9 +42,9 @@ impl Lanes {
             let (mut disk, requests) = (disk.split_off(lane), requests.clone());
             // After a sync, the log's thread sends the acknowledgement itself, which saves a wakeup.
             let turn = if lane == Lane::Log {
-                Turn::Here
+                Turn::CurrentThread
             } else {
-                Turn::There
+                Turn::NodeThread
             };
             let worker = Worker::start(name, move |job| requests.done(disk.run(job), turn))?;
             // Writing a large snapshot must not delay shutdown. Detaching is safe, because the file cannot be renamed into place once the

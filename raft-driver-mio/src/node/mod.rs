@@ -24,7 +24,7 @@ use tracing::info;
 
 use crate::clock::{Instant, now};
 use crate::command::Command;
-use crate::control::{Answer, Control, Request, refusal};
+use crate::control::{Control, Request, Response, error_response};
 use crate::error::{NodeError, Stopped};
 use crate::shared::Shared;
 use crate::status::Status;
@@ -64,15 +64,17 @@ pub(crate) struct LoopState {
     /// When to poll the sockets again even without a readiness event.
     next_retry: Duration,
     timings: Timings,
-    /// The token of the latest admin request, and its reply if that came immediately.
-    asked: (Token, Option<Reply>),
+    /// The token of the latest admin request.
+    last_token: Token,
+    /// The reply to that request, if it came immediately.
+    reply: Option<Reply>,
     /// The handles that are waiting for a deferred reply.
     waiting: BTreeMap<Token, SyncSender<Reply>>,
     end: Option<Result<(), NodeError>>,
     /// Whether this turn runs on a thread other than the node's.
     is_guest: bool,
     /// A command that a guest deferred to the node's thread, because its reply may have to wait for the state file.
-    left: Option<Command>,
+    deferred: Option<Command>,
     /// Whether the status has changed since it was last sent to the control socket's watchers.
     is_unannounced: bool,
     /// Jobs to start at the end of this turn, or in the next turn on the node's thread.
@@ -119,12 +121,12 @@ impl Driver {
         }
         let mut has_more = self.serve_commands();
         self.serve_packets();
-        self.carry_out();
+        self.process_outputs();
         if self.turn.is_guest {
             has_more |= self.turn.is_unannounced;
         } else if let Some(mut control) = self.control.take() {
             control.accept(&self.registry);
-            control.serve(|line| self.answer(line));
+            control.serve(|line| self.respond(line));
             // After the requests, so that watchers see the changes that the requests made.
             control.announce(|| self.status());
             has_more |= control.has_more();
@@ -135,7 +137,7 @@ impl Driver {
         // A leader sends entries before it writes them: the followers' path is longer, and waking the log's thread may preempt this one.
         self.start_jobs();
         while let Some(event) = self.network.endpoint.next_event() {
-            self.take(event);
+            self.handle_event(event);
             has_more = true;
         }
         self.turn
@@ -163,13 +165,13 @@ impl Driver {
     fn serve_packets(&mut self) {
         for _ in 0..MAX_PER_TURN {
             match self.network.receive(self.member.takes(Channel::Ordered)) {
-                Some(event) => self.take(event),
+                Some(event) => self.handle_event(event),
                 None => break,
             }
         }
     }
 
-    fn take(&mut self, event: Event) {
+    fn handle_event(&mut self, event: Event) {
         match event {
             Event::Input(input) => self.member.handle(input),
             Event::Resolve(lookup) => self.network.resolver.resolve(lookup),
@@ -185,35 +187,35 @@ impl Driver {
         for _ in 0..MAX_PER_TURN {
             let command = self
                 .turn
-                .left
+                .deferred
                 .take()
                 .or_else(|| self.commands.try_recv().ok());
             // Check after dequeuing, so that a log position reported before the command takes effect before it.
             if let Some(position) = self.shared.take_log_tail() {
-                self.obey(Admin::SetLastLog(position).into());
+                self.execute(Admin::SetLastLog(position).into());
             }
             let Some(command) = command else { return false };
             if self.turn.is_guest && !matches!(command, Command::Input(_)) {
-                self.turn.left = Some(command);
+                self.turn.deferred = Some(command);
                 break;
             }
-            self.obey(command);
+            self.execute(command);
         }
         true
     }
 
     /// Executes a command from a handle. If the handle has stopped waiting, the reply is discarded.
-    fn obey(&mut self, command: Command) {
+    fn execute(&mut self, command: Command) {
         match command {
             Command::Input(input) => self.member.handle(input),
-            Command::Ask(request, handle) => match self.ask(request) {
+            Command::Admin(request, handle) => match self.ask(request) {
                 None | Some(Reply::TransferPending(_)) => {
-                    _ = self.turn.waiting.insert(self.turn.asked.0, handle)
+                    _ = self.turn.waiting.insert(self.turn.last_token, handle)
                 }
                 Some(reply) => _ = handle.try_send(reply),
             },
             Command::Status(reply) => {
-                self.carry_out();
+                self.process_outputs();
                 let _ = reply.try_send(self.status());
             }
             Command::Isolate(on) => {
@@ -247,48 +249,50 @@ impl Driver {
 
     /// Passes an admin request to the member, and returns the reply if it is immediate.
     fn ask(&mut self, request: Admin) -> Option<Reply> {
-        self.turn.asked = (Token(self.turn.asked.0.0 + 1), None);
-        self.member.handle(Input::Admin(self.turn.asked.0, request));
-        self.carry_out();
-        self.turn.asked.1.take()
+        self.turn.last_token.0 += 1;
+        self.turn.reply = None;
+        self.member
+            .handle(Input::Admin(self.turn.last_token, request));
+        self.process_outputs();
+        self.turn.reply.take()
     }
 
     /// Handles one request line from the control socket.
-    fn answer(&mut self, line: &[u8]) -> Answer {
+    fn respond(&mut self, line: &[u8]) -> Response {
         match serde_json::from_slice(line) {
             Err(error) => {
-                return Answer::Line(refusal(&format!("invalid request: {error}")));
+                return Response::Line(error_response(&format!("invalid request: {error}")));
             }
-            Ok(Request::Status) => return Answer::Line(self.status().to_line()),
-            Ok(Request::Watch) => return Answer::Watch,
-            Ok(Request::Transfer { to }) => return self.answer_with_reply(Admin::Transfer(to)),
+            Ok(Request::Status) => return Response::Line(self.status().to_line()),
+            Ok(Request::Watch) => return Response::Watch,
+            Ok(Request::Transfer { to }) => return self.respond_with_reply(Admin::Transfer(to)),
             #[cfg(feature = "replication")]
             Ok(Request::ChangeMembers { change }) => {
-                return self.answer_with_reply(Admin::ChangeMembers(change));
+                return self.respond_with_reply(Admin::ChangeMembers(change));
             }
-            Ok(Request::Isolate { on }) => self.obey(Command::Isolate(on)),
+            Ok(Request::Isolate { on }) => self.execute(Command::Isolate(on)),
             Ok(Request::Pause) => _ = self.ask(Admin::SetPaused(true)),
             Ok(Request::Resume) => _ = self.ask(Admin::SetPaused(false)),
             Ok(Request::AskPeers) => self.network.endpoint.request_reports(now()),
         }
-        Answer::Line(json!({ "ok": true }).to_string())
+        Response::Line(json!({ "ok": true }).to_string())
     }
 
-    fn answer_with_reply(&mut self, request: Admin) -> Answer {
-        Answer::Line(match self.ask(request) {
+    fn respond_with_reply(&mut self, request: Admin) -> Response {
+        Response::Line(match self.ask(request) {
             Some(Reply::Step(step)) => json!({ "ok": true, "step": step }).to_string(),
             Some(Reply::Transfer(Ok(to)) | Reply::TransferPending(to)) => {
                 let (term, stopping) =
                     (self.member.view().term, self.member.stats().waits_for_host);
                 json!({ "ok": true, "to": to, "term": term, "stopping": stopping }).to_string()
             }
-            Some(Reply::Transfer(Err(error))) => refusal(&error.to_string()),
-            _ => refusal(&Stopped.to_string()),
+            Some(Reply::Transfer(Err(error))) => error_response(&error.to_string()),
+            _ => error_response(&Stopped.to_string()),
         })
     }
 
     /// Executes the member's outputs in order, until it has to wait.
-    pub(crate) fn carry_out(&mut self) {
+    pub(crate) fn process_outputs(&mut self) {
         while self.turn.end.is_none() {
             match self.member.next(now) {
                 Output::Send { to, packet } => self.network.send(to, packet),
@@ -305,7 +309,8 @@ impl Driver {
                 Output::Wait(time) => {
                     // Packets may already have revealed a commit to the peers, and a read based on an older view would miss it.
                     debug_assert_eq!(
-                        self.shared.judge(|view, _| view.read_index(Duration::ZERO)),
+                        self.shared
+                            .with_view(|view, _| view.read_index(Duration::ZERO)),
                         self.member.view().read_index(Duration::ZERO)
                     );
                     return self.turn.due = now() + time;
@@ -329,7 +334,7 @@ impl Driver {
         match notice {
             Notice::Reply(token, reply) => match self.turn.waiting.remove(&token) {
                 Some(handle) => _ = handle.try_send(reply),
-                None if token == self.turn.asked.0 => self.turn.asked.1 = Some(reply),
+                None if token == self.turn.last_token => self.turn.reply = Some(reply),
                 None => {}
             },
             Notice::Dropped {

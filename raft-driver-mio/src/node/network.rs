@@ -22,9 +22,9 @@ use crate::clock::now;
 use crate::error::ReplaceError;
 
 /// How many bytes one turn reads from the socket. Reading more would delay the timers.
-const MAX_PER_TURN: usize = 256 << 10;
+const MAX_BYTES_PER_TURN: usize = 256 << 10;
 /// The fixed cost of a datagram, in bytes, which is charged against the limit in addition to its length.
-const COST: usize = 1 << 10;
+const DATAGRAM_COST: usize = 1 << 10;
 
 pub(crate) struct Network {
     pub(crate) listen: SocketAddr,
@@ -58,10 +58,10 @@ impl Network {
     /// Returns the next incoming event, or `None` if there is none or this turn's limit is reached.
     pub(super) fn receive(&mut self, reads_streams: bool) -> Option<Event> {
         let is_isolated = self.socket.is_isolated;
-        while self.taken < MAX_PER_TURN
+        while self.taken < MAX_BYTES_PER_TURN
             && let Some((datagram, source)) = self.socket.receive(self.endpoint.drops_mut())
         {
-            self.taken += COST + datagram.len();
+            self.taken += DATAGRAM_COST + datagram.len();
             if is_isolated {
                 self.endpoint.drops_mut().count("isolated");
             } else if let Some(event) = self.endpoint.receive(now(), datagram, source) {
@@ -70,7 +70,7 @@ impl Network {
         }
         // Stream data has a budget of its own, because it may have been buffered during earlier turns.
         if reads_streams
-            && self.taken < 2 * MAX_PER_TURN
+            && self.taken < 2 * MAX_BYTES_PER_TURN
             && let Some(event) = self.endpoint.read(now())
         {
             if let Event::Input(Input::Packet { packet, .. }) = &event {
@@ -100,7 +100,7 @@ impl Network {
             self.endpoint.resolved(now, lookup, result);
         }
         let is_full = !self.endpoint.flush(now, &mut self.socket);
-        if let Err(error) = self.socket.await_room(registry, is_full) {
+        if let Err(error) = self.socket.set_writable_interest(registry, is_full) {
             let drops = self.endpoint.drops_mut();
             drops.warn(now, "send_failed", None, None, Some(&error));
         }

@@ -28,13 +28,13 @@ impl Traffic {
 
 /// The size of one read: one byte more than the largest datagram, so that an oversized one can be detected.
 #[cfg(not(feature = "replication"))]
-const BUFFER: usize = raft_net::MAX_DATAGRAM + 1;
+const READ_SIZE: usize = raft_net::MAX_DATAGRAM + 1;
 /// The size of one read, which may hold several coalesced datagrams from one sender.
 #[cfg(feature = "replication")]
-const BUFFER: usize = 1 << 16;
+const READ_SIZE: usize = 1 << 16;
 
 /// The number of reads per system call. If a call returns fewer, the socket is drained, and no further call is needed to find that out.
-const READS: usize = if cfg!(all(feature = "replication", target_os = "linux")) {
+const READS_PER_CALL: usize = if cfg!(all(feature = "replication", target_os = "linux")) {
     4
 } else {
     1
@@ -45,10 +45,10 @@ pub(crate) struct Socket {
     udp: UdpSocket,
     /// Sends and receives batches of datagrams with segmentation offload. `None` if the system does not support it.
     #[cfg(feature = "replication")]
-    pub(super) joined: Option<quinn_udp::UdpSocketState>,
+    pub(super) offload: Option<quinn_udp::UdpSocketState>,
     /// Whether all datagrams are dropped, for tests and demonstrations.
     pub(crate) is_isolated: bool,
-    awaits_room: bool,
+    wants_writable: bool,
     buffer: Vec<u8>,
     /// The unprocessed reads from the last system call.
     reads: VecDeque<Read>,
@@ -74,7 +74,7 @@ impl Socket {
         let mut socket = Socket::plain(udp);
         #[cfg(feature = "replication")]
         {
-            socket.joined = quinn_udp::UdpSocketState::new((&socket.udp).into()).ok();
+            socket.offload = quinn_udp::UdpSocketState::new((&socket.udp).into()).ok();
         }
         socket
     }
@@ -84,10 +84,10 @@ impl Socket {
         Socket {
             udp,
             #[cfg(feature = "replication")]
-            joined: None,
+            offload: None,
             is_isolated: false,
-            awaits_room: false,
-            buffer: vec![0; READS * BUFFER],
+            wants_writable: false,
+            buffer: vec![0; READS_PER_CALL * READ_SIZE],
             reads: VecDeque::new(),
             is_readable: true,
             sent: Traffic::default(),
@@ -119,7 +119,7 @@ impl Socket {
             match self.try_read() {
                 Ok(()) => {}
                 // The error refers to a datagram sent earlier, and received ones may be queued behind it.
-                Err(error) if is_usual(&error) && !failed => failed = true,
+                Err(error) if is_transient(&error) && !failed => failed = true,
                 Err(error) => {
                     if error.kind() != ErrorKind::WouldBlock {
                         drops.warn(now(), "receive_failed", None, None, Some(&error));
@@ -132,14 +132,14 @@ impl Socket {
 
     fn try_read(&mut self) -> io::Result<()> {
         #[cfg(feature = "replication")]
-        if let Some(joined) = &self.joined {
-            let mut about = [quinn_udp::RecvMeta::default(); READS];
-            let mut parts = self.buffer.chunks_mut(BUFFER);
-            let mut buffers =
-                [(); READS].map(|()| io::IoSliceMut::new(parts.next().unwrap_or_default()));
-            let count = joined.recv((&self.udp).into(), &mut buffers, &mut about)?;
-            self.is_readable = count == READS;
-            for (about, next) in about.iter().take(count).zip((0..).step_by(BUFFER)) {
+        if let Some(offload) = &self.offload {
+            let mut about = [quinn_udp::RecvMeta::default(); READS_PER_CALL];
+            let mut parts = self.buffer.chunks_mut(READ_SIZE);
+            let mut buffers = [(); READS_PER_CALL]
+                .map(|()| io::IoSliceMut::new(parts.next().unwrap_or_default()));
+            let count = offload.recv((&self.udp).into(), &mut buffers, &mut about)?;
+            self.is_readable = count == READS_PER_CALL;
+            for (about, next) in about.iter().take(count).zip((0..).step_by(READ_SIZE)) {
                 self.reads.push_back(Read {
                     source: about.addr,
                     next,
@@ -162,18 +162,22 @@ impl Socket {
     /// Whether datagrams may be fragmented, because the don't-fragment bit could not be set.
     pub(crate) fn may_fragment(&self) -> bool {
         #[cfg(feature = "replication")]
-        if let Some(joined) = &self.joined {
-            return joined.may_fragment();
+        if let Some(offload) = &self.offload {
+            return offload.may_fragment();
         }
         true
     }
 
     /// Enables or disables the readiness event for space in the send buffer.
-    pub(crate) fn await_room(&mut self, registry: &Registry, is_awaited: bool) -> io::Result<()> {
-        if std::mem::replace(&mut self.awaits_room, is_awaited) == is_awaited {
+    pub(crate) fn set_writable_interest(
+        &mut self,
+        registry: &Registry,
+        is_wanted: bool,
+    ) -> io::Result<()> {
+        if std::mem::replace(&mut self.wants_writable, is_wanted) == is_wanted {
             return Ok(());
         }
-        let interest = match is_awaited {
+        let interest = match is_wanted {
             true => Interest::READABLE | Interest::WRITABLE,
             false => Interest::READABLE,
         };
@@ -182,7 +186,7 @@ impl Socket {
 
     fn try_send(&self, transmit: Transmit<'_>) -> io::Result<()> {
         #[cfg(feature = "replication")]
-        if let Some(joined) = &self.joined
+        if let Some(offload) = &self.offload
             && transmit.length.is_some()
         {
             let transmit = quinn_udp::Transmit {
@@ -192,7 +196,7 @@ impl Socket {
                 segment_size: transmit.length,
                 src_ip: None,
             };
-            return joined.try_send((&self.udp).into(), &transmit);
+            return offload.try_send((&self.udp).into(), &transmit);
         }
         self.udp.send_to(transmit.bytes, transmit.to).map(drop)
     }
@@ -201,9 +205,9 @@ impl Socket {
 impl Sink for Socket {
     #[cfg(feature = "replication")]
     fn max_joined(&self) -> usize {
-        self.joined
+        self.offload
             .as_ref()
-            .map_or(1, |joined| joined.max_gso_segments())
+            .map_or(1, |offload| offload.max_gso_segments())
     }
 
     fn send(&mut self, transmit: Transmit<'_>, drops: &mut Drops) -> bool {
@@ -222,7 +226,7 @@ impl Sink for Socket {
             Err(error) if quinn_udp::is_msg_size_err(&error) || self.max_joined() < before => {
                 drops.count("send_too_long");
             }
-            Err(error) if is_usual(&error) => drops.count("send_unreachable"),
+            Err(error) if is_transient(&error) => drops.count("send_unreachable"),
             Err(error) => drops.warn(now(), "send_failed", None, Some(transmit.to), Some(&error)),
         }
         true
@@ -230,7 +234,7 @@ impl Sink for Socket {
 }
 
 /// Whether the error only means that a peer or the network is down.
-fn is_usual(error: &io::Error) -> bool {
+fn is_transient(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         ErrorKind::ConnectionRefused
@@ -255,13 +259,13 @@ mod tests {
     /// Sender and receiver may each use segmentation offload or not. The same datagrams must arrive in every combination, although a plain
     /// read would truncate a coalesced batch.
     #[test]
-    fn joined_datagrams_arrive_one_by_one() {
+    fn coalesced_datagrams_arrive_one_by_one() {
         for (joins, reads_joined) in [(true, true), (true, false), (false, true), (false, false)] {
             let bind = || std::net::UdpSocket::bind("127.0.0.1:0").expect("a socket");
-            let socket = |joined: bool| {
+            let socket = |offload: bool| {
                 let udp = bind();
                 udp.set_nonblocking(true).expect("a mode");
-                match joined {
+                match offload {
                     true => Socket::new(UdpSocket::from_std(udp)),
                     false => Socket::plain(UdpSocket::from_std(udp)),
                 }
@@ -291,8 +295,8 @@ mod tests {
                     Some((datagram, _)) => received.push(datagram.to_vec()),
                     None => {
                         let mut events = Events::with_capacity(1);
-                        let patience = Some(Duration::from_secs(60));
-                        poll.poll(&mut events, patience).expect("epoll");
+                        let timeout = Some(Duration::from_secs(60));
+                        poll.poll(&mut events, timeout).expect("epoll");
                         assert!(
                             !events.is_empty(),
                             "{joins} {reads_joined}: a datagram is lost"

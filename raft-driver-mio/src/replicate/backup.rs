@@ -31,7 +31,7 @@ impl fmt::Debug for BackupError {
 
 /// Writes to a temporary file, and renames it only after it has been synced and verified.
 pub(super) fn write(path: &Path, image: WriteImage, check: Check) -> io::Result<()> {
-    refuse_special(path)?;
+    require_regular_file(path)?;
     // Follow a symbolic link instead of replacing it: it may point to the disk that is meant for backups.
     let path = path.canonicalize().or_else(|_| std::path::absolute(path))?;
     let folder = path.parent().unwrap_or(&path);
@@ -47,7 +47,7 @@ pub(super) fn write(path: &Path, image: WriteImage, check: Check) -> io::Result<
 /// Opens a backup, and verifies all of it.
 pub(super) fn open(path: &Path, check: Check) -> io::Result<BufReader<File>> {
     let invalid = |text: &str| io::Error::new(ErrorKind::InvalidData, text);
-    refuse_special(path)?;
+    require_regular_file(path)?;
     let mut file = BufReader::new(File::open(path)?);
     check_image(&mut file).map_err(|error| match error.kind() {
         ErrorKind::InvalidData => {
@@ -67,7 +67,7 @@ pub(super) fn open(path: &Path, check: Check) -> io::Result<BufReader<File>> {
 }
 
 /// A pipe cannot be read twice, and a rename would replace a device.
-fn refuse_special(path: &Path) -> io::Result<()> {
+fn require_regular_file(path: &Path) -> io::Result<()> {
     match path.metadata() {
         Ok(found) if !found.is_file() => Err(io::Error::other("it is not a regular file")),
         _ => Ok(()),

@@ -12,10 +12,10 @@ use super::promise::{Promise, Supplier, promise};
 use crate::command::{Requests, Turn};
 use raft_replica::member::Input;
 
-pub(super) type Answer<S> = Result<<S as StateMachine>::Answer, CommandError>;
+pub(super) type CommandResult<S> = Result<<S as StateMachine>::Answer, CommandError>;
 
 /// [`Caller::give_up`] or [`Caller::abandon`].
-pub(super) type Conclude<S> = fn(&mut Caller<S>, Ticket) -> Answer<S>;
+pub(super) type Conclude<S> = fn(&mut Caller<S>, Ticket) -> CommandResult<S>;
 
 pub(crate) struct Calls<S: StateMachine> {
     state: Mutex<State<S>>,
@@ -28,14 +28,14 @@ pub(crate) struct Calls<S: StateMachine> {
 
 struct State<S: StateMachine> {
     caller: Caller<S>,
-    waiting: HashMap<Ticket, Supplier<Answer<S>>>,
+    waiting: HashMap<Ticket, Supplier<CommandResult<S>>>,
 }
 
 /// A command that the caller has accepted.
 pub(super) struct Call<S: StateMachine> {
     ticket: Ticket,
-    pub(super) answer: Promise<Answer<S>>,
-    pub(super) had_room: bool,
+    pub(super) result: Promise<CommandResult<S>>,
+    pub(super) had_capacity: bool,
 }
 
 impl<S: StateMachine> Calls<S> {
@@ -57,7 +57,7 @@ impl<S: StateMachine> Calls<S> {
     }
 
     /// Rejects new commands from now on. Earlier ones may still get their results from the state machine's thread.
-    pub(super) fn refuse_as_removed(&self) {
+    pub(super) fn reject_as_removed(&self) {
         self.is_removed.store(true, Ordering::SeqCst);
     }
 
@@ -67,14 +67,14 @@ impl<S: StateMachine> Calls<S> {
         let (now, mut has_sent) = (self.began.elapsed(), false);
         let result = change(&mut state, now);
         while let Some(request) = Input::from_caller(&mut state.caller, now) {
-            self.requests.leave(request);
+            self.requests.enqueue(request);
             has_sent = true;
         }
         self.has_deadline
             .store(state.caller.deadline().is_some(), Ordering::Relaxed);
         drop(state);
         if has_sent {
-            self.requests.cause(Turn::There);
+            self.requests.schedule(Turn::NodeThread);
         }
         result
     }
@@ -90,12 +90,12 @@ impl<S: StateMachine> Calls<S> {
             return Err(Refusal::Removed);
         }
         self.change(|state, now| {
-            let had_room = state.caller.has_room();
-            if !had_room && !waits {
+            let had_capacity = state.caller.has_room();
+            if !had_capacity && !waits {
                 return Err(Refusal::Busy);
             }
             let ticket = state.caller.submit(command, now)?;
-            Ok(state.call(ticket, had_room))
+            Ok(state.call(ticket, had_capacity))
         })
     }
 
@@ -105,11 +105,11 @@ impl<S: StateMachine> Calls<S> {
     }
 
     /// Stops waiting for a result.
-    pub(super) fn end(&self, call: &mut Call<S>, conclude: Conclude<S>) -> Answer<S> {
+    pub(super) fn end(&self, call: &mut Call<S>, conclude: Conclude<S>) -> CommandResult<S> {
         self.change(|state, _| {
             state.waiting.remove(&call.ticket);
             // Results are delivered under the lock, so a result is always either in the promise or still in the caller.
-            let arrived = call.answer.take();
+            let arrived = call.result.take();
             arrived.unwrap_or_else(|| conclude(&mut state.caller, call.ticket))
         })
     }
@@ -126,14 +126,14 @@ impl<S: StateMachine> Calls<S> {
     }
 
     /// Delivers the results for the tickets that `tell` returns.
-    pub(crate) fn answer(&self, tell: impl FnOnce(&mut Caller<S>) -> Vec<Ticket>) {
+    pub(crate) fn deliver(&self, tell: impl FnOnce(&mut Caller<S>) -> Vec<Ticket>) {
         let mut wakers = Vec::new();
         self.change(|state, _| {
             for ticket in tell(&mut state.caller) {
                 if let Some(mut supplier) = state.waiting.remove(&ticket)
-                    && let Some(answer) = state.caller.answer(ticket)
+                    && let Some(result) = state.caller.answer(ticket)
                 {
-                    wakers.extend(supplier.close(Some(answer)));
+                    wakers.extend(supplier.close(Some(result)));
                 }
             }
         });
@@ -154,16 +154,16 @@ impl<S: StateMachine> Calls<S> {
 }
 
 impl<S: StateMachine> State<S> {
-    fn call(&mut self, ticket: Ticket, had_room: bool) -> Call<S> {
-        let (supplier, answer) = promise();
+    fn call(&mut self, ticket: Ticket, had_capacity: bool) -> Call<S> {
+        let (supplier, result) = promise();
         match self.caller.answer(ticket) {
-            Some(answer) => supplier.supply(answer),
+            Some(result) => supplier.supply(result),
             None => drop(self.waiting.insert(ticket, supplier)),
         }
         Call {
             ticket,
-            answer,
-            had_room,
+            result,
+            had_capacity,
         }
     }
 }

@@ -24,12 +24,12 @@ use crate::node::StateThread;
 use crate::start::Opened;
 use crate::worker::spawn;
 
-/// How many orders are executed before control returns to a tenant.
+/// How many orders are executed before control returns to a shared loop.
 const MAX_PER_CALL: usize = 8;
 
 /// An event loop that shares this thread, so that results do not have to cross to another one. After each wakeup it must call its argument,
 /// which applies entries, and it must return once that call returns false.
-pub(crate) type Tenant = Box<dyn FnOnce(&mut dyn FnMut() -> bool) + Send>;
+pub(crate) type SharedLoop = Box<dyn FnOnce(&mut dyn FnMut() -> bool) + Send>;
 
 /// The parts that this thread shares with callers and readers.
 pub(super) struct SharedState<S: StateMachine> {
@@ -37,13 +37,13 @@ pub(super) struct SharedState<S: StateMachine> {
     pub(super) calls: Arc<Calls<S>>,
     pub(super) readers: Arc<Readers>,
     orders: Sender<Order>,
-    tenant: Mutex<Option<Waker>>,
+    shared_loop: Mutex<Option<Waker>>,
 }
 
 enum Order {
     Run(Vec<Job>),
-    Tell(News),
-    Share(Tenant),
+    Notify(News),
+    Share(SharedLoop),
     End,
 }
 
@@ -53,7 +53,7 @@ struct MachineThread<S: StateMachine> {
     shared: Arc<SharedState<S>>,
     /// Non-urgent jobs, which are held back until an urgent one arrives.
     jobs: Vec<Job>,
-    led: Option<Term>,
+    led_term: Option<Term>,
 }
 
 /// The thread's own state. Dropping it releases all waiters.
@@ -61,7 +61,7 @@ struct Running<S: StateMachine> {
     shared: Arc<SharedState<S>>,
     node: Requests,
     orders: Receiver<Order>,
-    goes_on: bool,
+    is_running: bool,
 }
 
 pub(super) fn open<S>(
@@ -94,19 +94,19 @@ where
             calls: Arc::new(Calls::new(parts.caller, node.clone())),
             readers,
             orders: sender,
-            tenant: Mutex::default(),
+            shared_loop: Mutex::default(),
         });
         let _ = reply.send(Ok((parts.member, parts.files, Arc::clone(&shared))));
         let mut running = Running {
             shared,
             node,
             orders,
-            goes_on: true,
+            is_running: true,
         };
-        while running.goes_on
+        while running.is_running
             && let Ok(order) = running.orders.recv()
         {
-            running.obey(order);
+            running.execute(order);
         }
     })
     .map_err(|error| StartError::System("a thread", error))?;
@@ -118,9 +118,14 @@ where
         thread: Some(thread),
         shared: Arc::clone(&shared),
         jobs: Vec::new(),
-        led: None,
+        led_term: None,
     };
-    Ok(((member, files, Some(Box::new(thread))), shared))
+    let opened = Opened {
+        member,
+        files,
+        state: Some(Box::new(thread)),
+    };
+    Ok((opened, shared))
 }
 
 impl<S: StateMachine> SharedState<S> {
@@ -128,29 +133,31 @@ impl<S: StateMachine> SharedState<S> {
         self.machine.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn tenant(&self) -> MutexGuard<'_, Option<Waker>> {
-        self.tenant.lock().unwrap_or_else(PoisonError::into_inner)
+    fn shared_loop(&self) -> MutexGuard<'_, Option<Waker>> {
+        self.shared_loop
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Runs `tenant` on this thread, or returns it if the thread already has one.
-    pub(super) fn share_thread(&self, waker: Waker, tenant: Tenant) -> Option<Tenant> {
-        match &mut *self.tenant() {
-            Some(_) => return Some(tenant),
+    /// Runs `shared_loop` on this thread, or returns it if the thread already has one.
+    pub(super) fn share_thread(&self, waker: Waker, shared_loop: SharedLoop) -> Option<SharedLoop> {
+        match &mut *self.shared_loop() {
+            Some(_) => return Some(shared_loop),
             free => *free = Some(waker),
         }
-        self.give(Order::Share(tenant));
+        self.send_order(Order::Share(shared_loop));
         None
     }
 
     /// Returns false if the thread has exited.
-    fn give(&self, order: Order) -> bool {
+    fn send_order(&self, order: Order) -> bool {
         let is_taken = self.orders.send(order).is_ok();
-        self.wake_tenant();
+        self.wake_shared_loop();
         is_taken
     }
 
-    fn wake_tenant(&self) {
-        self.tenant().iter().for_each(Waker::wake_by_ref);
+    fn wake_shared_loop(&self) {
+        self.shared_loop().iter().for_each(Waker::wake_by_ref);
     }
 
     fn stop(&self, reason: Refusal) {
@@ -175,34 +182,34 @@ impl<S: Storage> SharedState<S> {
 }
 
 impl<S: Storage> Running<S> {
-    fn obey(&mut self, order: Order) {
+    fn execute(&mut self, order: Order) {
         match order {
             Order::Run(jobs) => jobs.into_iter().for_each(|job| self.run(job)),
-            Order::Tell(News::Removed) => self.shared.stop(Refusal::Removed),
-            Order::Tell(news) => self
+            Order::Notify(News::Removed) => self.shared.stop(Refusal::Removed),
+            Order::Notify(news) => self
                 .shared
                 .calls
                 .with(|caller, now| news.pass_to(caller, now)),
-            Order::Share(tenant) => {
-                tenant(&mut || self.obey_some());
-                *self.shared.tenant() = None;
+            Order::Share(shared_loop) => {
+                shared_loop(&mut || self.execute_batch());
+                *self.shared.shared_loop() = None;
             }
             Order::End => {
-                self.goes_on = false;
+                self.is_running = false;
                 self.shared.stop(Refusal::Stopped);
             }
         }
     }
 
-    fn obey_some(&mut self) -> bool {
+    fn execute_batch(&mut self) -> bool {
         for _ in 0..MAX_PER_CALL {
             match self.orders.try_recv() {
-                Ok(order) => self.obey(order),
-                Err(_) => return self.goes_on,
+                Ok(order) => self.execute(order),
+                Err(_) => return self.is_running,
             }
         }
-        self.shared.wake_tenant();
-        self.goes_on
+        self.shared.wake_shared_loop();
+        self.is_running
     }
 
     fn run(&self, job: Job) {
@@ -212,7 +219,7 @@ impl<S: Storage> Running<S> {
             .write()
             .unwrap_or_else(PoisonError::into_inner)
             .run(job);
-        self.node.done(done, Turn::There);
+        self.node.done(done, Turn::NodeThread);
         let machine = shared.machine();
         // Advance the applied index before delivering results, so that a caller can read its own write.
         shared
@@ -220,7 +227,7 @@ impl<S: Storage> Running<S> {
             .set(machine.applied(), machine.replica().time());
         shared
             .calls
-            .answer(|caller| machine.tell(caller, &outcomes));
+            .deliver(|caller| machine.tell(caller, &outcomes));
     }
 }
 
@@ -232,7 +239,7 @@ impl<S: StateMachine> Drop for Running<S> {
 
 impl<S: StateMachine> Drop for MachineThread<S> {
     fn drop(&mut self) {
-        self.shared.give(Order::End);
+        self.shared.send_order(Order::End);
         let _ = self.thread.take().map(JoinHandle::join);
     }
 }
@@ -244,7 +251,10 @@ where
     fn run(&mut self, job: Job) -> bool {
         let is_urgent = job.is_urgent();
         self.jobs.push(job);
-        !is_urgent || self.shared.give(Order::Run(std::mem::take(&mut self.jobs)))
+        !is_urgent
+            || self
+                .shared
+                .send_order(Order::Run(std::mem::take(&mut self.jobs)))
     }
 
     fn notify(&self, notice: Notice) {
@@ -253,19 +263,19 @@ where
             Notice::Caller(News::Tick) if !self.shared.calls.has_deadline() => {}
             Notice::Caller(News::Removed) => {
                 // The status shows the removal at once, but the state machine's thread may lag.
-                self.shared.calls.refuse_as_removed();
-                self.shared.give(Order::Tell(News::Removed));
+                self.shared.calls.reject_as_removed();
+                self.shared.send_order(Order::Notify(News::Removed));
             }
-            Notice::Caller(news) => _ = self.shared.give(Order::Tell(news)),
+            Notice::Caller(news) => _ = self.shared.send_order(Order::Notify(news)),
             _ => {}
         }
     }
 
     fn publish(&mut self, view: &View) {
         if let Some(tenure) = view.tenure
-            && self.led.replace(tenure.term) != Some(tenure.term)
+            && self.led_term.replace(tenure.term) != Some(tenure.term)
         {
-            self.shared.readers.begin_to_lead();
+            self.shared.readers.became_leader();
         }
     }
 }

@@ -30,7 +30,7 @@ use machine::SharedState;
 use promise::wait;
 
 pub use backup::BackupError;
-pub(crate) use machine::Tenant;
+pub(crate) use machine::SharedLoop;
 pub use proposal::Proposal;
 pub use recover::recover;
 
@@ -38,7 +38,7 @@ pub use recover::recover;
 pub const MAX_COMMAND: usize = raft_replica::MAX_COMMAND;
 
 /// How long [`propose`](Replicated::propose) and [`read`](Replicated::read) wait for a leader. An election takes about a second.
-const PATIENCE: Duration = Duration::from_secs(30);
+const BLOCKING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A handle to a replicated state machine, returned by [`replicate`]. It can be cloned, and used from any thread.
 ///
@@ -127,7 +127,7 @@ impl<S: Storage> Replicated<S> {
     /// [`CommandError::Refused`] if the command was not applied and never will be. [`CommandError::Unknown`] if it may have been applied.
     /// In that case, get its result with [`resume`](Replicated::resume); proposing it again could apply it twice.
     pub fn propose(&self, command: S::Command) -> Result<S::Answer, CommandError> {
-        self.proposal(command).wait(PATIENCE)
+        self.proposal(command).wait(BLOCKING_TIMEOUT)
     }
 
     /// The asynchronous version of [`propose`](Replicated::propose), for any runtime. The command is proposed when the future is first
@@ -157,8 +157,12 @@ impl<S: Storage> Replicated<S> {
         not(feature = "kv"),
         allow(dead_code, reason = "only the store calls it")
     )]
-    pub(crate) fn share_thread(&self, waker: std::task::Waker, tenant: Tenant) -> Option<Tenant> {
-        self.shared.share_thread(waker, tenant)
+    pub(crate) fn share_thread(
+        &self,
+        waker: std::task::Waker,
+        shared_loop: SharedLoop,
+    ) -> Option<SharedLoop> {
+        self.shared.share_thread(waker, shared_loop)
     }
 
     /// Waits for the result of a command that [may have been applied](CommandError::Unknown). This never applies it a second time.
@@ -178,7 +182,7 @@ impl<S: Storage> Replicated<S> {
         if self.is_latest() {
             return self.try_peek(look);
         }
-        let latest = wait(&mut Box::pin(self.catch_up()), PATIENCE);
+        let latest = wait(&mut Box::pin(self.catch_up()), BLOCKING_TIMEOUT);
         latest.unwrap_or(Err(Refusal::NoLeader))?;
         self.try_peek(look)
     }
@@ -229,8 +233,8 @@ impl<S: Storage> Replicated<S> {
     pub fn catch_up(&self) -> impl Future<Output = Result<LogIndex, Refusal>> + Send + use<S> {
         let (applied, input) = self.shared.readers.begin_read(self.node.shared());
         if let Some(input) = input {
-            self.node.requests().leave(input);
-            self.node.requests().cause(Turn::There);
+            self.node.requests().enqueue(input);
+            self.node.requests().schedule(Turn::NodeThread);
         }
         let readers = Arc::clone(&self.shared.readers);
         async move { applied.await.ok_or_else(|| readers.refusal()) }

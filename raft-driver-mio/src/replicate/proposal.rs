@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use raft_replica::{Caller, CommandError, Prepared, Refusal, StateMachine};
 
-use super::calls::{Answer, Call, Calls, Conclude};
+use super::calls::{Call, Calls, CommandResult, Conclude};
 use super::promise::wait;
 
 /// The pending result of a command. Await it on any runtime, or block on it with [`wait`](Proposal::wait).
@@ -90,10 +90,12 @@ impl<S: StateMachine> Proposal<S> {
         self.end(Caller::abandon)
     }
 
-    fn end(mut self, conclude: Conclude<S>) -> Answer<S> {
+    fn end(mut self, conclude: Conclude<S>) -> CommandResult<S> {
         let refusal = match self.take_stage() {
             Stage::New(_) => Refusal::Busy,
-            Stage::Proposed(call) if !call.had_room && self.calls.withdraw(&call) => Refusal::Busy,
+            Stage::Proposed(call) if !call.had_capacity && self.calls.withdraw(&call) => {
+                Refusal::Busy
+            }
             Stage::Proposed(mut call) => return self.calls.end(&mut call, conclude),
             Stage::Refused(refusal) => refusal,
         };
@@ -105,7 +107,7 @@ impl<S: StateMachine> Drop for Proposal<S> {
     fn drop(&mut self) {
         // A command that exceeds the queue limit may use memory only while its owner is waiting for it.
         if let Stage::Proposed(call) = &self.stage
-            && !call.had_room
+            && !call.had_capacity
         {
             self.calls.withdraw(call);
         }
@@ -121,15 +123,15 @@ impl<S: StateMachine> Future for Proposal<S> {
             Stage::Proposed(call) => Ok(call),
             Stage::Refused(refusal) => Err(refusal),
         };
-        let answer = match &mut call {
-            Ok(call) => Pin::new(&mut call.answer).poll(context).map(|answer| {
+        let result = match &mut call {
+            Ok(call) => Pin::new(&mut call.result).poll(context).map(|result| {
                 // The promise is empty if another proposal has resumed the same ticket.
-                answer.unwrap_or_else(|| self.calls.end(call, Caller::give_up))
+                result.unwrap_or_else(|| self.calls.end(call, Caller::give_up))
             }),
             Err(refusal) => Poll::Ready(Err(CommandError::Refused(*refusal))),
         };
         self.stage = call.map_or_else(Stage::Refused, Stage::Proposed);
-        answer
+        result
     }
 }
 

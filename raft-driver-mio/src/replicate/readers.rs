@@ -13,12 +13,12 @@ use crate::shared::Shared;
 
 /// The state machine's progress, and the threads and tasks that are waiting for it.
 #[derive(Default)]
-pub(super) struct Readers(Mutex<Reached>);
+pub(super) struct Readers(Mutex<Progress>);
 
 type Waiting<K> = Vec<(K, Supplier<LogIndex>)>;
 
 #[derive(Default)]
-struct Reached {
+struct Progress {
     applied: LogIndex,
     waiting: Waiting<LogIndex>,
     pending: PendingReads,
@@ -40,19 +40,19 @@ fn push<K>(waiting: &mut Waiting<K>, key: K, supplier: Supplier<LogIndex>) {
 }
 
 /// Wakes `ready`, and the readers that may proceed. The lock is released first, because a waker may poll its task at once.
-fn wake_ready(mut reached: MutexGuard<'_, Reached>, mut ready: Vec<Supplier<LogIndex>>) {
-    let Reached { pending, reads, .. } = &mut *reached;
+fn wake_ready(mut progress: MutexGuard<'_, Progress>, mut ready: Vec<Supplier<LogIndex>>) {
+    let Progress { pending, reads, .. } = &mut *progress;
     let count = reads.partition_point(|(token, _)| pending.is_ready(*token));
     ready.extend(reads.drain(..count).map(|(_, supplier)| supplier));
-    let applied = reached.applied;
-    drop(reached);
+    let applied = progress.applied;
+    drop(progress);
     for supplier in ready {
         supplier.supply(applied);
     }
 }
 
 impl Readers {
-    fn lock(&self) -> MutexGuard<'_, Reached> {
+    fn lock(&self) -> MutexGuard<'_, Progress> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -62,11 +62,11 @@ impl Readers {
 
     /// The cluster time: the timestamp of the last entry, plus the time since it was applied.
     pub(super) fn time(&self) -> Duration {
-        let reached = self.lock();
-        reached.time + reached.at.map_or(Duration::ZERO, |at| at.elapsed())
+        let progress = self.lock();
+        progress.time + progress.at.map_or(Duration::ZERO, |at| at.elapsed())
     }
 
-    pub(super) fn begin_to_lead(&self) {
+    pub(super) fn became_leader(&self) {
         self.lock().at = Some(Instant::now());
     }
 
@@ -77,59 +77,59 @@ impl Readers {
 
     /// Returns a promise of the applied index, which resolves once that has reached `index`.
     pub(super) fn reaches(&self, index: LogIndex) -> Promise<LogIndex> {
-        let ((supplier, promise), mut reached) = (promise(), self.lock());
-        if reached.applied >= index {
-            supplier.supply(reached.applied);
-        } else if reached.end.is_none() {
-            push(&mut reached.waiting, index, supplier);
+        let ((supplier, promise), mut progress) = (promise(), self.lock());
+        if progress.applied >= index {
+            supplier.supply(progress.applied);
+        } else if progress.end.is_none() {
+            push(&mut progress.waiting, index, supplier);
         }
         promise
     }
 
     /// Whether a linearizable read may proceed at once.
     pub(super) fn is_latest(&self, node: &Shared) -> bool {
-        let reached = self.lock();
-        node.judge(|view, now| reached.pending.is_latest(view, now))
+        let progress = self.lock();
+        node.with_view(|view, now| progress.pending.is_latest(view, now))
     }
 
     /// Starts a linearizable read. Returns a promise of the applied index, and an input if the member must obtain a read index.
     pub(super) fn begin_read(&self, node: &Shared) -> (Promise<LogIndex>, Option<Input>) {
-        let ((supplier, promise), mut reached) = (promise(), self.lock());
-        if reached.end.is_some() {
+        let ((supplier, promise), mut progress) = (promise(), self.lock());
+        if progress.end.is_some() {
             return (promise, None);
         }
         // The view is taken under the lock. An older view could release the read of another thread that began after it.
-        let (token, input) = node.judge(|view, now| reached.pending.begin(view, now));
-        push(&mut reached.reads, token, supplier);
-        wake_ready(reached, Vec::new());
+        let (token, input) = node.with_view(|view, now| progress.pending.begin(view, now));
+        push(&mut progress.reads, token, supplier);
+        wake_ready(progress, Vec::new());
         (promise, input)
     }
 
     pub(super) fn set_read_index(&self, token: Token, index: LogIndex) {
-        let mut reached = self.lock();
-        reached.pending.set_read_index(token, index);
-        wake_ready(reached, Vec::new());
+        let mut progress = self.lock();
+        progress.pending.set_read_index(token, index);
+        wake_ready(progress, Vec::new());
     }
 
     pub(super) fn set(&self, applied: LogIndex, time: Duration) {
-        let mut reached = self.lock();
-        if time != reached.time {
-            reached.at = Some(Instant::now());
+        let mut progress = self.lock();
+        if time != progress.time {
+            progress.at = Some(Instant::now());
         }
-        reached.applied = applied;
-        reached.time = time;
-        reached.pending.set_applied(applied);
-        let arrived = reached.waiting.extract_if(.., |(at, _)| *at <= applied);
+        progress.applied = applied;
+        progress.time = time;
+        progress.pending.set_applied(applied);
+        let arrived = progress.waiting.extract_if(.., |(at, _)| *at <= applied);
         let arrived = arrived.map(|(_, supplier)| supplier).collect();
-        wake_ready(reached, arrived);
+        wake_ready(progress, arrived);
     }
 
     pub(super) fn stop(&self, reason: Refusal) {
-        let mut reached = self.lock();
-        reached.end.get_or_insert(reason);
-        let ended = (take(&mut reached.waiting), take(&mut reached.reads));
+        let mut progress = self.lock();
+        progress.end.get_or_insert(reason);
+        let ended = (take(&mut progress.waiting), take(&mut progress.reads));
         // Release the lock first, because a waker may poll its task immediately.
-        drop(reached);
+        drop(progress);
         drop(ended);
     }
 }
@@ -141,12 +141,12 @@ mod tests {
     #[test]
     fn waits_that_have_ended_take_no_memory() {
         let readers = Readers::default();
-        let mut patient = readers.reaches(LogIndex(1));
+        let mut waiter = readers.reaches(LogIndex(1));
         for _ in 0..1_000 {
             drop(readers.reaches(LogIndex(1)));
         }
         assert!(readers.lock().waiting.len() < 10);
         readers.set(LogIndex(1), Duration::ZERO);
-        assert_eq!(patient.take(), Some(LogIndex(1)));
+        assert_eq!(waiter.take(), Some(LogIndex(1)));
     }
 }

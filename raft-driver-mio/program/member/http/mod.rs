@@ -1,7 +1,7 @@
 //! The HTTP server for monitoring and load balancers. Each connection has its own thread, and serves one request.
 
-mod answers;
 mod metrics;
+mod routes;
 mod source;
 
 use std::collections::VecDeque;
@@ -14,15 +14,15 @@ use std::time::{Duration, Instant};
 use raft_driver_mio::Handle;
 use tracing::info;
 
-use answers::Answer;
+use routes::Response;
 use source::Source;
 
 /// Beyond this limit, a new connection evicts the oldest.
 const MAX_CONNECTIONS: usize = 64;
 /// The maximum lifetime of a connection.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay after accept(2) fails, for example because too many files are open.
-const RETRY: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The maximum size of the request line and headers, in bytes.
 const MAX_HEAD: usize = 8192;
 const MAX_HEADERS: usize = 64;
@@ -50,7 +50,7 @@ fn accept(listener: &TcpListener, source: &Arc<Mutex<Source>>) {
     let mut connections: VecDeque<Weak<TcpStream>> = VecDeque::new();
     for stream in listener.incoming() {
         let Ok(stream) = stream.map(Arc::new) else {
-            thread::sleep(RETRY);
+            thread::sleep(ACCEPT_RETRY_DELAY);
             continue;
         };
         connections.retain(|connection| connection.strong_count() > 0);
@@ -71,25 +71,25 @@ fn accept(listener: &TcpListener, source: &Arc<Mutex<Source>>) {
 
 /// Serves one request. Any error closes the connection.
 fn serve(mut stream: &TcpStream, source: &Mutex<Source>) -> io::Result<()> {
-    let deadline = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + CONNECTION_TIMEOUT;
     let left = || match deadline.saturating_duration_since(Instant::now()) {
         Duration::ZERO => Err(io::Error::from(io::ErrorKind::TimedOut)),
         left => Ok(Some(left)),
     };
     let (mut head, mut buffer) = (Vec::new(), [0; 1024]);
-    let answer = loop {
+    let response = loop {
         stream.set_read_timeout(left()?)?;
         let read = stream.read(&mut buffer)?;
         head.extend(buffer.iter().take(read));
-        if let Some(answer) = answer_to(&head, source) {
-            break answer;
+        if let Some(response) = response_to(&head, source) {
+            break response;
         }
         if read == 0 {
             return Ok(());
         }
     };
     stream.set_write_timeout(left()?)?;
-    stream.write_all(&answer.bytes())?;
+    stream.write_all(&response.bytes())?;
     stream.shutdown(Shutdown::Write)?;
     // Wait for the client to close. Otherwise, bytes that it is still sending would reset the connection before it has read the response.
     loop {
@@ -101,19 +101,19 @@ fn serve(mut stream: &TcpStream, source: &Mutex<Source>) -> io::Result<()> {
 }
 
 /// Returns the response, or `None` if the request is still incomplete.
-fn answer_to(head: &[u8], source: &Mutex<Source>) -> Option<Answer> {
+fn response_to(head: &[u8], source: &Mutex<Source>) -> Option<Response> {
     let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
     let mut request = httparse::Request::new(&mut headers);
     match request.parse(head) {
         Ok(httparse::Status::Complete(_)) => {
             let method = request.method.unwrap_or_default();
             let path = request.path.unwrap_or_default();
-            Some(answers::to(method, path, source))
+            Some(routes::respond(method, path, source))
         }
         Ok(httparse::Status::Partial) if head.len() < MAX_HEAD => None,
         Ok(httparse::Status::Partial) | Err(httparse::Error::TooManyHeaders) => {
-            Some(answers::too_large())
+            Some(routes::too_large())
         }
-        Err(_) => Some(answers::not_understood()),
+        Err(_) => Some(routes::bad_request()),
     }
 }

@@ -8,7 +8,7 @@ use raft_driver_mio::{Handle, Status};
 /// How long a status is cached.
 const MAX_AGE: Duration = Duration::from_millis(50);
 /// How long to wait for the node's response.
-const TIMEOUT: Duration = Duration::from_millis(250);
+const STATUS_TIMEOUT: Duration = Duration::from_millis(250);
 
 pub(super) struct Source {
     /// Provides the lease and the last published status without blocking.
@@ -41,10 +41,10 @@ impl Source {
                 return None;
             }
             // A late response is discarded, because its age is unknown.
-            let answer = self.node.request_status().ok()?;
-            match answer.recv_timeout(TIMEOUT) {
+            let response = self.node.request_status().ok()?;
+            match response.recv_timeout(STATUS_TIMEOUT) {
                 Ok(status) => self.latest = Some((Instant::now(), status)),
-                Err(RecvTimeoutError::Timeout) => self.pending = Some(answer),
+                Err(RecvTimeoutError::Timeout) => self.pending = Some(response),
                 Err(RecvTimeoutError::Disconnected) => {}
             }
         }
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_late_answer_is_ignored() {
+    fn a_late_response_is_ignored() {
         let dir = tempfile::tempdir().expect("a directory");
         let listen = SocketAddr::from(([127, 0, 0, 1], 0));
         let mut settings = Settings::new("source", NodeId(1), listen, dir.path().join("1"));
@@ -73,8 +73,8 @@ mod tests {
         let mut late = node.status().expect("it runs");
         late.uptime_seconds = 1e9;
         let mut source = Source::new(node, "source".to_owned());
-        let (sender, answer) = sync_channel(1);
-        source.pending = Some(answer);
+        let (sender, response) = sync_channel(1);
+        source.pending = Some(response);
         assert!(source.status().is_none(), "it hangs");
         sender.send(late).expect("room");
         let mut shown = None;

@@ -19,7 +19,7 @@ use line::Style;
 pub(crate) use line::Format;
 
 /// The capacity of the queue, in lines.
-const MAX_WAITING: usize = 1024;
+const QUEUE_CAPACITY: usize = 1024;
 /// Timeout for writing the last lines.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -76,7 +76,7 @@ impl Queue {
 
     fn push(&self, line: String) {
         let mut waiting = self.lock();
-        if waiting.dropped == 0 && waiting.lines.len() < MAX_WAITING {
+        if waiting.dropped == 0 && waiting.lines.len() < QUEUE_CAPACITY {
             waiting.lines.push(line);
         } else {
             waiting.dropped += 1;

@@ -25,7 +25,7 @@ use crate::clock::now;
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
 /// A timeout that only a hung test reaches.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TEST_TIMEOUT: Duration = Duration::from_secs(120);
 const BYTES: usize = 1 << 30;
 const HEARTBEAT: Duration = Duration::from_millis(5);
 
@@ -33,7 +33,7 @@ const HEARTBEAT: Duration = Duration::from_millis(5);
 struct Node {
     network: Network,
     received: Vec<Packet>,
-    room: usize,
+    credit: usize,
     poll: Poll,
 }
 
@@ -47,14 +47,14 @@ impl Node {
         self.network.flush(self.poll.registry());
         while let Some(event) = self.network.endpoint.next_event() {
             if let Event::Input(Input::Link { event, .. }) = event
-                && let LinkEvent::Room(_, room) = event
+                && let LinkEvent::Room(_, credit) = event
             {
-                self.room = room;
+                self.credit = credit;
             }
         }
     }
 
-    fn ask_for_room(&mut self) {
+    fn request_credit(&mut self) {
         let order = LinkOrder::Connect(B, Channel::Bulk);
         self.network.endpoint.obey(now(), order);
     }
@@ -69,7 +69,7 @@ fn connected() -> [Node; 2] {
         let listen = socket.local_addr().unwrap();
         let mut settings = Settings::new(identity, &config, listen, Instant::now());
         // Long enough that a pause on a busy machine is not mistaken for a network outage.
-        settings.election_timeout = PATIENCE;
+        settings.election_timeout = TEST_TIMEOUT;
         settings.peers = vec![peer];
         socket.set_nonblocking(true).unwrap();
         set_socket_recv_buffer_size(&socket, 1 << 19).unwrap();
@@ -78,17 +78,17 @@ fn connected() -> [Node; 2] {
         Node {
             network: Network::new(settings, socket, poll.registry(), waker).unwrap(),
             received: Vec::new(),
-            room: 0,
+            credit: 0,
             poll,
         }
     });
-    nodes[0].ask_for_room();
-    run_until(&mut nodes, |[a, _]| a.room > 0);
+    nodes[0].request_credit();
+    run_until(&mut nodes, |[a, _]| a.credit > 0);
     nodes
 }
 
 fn run_until(nodes: &mut [Node; 2], condition: impl Fn(&[Node; 2]) -> bool) {
-    let deadline = now() + PATIENCE;
+    let deadline = now() + TEST_TIMEOUT;
     while !condition(nodes) {
         assert!(now() < deadline);
         for node in nodes.iter_mut() {
@@ -105,7 +105,7 @@ fn frames_arrive_whole_and_in_order() {
     for joins in [true, false] {
         let mut nodes = connected();
         for node in nodes.iter_mut().filter(|_| !joins) {
-            node.network.socket.joined = None;
+            node.network.socket.offload = None;
         }
         let frames = [0, 1, 1000, 3_000_000, 5].map(|size| Bytes::from(vec![size as u8; size]));
         for mut frame in frames.clone() {
@@ -166,22 +166,22 @@ fn lead(node: &mut Node, done: &AtomicBool) -> (usize, Vec<Duration>) {
             });
             node.network.send(B, Packet::Message(heartbeat));
         }
-        while left > 0 && node.room > 0 {
+        while left > 0 && node.credit > 0 {
             node.network.send(B, Packet::Bulk(piece.clone()));
-            node.room = node.room.saturating_sub(piece.len());
+            node.credit = node.credit.saturating_sub(piece.len());
             left -= piece.len();
             if left == 0 {
                 node.network.send(B, Packet::BulkEnded { complete: true });
-            } else if node.room == 0 {
-                node.ask_for_room();
+            } else if node.credit == 0 {
+                node.request_credit();
             }
         }
         node.turn();
         for event in node.received.drain(..) {
             if let Packet::Message(message) = event
-                && let Message::HeartbeatResponse(answer) = message
+                && let Message::HeartbeatResponse(response) = message
             {
-                delays.push(sent[answer.round.0 as usize - 1].elapsed());
+                delays.push(sent[response.round.0 as usize - 1].elapsed());
             }
         }
         wait(node, sent.last().map(|at| *at + HEARTBEAT));
@@ -201,14 +201,14 @@ fn follow(node: &mut Node, done: &AtomicBool) {
                     let Message::Heartbeat(heartbeat) = message else {
                         continue;
                     };
-                    let answer = Message::HeartbeatResponse(HeartbeatResponse {
+                    let response = Message::HeartbeatResponse(HeartbeatResponse {
                         term: heartbeat.term,
                         success: true,
                         round: heartbeat.round,
                         can_campaign: true,
                         commit: LogIndex(0),
                     });
-                    node.network.send(A, Packet::Message(answer));
+                    node.network.send(A, Packet::Message(response));
                 }
                 Packet::Bulk(bytes) => received += bytes.len(),
                 Packet::BulkEnded { .. } => done.store(true, Ordering::Relaxed),

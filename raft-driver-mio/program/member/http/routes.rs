@@ -11,7 +11,7 @@ use super::source::Source;
 const OK: &str = "200 OK";
 const UNAVAILABLE: &str = "503 Service Unavailable";
 
-pub(super) struct Answer {
+pub(super) struct Response {
     status: &'static str,
     /// The content type and other headers.
     headers: &'static str,
@@ -20,9 +20,9 @@ pub(super) struct Answer {
     head_only: bool,
 }
 
-impl Answer {
-    fn new(status: &'static str, headers: &'static str, body: String) -> Answer {
-        Answer {
+impl Response {
+    fn new(status: &'static str, headers: &'static str, body: String) -> Response {
+        Response {
             status,
             headers,
             body,
@@ -30,14 +30,14 @@ impl Answer {
         }
     }
 
-    fn error(status: &'static str, text: &str) -> Answer {
+    fn error(status: &'static str, text: &str) -> Response {
         let headers = "text/plain; charset=utf-8\r\nAllow: GET, HEAD, OPTIONS";
-        Answer::new(status, headers, format!("{text}\n"))
+        Response::new(status, headers, format!("{text}\n"))
     }
 
-    fn json(yes: bool, body: &Value) -> Answer {
+    fn json(yes: bool, body: &Value) -> Response {
         let status = if yes { OK } else { UNAVAILABLE };
-        Answer::new(status, "application/json", format!("{body}\n"))
+        Response::new(status, "application/json", format!("{body}\n"))
     }
 
     pub(super) fn bytes(self) -> Vec<u8> {
@@ -53,49 +53,49 @@ impl Answer {
     }
 }
 
-pub(super) fn not_understood() -> Answer {
-    Answer::error("400 Bad Request", "this is not an HTTP/1.1 request")
+pub(super) fn bad_request() -> Response {
+    Response::error("400 Bad Request", "this is not an HTTP/1.1 request")
 }
 
-pub(super) fn too_large() -> Answer {
+pub(super) fn too_large() -> Response {
     let status = "431 Request Header Fields Too Large";
-    Answer::error(status, "too many headers, or headers too long")
+    Response::error(status, "too many headers, or headers too long")
 }
 
 /// Routes a request. HEAD and OPTIONS are supported because load balancers use them.
-pub(super) fn to(method: &str, target: &str, source: &Mutex<Source>) -> Answer {
+pub(super) fn respond(method: &str, target: &str, source: &Mutex<Source>) -> Response {
     if !["GET", "HEAD", "OPTIONS"].contains(&method) {
-        return Answer::error("405 Method Not Allowed", "use GET, HEAD or OPTIONS");
+        return Response::error("405 Method Not Allowed", "use GET, HEAD or OPTIONS");
     }
     let source = &mut *source.lock().unwrap_or_else(PoisonError::into_inner);
-    let mut answer = match target.split('?').next().unwrap_or(target) {
+    let mut response = match target.split('?').next().unwrap_or(target) {
         "/leader" => leader(source),
         "/livez" => {
             let alive = source.status().is_some();
-            Answer::json(alive, &json!({ "alive": alive }))
+            Response::json(alive, &json!({ "alive": alive }))
         }
         "/readyz" => ready(source.status()),
         "/status" => match source.status().map(serde_json::to_value) {
-            Some(Ok(status)) => Answer::json(true, &status),
-            Some(Err(_)) | None => Answer::json(false, &json!({ "alive": false })),
+            Some(Ok(status)) => Response::json(true, &status),
+            Some(Err(_)) | None => Response::json(false, &json!({ "alive": false })),
         },
         "/metrics" => {
             let headers = "text/plain; version=0.0.4; charset=utf-8";
-            Answer::new(OK, headers, metrics::render(source))
+            Response::new(OK, headers, metrics::render(source))
         }
         _ => {
             let paths = "the paths are /leader, /livez, /readyz, /status and /metrics";
-            Answer::error("404 Not Found", paths)
+            Response::error("404 Not Found", paths)
         }
     };
-    answer.head_only = method != "GET";
-    answer
+    response.head_only = method != "GET";
+    response
 }
 
 /// Reports whether this node is ready, and why.
-fn ready(status: Option<&Status>) -> Answer {
+fn ready(status: Option<&Status>) -> Response {
     let Some(status @ Status { log: Some(log), .. }) = status else {
-        return Answer::json(false, &json!({ "ready": false }));
+        return Response::json(false, &json!({ "ready": false }));
     };
     let me = log.members.iter().find(|it| it.id == status.node_id);
     let joined = me.is_some_and(|me| me.votes);
@@ -110,11 +110,11 @@ fn ready(status: Option<&Status>) -> Answer {
         "cannot_commit": log.cannot_commit,
         "waits_for": log.waits_for,
     });
-    Answer::json(ready, &body)
+    Response::json(ready, &body)
 }
 
 /// Reports whether this node may act as leader right now. Never waits for the node.
-fn leader(source: &Source) -> Answer {
+fn leader(source: &Source) -> Response {
     let active = source.node.serving().is_some();
     let lease = source.node.lease();
     let status = source.node.latest();
@@ -124,7 +124,7 @@ fn leader(source: &Source) -> Answer {
         "leader": status.leader,
         "lease_remaining_seconds": lease.map_or(0.0, |(_, left)| left.as_secs_f64()),
     });
-    Answer::json(active, &body)
+    Response::json(active, &body)
 }
 
 #[cfg(test)]
@@ -145,9 +145,9 @@ mod tests {
             let mut status = Status::default();
             status.leader = Some(status.node_id);
             status.log = serde_json::from_value(log).unwrap();
-            let answer = ready(Some(&status));
-            assert_eq!(answer.status, expected);
-            assert!(answer.body.contains(&format!("\"{field}\":{value}")));
+            let response = ready(Some(&status));
+            assert_eq!(response.status, expected);
+            assert!(response.body.contains(&format!("\"{field}\":{value}")));
         }
     }
 }

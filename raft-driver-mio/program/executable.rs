@@ -14,15 +14,15 @@ const DEFAULT_PATH: &str = "/bin:/usr/bin";
 
 /// A program that cannot be executed.
 #[derive(Debug)]
-pub(crate) struct ProgramError {
+pub(crate) struct ExecError {
     program: OsString,
     error: io::Error,
 }
 
-impl ProgramError {
-    pub(crate) fn new(program: &OsStr, error: io::Error) -> ProgramError {
+impl ExecError {
+    pub(crate) fn new(program: &OsStr, error: io::Error) -> ExecError {
         let program = program.to_owned();
-        ProgramError { program, error }
+        ExecError { program, error }
     }
 
     /// The exit status, as in env(1).
@@ -34,7 +34,7 @@ impl ProgramError {
     }
 }
 
-impl fmt::Display for ProgramError {
+impl fmt::Display for ExecError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let program = self.program.display();
         match self.error.kind() {
@@ -48,7 +48,7 @@ impl fmt::Display for ProgramError {
 }
 
 /// Searches for the command as execvp(3) does.
-pub(crate) fn find(command: &[OsString]) -> Result<(), ProgramError> {
+pub(crate) fn find(command: &[OsString]) -> Result<(), ExecError> {
     let program = command.first().map_or(OsStr::new(""), OsString::as_os_str);
     let mut reason = io::ErrorKind::NotFound.into();
     for path in candidates(program) {
@@ -58,7 +58,7 @@ pub(crate) fn find(command: &[OsString]) -> Result<(), ProgramError> {
             Err(error) => reason = error,
         }
     }
-    Err(ProgramError::new(program, reason))
+    Err(ExecError::new(program, reason))
 }
 
 fn candidates(program: &OsStr) -> Vec<PathBuf> {
