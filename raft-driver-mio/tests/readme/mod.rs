@@ -1,28 +1,42 @@
-//! The programs and commands of the README. Their settings are validated as printed, and then run on the loopback.
+//! Runs the README's code and commands. The Rust example runs exactly as printed, and `raft exec` is moved to loopback.
 //!
-//! The other files here are the page's code, letter for letter. The simulator's tests run `check.rs`.
+//! The other files here contain the README's Rust code. The simulator's tests run `check.rs`, and share `machine.rs`.
 #![cfg(all(feature = "cli", target_os = "linux"))]
 
 use std::io::Write;
+use std::net::{TcpListener, UdpSocket};
 use std::process::{Command, Stdio};
 
 use crate::common::hosts::{Hosts, Lines, Node, Process, leader, raft, said};
+use crate::common::{directory, wait_until};
 
-/// The first bytes of the addresses on the page.
-const PRINTED: &str = "10.0.0.";
-/// The variable that tells a member the bytes to use instead.
-const SUBNET: &str = "TEST_SUBNET";
+// These are never compiled as modules. Declaring them makes `cargo fmt` check the README's code.
+#[cfg(any())]
+mod check;
+#[cfg(any())]
+mod machine;
+#[cfg(any())]
+mod program;
 
-/// The page's blocks of code in one language.
+/// Set in the processes that run the example.
+const RUN_EXAMPLE: &str = "TEST_README_EXAMPLE";
+/// The UDP ports that the example binds on 127.0.0.1.
+const PORTS: [u16; 3] = [7411, 7412, 7413];
+
+fn readme() -> String {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../README.md");
+    std::fs::read_to_string(path).expect("the README")
+}
+
+/// The README's code blocks in one language.
 fn blocks(language: &str) -> Vec<String> {
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../README.md"));
-    let page = page.expect("the README");
+    let page = readme();
     let blocks = page.split("```").skip(1).step_by(2);
     let code = |block: &str| Some(block.strip_prefix(language)?.split_once('\n')?.1.to_owned());
     blocks.filter_map(code).collect()
 }
 
-/// The words after `start` in the page's first command that begins with it.
+/// The words after `start` in the README's first command that starts with it.
 fn arguments(start: &str) -> Vec<String> {
     let commands = blocks("sh").concat().replace("\\\n", "");
     let rest = commands.lines().find_map(|line| line.strip_prefix(start));
@@ -33,84 +47,54 @@ fn arguments(start: &str) -> Vec<String> {
         .collect()
 }
 
-/// Three hosts with the page's key, and the first bytes of their addresses.
-fn hosts() -> (Hosts, String) {
-    let hosts = Hosts::new(3);
-    let (code, _, error) = said(
-        raft(["keygen"])
-            .args(arguments("raft keygen"))
-            .current_dir(&hosts.dir),
-    );
-    assert_eq!(code, Some(0), "{error}");
-    let subnet = hosts.address(1).replace("1:7400", "");
-    (hosts, subnet)
+/// Waits until the example's ports are free. The returned listener is a lock that keeps concurrent test runs from using them.
+fn reserve_ports() -> TcpListener {
+    let is_free = |port: &u16| UdpSocket::bind(("127.0.0.1", *port)).is_ok();
+    let mut lock = None;
+    wait_until("the ports of the README's example are free", || {
+        let listener = TcpListener::bind(("127.0.0.1", PORTS[0])).ok();
+        lock = listener.filter(|_| PORTS.iter().all(is_free));
+        lock.is_some()
+    });
+    lock.expect("a lock")
 }
 
 mod printed {
-    /// The library, with a `replicate` that moves the member to the loopback.
-    mod raft_driver_mio {
-        use std::net::SocketAddr;
-
-        pub(super) use ::raft_driver_mio::{Keyring, Settings, raft_core, raft_replica};
-        use ::raft_driver_mio::{Replicated, StartError};
-
-        use super::Visits;
-        use crate::readme::{PRINTED, SUBNET};
-
-        pub(super) fn replicate(
-            mut settings: Settings,
-            state: Visits,
-        ) -> Result<Replicated<Visits>, StartError> {
-            settings.validate().expect("valid settings as printed");
-            let subnet = std::env::var(SUBNET).expect("a subnet");
-            let moved = |address: String| -> SocketAddr {
-                let rest = address.strip_prefix(PRINTED).expect("a known subnet");
-                format!("{subnet}{rest}").parse().expect("an address")
-            };
-            settings.listen =
-                moved(settings.listen.address().expect("an address").to_string()).into();
-            for (_, address) in &mut settings.peers {
-                *address = moved(address.to_string()).into();
-            }
-            ::raft_driver_mio::replicate(settings, state)
-        }
-    }
-
-    include!("machine.rs");
     include!("program.rs");
 
     #[test]
     #[ignore = "another test runs it as a process"]
     fn member() {
-        if std::env::var_os(super::SUBNET).is_some() {
+        if std::env::var_os(super::RUN_EXAMPLE).is_some() {
             main().expect("no error");
         }
     }
 }
 
 #[test]
-fn the_page_prints_the_tested_code() {
-    let program = concat!(include_str!("machine.rs"), "\n", include_str!("program.rs"));
-    assert_eq!(blocks("rust"), [program, include_str!("check.rs")]);
+fn the_readme_shows_the_tested_code() {
+    let machine = include_str!("machine.rs");
+    let program = include_str!("program.rs").replace("include!(\"machine.rs\");\n", machine);
+    assert_eq!(blocks("rust"), [&program, include_str!("check.rs")]);
 }
 
 #[test]
-fn the_first_program_counts_on_three_hosts_and_after_a_restart() {
-    let (hosts, subnet) = hosts();
-    let printed = arguments("cargo run -- 1");
+fn the_example_runs_as_printed_and_keeps_its_count_across_a_restart() {
+    let (_ports, dir) = (reserve_ports(), directory());
     let mut count = 0;
-    for more in [&printed[..], &[]] {
+    for _start in 0..2 {
         let mut members = ["1", "2", "3"].map(|id| {
+            assert!(readme().contains(&format!("`cargo run -- {id}`")));
             let mut command = Command::new(std::env::current_exe().expect("a path"));
-            // The harness takes the program's arguments for names of tests.
-            command.arg(id).args(more);
+            // The example reads the id from its first argument. The harness treats it as a filter that matches no test.
             command.args([
+                id,
                 "--exact",
                 "readme::printed::member",
                 "--ignored",
                 "--nocapture",
             ]);
-            command.env(SUBNET, &subnet).current_dir(&hosts.dir);
+            command.env(RUN_EXAMPLE, "1").current_dir(&dir);
             command.stdin(Stdio::piped()).stdout(Stdio::piped());
             Process(command.spawn().expect("it runs"))
         });
@@ -124,8 +108,15 @@ fn the_first_program_counts_on_three_hosts_and_after_a_restart() {
 }
 
 #[test]
-fn the_command_for_one_active_host_is_valid_and_runs() {
-    let (hosts, _) = hosts();
+fn the_exec_command_is_valid_and_runs() {
+    let hosts = Hosts::new(3);
+    let mut keygen = raft(["keygen"]);
+    keygen
+        .args(arguments("raft keygen"))
+        .current_dir(&hosts.dir);
+    let (code, _, error) = said(&mut keygen);
+    assert_eq!(code, Some(0), "{error}");
+
     let printed = arguments("raft exec");
     let options = printed.split(|word| word == "--").next().expect("options");
     let (code, _, error) = said(raft(["check-config"]).args(options).current_dir(&hosts.dir));
@@ -159,7 +150,7 @@ fn the_command_for_one_active_host_is_valid_and_runs() {
     assert_eq!(kv(2, &["get", "cursor"]).1.trim(), "17");
 }
 
-/// The repository has several packages with programs, so cargo refuses a URL alone.
+/// The repository has several packages with binaries, so cargo needs a package name.
 #[test]
 fn the_install_command_names_this_package() {
     assert_eq!(

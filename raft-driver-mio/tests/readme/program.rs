@@ -1,18 +1,29 @@
-use raft_driver_mio::{Keyring, Settings, raft_core::NodeId, replicate};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use raft_driver_mio::raft_core::NodeId;
+use raft_driver_mio::raft_replica::{At, StateMachine};
+use raft_driver_mio::{Settings, replicate};
+
+include!("machine.rs");
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let id: u8 = std::env::args().nth(1).ok_or("give an id: 1, 2 or 3")?.parse()?;
-    let host = |id| std::net::SocketAddr::from(([10, 0, 0, id], 7400));
-    let mut settings = Settings::new("visits", NodeId(id.into()), host(id), format!("visits-{id}"));
-    let peers = (1..=3).filter(|peer| *peer != id);
-    settings.peers = peers.map(|peer| (NodeId(peer.into()), host(peer).into())).collect();
-    settings.keys = Some(Keyring::read("cluster.key".as_ref())?);
-    settings.auto = true;
-    let visits = replicate(settings, Visits::default())?;   // any thread may use it
+    let id: u16 = std::env::args().nth(1).ok_or("missing node id")?.parse()?;
+    let address = |id: u16| SocketAddr::from(([127, 0, 0, 1], 7410 + id));
+    let dir = format!("visits-{id}");
+    let mut settings = Settings::new("visits", NodeId(id.into()), address(id), dir);
+    settings.peers = (1..=3)
+        .map(|id: u16| (NodeId(id.into()), address(id).into()))
+        .collect();
+    settings.auto = true; // Bootstrap, restart or rejoin, as needed.
+    let visits = replicate(settings, Visits::default())?;
+
     for page in std::io::stdin().lines() {
-        let n = visits.propose(page?)?;                     // runs once, and is on the disks of a majority
-        let pages = visits.read(|visits| visits.0.len())?;  // includes every answered command
-        println!("visit {n}, {pages} pages");
+        // Applied exactly once, after a majority has it on disk.
+        let count = visits.propose(page?)?;
+        // Reads are linearizable.
+        let pages = visits.read(|visits| visits.0.len())?;
+        println!("visit {count}, {pages} pages");
     }
     Ok(())
 }
