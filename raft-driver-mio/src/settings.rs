@@ -310,4 +310,18 @@ mod tests {
         assert_eq!(turn(5, 5), Turn { index: 2, of: 3 });
         assert_eq!(turn(1, 2), Turn { index: 1, of: 2 });
     }
+
+    #[test]
+    fn leadership_returns_to_preferred_voters_only_with_take_back() {
+        let listen = SocketAddr::from(([127, 0, 0, 1], 0));
+        let mut settings = Settings::new("test", NodeId(1), listen, "unused");
+        settings.prefer = vec![NodeId(2), NodeId(1)];
+        let config = Config::new(NodeId(1), Options::default()).expect("a configuration");
+        assert_eq!(settings.of_member(config.clone(), listen).take_back, []);
+        settings.take_back = true;
+        assert_eq!(
+            settings.of_member(config, listen).take_back,
+            settings.prefer
+        );
+    }
 }
