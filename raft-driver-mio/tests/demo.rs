@@ -41,11 +41,11 @@ fn no_count_is_lost_with_a_killed_leader() {
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     for count in [101, 202] {
         assert!(
-            text.contains(&format!("killed after count {count}: ")),
+            text.contains(&format!("at count {count}: ")),
             "{text}"
         );
     }
-    assert!(text.contains("203 counts, none lost"), "{text}");
+    assert!(text.contains("203 increments, none lost"), "{text}");
     assert_nothing_is_left(directory.path());
 }
 
@@ -55,7 +55,7 @@ fn long_run(directory: &Path) -> (Child, impl Iterator<Item = String>) {
     let mut child = command.stdout(Stdio::piped()).spawn().expect("it runs");
     let stdout = BufReader::new(child.stdout.take().expect("a pipe"));
     let mut lines = stdout.lines().map_while(Result::ok);
-    assert!(lines.any(|line| line.contains("three members count")));
+    assert!(lines.any(|line| line.contains("a counter on three members")));
     (child, lines)
 }
 

@@ -64,7 +64,7 @@ fn only_the_owner_can_read_a_new_key_file() {
 fn a_key_file_is_never_overwritten() {
     let file = key_file("not a key", 0o644);
     let error = Keyring::write_new(&file.path).unwrap_err();
-    assert!(error.to_string().contains("exists and is left"), "{error}");
+    assert!(error.to_string().contains("already exists"), "{error}");
     assert!(error.to_string().contains(file.path.to_str().unwrap()));
     assert_eq!(fs::read(&file.path).unwrap(), b"not a key");
 }
@@ -118,7 +118,7 @@ fn a_directory_is_no_key_file_whatever_its_mode() {
         fs::set_permissions(&directory, Permissions::from_mode(mode)).unwrap();
         let error = Keyring::read(directory.path()).unwrap_err();
         let words = error.to_string();
-        assert!(words.contains("no regular file"), "{words}");
+        assert!(words.contains("not a regular file"), "{words}");
         assert!(
             words.contains(directory.path().to_str().unwrap()),
             "{words}"

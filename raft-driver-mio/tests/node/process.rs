@@ -127,7 +127,7 @@ fn a_cluster_of_one_node_is_founded_only_with_the_option_alone() {
     let refused = finish(&mut raft(&options));
     assert_eq!(refused.status.code(), Some(78));
     let words = stderr(&refused);
-    let parts = ["--peer", "--alone", "leads without anybody's vote"];
+    let parts = ["--peer", "--alone", "elects itself"];
     assert!(parts.iter().all(|part| words.contains(part)), "{words}");
     options.push("--alone".to_owned());
     let alone = Node::spawn(raft(&options), 1, hosts.state_dir(1));
@@ -172,10 +172,10 @@ fn a_file_gives_the_same_options_and_the_command_line_wins() {
         ("heartbaet = \"10ms\"", ["heartbaet", "node.toml"]),
         ("heartbeat = \"10\"", ["`10`", "node.toml"]),
         ("heartbeat = 10", ["`10`", "a number and a unit"]),
-        ("election-timeout = 1.5", ["`1.5`", "as in 50ms"]),
+        ("election-timeout = 1.5", ["`1.5`", "such as 50ms"]),
         (
             "listen = \"host.example:7401\"",
-            ["`host.example:7401`", "A host name is no address"],
+            ["`host.example:7401`", "not a valid listen address"],
         ),
         ("alone = 2", ["alone", "node.toml"]),
     ] {
@@ -252,7 +252,7 @@ fn the_status_names_the_leader() {
     assert_eq!(stopped.status.code(), Some(3));
     let words = stderr(&stopped);
     assert!(
-        words.contains("no answer within 5 s: the process hangs or is stopped"),
+        words.contains("no response within 5 s: the process is hung or stopped"),
         "{words}"
     );
 }

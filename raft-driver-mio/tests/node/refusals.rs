@@ -35,7 +35,7 @@ fn wrong_options_are_named_with_a_remedy() {
         ),
         (
             with(&["--peer=2=[::1]:7402"]),
-            &["node 2", "[::1]:7402", "family"],
+            &["node 2", "[::1]:7402", "IPv4 or IPv6"],
         ),
         (
             with(&["--peer=2=127.0.0.1:1", "--peer=3=127.0.0.1:1"]),
@@ -65,7 +65,7 @@ fn wrong_options_are_named_with_a_remedy() {
     );
     for (option, part) in [
         ("--heartbeat=50", "50ms"),
-        ("--listen=host.example:7401", "A host name is no address"),
+        ("--listen=host.example:7401", "not a valid listen address"),
     ] {
         let output = output(&["node", option]);
         assert_eq!(output.status.code(), Some(2));
@@ -83,20 +83,20 @@ fn an_unusable_file_is_named_with_its_option() {
     let words = refused(&["--config=/nonexistent/file"]);
     assert!(words.contains("config: /nonexistent/file: "), "{words}");
     assert!(
-        words.contains("give a text file that you may read"),
+        words.contains("specify a readable text file"),
         "{words}"
     );
     let said = finish(&mut raft(["man", "--out=/nonexistent"]));
     let words = stderr(&said);
     assert_eq!(said.status.code(), Some(1), "{words}");
     assert!(words.contains("out: /nonexistent/raft.1: "), "{words}");
-    assert!(words.contains("give --out a directory"), "{words}");
+    assert!(words.contains("writable directory to --out"), "{words}");
     for state in ["/nonexistent/file", &hosts.path("")] {
         let said = finish(raft(["fence", "--term=1", "--state", state]).args(["--", "true"]));
         let words = stderr(&said);
         assert_eq!(said.status.code(), Some(125), "{words}");
         assert!(words.contains(&format!("state: {state}: ")), "{words}");
-        assert!(words.contains("give a file"), "{words}");
+        assert!(words.contains("specify a file"), "{words}");
     }
 }
 
@@ -128,16 +128,16 @@ fn peer_options_name_each_voter_once() {
     let state = format!("--state-dir={}", hosts.path("1"));
     let rest = ["--id=1", "--listen=127.0.0.1:7402", &state, "--init"];
     let cases: [(&[&str], &[&str]); 5] = [
-        (&[], &["--peer", "--alone", "without anybody's vote"]),
+        (&[], &["--peer", "--alone", "elects itself"]),
         (
             &["--alone", "--peer=2=127.0.0.1:7403"],
             &["alone: ", "--peer"],
         ),
         (
             &["--peer=1=127.0.0.1:7403,1=127.0.0.1:7404"],
-            &["node 1 is named twice"],
+            &["node 1 is listed twice"],
         ),
-        (&["--peer=1=127.0.0.1:7402"], &["there is none", "--alone"]),
+        (&["--peer=1=127.0.0.1:7402"], &["no peers are configured", "--alone"]),
         (
             &["--peer=2=127.0.0.1:7402"],
             &["node 2", "same address", "127.0.0.1:7402"],

@@ -202,18 +202,18 @@ fn a_bad_file_changes_nothing_and_is_reported_in_one_line() {
     fails(&[&key]);
     files.write_keys(first.id, &KEYS[..1]);
     let edits = [
-        ("20ms", "21ms", "heartbeat: it was 20ms and is 21ms now"),
+        ("20ms", "21ms", "heartbeat: changed from 20ms to 21ms"),
         ("id = ", "ID = ", "ID"),
         ("key-file", "insecure = true\nlog-level", "log-level"),
         (
             "id = ",
             "prefer = [2, 1]\nid = ",
-            "prefer: it was not given and is 2,1 now",
+            "prefer: changed from not set to 2,1",
         ),
         (
             "id = ",
             "hook-timeout = \"3s\"\nid = ",
-            "hook-timeout: it was 30s and is 3s now",
+            "hook-timeout: changed from 30s to 3s",
         ),
     ];
     for (from, to, word) in edits {
@@ -223,7 +223,7 @@ fn a_bad_file_changes_nothing_and_is_reported_in_one_line() {
     let own = format!("listen = {:?}\n", files.0.address(first.id));
     let moved = "listen = \"127.0.0.1:1\"\n";
     fs::write(&config, good.replace(&own, moved)).expect("a file");
-    fails(&["listen: it was ", "restart the node"]);
+    fails(&["listen: changed from ", "restart the node"]);
 
     fs::write(&config, &good).expect("a file");
     first.signal(Signal::HUP);

@@ -71,11 +71,11 @@ fn errors_in_a_file_for_all_hosts_name_the_place_and_the_remedy() {
     let of_two = format!("--peer=2={}", hosts.address(2));
     for (text, more, parts) in [
         (good.clone(), vec!["--id=4"], ["id: 4", "1, 2, 3"]),
-        (good.clone(), vec![], ["give --id", "`host`"]),
+        (good.clone(), vec![], ["pass --id", "`host`"]),
         (
             good.clone(),
             vec!["--id=1", &of_two],
-            ["[[node]]", "leave one of the two out"],
+            ["[[node]]", "remove either"],
         ),
         (
             format!("id = 1\n{good}"),
@@ -85,7 +85,7 @@ fn errors_in_a_file_for_all_hosts_name_the_place_and_the_remedy() {
         (
             format!("witness = true\n{good}"),
             vec!["--id=1"],
-            ["witness:", "for each node"],
+            ["witness:", "per node"],
         ),
         (
             good.replace("id = 2", "id = 1"),
@@ -155,7 +155,7 @@ fn the_command_line_has_precedence_over_the_environment_and_the_file() {
     wrong.env("RAFT_HEARTBEAT", "50");
     let (code, _, words) = said(&mut wrong);
     assert_eq!(code, Some(2));
-    assert!(words.contains("`50` is no duration"), "{words}");
+    assert!(words.contains("`50` is not a valid duration"), "{words}");
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn a_command_finds_its_node_by_the_file() {
     assert!(text.contains("node 1 at "), "{text}");
     let (code, _, words) = said(&mut raft(["status"]));
     assert_eq!(code, Some(78));
-    assert!(words.contains("give --state-dir"), "{words}");
+    assert!(words.contains("pass --state-dir"), "{words}");
     node.signal(Signal::TERM);
     assert_eq!(node.wait(), Some(0));
     assert_eq!(hosts.ask(1, &["status"]).0, Some(3));
@@ -206,7 +206,7 @@ fn check_config_checks_all_nodes_and_starts_nothing() {
         (good.replace("40ms", "400ms"), ["400ms", "--heartbeat"]),
         (
             good.replace(&two, "[::1]:7400"),
-            ["[::1]:7400", "one family"],
+            ["[::1]:7400", "IPv4 or IPv6"],
         ),
         (
             good.replace(&two, "beta.example:7400"),
@@ -219,7 +219,7 @@ fn check_config_checks_all_nodes_and_starts_nothing() {
         (good.replace("/key\"", "/no-key\""), ["node 1: ", "no-key"]),
         (
             good.replace("id = 3", "id = 2"),
-            ["node 1: ", "node 2 is named twice"],
+            ["node 1: ", "node 2 is listed twice"],
         ),
         (
             good.replace("state-dir", "state-dri"),

@@ -157,9 +157,9 @@ fn a_failed_transfer_names_the_leader() {
         let (code, words) = transfer_to_stopped_node(&hosts, &nodes, (first, dead), "2m");
         assert_eq!(code, Some(1), "{words}");
         let says = if itself {
-            format!("node {first} itself leads again, in term ")
+            format!("node {first} was re-elected in term ")
         } else {
-            format!("node {third} leads in term ")
+            format!("node {third} was elected in term ")
         };
         assert!(words.contains(&says), "{words}");
     }
@@ -174,12 +174,12 @@ fn commands_wait_for_a_hanging_node_no_longer_than_their_timeout() {
     for command in ["status", "leader", "is-leader"] {
         let (code, _, words) = hosts.ask(1, &[command, "--timeout", "70ms"]);
         assert_eq!(code, Some(3), "{words}");
-        assert!(words.contains("no answer within 0.07 s"), "{words}");
+        assert!(words.contains("no response within 0.07 s"), "{words}");
     }
     let (code, _, words) = hosts.ask(1, &["wait", "--any", "--timeout", "70ms"]);
     assert_eq!(code, Some(124), "{words}");
     // The first if the connection was accepted in time.
-    let says = ["the node has not answered", "no answer within 0"];
+    let says = ["the node has not responded", "no response within 0"];
     assert!(words.contains("timeout: "), "{words}");
     assert!(says.iter().any(|says| words.contains(says)), "{words}");
     node.signal(Signal::CONT);
@@ -221,7 +221,7 @@ fn a_full_queue_of_connections_does_not_block_a_command() {
     assert_eq!(code, Some(124), "{words}");
     let says = "timeout: ";
     assert!(
-        words.contains(says) && words.contains("no answer within 0"),
+        words.contains(says) && words.contains("no response within 0"),
         "{words}"
     );
 }

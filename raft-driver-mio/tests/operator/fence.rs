@@ -75,8 +75,8 @@ fn programs_that_cannot_run_have_the_statuses_of_env() {
     assert_eq!(fence.run("1", &["no-such-program-anywhere"]).0, Some(127));
     assert_eq!(fence.run("1", &["/"]).0, Some(126));
     for (term, part) in [
-        ("", "`` is no term"),
-        ("0", "above 0"),
+        ("", "`` is not a valid term"),
+        ("0", "positive"),
         ("-1", "`-1`"),
         ("7x", "`7x`"),
     ] {
@@ -116,7 +116,7 @@ fn a_damaged_file_is_refused_and_not_changed() {
         let (code, _, words) = fence.run("50", &["true"]);
         assert_eq!(code, Some(125), "{bad:?}: {words}");
         assert!(
-            words.contains("damaged") && words.contains(&fence.path("fence")),
+            words.contains("corrupt") && words.contains(&fence.path("fence")),
             "{words}"
         );
         assert_eq!(fence.highest(), bad);

@@ -70,10 +70,10 @@ fn an_operator_reads_and_changes_keys() {
     }
     let (status, error) = run(&["kv", "get", "a"]);
     assert_eq!(status, 78, "{error}");
-    assert!(error.contains("kv: missing: give --kv"), "{error}");
+    assert!(error.contains("kv: missing: pass --kv"), "{error}");
     let (status, error) = run(&["kv", "get", "a", &at(&hosts, 2)]);
     assert_eq!(status, 3, "{error}");
-    assert!(error.contains("does a member run there"), "{error}");
+    assert!(error.contains("a member is running there"), "{error}");
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn a_damaged_backup_changes_nothing() {
     }
     let (status, error) = run(&["backup", "-", &at]);
     assert_eq!(status, 1, "{error}");
-    assert!(error.contains("-: this is no regular file"), "{error}");
+    assert!(error.contains("-: not a regular file"), "{error}");
     assert_eq!(run(&["backup", &file, &at]), done("2 keys\n"));
     assert_eq!(run(&["kv", "set", "a", "new", &at]), done(""));
     let good = fs::read_to_string(&file).expect("a file");
@@ -155,7 +155,7 @@ fn a_damaged_backup_changes_nothing() {
         let (status, error) = run(&["restore", &file, &at]);
         assert_eq!(status, 1, "{damaged}: {error}");
         assert!(
-            error.contains("cut or changed") && error.contains("nothing has changed"),
+            error.contains("truncated or corrupt") && error.contains("nothing has changed"),
             "{error}"
         );
         assert_eq!(run(&["kv", "get", "a", &at]), done("new\n"));
@@ -314,7 +314,7 @@ fn a_watch_reports_a_member_that_is_cut_off_and_ends_on_a_removed_one() {
     set("new");
     errors.find(&["may be out of date"]);
     nodes[2].ask(&Request::Isolate { on: false });
-    errors.find(&["answers again"]);
+    errors.find(&["responding again"]);
     values.find(&["new"]);
     assert_eq!(hosts.ask(1, &["remove", "3"]).0, Some(0));
     errors.find(&["removed"]);

@@ -66,7 +66,7 @@ fn a_host_that_lost_its_disk_comes_back_with_the_command_that_its_error_names() 
     let command = command.replace(&hosts.path(3), &hosts.path(1));
     let (code, text, words) = said(&mut raft(shlex::split(&command).expect("words")));
     assert_eq!(code, Some(0), "{words}");
-    assert_eq!(text, "node 4 votes\nnode 3 is no member\n");
+    assert_eq!(text, "node 4 is a voter\nnode 3 is not a member\n");
     for id in [2, 4] {
         wait_for_voters(&hosts, id, &[1, 2, 4]);
     }
@@ -105,7 +105,7 @@ fn a_change_goes_on_when_it_is_repeated_on_another_member() {
     let (code, text, words) = hosts.ask(2, &["add", &fourth]);
     assert_eq!(
         (code, text.as_str()),
-        (Some(0), "node 4 votes\n"),
+        (Some(0), "node 4 is a voter\n"),
         "{words}"
     );
 
@@ -150,7 +150,7 @@ fn a_wrong_number_changes_nothing() {
     assert_eq!(voters(&hosts, first), [1, 2, 3]);
     let (code, _, words) = hosts.ask(first, &["remove", "abc"]);
     assert_eq!(code, Some(2), "{words}");
-    assert!(words.contains("`abc` is not a node number"), "{words}");
+    assert!(words.contains("`abc` is not a valid node id"), "{words}");
 }
 
 /// Without the refusal, the last two nodes would be one that is dead and one that cannot lead alone.

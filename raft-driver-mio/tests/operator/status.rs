@@ -196,7 +196,7 @@ fn status_all_shows_the_reports_of_the_peers_and_marks_silent_ones() {
         });
         answer
     };
-    let (code, text, _) = without_one(&[], ": no answer");
+    let (code, text, _) = without_one(&[], ": no response");
     assert_eq!(code, Some(1), "{text}");
     let line = |id: u64| {
         let start = format!("  node {id} at ");
@@ -204,7 +204,7 @@ fn status_all_shows_the_reports_of_the_peers_and_marks_silent_ones() {
             .find(|line| line.starts_with(&start))
             .expect("a line")
     };
-    assert!(line(silent).contains(": no answer, heard "), "{text}");
+    assert!(line(silent).contains(": no response, last seen "), "{text}");
     assert!(
         line(first).contains(": leader, term ") && line(first).contains(", lease "),
         "{text}"

@@ -96,7 +96,7 @@ fn a_reload_takes_a_new_certificate_only_with_its_key() {
     copy("own.crt", "old.crt");
     certify(&hosts, "new", 1);
     copy("new.crt", "own.crt");
-    reload(&["reload_failed", "give the key of the first certificate"]);
+    reload(&["reload_failed", "the key that belongs to the first certificate"]);
     check(&hosts, "old.crt", "kv del a", 0, "");
     copy("new.key", "own.key");
     reload(&["event=reloaded"]);

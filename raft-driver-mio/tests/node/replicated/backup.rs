@@ -89,7 +89,7 @@ fn a_failed_backup_keeps_the_old_one_and_a_damaged_one_is_refused() {
         restore(settings, Visits::default(), &path).map_err(|error| error.to_string())
     };
     let damaged = format!(
-        "{}: the backup cannot be restored: it is damaged, incomplete or no backup: use another copy",
+        "{}: the backup cannot be restored: it is corrupt, incomplete or not a backup: use another copy",
         path.display()
     );
     for at in 0..whole.len() {
