@@ -1,4 +1,4 @@
-//! All integration tests of this crate are one program: it is linked once, and its tests wait side by side.
+//! All integration tests of this crate form one binary, so that it is linked once and the tests can wait concurrently.
 
 mod common;
 #[cfg(feature = "cli")]

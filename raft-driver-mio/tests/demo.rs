@@ -1,4 +1,4 @@
-//! `raft demo` as its users run it: processes, sockets and signals are real.
+//! Runs `raft demo` with real processes, sockets and signals.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -49,7 +49,7 @@ fn no_count_is_lost_with_a_killed_leader() {
     assert_nothing_is_left(directory.path());
 }
 
-/// A demo that goes on until it is ended.
+/// Starts a demo that runs until it is interrupted.
 fn long_run(directory: &Path) -> (Child, impl Iterator<Item = String>) {
     let mut command = demo(directory, &["--kills=65535"]);
     let mut child = command.stdout(Stdio::piped()).spawn().expect("it runs");

@@ -1,4 +1,4 @@
-//! Runs the programs in `examples/` as their readers do: three processes, and names of pages on standard input.
+//! Runs the examples as a user would: three processes, with page names on standard input.
 #![cfg(feature = "replication")]
 
 #[path = "../examples/database.rs"]
@@ -14,12 +14,12 @@ use tempfile::TempDir;
 
 use crate::common::Subnet;
 
-/// The example and the number of a member, for the process that runs it.
+/// Passes the example's name and the node id to a member process.
 const MEMBER: &str = "TEST_MEMBER";
 /// Its address.
 const HOST: &str = "TEST_HOST";
 
-/// The members that other tests run. As a test it has no number and passes.
+/// The entry point of the member processes that other tests start. Run as an ordinary test, it does nothing.
 #[test]
 fn member() {
     let (Ok(member), Ok(host)) = (std::env::var(MEMBER), std::env::var(HOST)) else {
@@ -57,7 +57,7 @@ impl Member {
         Member { process, output }
     }
 
-    /// Types the name of a page, and returns the answer.
+    /// Enters a page name, and returns the response.
     fn visit(&mut self, page: &str) -> String {
         let input = self.process.stdin.as_mut().expect("a pipe");
         writeln!(input, "{page}").expect("a reader");

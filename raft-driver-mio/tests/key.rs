@@ -18,7 +18,7 @@ fn key_file(text: &str, mode: u32) -> KeyFile {
     let path = directory.path().join("key");
     fs::write(&path, text).unwrap();
     fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
-    // Files of root have another rule. It fails for all other users.
+    // Files that root owns follow a different rule, so change the owner. This fails, harmlessly, unless the test runs as root.
     let _ = std::os::unix::fs::chown(&path, Some(1), None);
     KeyFile {
         _directory: directory,

@@ -1,4 +1,4 @@
-//! What the source must keep to: the tests and faults that docs/security.md and docs/exec.md name, and a narrow interface.
+//! Checks that the tests and faults named in docs/security.md and docs/exec.md exist, and that no QUIC or TLS type is in the public API.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -71,8 +71,8 @@ fn the_tests_that_the_page_on_exec_names_exist() {
     }
 }
 
-/// Otherwise each new release of them that breaks its interface breaks ours. The compiler refuses `pub` for what only this
-/// crate can reach.
+/// Otherwise every breaking release of those libraries would break this crate's API. The compiler rejects `pub` on items that are not
+/// reachable from outside, so any `pub` is really public.
 #[test]
 fn the_libraries_of_the_streams_are_not_in_the_interface() {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));

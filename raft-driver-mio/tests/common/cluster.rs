@@ -1,4 +1,4 @@
-//! Nodes in the process of the test, on ephemeral ports of the loopback.
+//! Runs nodes inside the test process, on ephemeral loopback ports.
 
 use std::fmt::Debug;
 use std::net::{SocketAddr, UdpSocket};
@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use super::wait_until;
 
-/// One node of a cluster, which can be started again and again.
+/// One node of a cluster, which can be restarted.
 pub(crate) struct Member {
     pub(crate) id: NodeId,
     /// Holds the port while the node is down.
@@ -21,7 +21,7 @@ pub(crate) struct Member {
     keys: Keyring,
 }
 
-/// The nodes of a cluster and their state directories.
+/// The nodes of a cluster and their data directories.
 pub(crate) struct Cluster {
     pub(crate) members: Vec<Member>,
     _dir: TempDir,
@@ -82,7 +82,7 @@ impl Member {
         settings.keys = Some(self.keys.clone());
         settings.first_start = first_start;
         settings.options = Options {
-            // Long enough that a busy machine does not cost the leadership.
+            // Long enough that a busy machine does not cause an election.
             heartbeat_interval: Duration::from_millis(50),
             election_timeout: Duration::from_secs(1),
             ..Options::default()
@@ -95,8 +95,8 @@ impl Member {
     }
 }
 
-/// Starts a node in a directory that another one has left. A process that a parallel test starts holds a copy of the
-/// lock until its exec.
+/// Starts a node in a previously used directory, retrying while it is locked. A process forked by a parallel test holds a copy of the lock
+/// until its exec.
 pub(crate) fn when_free<T: Debug>(start: impl Fn() -> Result<T, StartError>) -> T {
     let mut started = start();
     wait_until("the lock is free", || {
@@ -119,7 +119,7 @@ pub(crate) fn leader(nodes: &[Handle]) -> (Handle, Term) {
         found.is_some()
     });
     let (node, term) = found.expect("a leader");
-    // The lease shows in the middle of a step. The node answers after that step has published the rest.
+    // The lease is published in the middle of a turn. A status request waits until that turn has published the rest.
     status(&node);
     (node, term)
 }

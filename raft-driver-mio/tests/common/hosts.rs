@@ -1,4 +1,4 @@
-//! Nodes as processes of the program `raft`, each on a loopback address of its own, with real signals.
+//! Runs nodes as `raft` processes, each on its own loopback address.
 
 use std::ffi::OsStr;
 use std::io::Read;
@@ -14,10 +14,10 @@ use tempfile::TempDir;
 pub(crate) use super::lines::Lines;
 use super::{Subnet, wait_until};
 
-/// The same port on every address: no other test has the address.
+/// All nodes can use the same port, because no other test uses their addresses.
 const PORT: u16 = 7400;
 
-/// The program, without the options that the environment of the test may hold.
+/// A command for the `raft` binary, without any options from the test's environment.
 pub(crate) fn raft<A: AsRef<OsStr>>(arguments: impl IntoIterator<Item = A>) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_raft"));
     for (name, _) in std::env::vars_os() {
@@ -29,7 +29,7 @@ pub(crate) fn raft<A: AsRef<OsStr>>(arguments: impl IntoIterator<Item = A>) -> C
     command
 }
 
-/// Runs a command that ends by itself.
+/// Runs a command to completion.
 pub(crate) fn finish(command: &mut Command) -> Output {
     let child = command
         .stdout(Stdio::piped())
@@ -63,14 +63,14 @@ pub(crate) fn stderr(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// The exit status, standard output and standard error of a command that ends by itself.
+/// Runs a command to completion, and returns its exit status, standard output and standard error.
 pub(crate) fn said(command: &mut Command) -> (Option<i32>, String, String) {
     let output = finish(command);
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     (output.status.code(), stdout, stderr(&output))
 }
 
-/// A process that is killed at the end of its test.
+/// A process that is killed on drop.
 pub(crate) struct Process(pub(crate) Child);
 
 impl Process {
@@ -80,13 +80,13 @@ impl Process {
 
     pub(crate) fn signal(&self, signal: Signal) {
         kill_process(self.pid(), signal).expect("a running process");
-        // A busy machine may let a thread run on after the signal was sent.
+        // On a busy machine, a thread may keep running briefly after the signal is sent.
         if signal == Signal::STOP {
             waitpid(Some(self.pid()), WaitOptions::UNTRACED).expect("a child");
         }
     }
 
-    /// Waits for the end and returns the exit status.
+    /// Waits for the process to exit, and returns its exit status.
     pub(crate) fn wait(&mut self) -> Option<i32> {
         self.wait_for_status().code()
     }
@@ -101,7 +101,7 @@ impl Process {
     }
 
     pub(crate) fn kill(&mut self) {
-        // It fails if the process has ended.
+        // This fails if the process has already exited.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -118,12 +118,12 @@ pub(crate) struct Hosts {
     pub(crate) dir: TempDir,
     subnet: Subnet,
     count: u64,
-    /// The option for nodes that name no election timeout.
+    /// The default option for nodes that do not set their own election timeout.
     pub(crate) election_timeout: &'static str,
 }
 
 impl Hosts {
-    /// The founders are 1 to `count`. Further nodes can join them.
+    /// The initial members are 1 to `count`. Further nodes can join them.
     pub(crate) fn new(count: u64) -> Hosts {
         let dir = super::directory();
         Keyring::write_new(&dir.path().join("key")).expect("a key");
@@ -135,7 +135,7 @@ impl Hosts {
         }
     }
 
-    /// The same with a long election timeout, so that the leader does not change on a busy machine.
+    /// Like `new`, with a long election timeout, so that the leader does not change on a busy machine.
     pub(crate) fn steady(count: u64) -> Hosts {
         Hosts {
             election_timeout: "--election-timeout=2s",
@@ -202,13 +202,13 @@ impl Hosts {
         ready((1..=self.count).map(|id| self.start(id, &[])))
     }
 
-    /// Runs `raft node`, which is expected to refuse. Returns its exit status and its error.
+    /// Runs `raft node`, which is expected to fail at startup. Returns its exit status and its error message.
     pub(crate) fn refusal(&self, id: u64, more: &[&str]) -> (Option<i32>, String) {
         let output = finish(raft(self.options(id)).args(more));
         (output.status.code(), stderr(&output))
     }
 
-    /// A command about the running node `id`.
+    /// A subcommand that targets the running node `id`.
     pub(crate) fn command(&self, id: u64, arguments: &[&str]) -> Command {
         let mut command = raft(arguments);
         command.args(["--state-dir", &self.path(id)]);
@@ -241,13 +241,13 @@ impl Node {
         }
     }
 
-    /// Waits for another line of the log that contains all of `parts`. Several threads write the log, so it may
-    /// precede the lines of earlier calls.
+    /// Waits for a log line that contains all of `parts` and has not been returned before. Several threads write the log, so the line may
+    /// precede those of earlier calls.
     pub(crate) fn line(&self, parts: &[&str]) -> String {
         self.lines.take(parts)
     }
 
-    /// The lines of the log after the last that was read, up to the end.
+    /// Reads the remaining lines until the log is closed.
     pub(crate) fn rest(&self) -> Vec<String> {
         std::iter::from_fn(|| self.lines.next()).collect()
     }
@@ -278,7 +278,7 @@ impl Node {
         self.process.signal(signal);
     }
 
-    /// Waits for the end of the node and of its log, and returns the exit status.
+    /// Waits for the node to exit and its log to close, and returns the exit status.
     pub(crate) fn wait(&mut self) -> Option<i32> {
         let status = self.process.wait();
         self.lines.wait_for_end();
@@ -298,7 +298,7 @@ impl Drop for Node {
     }
 }
 
-/// Waits until all nodes take requests and signals. Two of three can elect a leader before the third has started.
+/// Waits until all nodes handle requests and signals. Two of three can elect a leader before the third has started.
 pub(crate) fn ready(nodes: impl Iterator<Item = Node>) -> Vec<Node> {
     let nodes: Vec<Node> = nodes.collect();
     for node in &nodes {
@@ -307,7 +307,7 @@ pub(crate) fn ready(nodes: impl Iterator<Item = Node>) -> Vec<Node> {
     nodes
 }
 
-/// Waits until one of all nodes is active, and the others follow it and have its log.
+/// Waits until one node is the active leader, and all others follow it and have caught up.
 pub(crate) fn leader(nodes: &[Node]) -> u64 {
     let mut found = None;
     wait_until("one leads and the others follow", || {
@@ -323,7 +323,7 @@ pub(crate) fn leader(nodes: &[Node]) -> u64 {
     found.expect("a leader").0
 }
 
-/// Waits until one of some nodes is active, and takes it out.
+/// Waits until one of `nodes` is the active leader, and removes it from the list.
 pub(crate) fn take_leader(nodes: &mut Vec<Node>) -> (Node, Term) {
     let mut found = None;
     wait_until("a leader", || {

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use super::PATIENCE;
 
-/// The lines that a process writes. They can be read one by one, and all at any time.
+/// The lines that a process writes, which can be consumed one by one or inspected as a whole.
 pub(crate) struct Lines {
     pipe: Receiver<String>,
     all: RefCell<Vec<String>>,
@@ -65,7 +65,7 @@ impl Lines {
         found.unwrap_or_else(|| panic!("no line contains {parts:?}:\n{}", self.text()))
     }
 
-    /// Waits for a line that contains all of `parts` and was not taken yet. It may precede a line that was.
+    /// Waits for a line that contains all of `parts` and has not been returned before. It may precede one that has.
     pub(crate) fn take(&self, parts: &[&str]) -> String {
         let read = self.read.replace(0);
         loop {

@@ -1,5 +1,4 @@
-//! What the integration tests share: nodes as processes ([`hosts`]), and nodes in the process of the test
-//! ([`cluster`]).
+//! Shared helpers, which run nodes as processes ([`hosts`]) or inside the test process ([`cluster`]).
 #![allow(dead_code, reason = "each set of features uses a part of it")]
 
 pub(crate) mod cluster;
@@ -14,7 +13,7 @@ use std::time::{Duration, Instant};
 use rustix::fs::{StatVfsMountFlags, statvfs};
 use tempfile::TempDir;
 
-/// The longest wait before a test fails. No machine that works takes so long.
+/// A timeout that only a hung test reaches.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Waits until `condition` holds, and fails with `what` if it never does.
@@ -23,13 +22,13 @@ pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     while !condition() {
         let waited = began.elapsed();
         assert!(waited < PATIENCE, "never: {what}");
-        // A condition may ask three nodes or start a process. Frequent polls take the processors from the nodes.
+        // Back off, because a condition may query three nodes or start a process, and frequent polling would starve the nodes of CPU.
         let pause = (waited / 4).clamp(Duration::from_micros(200), Duration::from_millis(40));
         std::thread::sleep(pause);
     }
 }
 
-/// A directory for nodes, in memory if there is room and hooks may run there. On a busy disk one sync can outlast a lease.
+/// A temporary directory, in memory if that has enough space and allows executing hooks. On a busy disk, one sync can outlast a lease.
 pub(crate) fn directory() -> TempDir {
     const MEMORY: &str = "/dev/shm";
     // Only Linux has that directory, and a name for this flag.
@@ -42,9 +41,9 @@ pub(crate) fn directory() -> TempDir {
     in_memory.unwrap_or_else(|| tempfile::tempdir().expect("a directory"))
 }
 
-/// Loopback addresses that no other test has, in any process, so that a test can name ports before it binds them.
+/// Loopback addresses that no other test uses, in any process, so that a test can choose ports before it binds them.
 ///
-/// They contain the number of an ephemeral port, which the system gives to one socket at a time.
+/// The addresses embed an ephemeral port number, which the kernel assigns to only one socket at a time.
 pub(crate) struct Subnet(UdpSocket);
 
 impl Subnet {
@@ -63,7 +62,7 @@ impl Subnet {
     }
 }
 
-/// Ends the threads of a test, also when it fails.
+/// Sets a flag on drop, to stop a test's threads even if it panics.
 pub(crate) struct Done<'a>(pub(crate) &'a AtomicBool);
 
 impl Drop for Done<'_> {

@@ -1,4 +1,4 @@
-//! What happens when the program ends.
+//! What `raft exec` does when its child exits.
 
 use std::fs;
 use std::process::Command;
@@ -42,7 +42,7 @@ fn with_once_a_member_ends_if_its_program_was_removed() {
     let hosts = Hosts::new(3);
     let program = hosts.path("program");
     fs::copy("/bin/true", &program).expect("a copy");
-    // One of three members is not elected.
+    // One member out of three cannot be elected, so the child does not start yet.
     let mut first = hosts.start_program(1, &["--once"], &[&program]);
     first.wait_for_log("event=ready");
     fs::remove_file(&program).expect("a file");
@@ -144,7 +144,7 @@ fn a_leader_that_waits_after_failures_hands_over_as_soon_as_another_member_can_l
     assert_eq!(hosts.written(), failures + "1\n");
 }
 
-// The recipe of the README. With --once on all members, one failure would end the cluster.
+// This is why --once is not the default: with it on all members, one failure would take a member down.
 #[test]
 fn all_members_survive_a_program_that_fails_once() {
     let hosts = Hosts::new(3);

@@ -1,4 +1,4 @@
-//! The instance is dead before another starts, whatever happens to supervisor, keeper and network.
+//! The child is dead before another one starts, whatever happens to the supervisor, the keeper and the network.
 
 use raft_driver_mio::control::{Request, client};
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
@@ -67,8 +67,8 @@ fn a_stopped_keeper_does_not_keep_the_instance_alive() {
     of(&mut members, &first).wait_for_log("event=keeper_overdue");
 }
 
-/// Causes a fault at a leader whose instance has been asked to stop, ignores that, and has an hour left. The ledger shows whether it
-/// outlives the lease.
+/// Injects a fault at a leader whose child has been asked to stop, ignores that, and has an hour of stop timeout left. The ledger shows
+/// whether it outlives the lease.
 fn during_a_stop(fault: impl FnOnce(&mut Node)) {
     let hosts = Hosts::new(3);
     let script = "trap 'touch $TEST_LEDGER.asked' TERM; \
@@ -80,7 +80,7 @@ fn during_a_stop(fault: impl FnOnce(&mut Node)) {
     let first = hosts.active_after(0);
     let leader = of(&mut members, &first);
     leader.signal(Signal::TERM);
-    // On a busy machine the lease may have ended before.
+    // On a busy machine, the lease may have expired first.
     wait_until("the instance is asked to stop", || {
         std::path::Path::new(&hosts.path("ledger.asked")).exists() || hosts.instances().len() > 1
     });
@@ -164,8 +164,8 @@ fn earlier_children_of_the_supervisor_are_spared() {
     assert!(!processes.iter().any(|pid| runs(*pid)));
 }
 
-// Without a list of children that was opened before, the keeper would find none, and wait for ever for the child that
-// left the process group.
+// Unless it had opened the list of children in advance, the keeper would find none, and would wait forever for the one that left the
+// process group.
 #[test]
 fn descendants_are_killed_while_no_file_can_be_opened() {
     let hosts = Hosts::new(1);

@@ -14,13 +14,13 @@ use crate::common::wait_until;
 fn hook(hosts: &Hosts, id: u64, name: &str, then: &str) -> String {
     let path = hosts.path(format!("{name}-{id}"));
     let ledger = hosts.path("ledger");
-    // The ledger comes last: a test that has seen the line may end the hook.
+    // Write the ledger last, because a test that has seen the line may kill the hook.
     let script = format!(
         "#!/bin/sh\nread -r json\ntest on-{name} = $RAFT_HOOK || exit 1\n\
          echo \"$json\" >> {ledger}.json\n\
          echo \"{name} $RAFT_NODE_ID $RAFT_EVENT $RAFT_TERM\" >> {ledger}\n{then}\n"
     );
-    // Another process writes it: a file that this process has open for writing cannot be executed.
+    // Write the script from another process, because a file that this process has open for writing cannot be executed.
     let written = Command::new("sh")
         .args(["-c", "printf '%s' \"$1\" > \"$0\" && chmod 700 \"$0\""])
         .args([&path, &script])
@@ -135,7 +135,7 @@ fn a_hand_over_waits_for_on_follower_and_the_next_node_starts_at_once() {
     );
 }
 
-// Jobs that asked `raft is-leader` may still run, so the successor must wait for the kill delay.
+// Jobs that checked `raft is-leader` may still be running, so the successor must wait for the kill delay.
 #[test]
 fn without_on_follower_the_successor_is_not_told_that_all_work_has_ended() {
     for (options, transfer) in [
@@ -146,7 +146,7 @@ fn without_on_follower_the_successor_is_not_told_that_all_work_has_ended() {
     ] {
         let hosts = Hosts::new(2);
         let mut nodes = [1, 2].map(|id| hosts.start(id, options));
-        // Only a follower that has the log can take over.
+        // Only a follower that has caught up can take over.
         let first = leader(&nodes);
         nodes.sort_by_key(|node| node.id != first);
         let [leader, successor] = &nodes;
@@ -162,7 +162,7 @@ fn without_on_follower_the_successor_is_not_told_that_all_work_has_ended() {
     }
 }
 
-// A job that started beside --on-follower would run beside the work of the successor, which does not wait.
+// A job that started during --on-follower would overlap with the successor's work, because the successor does not wait.
 #[test]
 fn the_node_is_not_active_while_on_follower_runs() {
     let hosts = Hosts::new(1);
@@ -219,7 +219,7 @@ fn on_leader_waits_for_the_kill_delay() {
 #[test]
 fn a_failed_on_leader_hands_the_leadership_over() {
     let hosts = Hosts::new(2);
-    // If the second node is elected first, it hands over to the first.
+    // If the second node is elected first, it transfers leadership to the first.
     let options = ["--prefer=1", "--take-back"];
     let first = node(&hosts, 1, "exit 1", "", &options);
     let second = node(&hosts, 2, "", "", &options);

@@ -1,4 +1,4 @@
-//! Threads of a node that hang, and what they ask of the disk.
+//! Uses ptrace to hang individual threads of a node, and to observe their file system calls.
 
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
@@ -28,7 +28,7 @@ const WAITS: [i64; 3] = [
     nix::libc::SYS_epoll_wait,
 ];
 
-/// Whether a stopped thread was waiting for work. There it holds no lock, as while it waits for its disk.
+/// Whether a stopped thread was waiting for work. It then holds no lock, just like a thread that is blocked on the disk.
 fn waited(process: Pid, thread: NixPid) -> bool {
     let call = fs::read_to_string(format!("/proc/{process}/task/{thread}/syscall"));
     let call = call.expect("a traced thread");
@@ -36,7 +36,7 @@ fn waited(process: Pid, thread: NixPid) -> bool {
         .split(' ')
         .next()
         .and_then(|number| number.parse().ok());
-    // With FUTEX_WAKE_PRIVATE the thread wakes another one, perhaps in a turn of the node.
+    // With FUTEX_WAKE_PRIVATE, the thread is waking another one, possibly in the middle of a turn.
     number.is_some_and(|number| WAITS.contains(&number)) && call.split(' ').nth(2) != Some("0x81")
 }
 
@@ -47,7 +47,7 @@ fn find_thread(process: Pid, name: &str) -> Option<fs::DirEntry> {
     })
 }
 
-/// A thread that stands still, `raft-node` or `raft-log`, until this is dropped. Only the thread that stopped it can do that.
+/// Suspends a thread, such as `raft-node` or `raft-log`, until this is dropped. It must be dropped on the thread that created it.
 struct Stopped(NixPid);
 
 impl Stopped {
@@ -109,15 +109,15 @@ impl Stopped {
 
 impl Drop for Stopped {
     fn drop(&mut self) {
-        // It fails if the thread has ended.
+        // This fails if the thread has exited.
         let _ = ptrace::detach(self.0, None);
     }
 }
 
-/// Stops a thread for ever.
+/// Suspends a thread permanently.
 fn hang(process: Pid, thread: &'static str) {
     let (sender, stopped) = channel();
-    // The tracer must also wait for the end of the thread, or the process never ends.
+    // The tracer must also reap the thread, or the process can never exit.
     thread::spawn(move || {
         let thread = Stopped::new(process, thread);
         sender.send(()).expect("somebody waits");
@@ -136,7 +136,7 @@ fn a_reload_that_waits_for_a_hung_node_does_not_keep_the_instance_alive() {
     let member = hosts.start_program(1, &[], &["sh", "-c", script]);
     let instance = hosts.pids("ledger", 1)[0];
     member.wait_for_log("event=program_started");
-    // Only the supervisor can end the instance now.
+    // Now only the supervisor can kill the child.
     kill_process(member.keeper(), Signal::STOP).expect("it runs");
     hang(member.pid(), "raft-node");
     member.signal(Signal::HUP);
@@ -154,7 +154,7 @@ fn a_hand_over_that_waits_for_a_hung_node_can_be_ended() {
     let instance = hosts.pids("ledger", 1)[0];
     member.wait_for_log("event=program_started");
     hang(member.pid(), "raft-node");
-    // It fails if the lease ended first, on a busy machine.
+    // This fails if the lease expired first, on a busy machine.
     let _ = kill_process(instance, Signal::KILL);
     wait_until("the end is known", || {
         let log = member.log();
@@ -163,7 +163,7 @@ fn a_hand_over_that_waits_for_a_hung_node_can_be_ended() {
     end(member);
 }
 
-/// A node that hangs cannot stop. The second signal ends the process.
+/// Terminates a hung node, which takes a second signal.
 fn end(mut member: Node) {
     member.signal(Signal::TERM);
     member.wait_for_log("event=stopping");
@@ -201,7 +201,7 @@ fn expect_ok(client: &mut TcpStream) {
     assert_eq!(&answer, b"+OK\r\n");
 }
 
-/// A crash may tear the last write only, and no write that was acknowledged.
+/// A crash may tear only the last write, and never one that was acknowledged.
 #[test]
 fn the_log_is_synced_after_each_write() {
     let hosts = Hosts::new(1);
@@ -256,7 +256,7 @@ fn the_data_directory_stays_locked_until_the_log_is_closed() {
     assert_eq!(member.wait(), Some(0));
 }
 
-/// The log will begin after the snapshot, so a crash must not take its name away.
+/// The log will be truncated up to the snapshot, so the snapshot's directory entry must survive a crash.
 #[test]
 fn the_name_of_a_snapshot_is_synced_before_the_node_hears_of_it() {
     let hosts = Hosts::new(1);
@@ -286,7 +286,7 @@ fn the_name_of_a_snapshot_is_synced_before_the_node_hears_of_it() {
 #[test]
 fn a_leader_stays_when_the_disk_of_its_log_hangs_for_an_election_timeout() {
     let hosts = Hosts::new(3);
-    // After twice this time, another node may lead. So the test may be late by as much.
+    // Another node may be elected after twice this time, which leaves the test one timeout of slack.
     let timeout = Duration::from_secs(4);
     let start = |id| {
         hosts.start(

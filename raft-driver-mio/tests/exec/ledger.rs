@@ -1,4 +1,4 @@
-//! A file to which every active instance writes. It shows whether two were active at once.
+//! The ledger is a file to which every child process (instance) writes while it runs. It reveals whether two were active at once.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;

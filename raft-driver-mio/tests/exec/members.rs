@@ -1,4 +1,4 @@
-//! Members that run a program, and the processes that belong to it.
+//! Helpers to run `raft exec` members and to inspect their processes.
 
 use std::fs;
 use std::process::{Command, Output};
@@ -32,7 +32,7 @@ impl Hosts {
         self.start_program(id, options, &instance)
     }
 
-    /// A member that has a child from before, whose id is in the file `child`.
+    /// Starts a member that already has an unrelated child process, whose pid is written to the file `child`.
     pub(crate) fn start_with_child(&self, id: u64, program: &[&str], child: &str) -> Node {
         let member = self.exec(id, &[]);
         let script = "sleep 10000 <&- >&- 2>&- & echo $! > \"$0\"; exec \"$@\"";
@@ -44,12 +44,12 @@ impl Hosts {
         Node::spawn(command, id, self.state_dir(id))
     }
 
-    /// Runs a member that ends by itself.
+    /// Runs a member to completion.
     pub(crate) fn output(&self, options: &[&str], program: &[&str]) -> Output {
         finish(self.exec(1, options).arg("--").args(program))
     }
 
-    /// What the ledger says: all instances, in the order of their terms.
+    /// All instances in the ledger, in term order.
     pub(crate) fn instances(&self) -> Vec<Active> {
         ledger::read(self.path("ledger").as_ref())
     }
@@ -72,7 +72,7 @@ impl Hosts {
         fs::read_to_string(self.path("ledger")).unwrap_or_default()
     }
 
-    /// The process ids in a file, one a line, when there are `count` of them.
+    /// Waits until a file contains `count` pids, one per line, and returns them.
     pub(crate) fn pids(&self, file: &str, count: usize) -> Vec<Pid> {
         let mut found = Vec::new();
         wait_until("the processes", || {
@@ -104,7 +104,7 @@ fn pid(text: &str) -> Option<Pid> {
     Pid::from_raw(text.trim().parse().ok()?)
 }
 
-/// Whether a process runs. One that has ended and was not waited for does not.
+/// Whether a process is alive. A zombie is not.
 pub(crate) fn runs(process: Pid) -> bool {
     let stat = fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
     let state = stat.rsplit_once(')').map(|(_, rest)| rest.trim_start());

@@ -9,7 +9,7 @@ mod ledger;
 mod members;
 mod orderly;
 
-/// The instance that other tests run. As a test it has no ledger and passes.
+/// The entry point of the child processes that other tests start. Run as an ordinary test, it does nothing.
 #[test]
 fn instance() {
     ledger::run_instance();

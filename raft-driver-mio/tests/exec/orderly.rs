@@ -1,4 +1,4 @@
-//! Orderly hand-overs, and signals.
+//! Leadership transfers and signals under `raft exec`.
 
 use raft_driver_mio::control::Request;
 use raft_driver_mio::raft_core::NodeId;
@@ -9,7 +9,7 @@ use crate::common::wait_until;
 
 fn three(hosts: &Hosts) -> Vec<Node> {
     let members: Vec<Node> = (1..=3).map(|id| hosts.start_instance(id, &[])).collect();
-    // Only a follower that has the log can take over.
+    // Only a follower that has caught up can take over.
     leader(&members);
     members
 }

@@ -125,11 +125,11 @@ fn a_shutdown_hands_the_leadership_over() {
     first.join().expect("an end in order");
     assert_eq!(first.lease(), None);
     let (second, next) = leader(&rest);
-    // The next term, without the end of any timeout: the leader asked its successor, which need not wait.
+    // The very next term shows that no timeout expired: the leader told its successor to campaign.
     assert_eq!(next, term.next().expect("a term"));
     let leadership = second.leadership().expect("a leadership");
     assert!(leadership.predecessor_stopped && leadership.confirmed);
-    // A follower has nothing to hand over.
+    // A follower has no leadership to transfer.
     let follower = others(&rest, &second).remove(0);
     follower.shutdown(Work::Ended);
     follower.join().expect("an end in order");

@@ -1,4 +1,4 @@
-//! Callers that await their answers, without a runtime.
+//! The async API, driven without a runtime.
 
 use std::future::poll_fn;
 use std::panic::{RefUnwindSafe, UnwindSafe};
@@ -87,7 +87,7 @@ fn a_crash_of_the_leader_is_a_pause_for_those_who_await() {
     dead.join().expect("an orderly end");
     assert_eq!(block_on(alive.proposal("home".to_owned())), Ok(3));
     block_on(alive.catch_up()).expect("a new leader");
-    // The member that the caller talks to is another matter.
+    // Calls fail only if the caller's own member has stopped.
     let refused = Err(CommandError::Refused(Refusal::Stopped));
     assert_eq!(block_on(dead.proposal("home".to_owned())), refused);
     assert_eq!(block_on(dead.catch_up()), Err(Refusal::Stopped));
@@ -98,7 +98,7 @@ fn callers_wait_for_room_or_are_told_that_there_is_none() {
     let cluster = Cluster::bind(3, "127.0.0.1").expect("the loopback");
     let start = |index: usize| start(&cluster.members[index], true);
     let first = start(0);
-    // Nobody leads yet, so 16 MiB of commands gather.
+    // There is no leader yet, so 16 MiB of commands accumulate.
     let large = || first.try_propose("x".repeat(4 << 20)).ok();
     let waiting: Vec<_> = std::iter::from_fn(large).collect();
     assert_eq!(waiting.len(), 4);
@@ -205,7 +205,7 @@ fn a_dropped_future_leaves_no_waker_and_a_stop_ends_the_others() {
     assert!(block_on(states.changed()).is_none());
 }
 
-/// Programs rely on these traits of the released types.
+/// Applications rely on these auto traits of the released types.
 const _: () = {
     const fn is_shareable<T: Send + Sync + Unpin + UnwindSafe + RefUnwindSafe>() {}
     is_shareable::<(Handle, Subscription, Replicated<Visits>, Proposal<Visits>)>();

@@ -1,4 +1,4 @@
-//! Random bytes, replays and floods from strangers. The node only counts them.
+//! Random bytes, replays and floods from unknown senders. The node only counts them.
 
 use std::net::UdpSocket;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -101,14 +101,14 @@ fn damaged_and_reflected_frames_change_nothing_and_are_counted() {
 #[test]
 fn timers_and_control_socket_work_during_a_flood() {
     let (cluster, node) = alone();
-    // Only the last byte is damaged, so that the refusal needs a full decryption.
+    // Corrupt only the last byte, so that rejecting the datagram takes a full decryption.
     let mut forged = impostor(&cluster, NodeId(2)).seal(node.id(), None);
     if let Some(last) = forged.last_mut() {
         *last ^= 1;
     }
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
-        // Send more than the node can open, so that a datagram always waits.
+        // Send more than the node can decrypt, so that its socket is never empty.
         for _ in 0..3 {
             scope.spawn(|| {
                 let stranger = UdpSocket::bind("127.0.0.1:0").expect("the loopback");
@@ -143,7 +143,7 @@ fn replayed_heartbeats_do_not_reach_a_restarted_node() {
     let socket = &cluster.members[1].socket;
     socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     let mut peer = impostor(&cluster, NodeId(2));
-    // The peer answers the node until the node has followed a heartbeat of the peer.
+    // Respond to the node until it has accepted a heartbeat from the peer.
     let mut buffer = [0; MAX_DATAGRAM];
     let mut recording = Vec::new();
     while status(&node).leader != Some(NodeId(2)) {
@@ -159,7 +159,7 @@ fn replayed_heartbeats_do_not_reach_a_restarted_node() {
     node.abort();
     node.join().expect("an end");
 
-    // As a witness it sends no requests for votes, which would count as answers below.
+    // As a witness it sends no vote requests, which would be counted as responses below.
     let node = when_free(|| {
         let mut settings = me.settings(false);
         settings.options.witness = true;
@@ -175,7 +175,7 @@ fn replayed_heartbeats_do_not_reach_a_restarted_node() {
         "{:?}",
         status.dropped
     );
-    // The node sends at most ten answers a second, and only to the configured address.
+    // The node sends at most ten responses per second, and only to the configured address.
     stranger.set_nonblocking(true).expect("a mode");
     assert!(
         stranger.recv(&mut buffer).is_err(),

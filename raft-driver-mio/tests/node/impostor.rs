@@ -1,4 +1,4 @@
-//! A peer whose messages the test chooses. Its frames are genuine.
+//! A fake peer that sends validly encrypted messages of the test's choosing.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ impl Impostor {
         self.0.seal(to, message).to_vec()
     }
 
-    /// The message of a datagram, and the answer to send.
+    /// Returns the datagram's message, and the response to send.
     pub(crate) fn open(&mut self, datagram: &[u8]) -> (Option<Message>, Option<Vec<u8>>) {
         match self.0.open(datagram) {
             Opened::Message { message, .. } => (Some(message), None),

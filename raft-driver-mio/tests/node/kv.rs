@@ -1,4 +1,4 @@
-//! The key/value store on three members, for clients of Redis.
+//! The key/value store on three members, accessed with the Redis protocol.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -71,7 +71,7 @@ fn every_member_serves_the_same_store() {
             count.to_string()
         );
     }
-    // Commands that were sent together are answered in their order.
+    // Pipelined commands get their responses in order.
     clients[0].send("SET a 1\r\nGET a\r\nINCR a\r\nGET a\r\nNONSENSE\r\n");
     let answers: Vec<String> = (0..5).map(|_| clients[0].answer()).collect();
     assert_eq!(answers[..4], ["+OK", "1", ":2", "2"]);
@@ -136,7 +136,7 @@ fn clients_of_other_members_follow_changes() {
     read_until("hello");
 }
 
-/// The socket tells nothing new when its buffer had room all the time.
+/// A socket whose send buffer never filled up produces no writable event, so the server must not wait for one.
 #[test]
 fn answers_that_were_held_back_follow_at_once() {
     let (_cluster, members) = three();
@@ -154,7 +154,7 @@ fn answers_that_were_held_back_follow_at_once() {
     client.send(&publish.repeat(2));
     (0..2).for_each(|_| while follower.answer() != message {});
 
-    // Clients wait for the end of the connection, also after a broken request.
+    // Clients wait for the connection to close, even after a malformed request.
     for (last, answer) in [("QUIT\r\n", "+OK\r\n"), ("*x\r\n", "-ERR Protocol error")] {
         let mut client = Client::of(&members[0].1);
         client.send(last);
@@ -164,7 +164,7 @@ fn answers_that_were_held_back_follow_at_once() {
     }
 }
 
-/// It sends half a command for ever, or reads no answers.
+/// Such a client never finishes its command, or does not read its responses.
 #[test]
 fn the_client_that_takes_too_much_memory_is_disconnected() {
     let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
@@ -177,13 +177,13 @@ fn the_client_that_takes_too_much_memory_is_disconnected() {
     assert_eq!(other.ask("INCR visits"), ":1");
     let mut greedy = Client::of(&server);
     greedy.send("*2\r\n$4\r\nECHO\r\n$1000000\r\n");
-    // The end may come before all is sent.
+    // The server may disconnect before everything is sent.
     let _ = greedy.0.get_mut().write_all(&[b'v'; 900_000]);
     assert_eq!(greedy.0.read_line(&mut String::new()).unwrap_or(0), 0);
     assert_eq!(other.ask("INCR visits"), ":2");
 }
 
-/// It listens on all addresses, so it must not name the one that it listens on.
+/// A member that binds a wildcard address must not advertise that address.
 #[test]
 fn a_member_names_the_address_that_its_client_has_reached() {
     let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
@@ -204,7 +204,7 @@ fn a_member_names_the_address_that_its_client_has_reached() {
     let answer = [(); 3].map(|()| client.answer());
     assert_eq!(answer, ["*2", "127.0.0.2", &port.to_string()]);
 
-    // The system asks a silent client now and then whether it is still there: its timer 2 runs, once all is acknowledged.
+    // Check that keepalive is enabled: /proc shows timer 2 once everything is acknowledged.
     let own = client.0.get_ref().local_addr().expect("an address").port();
     let [own, port] = [own, port].map(|port| format!(":{port:04X}"));
     wait_until("a timer for the client", || {

@@ -158,7 +158,7 @@ pub(super) fn check_under_faults<S, C>(
             let (_, term) = leader(&nodes);
             wait_until("another leader", || {
                 let (node, current) = leader(&nodes);
-                // A refusal is followed by another attempt.
+                // If the transfer is rejected, the loop retries.
                 let _ = (current == term).then(|| node.transfer(None));
                 current > term
             });

@@ -1,5 +1,4 @@
-//! Mistakes of operators between hosts. The nodes refuse each, count it, and name it in the log with node and
-//! address.
+//! Misconfigurations between hosts. The nodes drop the affected datagrams, count them, and log the sender's id and address.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -65,7 +64,7 @@ fn a_flood_of_mistakes_is_no_flood_of_lines() {
     let mut node = hosts.start(1, &["--init", "--cluster=other"]);
     node.line(&["event=ready"]);
     let start = std::time::Instant::now();
-    // A peer that is not heard sends again and again.
+    // A peer that gets no response keeps retrying.
     let peer = hosts.start(2, &["--init", "--heartbeat=1ms", "--election-timeout=5ms"]);
     wait_until("many are dropped", || {
         dropped(&node)
@@ -158,7 +157,7 @@ fn a_copy_of_a_node_at_another_address_is_reported_and_not_heard() {
     let (peer, address) = (format!("peer={}", meant.id), format!("address={elsewhere}"));
     let line = first.line(&["event=dropped", "reason=stale_elsewhere", &peer, &address]);
     assert!(line.contains("two nodes use its id"), "{line}");
-    // Nobody answers the copy, so it tells its own operator.
+    // The copy gets no responses, so it warns its own operator.
     copy.line(&["event=no_peer_heard", "no other host uses the id"]);
     assert!(dropped(&first)["stale_elsewhere"] > 0);
     let copied = copy.status().expect("a running node");
@@ -224,7 +223,7 @@ fn a_forgotten_peer_is_named_with_its_remedy() {
     let line = node.line(&["event=dropped", "reason=other_voters", "peer=2"]);
     assert!(line.contains("remedy=\"name the same voters"), "{line}");
     assert!(line.contains("start it with --init again"), "{line}");
-    // In term 0, the node can still be founded with the right list.
+    // In term 0, the node can still be bootstrapped again with the right list.
     node.kill();
     let node = start(&hosts, 1, 1, &[format!("--peer=2={}", hosts.address(2))]);
     node.line(&["event=other_members", "start with --init again"]);

@@ -40,7 +40,7 @@ fn a_killed_leader_is_replaced_and_sigterm_hands_over() {
     ]);
 
     nodes.extend([again, second]);
-    // Only a follower that has the log can take over.
+    // Only a follower that has caught up can take over.
     leader(&nodes);
     let (mut second, _) = take_leader(&mut nodes);
     second.signal(Signal::TERM);
@@ -50,9 +50,9 @@ fn a_killed_leader_is_replaced_and_sigterm_hands_over() {
     assert!(!second.state_dir.join("control.sock").exists());
     let (mut third, last) = take_leader(&mut nodes);
     assert!(last > next);
-    // Jobs that asked for the lease may still run there.
+    // Jobs that checked the lease may still be running on the old leader.
     third.line(&["event=leadership_gained", "predecessor_stopped=false"]);
-    // The last node has no successor, and still ends with status 0.
+    // The last node has no successor, and still exits with status 0.
     for (node, signal) in nodes.iter_mut().zip([Signal::INT, Signal::TERM]) {
         node.signal(signal);
         assert_eq!(node.wait(), Some(0));
@@ -68,7 +68,7 @@ fn a_second_signal_ends_a_node_that_waits_for_a_successor() {
     let mut nodes: Vec<_> = (1..=3).map(start).collect();
     leader(&nodes);
     let (mut first, _) = take_leader(&mut nodes);
-    // The successor never answers, so the node would wait for the election timeout.
+    // The successor never responds, so the node would wait for the election timeout.
     nodes.iter().for_each(|node| node.signal(Signal::STOP));
     first.signal(Signal::TERM);
     first.line(&["event=stopping"]);
@@ -257,8 +257,7 @@ fn the_status_names_the_leader() {
     );
 }
 
-/// Sends `text` to a control socket. Returns the answers until the node closes the connection or has answered `lines`
-/// lines.
+/// Sends `text` to a control socket. Returns at most `lines` responses, or fewer if the node closes the connection.
 fn converse(socket: &Path, text: &[u8], lines: usize) -> Vec<serde_json::Value> {
     let mut stream = UnixStream::connect(socket).expect("a control socket");
     stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
@@ -305,7 +304,7 @@ fn the_control_socket_takes_requests_of_its_owner_and_withstands_the_rest() {
             .as_str()
             .is_some_and(|error| error.contains("longer"))
     );
-    // Requests in one packet are answered in order.
+    // Pipelined requests get their responses in order.
     let many = "{\"command\":\"status\"}\n".repeat(200);
     assert_eq!(converse(&socket, many.as_bytes(), 200).len(), 200);
     // Several clients are served at the same time.
@@ -324,7 +323,7 @@ fn the_control_socket_takes_requests_of_its_owner_and_withstands_the_rest() {
             .expect("an answer");
         assert!(answer.contains("\"ok\":true"), "{answer}");
     }
-    // A new client replaces silent ones.
+    // A new client evicts idle ones.
     let silent: Vec<_> = (0..100)
         .map(|_| UnixStream::connect(&socket).expect("a place"))
         .collect();
@@ -388,7 +387,7 @@ fn a_stale_control_socket_is_replaced() {
 
 #[test]
 fn an_unread_log_does_not_stop_the_node() {
-    // Far more than a pipe holds and than the node keeps, in batches whose answers a socket holds.
+    // Far more lines than the pipe and the logger's queue hold, in batches whose responses fit into the socket's buffer.
     const BATCHES: usize = 100;
     const BATCH: usize = 100;
     let hosts = Hosts::new(3);

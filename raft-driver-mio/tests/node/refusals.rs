@@ -1,4 +1,4 @@
-//! Wrong options. The error names the mistake and the remedy, and the start leaves no files.
+//! Invalid options. The error gives the cause and the remedy, and no files are created.
 
 use rustix::process::Signal;
 

@@ -15,7 +15,7 @@ use crate::common::cluster::{Cluster, leader};
 use crate::common::hosts::{Hosts, Node, finish, raft, ready, stderr, take_leader};
 use crate::common::{Done, wait_until};
 
-/// Long enough that a busy machine does not cost the leadership.
+/// Long enough that a busy machine does not cause an election.
 const TIMING: &str = "heartbeat = \"20ms\"\nelection-timeout = \"4s\"\n";
 const KEYS: [&str; 2] = ["1:11", "2:22"];
 
@@ -84,7 +84,7 @@ fn status(node: &Node) -> Status {
     node.status().expect("a running node")
 }
 
-/// How many datagrams a node could not open.
+/// How many datagrams a node could not decrypt.
 fn unopened(node: &Node) -> u64 {
     let dropped = status(node).dropped;
     ["unknown_key", "unauthentic"]
@@ -93,7 +93,7 @@ fn unopened(node: &Node) -> u64 {
         .sum()
 }
 
-/// Waits for new heartbeats of the leader and for answers to them.
+/// Waits for new heartbeats from the leader, and for their responses.
 fn wait_for_heartbeats(leader: &Node, others: &[Node]) {
     let start = Instant::now();
     let rounds: Vec<_> = others.iter().map(|node| status(node).round).collect();
@@ -152,7 +152,7 @@ fn a_key_rotation_under_load_keeps_the_leader_and_ends_the_old_key() {
     }
     assert!(status(&first).active);
 
-    // A node with only the old key is not heard any more.
+    // A node that has only the old key is now rejected.
     let key = files.0.path("old-key");
     fs::write(&key, format!("1:{}\n", "11".repeat(32))).expect("a file");
     fs::set_permissions(&key, fs::Permissions::from_mode(0o600)).expect("a mode");
@@ -291,7 +291,7 @@ fn a_credential_of_systemd_is_a_key_file() {
     fs::create_dir(&directory).expect("a directory");
     let file = format!("{directory}/billing");
     fs::copy(hosts.path("key"), &file).expect("a file");
-    // Any file of root may be readable by its group. It fails for all other users.
+    // A file that root owns may always be group-readable, so change the owner. This fails, harmlessly, unless the test runs as root.
     let _ = std::os::unix::fs::chown(&file, Some(1), None);
     let command = |key_file: &str, mode| {
         fs::set_permissions(&file, fs::Permissions::from_mode(mode)).expect("a mode");

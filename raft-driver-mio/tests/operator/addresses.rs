@@ -1,4 +1,4 @@
-//! One list of peers for all, and the addresses that clients are told.
+//! A peer list that all nodes share, and the addresses that are advertised to clients.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -24,7 +24,7 @@ fn store(node: &Node) -> String {
     listen.trim().replace("0.0.0.0", "127.0.0.1")
 }
 
-/// The addresses in an answer to `SENTINEL`.
+/// The addresses in a `SENTINEL` response.
 fn sentinel(store: &str, question: &str) -> Vec<String> {
     let (mut socket, mut text) = (TcpStream::connect(store).expect("a store"), String::new());
     let commands = format!("AUTH secret\r\nSENTINEL {question} raft\r\nQUIT\r\n");

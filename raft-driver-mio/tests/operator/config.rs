@@ -275,7 +275,7 @@ fn check_config_refuses_a_grace_that_exec_refuses() {
     assert!(text.contains("kill delay        2000 ms: "), "{text}");
 }
 
-/// A node would have founded its state before it learns this.
+/// The check must come first, because the node would otherwise have bootstrapped before it fails.
 #[test]
 fn an_open_store_is_refused_before_there_is_state() {
     let hosts = Hosts::steady(1);

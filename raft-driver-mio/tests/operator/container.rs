@@ -34,7 +34,7 @@ fn contained(hosts: &Hosts, script: &str, member: &Command) -> Option<Node> {
     Some(Node::spawn(command, 1, hosts.path(1)))
 }
 
-/// Zombies are among them.
+/// The children of a process, including zombies.
 fn children(parent: Pid) -> Vec<Pid> {
     let child = |process: fs::DirEntry| {
         let status = fs::read_to_string(process.path().join("status")).ok()?;

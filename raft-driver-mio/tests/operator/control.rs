@@ -120,7 +120,7 @@ fn transfer_to_stopped_node(
     loop {
         process.signal(Signal::STOP);
         let (code, _, words) = hosts.ask(first, &arguments);
-        // A new cluster writes entries of its own, which the stopped node may lack.
+        // A new cluster writes its own entries, so the stopped node may lag.
         if !words.contains("is not heard") && !words.contains("can take over now") {
             return (code, words);
         }
@@ -237,7 +237,7 @@ fn a_transfer_to_a_paused_node_is_refused_and_changes_nothing() {
     }
     let status = || nodes[first as usize - 1].status().expect("a status");
     let transfer = ["transfer", &to.to_string()];
-    // A leader that has not heard of the pause yet hands over, and leads again.
+    // A leader that has not learned of the pause yet transfers leadership, and is re-elected.
     wait_until("it is refused", || {
         let (code, _, words) = hosts.ask(first, &transfer);
         assert_eq!(code, Some(1), "{words}");

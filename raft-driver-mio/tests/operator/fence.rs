@@ -60,7 +60,7 @@ fn a_lower_term_is_refused_and_an_equal_or_higher_one_runs() {
     assert!(Path::new(&mark).exists());
     // As numbers, not as text.
     assert_eq!(fence.run("9", &["true"]).0, Some(76));
-    // A term counts even if its program failed.
+    // A term is recorded even if its command fails.
     assert_eq!(fence.run("11", &["/nonexistent/program"]).0, Some(127));
     assert_eq!(fence.run("10", &["true"]).0, Some(76));
     assert_eq!(

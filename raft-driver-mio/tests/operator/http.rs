@@ -38,7 +38,7 @@ fn converse(place: &str, bytes: &[u8]) -> String {
     String::from_utf8_lossy(&answer).into_owned()
 }
 
-/// The status, the headers and the body of the answer to a request.
+/// Sends a request, and returns the status, headers and body of the response.
 pub(crate) fn ask(place: &str, method: &str, path: &str) -> (u16, String, String) {
     let request = format!("{method} {path} HTTP/1.1\r\nHost: {place}\r\n\r\n");
     let answer = converse(place, request.as_bytes());
@@ -52,7 +52,7 @@ fn get(place: &str, path: &str) -> (u16, Value) {
     (status, serde_json::from_str(&body).expect("JSON"))
 }
 
-/// Asks again while the node's loop is too slow for an answer, as on a busy machine.
+/// Retries while the node's event loop is too slow to respond, as on a busy machine.
 fn get_from_loop(place: &str, path: &str) -> (u16, Value) {
     let mut answer = (0, Value::Null);
     wait_until("the loop answers", || {
@@ -218,7 +218,7 @@ fn slow_and_many_clients_block_neither_the_node_nor_others() {
     let status = |node: &Node| node.status().expect("a status");
     let node = &nodes[first as usize - 1];
     let before = status(node);
-    // Clients that send nothing, half a request, or a request whose answer they do not read.
+    // Clients that send nothing, send half a request, or do not read the response.
     let silent: Vec<TcpStream> = (0..100).map(|_| connect(&at)).collect();
     let endless: Vec<TcpStream> = (0..100)
         .map(|_| {
@@ -250,7 +250,7 @@ fn a_silent_client_is_disconnected_after_a_timeout() {
     let mut stream = connect(&place(&hosts, 1));
     stream.write_all(b"GET ").expect("a listener");
     assert_eq!(stream.read(&mut [0]).expect("an end"), 0);
-    // So is a client that goes on sending after its answer.
+    // So is a client that keeps sending after its response.
     let mut stream = connect(&place(&hosts, 1));
     stream
         .write_all(b"GET /livez HTTP/1.1\r\n\r\n")

@@ -1,4 +1,4 @@
-//! Input as people type and save it.
+//! Variations in how people type values and how editors save files.
 
 use std::fs;
 use std::io::Write;

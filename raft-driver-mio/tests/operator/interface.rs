@@ -1,4 +1,4 @@
-//! No command, flag, key, variable, route, metric or JSON field of a release goes. `interface/` lists them.
+//! Every command, flag, key, variable, route, metric and JSON field of a release must remain. `interface/` lists them.
 
 use std::fs;
 use std::net::UdpSocket;
@@ -98,7 +98,7 @@ fn no_key_or_variable_goes() {
 #[cfg(target_os = "linux")]
 fn no_route_metric_or_field_goes() {
     let hosts = Hosts::new(2);
-    // The program fails, so each member gains and loses the leadership.
+    // The child fails, so each member gains and loses leadership.
     let _nodes = [1, 2].map(|id| {
         let mut command = hosts.member("exec", id, &[QUICK, "--http", &place(&hosts, id)]);
         command.args(["--", "false"]);

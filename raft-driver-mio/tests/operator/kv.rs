@@ -1,4 +1,4 @@
-//! The key/value store without a client of Redis, and its backup.
+//! `raft kv`, `raft backup` and `raft restore`.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -184,13 +184,13 @@ fn a_backup_replaces_what_a_killed_one_has_left() {
     let dir = hosts.path("backups");
     fs::create_dir(&dir).expect("a directory");
     let file = format!("{dir}/backup");
-    // This store never answers.
+    // This store never responds.
     let store = TcpListener::bind("127.0.0.1:0").expect("a port");
     let silent = format!("--kv={}", store.local_addr().expect("an address"));
     for _ in 0..2 {
         let mut backup = Process(raft(["backup", &file, &silent]).spawn().expect("a process"));
         let (socket, _) = store.accept().expect("a client");
-        // The socket stays open, or the command would end and clean up before it is killed.
+        // Keep the socket open, or the command would exit and clean up before it is killed.
         assert_eq!(request(&mut BufReader::new(&socket))[1], "SCAN");
         backup.kill();
     }
@@ -204,7 +204,7 @@ fn a_backup_replaces_what_a_killed_one_has_left() {
     assert_eq!(names(), ["backup"]);
 }
 
-/// The store forgets old changes. So a watch of quiet keys must not keep an old position.
+/// The store discards old changes, so a watch on idle keys must not keep an old cursor.
 #[test]
 fn a_watch_of_quiet_keys_goes_on_from_the_latest_change() {
     let store = TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -232,7 +232,7 @@ fn a_watch_of_quiet_keys_goes_on_from_the_latest_change() {
     assert_eq!(seen, ["1-0", "2-0", "3-0"]);
 }
 
-/// Without files, it could not write its state, and would end.
+/// If clients used up its file descriptors, it could not write its state, and would exit.
 #[test]
 fn a_member_keeps_files_for_itself() {
     let hosts = Hosts::new(1);

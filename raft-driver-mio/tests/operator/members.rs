@@ -56,7 +56,7 @@ fn a_host_that_lost_its_disk_comes_back_with_the_command_that_its_error_names() 
     let (command, rest) = command.expect("a command");
     assert!(rest.contains("--id 4, --join"), "{words}");
 
-    // Its old number would leave the cluster without the node.
+    // Reusing the old id would leave the cluster without the node.
     let (code, _, words) = hosts.ask(1, &["replace", "3", &format!("3={}", hosts.address(3))]);
     assert_eq!(code, Some(1), "{words}");
     assert!(words.contains("needs a new id, such as 4"), "{words}");
@@ -114,7 +114,7 @@ fn a_change_goes_on_when_it_is_repeated_on_another_member() {
     assert_eq!(code, Some(1), "{words}");
     assert!(words.contains("choose another id, such as 5"), "{words}");
 
-    // A leader hands over before it leaves.
+    // A leader transfers leadership before it is removed.
     let (code, _, words) = hosts.ask(first, &["remove", &first.to_string()]);
     assert_eq!(code, Some(0), "{words}");
     let again = hosts.ask(4, &["replace", &first.to_string(), &fourth]);
@@ -124,7 +124,7 @@ fn a_change_goes_on_when_it_is_repeated_on_another_member() {
     nodes[first as usize - 1].line(&["event=removed", "stop it"]);
     let (_, text, _) = hosts.ask(first, &["status"]);
     assert!(text.contains("removed from the cluster"), "{text}");
-    // Its number may return, with another disk.
+    // Its id can be added again, with another disk.
     nodes[first as usize - 1].kill();
     fs::remove_dir_all(hosts.state_dir(first)).expect("a directory");
     let _back = join(&hosts, first, &address);
@@ -153,7 +153,7 @@ fn a_wrong_number_changes_nothing() {
     assert!(words.contains("`abc` is not a valid node id"), "{words}");
 }
 
-/// Without the refusal, the last two nodes would be one that is dead and one that cannot lead alone.
+/// Otherwise the cluster would be left with one dead node, and one that has no majority on its own.
 #[test]
 fn a_member_stays_while_the_others_have_no_majority() {
     let hosts = Hosts::steady(3);
@@ -198,7 +198,7 @@ fn a_survivor_goes_on_alone_and_others_join_it() {
     nodes[0].signal(Signal::TERM);
     nodes[0].wait();
 
-    // Nobody answers the question.
+    // Nobody confirms.
     let (code, text, words) = hosts.ask(1, &["recover"]);
     assert_eq!(code, Some(1), "{words}");
     assert!(words.contains("nothing has changed"), "{words}");
@@ -209,14 +209,14 @@ fn a_survivor_goes_on_alone_and_others_join_it() {
     assert_eq!(code, Some(0), "{words}");
     let first = hosts.start(1, &[]);
     first.line(&["event=lease_gained"]);
-    // No fencing token is given out twice.
+    // No fencing token is issued twice.
     let status = first.status().expect("a status");
     assert!(status.term.0 > 1_000_000_000_000, "{}", status.term);
     let _fourth = join(&hosts, 4, &hosts.address(4));
     let (code, _, words) = hosts.ask(1, &["add", &format!("4={}", hosts.address(4))]);
     assert_eq!(code, Some(0), "{words}");
     wait_for_voters(&hosts, 4, &[1, 4]);
-    // The place of a lost node waits for an empty disk.
+    // A lost node's id stays reserved for a replacement disk.
     fs::remove_dir_all(hosts.state_dir(2)).expect("a directory");
     let _second = auto(&hosts, 2);
     wait_for_voters(&hosts, 4, &[1, 2, 4]);

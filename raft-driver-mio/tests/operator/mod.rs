@@ -1,4 +1,4 @@
-//! The commands of the program `raft`, with real processes on loopback addresses.
+//! The subcommands of the `raft` binary, with real processes on loopback addresses.
 
 mod addresses;
 mod config;

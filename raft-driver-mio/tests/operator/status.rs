@@ -209,7 +209,7 @@ fn status_all_shows_the_reports_of_the_peers_and_marks_silent_ones() {
         line(first).contains(": leader, term ") && line(first).contains(", lease "),
         "{text}"
     );
-    // Its earlier answer does not count.
+    // Its earlier report must not be shown.
     let (code, all, _) = without_one(&["--json"], "\"reported\":null");
     let all = serde_json::from_str(&all).expect("JSON");
     assert_eq!((code, peer(&all, silent)), (Some(1), Value::Null));
@@ -237,7 +237,7 @@ fn many_requests_for_reports_send_few_datagrams() {
         client::ask(&nodes[0].state_dir, &Request::AskPeers).expect("an answer");
     }
     let after = nodes[0].status().expect("a status");
-    // 20 requests a second to each of two peers, and as many datagrams for heartbeats and for answers.
+    // 20 requests per second to each of two peers, and as many datagrams each for heartbeats and for responses.
     let seconds = began.elapsed().as_secs() + 2;
     let most = seconds * (2 * 20 + 2 * 20 + 40);
     let sent = after.datagrams_sent - before.datagrams_sent;

@@ -1,4 +1,4 @@
-//! A node as a systemd unit. The test takes the place of the service manager.
+//! A node as a systemd unit. The test plays the service manager.
 
 use std::fs::File;
 use std::os::fd::AsFd;
@@ -42,7 +42,7 @@ impl Manager {
         String::from_utf8_lossy(&buffer[..length]).into_owned()
     }
 
-    /// Waits for a notice that begins so, and returns those before it and itself.
+    /// Waits for a notification with this prefix, and returns all notifications up to and including it.
     fn wait_for(&self, start: &str) -> Vec<String> {
         let mut all = Vec::new();
         loop {

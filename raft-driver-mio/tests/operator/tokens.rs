@@ -1,4 +1,4 @@
-//! Terms and fencing tokens never fall after a disaster.
+//! Terms and fencing tokens never decrease after disaster recovery.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -18,7 +18,7 @@ fn start(hosts: &Hosts, id: u64) -> Node {
     node
 }
 
-/// The last answer, which is a number.
+/// Sends commands, and returns the last response, which must be a number.
 fn ask(hosts: &Hosts, commands: &str) -> u64 {
     let (mut socket, mut text) = (
         TcpStream::connect(hosts.address(1)).expect("a server"),
@@ -62,7 +62,7 @@ fn a_released_backup_is_restored_twice_and_a_survivor_goes_on() {
 
     nodes.iter_mut().for_each(|node| node.kill());
     assert_eq!(hosts.ask(1, &["recover", "--yes"]).0, Some(0));
-    // The others may have gone on without the survivor.
+    // The other members may have committed more without the survivor.
     last.0 += 10_000;
     rise(&hosts, &start(&hosts, 1), &mut last);
 }

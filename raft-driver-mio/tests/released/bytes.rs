@@ -1,4 +1,4 @@
-//! Today's code writes the bytes of 0.1.0, so a member of that release reads them in a mixed cluster.
+//! The current code writes the same bytes as 0.1.0, so a member of that release can read them in a mixed cluster.
 
 use std::fs;
 use std::time::Duration;
@@ -39,7 +39,7 @@ fn entries(segment: &str) -> Vec<(LogPosition, Vec<u8>)> {
         .collect()
 }
 
-/// Answers with the command as it was read, and with its time and its seed.
+/// Returns the decoded command, with its time and its seed.
 #[derive(Clone, Serialize, Deserialize)]
 struct Echo;
 

@@ -1,4 +1,4 @@
-//! State directories and backups that the released binaries wrote (`.ci/freeze`).
+//! Data directories and backups that the released binaries wrote (`.ci/freeze`).
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -28,7 +28,7 @@ impl Client {
         Client(BufReader::new(socket))
     }
 
-    /// The bytes of the answer, escaped as in `answers.tsv`.
+    /// The raw response, escaped as in `answers.tsv`.
     fn ask(&mut self, command: &str) -> String {
         let line = format!("{command}\r\n");
         self.0.get_mut().write_all(line.as_bytes()).expect("sent");
@@ -67,7 +67,7 @@ fn assert_same_backup(hosts: &Hosts, id: u64, released: &Path) {
     assert!(new == old, "the backup of member {id} differs");
 }
 
-/// Compares all keys with their values, expiries and indexes, the history of changes, and the answers of `RAFT ONCE`.
+/// Compares all keys with their values, expiries and indexes, the change history, and the results of `RAFT ONCE`.
 fn assert_whole(hosts: &Hosts, id: u64, stored: &Path) {
     let mut client = Client::of(hosts, id);
     let answers = fs::read_to_string(stored.join("answers.tsv")).expect("a file");
@@ -108,7 +108,7 @@ fn opens_whole(release: Release, name: &str, ever: u64, voters: &[u64]) {
             let id = leader(&nodes);
             assert_eq!(Client::of(&hosts, id).ask("INCR a:count"), r":10\r\n");
             for removed in (1..=ever).filter(|id| !voters.contains(id)) {
-                // A number that the cluster has never known would be refused.
+                // An id that was never a member would be rejected.
                 let (code, _, error) = hosts.ask(id, &["remove", &removed.to_string()]);
                 assert_eq!(code, Some(0), "{error}");
             }

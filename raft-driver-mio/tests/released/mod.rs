@@ -1,4 +1,4 @@
-//! Data and programs of earlier releases keep working.
+//! Data and code written for earlier releases keep working.
 
 mod bytes;
 mod directories;
@@ -19,7 +19,7 @@ const V0_1_0: Release = Release("c35adea");
 const V0_1_1: Release = Release("53c85e9");
 
 impl Release {
-    /// A file that this release wrote. Never write it again: a test that fails on it has found a break.
+    /// A file that this release wrote. Never regenerate it: a test that fails on it has found an incompatibility.
     fn file(self, name: &str) -> PathBuf {
         let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
         released.join(self.0).join(name)

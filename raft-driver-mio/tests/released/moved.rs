@@ -1,5 +1,5 @@
-//! Released items that this crate now re-exports from other crates. `cargo semver-checks` cannot follow them there, so
-//! `.ci/semver` excuses the names of the import below, and the compiler checks their released shapes here.
+//! Released items that this crate re-exports from other crates. `cargo semver-checks` cannot follow them there, so `.ci/semver` exempts the
+//! names imported below, and the compiler checks their released signatures here.
 
 use std::error::Error;
 use std::fmt::{Debug, Display};

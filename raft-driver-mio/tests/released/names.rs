@@ -1,4 +1,4 @@
-//! The Rust names of 1482e25 in the core and in this driver.
+//! Deprecated names in the core and in this driver, from before 0.1.0.
 #![expect(deprecated, reason = "these names are under test")]
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A backup of a running cluster founds a new one.
+//! Bootstrapping a new cluster from the backup of a running one.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -1,4 +1,4 @@
-//! All members begin from one state, and reach one version.
+//! All members start from the same initial state, and agree on one version.
 
 use std::net::UdpSocket;
 
@@ -7,7 +7,7 @@ use raft_driver_mio::{MemberChange, Settings, Step, restore};
 
 use super::*;
 
-/// Jobs, in version `V` of a program. The answer is the version under which a job was added.
+/// A job list in version `V` of an application. The result is the version under which the job was added.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Jobs<const V: u32>(Vec<u32>);
 
@@ -131,7 +131,7 @@ fn a_backup_keeps_time_and_version_and_suits_no_older_program() {
     let settings = || new.members[0].settings(true);
     let error = restore(settings(), Jobs::<1>::default(), &path).expect_err("too old");
     assert!(error.to_string().contains("upgrade it"), "{error}");
-    // Without a majority, only the backup can tell them.
+    // Without a majority, the version and the time can only have come from the backup.
     let alone = restore(settings(), Jobs::<2>::default(), &path).expect("a member");
     assert_eq!(alone.version(), 2);
     assert!(alone.time() > Duration::ZERO);

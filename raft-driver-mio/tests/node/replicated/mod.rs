@@ -1,4 +1,4 @@
-//! Commands and reads while all is well.
+//! Commands and reads in a healthy cluster.
 
 mod backup;
 mod founding;
@@ -107,7 +107,7 @@ fn commands_run_in_order_and_an_answer_that_has_arrived_is_not_given_up() {
     assert_eq!((first.give_up(), second.abandon()), (Ok(1), Ok(2)));
 }
 
-/// Its snapshot tells when it begins, and when it may end.
+/// A state machine whose snapshot blocks on a channel when it starts and before it finishes.
 struct Large {
     told: SyncSender<()>,
     is_empty: bool,
@@ -165,7 +165,7 @@ fn nothing_waits_for_a_snapshot_that_takes_long() {
     wait_until("a snapshot", || snapshot() > Some(LogIndex(0)));
 }
 
-/// It cannot apply one command.
+/// A state machine that panics on one command.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Picky;
 
