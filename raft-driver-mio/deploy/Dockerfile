@@ -1,4 +1,4 @@
-# The script `build` gathers these files.
+# The `build` script prepares these files.
 FROM scratch
 COPY raft /usr/bin/raft
 COPY LICENSE-APACHE LICENSE-MIT /usr/share/doc/raft/

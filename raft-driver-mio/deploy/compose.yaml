@@ -1,9 +1,9 @@
-# Three members. ../docs/install.md shows how to make the image and the two secrets.
+# Three members. ../docs/install.md shows how to create the image and the two secrets.
 x-member: &member
   image: ${IMAGE:-raft}
   command: [node, --auto]
   environment:
-    # Each member finds its number by its host name.
+    # Each member derives its id from its host name.
     RAFT_PEER: 1=raft1:7400,2=raft2:7400,3=raft3:7400
     RAFT_LISTEN: 0.0.0.0:7400
     RAFT_KEY_FILE: /run/secrets/key

@@ -1,17 +1,17 @@
-# Three members. ../docs/install.md shows how to make the image and the secret.
+# Three members. ../docs/install.md shows how to create the image and the secret.
 apiVersion: v1
 kind: Service
 metadata:
   name: raft-peers
 spec:
   clusterIP: None
-  # A member becomes ready only after the others have found it.
+  # Peers must be able to resolve a member before it can become ready.
   publishNotReadyAddresses: true
   selector: {app: raft}
   ports:
     - {name: peers, port: 7400, protocol: UDP}
 ---
-# For clients. Any ready member takes any command.
+# For clients. Any ready member accepts any command.
 apiVersion: v1
 kind: Service
 metadata:
@@ -36,9 +36,9 @@ metadata:
   name: raft
 spec:
   serviceName: raft-peers
-  # Another number changes no members: that takes `raft add` or `raft remove`, and another RAFT_PEER.
+  # Changing this does not change the membership. Also run `raft add` or `raft remove`, and update RAFT_PEER.
   replicas: 3
-  # The founding needs all members at once. Updates still take one pod at a time.
+  # Bootstrap needs all members at once. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app: raft}
@@ -47,7 +47,7 @@ spec:
       labels: {app: raft}
     spec:
       automountServiceAccountToken: false
-      # The service would add variables such as RAFT_PORT.
+      # Service links would add variables such as RAFT_PORT.
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
@@ -55,7 +55,7 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
       affinity:
-        # It needs three nodes: two members on one node would fail together.
+        # This requires three Kubernetes nodes, because two members on one node would fail together.
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
@@ -63,12 +63,12 @@ spec:
                 matchLabels: {app: raft}
       containers:
         - name: raft
-          # Put in the name under which you have pushed the image.
+          # Replace this with the name under which you pushed the image.
           image: raft
           imagePullPolicy: IfNotPresent
           args: [node, --auto]
           env:
-            # Each member finds its number by the name of its pod.
+            # Each member derives its id from the name of its pod.
             - name: RAFT_PEER
               value: 0=raft-0.raft-peers:7400,1=raft-1.raft-peers:7400,2=raft-2.raft-peers:7400
             - {name: RAFT_LISTEN, value: "0.0.0.0:7400"}

@@ -32,7 +32,7 @@ fn assert_nothing_is_left(directory: &Path) {
 }
 
 #[test]
-fn no_count_is_lost_with_a_killed_leader() {
+fn no_increment_is_lost_when_the_leader_is_killed() {
     let directory = TempDir::new().expect("a directory");
     let output = demo(directory.path(), &["--kills=2"])
         .output()
@@ -40,10 +40,7 @@ fn no_count_is_lost_with_a_killed_leader() {
     let text = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     for count in [101, 202] {
-        assert!(
-            text.contains(&format!("at count {count}: ")),
-            "{text}"
-        );
+        assert!(text.contains(&format!("at count {count}: ")), "{text}");
     }
     assert!(text.contains("203 increments, none lost"), "{text}");
     assert_nothing_is_left(directory.path());
@@ -91,7 +88,7 @@ fn a_demo_that_is_killed_leaves_no_process_behind() {
 }
 
 #[test]
-fn the_demo_ends_when_nobody_reads_its_output() {
+fn the_demo_exits_when_its_output_is_closed() {
     let directory = TempDir::new().expect("a directory");
     let (mut child, lines) = long_run(directory.path());
     drop(lines);

@@ -62,8 +62,8 @@ impl Member {
         let input = self.process.stdin.as_mut().expect("a pipe");
         writeln!(input, "{page}").expect("a reader");
         let mut lines = self.output.by_ref().lines().map_while(Result::ok);
-        let answer = lines.find(|line| line.starts_with(page));
-        answer.expect("an answer")
+        let response = lines.find(|line| line.starts_with(page));
+        response.expect("a response")
     }
 }
 

@@ -41,7 +41,7 @@ fn refused(text: &str, mode: u32) -> KeyError {
 /// Checks that a file is refused with these words.
 fn check_refusal(text: &str, words: &str) {
     let error = refused(text, 0o600).to_string();
-    assert!(error.contains(words), "{error} lacks {words:?}");
+    assert!(error.contains(words), "{error} does not contain {words:?}");
 }
 
 #[test]

@@ -24,8 +24,8 @@ fn file_of(test: &str) -> (PathBuf, &str) {
 }
 
 /// The names between backquotes in the last column of each row.
-fn named(page: &str) -> Vec<Vec<&str>> {
-    let rows = page.lines().filter(|line| line.starts_with("| "));
+fn named(document: &str) -> Vec<Vec<&str>> {
+    let rows = document.lines().filter(|line| line.starts_with("| "));
     // Skip the head of the table.
     rows.skip(1)
         .map(|row| {
@@ -37,11 +37,11 @@ fn named(page: &str) -> Vec<Vec<&str>> {
 }
 
 #[test]
-fn the_tests_and_faults_that_the_page_names_exist() {
+fn the_tests_and_faults_named_in_the_threat_model_exist() {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let page = read(&here.join("docs/security.md"));
+    let document = read(&here.join("docs/security.md"));
     let faults = read(&here.join("hosts/faults.py"));
-    let rows = named(&page);
+    let rows = named(&document);
     assert!(rows.len() >= 16, "{} rows", rows.len());
     for names in rows {
         assert!(!names.is_empty(), "a row that nothing shows");
@@ -59,9 +59,9 @@ fn the_tests_and_faults_that_the_page_names_exist() {
 }
 
 #[test]
-fn the_tests_that_the_page_on_exec_names_exist() {
-    let page = read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/exec.md"));
-    let words = page.split('`').skip(1).step_by(2);
+fn the_tests_named_in_the_exec_guide_exist() {
+    let document = read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/exec.md"));
+    let words = document.split('`').skip(1).step_by(2);
     let tests: Vec<&str> = words.filter(|word| word.contains("::")).collect();
     assert!(tests.len() >= 11, "{} tests", tests.len());
     for name in tests {
@@ -74,7 +74,7 @@ fn the_tests_that_the_page_on_exec_names_exist() {
 /// Otherwise every breaking release of those libraries would break this crate's API. The compiler rejects `pub` on items that are not
 /// reachable from outside, so any `pub` is really public.
 #[test]
-fn the_libraries_of_the_streams_are_not_in_the_interface() {
+fn quic_and_tls_types_are_not_in_the_public_api() {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut directories = vec![here.join("src"), here.join("../raft-core/net/src")];
     let mut users = 0;

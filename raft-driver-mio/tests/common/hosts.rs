@@ -35,7 +35,7 @@ pub(crate) fn finish(command: &mut Command) -> Output {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn();
-    let mut process = Process(child.expect("the program runs"));
+    let mut process = Process(child.expect("raft starts"));
     let (stdout, stderr) = (
         drain(process.0.stdout.take()),
         drain(process.0.stderr.take()),
@@ -231,7 +231,7 @@ pub(crate) struct Node {
 impl Node {
     pub(crate) fn spawn(mut command: Command, id: u64, state_dir: impl Into<PathBuf>) -> Node {
         let child = command.stdin(Stdio::null()).stderr(Stdio::piped()).spawn();
-        let mut child = child.expect("the program runs");
+        let mut child = child.expect("raft starts");
         let lines = Lines::of(child.stderr.take().expect("a pipe"));
         Node {
             id,
@@ -267,7 +267,7 @@ impl Node {
     }
 
     pub(crate) fn ask(&self, request: &Request) -> serde_json::Value {
-        client::ask(&self.state_dir, request).expect("an answer")
+        client::ask(&self.state_dir, request).expect("a response")
     }
 
     pub(crate) fn pid(&self) -> Pid {

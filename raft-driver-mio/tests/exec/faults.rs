@@ -114,7 +114,7 @@ fn family(hosts: &Hosts, options: &[&str]) -> (Node, Vec<Pid>) {
 }
 
 #[test]
-fn grandchildren_end_with_the_program() {
+fn grandchildren_are_killed_with_the_child() {
     let hosts = Hosts::new(1);
     let (mut member, processes) = family(&hosts, &[]);
     member.kill();
@@ -123,7 +123,7 @@ fn grandchildren_end_with_the_program() {
 
 // Its connection fills up and closes. The supervisor must not wait for it.
 #[test]
-fn a_keeper_that_is_stopped_for_long_is_replaced_and_the_program_starts_again() {
+fn a_keeper_that_stays_stopped_is_replaced_and_the_child_restarts() {
     let hosts = Hosts::new(1);
     let (member, processes) = family(&hosts, &[]);
     let keeper = member.keeper();
@@ -137,7 +137,7 @@ fn a_keeper_that_is_stopped_for_long_is_replaced_and_the_program_starts_again() 
 }
 
 #[test]
-fn grandchildren_end_with_a_killed_keeper_and_the_program_starts_again() {
+fn a_killed_keeper_takes_the_grandchildren_with_it_and_the_child_restarts() {
     let hosts = Hosts::new(1);
     let (member, processes) = family(&hosts, &[]);
     let keeper = member.keeper();
@@ -184,7 +184,7 @@ fn descendants_are_killed_while_no_file_can_be_opened() {
 }
 
 #[test]
-fn what_a_program_leaves_behind_is_killed() {
+fn processes_that_the_child_leaves_behind_are_killed() {
     let hosts = Hosts::new(1);
     let script = FAMILY.replace("; wait", "");
     let output = hosts.output(&["--once"], &["sh", "-c", &script]);
@@ -194,7 +194,7 @@ fn what_a_program_leaves_behind_is_killed() {
 }
 
 #[test]
-fn with_grace_the_instance_may_end_by_itself() {
+fn with_grace_the_instance_may_exit_by_itself() {
     let hosts = Hosts::new(3);
     let program = "trap 'echo end >> $TEST_LEDGER; exit' TERM; echo start >> $TEST_LEDGER; \
                    while :; do sleep 0.01; done";

@@ -68,36 +68,36 @@ fn hooks_run_in_order_and_on_follower_runs_first() {
     );
     let json = fs::read_to_string(hosts.path("ledger.json")).expect("the input");
     let second = json.lines().nth(1).expect("a line");
-    let told: serde_json::Value = serde_json::from_str(second).expect("JSON");
-    let address = told["leader_address"].as_str().expect("an address");
-    assert!(address.starts_with("127."), "{told}");
+    let notification: serde_json::Value = serde_json::from_str(second).expect("JSON");
+    let address = notification["leader_address"].as_str().expect("an address");
+    assert!(address.starts_with("127."), "{notification}");
     let expected = serde_json::json!({
-        "schema": 1, "hook": "on-leader", "event": "leader", "seq": told["seq"], "cluster": "raft", "node_id": 1, "term": 1,
+        "schema": 1, "hook": "on-leader", "event": "leader", "seq": notification["seq"], "cluster": "raft", "node_id": 1, "term": 1,
         "leader_id": 1, "leader_address": address, "lease_seconds": 0.8,
         "state_dir": hosts.path("1"), "kv": null,
     });
-    assert_eq!(told, expected);
-    assert!(told["seq"].as_u64() > Some(0));
+    assert_eq!(notification, expected);
+    assert!(notification["seq"].as_u64() > Some(0));
     // The log has the same values.
     let log = node.log();
     for (line, name) in json
         .lines()
         .zip(["on-follower", "on-leader", "on-follower"])
     {
-        let told: serde_json::Value = serde_json::from_str(line).expect("JSON");
-        assert_eq!(told["hook"], name);
+        let notification: serde_json::Value = serde_json::from_str(line).expect("JSON");
+        assert_eq!(notification["hook"], name);
         let logged = format!(
             "occasion={} term={} seq={}",
-            told["event"].as_str().expect("a word"),
-            told["term"],
-            told["seq"]
+            notification["event"].as_str().expect("a word"),
+            notification["term"],
+            notification["seq"]
         );
         assert!(log.contains(&logged), "{logged}: {log}");
     }
 }
 
 #[test]
-fn a_hand_over_waits_for_on_follower_and_the_next_node_starts_at_once() {
+fn a_transfer_waits_for_on_follower_and_the_next_node_starts_at_once() {
     let hosts = Hosts::new(3);
     let mut nodes = [1, 2, 3].map(|id| node(&hosts, id, "", "", &[]));
     let leads = |hosts: &Hosts| {
@@ -177,8 +177,8 @@ fn the_node_is_not_active_while_on_follower_runs() {
     });
     node.signal(Signal::TERM);
     assert_eq!(node.wait(), Some(0));
-    let answer = fs::read_to_string(hosts.path("answer-stopping")).expect("an answer");
-    assert!(answer.starts_with("no"), "{answer}");
+    let response = fs::read_to_string(hosts.path("answer-stopping")).expect("a response");
+    assert!(response.starts_with("no"), "{response}");
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn on_leader_waits_for_the_kill_delay() {
 }
 
 #[test]
-fn a_failed_on_leader_hands_the_leadership_over() {
+fn a_failed_on_leader_transfers_leadership() {
     let hosts = Hosts::new(2);
     // If the second node is elected first, it transfers leadership to the first.
     let options = ["--prefer=1", "--take-back"];
@@ -272,7 +272,7 @@ fn a_hook_that_succeeds_resets_the_back_off() {
 }
 
 #[test]
-fn a_node_whose_on_follower_fails_does_not_campaign_and_ends_with_an_error() {
+fn a_node_whose_on_follower_fails_does_not_campaign_and_exits_with_an_error() {
     let hosts = Hosts::new(1);
     let gate = hosts.path("gate");
     let mut node = node(&hosts, 1, "", &format!("test -e {gate}"), &[]);
@@ -293,19 +293,19 @@ fn a_node_whose_on_follower_fails_does_not_campaign_and_ends_with_an_error() {
 }
 
 #[test]
-fn on_change_is_told_every_change_of_leader() {
+fn on_change_runs_for_every_leader_change() {
     let hosts = Hosts::new(3);
     let change = format!("--on-change={}", hook(&hosts, 1, "change", ""));
     let mut nodes: Vec<Node> = vec![hosts.start(1, &[&change, "--witness"])];
     nodes.extend([2, 3].map(|id| hosts.start(id, &[])));
-    let told = |after: usize| -> Option<(usize, u64)> {
+    let notification = |after: usize| -> Option<(usize, u64)> {
         let lines = lines(&hosts);
         let follower = |line: &String| line.starts_with("change 1 follower");
         let place = after + lines.get(after..)?.iter().position(follower)?;
         Some((place, lines[place].rsplit(' ').next()?.parse().ok()?))
     };
-    wait_until("a leader", || told(0).is_some());
-    let (place, term) = told(0).expect("a leader");
+    wait_until("a leader", || notification(0).is_some());
+    let (place, term) = notification(0).expect("a leader");
     let leads = |node: &Node| node.log().contains("event=lease_gained");
     wait_until("a lease", || nodes.iter().any(leads));
     let leader = nodes.iter_mut().find(|node| leads(node));
@@ -313,7 +313,7 @@ fn on_change_is_told_every_change_of_leader() {
     wait_until("another leader", || {
         // On a busy machine the node may lose the old leader and find it again first.
         let mut later = place + 1..lines(&hosts).len();
-        later.any(|after| told(after).is_some_and(|(_, next)| next > term))
+        later.any(|after| notification(after).is_some_and(|(_, next)| next > term))
     });
     nodes[0].signal(Signal::TERM);
     assert_eq!(nodes[0].wait(), Some(0));

@@ -147,7 +147,7 @@ fn a_reload_that_waits_for_a_hung_node_does_not_keep_the_instance_alive() {
 }
 
 #[test]
-fn a_hand_over_that_waits_for_a_hung_node_can_be_ended() {
+fn a_transfer_that_waits_for_a_hung_node_can_be_interrupted() {
     let hosts = Hosts::new(1);
     let script = "echo $$ > $TEST_LEDGER.new; mv $TEST_LEDGER.new $TEST_LEDGER; exec sleep 10000";
     let member = hosts.start_program(1, &[], &["sh", "-c", script]);
@@ -196,9 +196,9 @@ fn client_of(member: &Node) -> TcpStream {
 }
 
 fn expect_ok(client: &mut TcpStream) {
-    let mut answer = [0; 5];
-    client.read_exact(&mut answer).expect("an answer");
-    assert_eq!(&answer, b"+OK\r\n");
+    let mut response = [0; 5];
+    client.read_exact(&mut response).expect("a response");
+    assert_eq!(&response, b"+OK\r\n");
 }
 
 /// A crash may tear only the last write, and never one that was acknowledged.
@@ -258,7 +258,7 @@ fn the_data_directory_stays_locked_until_the_log_is_closed() {
 
 /// The log will be truncated up to the snapshot, so the snapshot's directory entry must survive a crash.
 #[test]
-fn the_name_of_a_snapshot_is_synced_before_the_node_hears_of_it() {
+fn the_snapshot_directory_is_synced_before_the_node_is_notified() {
     let hosts = Hosts::new(1);
     let member = hosts.start(1, &["--kv=127.0.0.1:0"]);
     let mut client = client_of(&member);

@@ -1,7 +1,7 @@
 //! `raft exec` and hooks, with real processes, sockets and signals.
 #![cfg(all(feature = "cli", target_os = "linux"))]
 
-mod ends;
+mod exits;
 mod faults;
 mod hooks;
 mod hung;

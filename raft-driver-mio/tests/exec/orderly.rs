@@ -15,7 +15,7 @@ fn three(hosts: &Hosts) -> Vec<Node> {
 }
 
 #[test]
-fn sigterm_hands_over_and_the_next_one_starts_at_once() {
+fn sigterm_transfers_leadership_and_the_next_child_starts_at_once() {
     let hosts = Hosts::new(3);
     let mut members = three(&hosts);
     let first = hosts.active_after(0);
@@ -45,14 +45,14 @@ fn a_transfer_stops_the_instance_first() {
     let target = members.iter().find(|member| member.id != first.node);
     let (leader, target) = (leader.expect("a member"), target.expect("a member"));
     let to = Some(NodeId(target.id));
-    let mut answer = serde_json::Value::Null;
+    let mut response = serde_json::Value::Null;
     wait_until("somebody could take over", || {
         let asked =
             raft_driver_mio::control::client::ask(&leader.state_dir, &Request::Transfer { to });
-        asked.map(|given| answer = given).is_ok()
+        asked.map(|given| response = given).is_ok()
     });
-    assert_eq!(answer["to"], target.id);
-    assert_eq!(answer["stopping"], true);
+    assert_eq!(response["to"], target.id);
+    assert_eq!(response["stopping"], true);
     let second = hosts.active_after(first.term);
     assert_eq!((second.term, second.node), (first.term + 1, target.id));
     target.wait_for_log("predecessor_stopped=true");
@@ -70,7 +70,7 @@ fn stubborn(hosts: &Hosts, options: &[&str]) -> Node {
 }
 
 #[test]
-fn a_stubborn_program_is_killed_after_the_stop_timeout() {
+fn a_child_that_ignores_sigterm_is_killed_after_the_stop_timeout() {
     let hosts = Hosts::new(1);
     let mut member = stubborn(&hosts, &["--stop-timeout=50ms"]);
     member.signal(Signal::TERM);
@@ -80,7 +80,7 @@ fn a_stubborn_program_is_killed_after_the_stop_timeout() {
 }
 
 #[test]
-fn a_second_signal_kills_the_program() {
+fn a_second_signal_kills_the_child() {
     let hosts = Hosts::new(1);
     let mut member = stubborn(&hosts, &["--stop-timeout=1h"]);
     member.signal(Signal::TERM);
@@ -93,7 +93,7 @@ fn a_second_signal_kills_the_program() {
 }
 
 #[test]
-fn signals_are_passed_on() {
+fn signals_are_forwarded() {
     let hosts = Hosts::new(1);
     let member = stubborn(&hosts, &["--forward=hup,usr1"]);
     member.signal(Signal::USR1);

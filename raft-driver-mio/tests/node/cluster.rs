@@ -116,7 +116,7 @@ fn a_shutdown_tells_the_successor_whether_all_work_has_ended() {
 }
 
 #[test]
-fn a_shutdown_hands_the_leadership_over() {
+fn a_shutdown_transfers_leadership() {
     let cluster = three();
     let nodes = cluster.start();
     let (first, term) = leader(&nodes);
@@ -286,7 +286,7 @@ fn a_drop_of_the_last_handle_stops_the_node() {
 }
 
 #[test]
-fn the_latest_log_position_counts() {
+fn the_latest_reported_log_position_decides_the_election() {
     let cluster = three();
     let nodes = cluster.start();
     let (first, _) = leader(&nodes);

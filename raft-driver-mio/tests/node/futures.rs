@@ -44,7 +44,7 @@ fn begin(future: impl Future) {
 }
 
 #[test]
-fn answers_and_reads_can_be_awaited() {
+fn results_and_reads_can_be_awaited() {
     let (_cluster, members) = three();
     block_on(async {
         for (count, member) in (1..=9).zip(members.iter().cycle()) {
@@ -71,7 +71,7 @@ fn a_command_runs_though_its_future_is_dropped_half_way() {
 }
 
 #[test]
-fn a_crash_of_the_leader_is_a_pause_for_those_who_await() {
+fn a_leader_crash_only_delays_pending_futures() {
     let (_cluster, members) = three();
     assert_eq!(members[0].propose("home".to_owned()), Ok(1));
     let mut leader = None;
@@ -81,9 +81,9 @@ fn a_crash_of_the_leader_is_a_pause_for_those_who_await() {
     });
     let leader = leader.expect("a leader");
     let (dead, alive) = (&members[leader], &members[(leader + 1) % 3]);
-    let under_way = alive.try_propose("home".to_owned()).expect("room");
+    let in_flight = alive.try_propose("home".to_owned()).expect("free space");
     dead.abort();
-    assert_eq!(block_on(under_way), Ok(2));
+    assert_eq!(block_on(in_flight), Ok(2));
     dead.join().expect("an orderly end");
     assert_eq!(block_on(alive.proposal("home".to_owned())), Ok(3));
     block_on(alive.catch_up()).expect("a new leader");
@@ -94,7 +94,7 @@ fn a_crash_of_the_leader_is_a_pause_for_those_who_await() {
 }
 
 #[test]
-fn callers_wait_for_room_or_are_told_that_there_is_none() {
+fn a_full_queue_blocks_proposal_and_fails_try_propose() {
     let cluster = Cluster::bind(3, "127.0.0.1").expect("the loopback");
     let start = |index: usize| start(&cluster.members[index], true);
     let first = start(0);
@@ -105,9 +105,9 @@ fn callers_wait_for_room_or_are_told_that_there_is_none() {
     let (sender, polled) = channel();
     let mut late = first.proposal("home".to_owned());
     let late = poll_fn(move |context| {
-        let answer = Pin::new(&mut late).poll(context);
+        let response = Pin::new(&mut late).poll(context);
         let _ = sender.send(());
-        answer
+        response
     });
     let late = thread::spawn(|| block_on(late));
     polled.recv().expect("it waits");
@@ -115,7 +115,7 @@ fn callers_wait_for_room_or_are_told_that_there_is_none() {
         proposal.abandon().expect_err("nobody leads");
     }
     let _others = [1, 2].map(start);
-    assert_eq!(late.join().expect("an answer"), Ok(1));
+    assert_eq!(late.join().expect("a response"), Ok(1));
 }
 
 struct Tell(Sender<()>);
@@ -168,7 +168,7 @@ fn tasks_are_woken_for_leadership_a_read_and_a_change() {
     assert!(leadership.confirmed);
     assert_eq!(read.result(), Ok(0));
     let mut seen = changed.result().expect("an entry");
-    let _news = second.try_propose("news".to_owned()).expect("room");
+    let _news = second.try_propose("news".to_owned()).expect("free space");
     while first.peek(|visits| visits.0.is_empty()) {
         let next = block_on(first.changed(seen)).expect("an entry");
         assert!(next > seen);

@@ -64,9 +64,9 @@ fn assert_untouched(status: &Status) {
 #[test]
 fn random_bytes_change_nothing_and_are_counted() {
     let (_cluster, node) = alone();
-    let stranger = UdpSocket::bind("127.0.0.1:0").expect("the loopback");
+    let outsider = UdpSocket::bind("127.0.0.1:0").expect("the loopback");
     let datagrams = garbage(5_000);
-    deliver(&node, &stranger, &datagrams);
+    deliver(&node, &outsider, &datagrams);
     let status = status(&node);
     assert_untouched(&status);
     assert_eq!(status.datagrams_received, 5_000);
@@ -111,19 +111,19 @@ fn timers_and_control_socket_work_during_a_flood() {
         // Send more than the node can decrypt, so that its socket is never empty.
         for _ in 0..3 {
             scope.spawn(|| {
-                let stranger = UdpSocket::bind("127.0.0.1:0").expect("the loopback");
+                let outsider = UdpSocket::bind("127.0.0.1:0").expect("the loopback");
                 while !done.load(Ordering::Relaxed) {
                     // The node's socket may be full.
-                    let _ = stranger.send_to(&forged, node.local_address());
+                    let _ = outsider.send_to(&forged, node.local_address());
                 }
             });
         }
         let mut states = node.subscribe();
         let campaigns = states.wait_for(PATIENCE, |status| status.role == RoleKind::PreCandidate);
-        let answers = node.status();
+        let responses = node.status();
         done.store(true, Ordering::Relaxed);
         campaigns.expect("its election timeout never ended");
-        let status = answers.expect("a status");
+        let status = responses.expect("a status");
         assert_untouched(&status);
         assert!(status.dropped["unauthentic"] > 0, "{:?}", status.dropped);
     });
@@ -148,8 +148,8 @@ fn replayed_heartbeats_do_not_reach_a_restarted_node() {
     let mut recording = Vec::new();
     while status(&node).leader != Some(NodeId(2)) {
         let length = socket.recv(&mut buffer).expect("a datagram of the node");
-        if let (_, Some(answer)) = peer.open(&buffer[..length]) {
-            deliver(&node, socket, &[answer]);
+        if let (_, Some(response)) = peer.open(&buffer[..length]) {
+            deliver(&node, socket, &[response]);
         }
         recording = peer.seal(me.id, Some(&heartbeat(Term(7), recording.len() as u64 + 1)));
         // A datagram that stayed in the socket would count after the restart.
@@ -165,9 +165,9 @@ fn replayed_heartbeats_do_not_reach_a_restarted_node() {
         settings.options.witness = true;
         start(settings)
     });
-    let stranger = UdpSocket::bind("127.0.0.1:0").expect("the loopback");
+    let outsider = UdpSocket::bind("127.0.0.1:0").expect("the loopback");
     let replayed = vec![recording; 1_000];
-    deliver(&node, &stranger, &replayed);
+    deliver(&node, &outsider, &replayed);
     let status = status(&node);
     assert_eq!((status.term, status.leader), (Term(7), None));
     assert_eq!(
@@ -176,9 +176,9 @@ fn replayed_heartbeats_do_not_reach_a_restarted_node() {
         status.dropped
     );
     // The node sends at most ten responses per second, and only to the configured address.
-    stranger.set_nonblocking(true).expect("a mode");
+    outsider.set_nonblocking(true).expect("a mode");
     assert!(
-        stranger.recv(&mut buffer).is_err(),
+        outsider.recv(&mut buffer).is_err(),
         "a stranger was answered"
     );
     assert!(

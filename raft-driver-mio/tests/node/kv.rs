@@ -28,19 +28,19 @@ impl Client {
             .expect("sent");
     }
 
-    fn answer(&mut self) -> String {
+    fn response(&mut self) -> String {
         let mut line = String::new();
-        self.0.read_line(&mut line).expect("an answer");
+        self.0.read_line(&mut line).expect("a response");
         if line.starts_with('$') && !line.starts_with("$-1") {
             line.clear();
-            self.0.read_line(&mut line).expect("an answer");
+            self.0.read_line(&mut line).expect("a response");
         }
         line.trim_end().to_owned()
     }
 
     fn ask(&mut self, command: &str) -> String {
         self.send(&format!("{command}\r\n"));
-        self.answer()
+        self.response()
     }
 }
 
@@ -73,12 +73,12 @@ fn every_member_serves_the_same_store() {
     }
     // Pipelined commands get their responses in order.
     clients[0].send("SET a 1\r\nGET a\r\nINCR a\r\nGET a\r\nNONSENSE\r\n");
-    let answers: Vec<String> = (0..5).map(|_| clients[0].answer()).collect();
-    assert_eq!(answers[..4], ["+OK", "1", ":2", "2"]);
+    let responses: Vec<String> = (0..5).map(|_| clients[0].response()).collect();
+    assert_eq!(responses[..4], ["+OK", "1", ":2", "2"]);
     assert!(
-        answers[4].starts_with("-ERR unknown command"),
+        responses[4].starts_with("-ERR unknown command"),
         "{}",
-        answers[4]
+        responses[4]
     );
 }
 
@@ -126,7 +126,7 @@ fn clients_of_other_members_follow_changes() {
     let (_cluster, members) = three();
     let mut follower = Client::of(&members[0].1);
     follower.send("SUBSCRIBE news\r\n");
-    let mut read_until = |text: &str| while follower.answer() != text {};
+    let mut read_until = |text: &str| while follower.response() != text {};
     read_until(":1");
     assert!(
         Client::of(&members[1].1)
@@ -138,29 +138,29 @@ fn clients_of_other_members_follow_changes() {
 
 /// A socket whose send buffer never filled up produces no writable event, so the server must not wait for one.
 #[test]
-fn answers_that_were_held_back_follow_at_once() {
+fn deferred_responses_are_sent_without_a_socket_event() {
     let (_cluster, members) = three();
     let mut follower = Client::of(&members[0].1);
     assert_eq!(follower.ask("SUBSCRIBE news"), "*3");
-    while follower.answer() != ":1" {}
+    while follower.response() != ":1" {}
     let mut client = Client::of(&members[0].1);
     let value = "v".repeat(256);
     assert_eq!(client.ask(&format!("SET a {value}")), "+OK");
     client.send(&"GET a\r\n".repeat(300));
-    (0..300).for_each(|_| assert_eq!(client.answer(), value));
+    (0..300).for_each(|_| assert_eq!(client.response(), value));
 
     let message = "m".repeat(70_000);
     let publish = format!("*3\r\n$7\r\nPUBLISH\r\n$4\r\nnews\r\n$70000\r\n{message}\r\n");
     client.send(&publish.repeat(2));
-    (0..2).for_each(|_| while follower.answer() != message {});
+    (0..2).for_each(|_| while follower.response() != message {});
 
     // Clients wait for the connection to close, even after a malformed request.
-    for (last, answer) in [("QUIT\r\n", "+OK\r\n"), ("*x\r\n", "-ERR Protocol error")] {
+    for (last, response) in [("QUIT\r\n", "+OK\r\n"), ("*x\r\n", "-ERR Protocol error")] {
         let mut client = Client::of(&members[0].1);
         client.send(last);
         let mut rest = String::new();
         client.0.read_to_string(&mut rest).expect("an end");
-        assert!(rest.starts_with(answer), "{rest}");
+        assert!(rest.starts_with(response), "{rest}");
     }
 }
 
@@ -185,7 +185,7 @@ fn the_client_that_takes_too_much_memory_is_disconnected() {
 
 /// A member that binds a wildcard address must not advertise that address.
 #[test]
-fn a_member_names_the_address_that_its_client_has_reached() {
+fn a_member_advertises_the_address_that_its_client_connected_to() {
     let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
     let store = replicate(cluster.members[0].settings(true), Store::default()).expect("a member");
     let listener = TcpListener::bind("0.0.0.0:0").expect("a port");
@@ -201,8 +201,8 @@ fn a_member_names_the_address_that_its_client_has_reached() {
     ));
     assert_eq!(client.ask("AUTH secret"), "+OK");
     client.send(&format!("SENTINEL GET-MASTER-ADDR-BY-NAME {name}\r\n"));
-    let answer = [(); 3].map(|()| client.answer());
-    assert_eq!(answer, ["*2", "127.0.0.2", &port.to_string()]);
+    let response = [(); 3].map(|()| client.response());
+    assert_eq!(response, ["*2", "127.0.0.2", &port.to_string()]);
 
     // Check that keepalive is enabled: /proc shows timer 2 once everything is acknowledged.
     let own = client.0.get_ref().local_addr().expect("an address").port();
@@ -217,7 +217,7 @@ fn a_member_names_the_address_that_its_client_has_reached() {
 }
 
 #[test]
-fn a_key_ends_although_nobody_uses_the_store() {
+fn a_key_expires_in_an_idle_store() {
     let (_cluster, members) = three();
     let mut client = Client::of(&members[0].1);
     assert_eq!(client.ask("SET lock me PX 50"), "+OK");
@@ -225,7 +225,7 @@ fn a_key_ends_although_nobody_uses_the_store() {
 }
 
 #[test]
-fn a_crash_of_the_leader_is_a_pause_for_clients_of_other_members() {
+fn a_leader_crash_only_delays_clients_of_other_members() {
     let (_cluster, members) = three();
     let mut clients: Vec<Client> = members
         .iter()
@@ -243,7 +243,7 @@ fn a_crash_of_the_leader_is_a_pause_for_clients_of_other_members() {
 
 /// Libraries send a whole pipeline before they read. This one is larger than the buffers of the sockets.
 #[test]
-fn a_long_pipeline_is_answered_although_its_client_reads_nothing_before_its_end() {
+fn a_long_pipeline_completes_although_its_client_reads_only_at_the_end() {
     let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
     let store = replicate(cluster.members[0].settings(true), Store::default()).expect("a member");
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -262,7 +262,7 @@ fn a_long_pipeline_is_answered_although_its_client_reads_nothing_before_its_end(
         .get_ref()
         .shutdown(Shutdown::Write)
         .expect("an end");
-    (0..600).for_each(|_| assert!(client.answer() == value));
+    (0..600).for_each(|_| assert!(client.response() == value));
 }
 
 #[test]
@@ -272,20 +272,20 @@ fn watches_and_subscriptions_end_on_a_removed_member() {
     reader.send("XREAD BLOCK 0 STREAMS changes: $\r\n");
     wait_until("the reader waits", || {
         subscriber.send("INFO clients\r\nPING\r\n");
-        let lines = std::iter::repeat_with(|| subscriber.answer());
+        let lines = std::iter::repeat_with(|| subscriber.response());
         let lines: Vec<_> = lines.take_while(|line| line != "+PONG").collect();
         lines.contains(&"blocked_clients:1".to_owned())
     });
     subscriber.send("SUBSCRIBE news\r\n");
-    while subscriber.answer() != ":1" {}
+    while subscriber.response() != ":1" {}
     let remove = MemberChange::Remove(members[2].0.id());
     wait_until("the member is removed", || {
         members
             .iter()
             .any(|(store, _)| matches!(store.change_members(remove.clone()), Ok(Step::Done)))
     });
-    for answer in [reader.answer(), subscriber.answer()] {
-        assert!(answer.starts_with("-TRYAGAIN this member"), "{answer}");
+    for response in [reader.response(), subscriber.response()] {
+        assert!(response.starts_with("-TRYAGAIN this member"), "{response}");
     }
-    assert_eq!(subscriber.answer(), "");
+    assert_eq!(subscriber.response(), "");
 }

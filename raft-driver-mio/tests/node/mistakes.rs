@@ -28,7 +28,7 @@ fn dropped(node: &Node) -> BTreeMap<String, u64> {
 }
 
 #[test]
-fn a_node_of_another_cluster_is_reported_and_not_heard() {
+fn a_node_of_another_cluster_is_reported_and_ignored() {
     let hosts = Hosts::new(3);
     let node = hosts.start(1, &["--init"]);
     let other = hosts.start(2, &["--init", "--cluster=other"]);
@@ -46,7 +46,7 @@ fn a_node_of_another_cluster_is_reported_and_not_heard() {
 }
 
 #[test]
-fn a_node_with_another_timing_is_reported_and_not_heard() {
+fn a_node_with_another_timing_is_reported_and_ignored() {
     let hosts = Hosts::new(3);
     let node = hosts.start(1, &["--init"]);
     let other = hosts.start(2, &["--init", "--heartbeat=60ms"]);
@@ -59,7 +59,7 @@ fn a_node_with_another_timing_is_reported_and_not_heard() {
 
 /// There is at most one warning a second, however many datagrams are dropped.
 #[test]
-fn a_flood_of_mistakes_is_no_flood_of_lines() {
+fn warnings_about_dropped_datagrams_are_rate_limited() {
     let hosts = Hosts::new(3);
     let mut node = hosts.start(1, &["--init", "--cluster=other"]);
     node.line(&["event=ready"]);
@@ -141,7 +141,7 @@ fn two_nodes_with_one_id_and_address_are_reported() {
 }
 
 #[test]
-fn a_copy_of_a_node_at_another_address_is_reported_and_not_heard() {
+fn a_copy_of_a_node_at_another_address_is_reported_and_ignored() {
     let hosts = Hosts::new(3);
     let mut nodes = hosts.start_all();
     let (first, term) = take_leader(&mut nodes);

@@ -27,5 +27,5 @@ mod reload;
 mod replays;
 #[cfg(feature = "replication")]
 mod replicated;
-mod told;
+mod status;
 mod trace;

@@ -19,7 +19,7 @@ use crate::common::hosts::{
 use crate::common::{PATIENCE, wait_until};
 
 #[test]
-fn a_killed_leader_is_replaced_and_sigterm_hands_over() {
+fn a_killed_leader_is_replaced_and_sigterm_transfers_leadership() {
     let hosts = Hosts::new(3);
     let mut nodes = hosts.start_all();
     let (mut first, term) = take_leader(&mut nodes);
@@ -119,7 +119,7 @@ fn only_an_explicit_first_start_makes_state() {
 }
 
 #[test]
-fn a_cluster_of_one_node_is_founded_only_with_the_option_alone() {
+fn bootstrapping_a_single_node_requires_the_option_alone() {
     let hosts = Hosts::new(3);
     let mut options = hosts.options(1);
     options.retain(|option| !option.starts_with("--peer="));
@@ -185,7 +185,7 @@ fn a_file_gives_the_same_options_and_the_command_line_wins() {
         let words = stderr(&output);
         assert!(
             parts.iter().all(|part| words.contains(part)),
-            "{words} lacks one of {parts:?}"
+            "{words} does not contain all of {parts:?}"
         );
     }
     let alone = format!("listen = {listen:?}\nstate-dir = {state:?}\nalone = true\n");
@@ -263,11 +263,11 @@ fn converse(socket: &Path, text: &[u8], lines: usize) -> Vec<serde_json::Value> 
     stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     // The node may close the connection before all is written.
     let _ = stream.write_all(text);
-    let answers = BufReader::new(stream)
+    let responses = BufReader::new(stream)
         .lines()
         .map_while(Result::ok)
         .take(lines);
-    answers
+    responses
         .map(|line| serde_json::from_str(&line).expect("JSON"))
         .collect()
 }
@@ -294,8 +294,8 @@ fn the_control_socket_takes_requests_of_its_owner_and_withstands_the_rest() {
         "{\"command\":\"isolate\"}\n",
         "\u{0}\n",
     ] {
-        let answers = converse(&socket, wrong.as_bytes(), 1);
-        assert_eq!(answers[0]["ok"], false, "{wrong:?}");
+        let responses = converse(&socket, wrong.as_bytes(), 1);
+        assert_eq!(responses[0]["ok"], false, "{wrong:?}");
     }
     let endless = converse(&socket, &[b'x'; 100_000], 9);
     assert_eq!(endless.len(), 1, "the node goes on listening to it");
@@ -317,11 +317,11 @@ fn the_control_socket_takes_requests_of_its_owner_and_withstands_the_rest() {
         client
             .write_all(b"{\"command\":\"status\"}\n")
             .expect("a listener");
-        let mut answer = String::new();
+        let mut response = String::new();
         BufReader::new(client)
-            .read_line(&mut answer)
-            .expect("an answer");
-        assert!(answer.contains("\"ok\":true"), "{answer}");
+            .read_line(&mut response)
+            .expect("a response");
+        assert!(response.contains("\"ok\":true"), "{response}");
     }
     // A new client evicts idle ones.
     let silent: Vec<_> = (0..100)
@@ -347,11 +347,9 @@ fn a_control_socket_that_can_be_made_can_be_reached() {
     let start = |dir: &Path| {
         let listen: SocketAddr = "127.0.0.1:0".parse().expect("an address");
         let mut settings = Settings::new("test", NodeId(1), listen, dir);
-        (
-            settings.alone,
-            settings.first_start,
-            settings.control_socket,
-        ) = (true, true, true);
+        settings.alone = true;
+        settings.first_start = true;
+        settings.control_socket = true;
         raft_driver_mio::start(settings)
     };
     // The longest path of a socket is within this range: 107 bytes on Linux.
@@ -396,7 +394,7 @@ fn an_unread_log_does_not_stop_the_node() {
     // The node logs nothing else in the meantime.
     command.arg("--election-timeout=1h");
     let child = command.stderr(Stdio::piped()).spawn();
-    let mut child = Process(child.expect("the program runs"));
+    let mut child = Process(child.expect("raft starts"));
     let log = child.0.stderr.take().expect("a pipe");
     let state_dir = hosts.state_dir(1);
     wait_until("it answers", || client::status(&state_dir).is_ok());
@@ -431,9 +429,9 @@ fn a_warning_about_a_dropped_datagram_names_its_source() {
     let hosts = Hosts::new(3);
     let node = hosts.start(1, &["--init"]);
     node.line(&["event=ready"]);
-    let stranger = std::net::UdpSocket::bind("127.0.0.1:0").expect("the loopback");
-    stranger.send_to(b"12345", hosts.address(1)).expect("sent");
-    let address = stranger.local_addr().expect("an address");
+    let outsider = std::net::UdpSocket::bind("127.0.0.1:0").expect("the loopback");
+    outsider.send_to(b"12345", hosts.address(1)).expect("sent");
+    let address = outsider.local_addr().expect("an address");
     node.line(&["event=dropped", "count=1", &format!("address={address}")]);
 }
 

@@ -55,7 +55,7 @@ fn wrong_options_are_named_with_a_remedy() {
     for (words, parts) in cases {
         assert!(
             parts.iter().all(|part| words.contains(part)),
-            "{words} lacks one of {parts:?}"
+            "{words} does not contain all of {parts:?}"
         );
     }
     let words = refused(&["--id=1", "--listen=0.0.0.0:0", &state, "--init"]);
@@ -82,10 +82,7 @@ fn an_unusable_file_is_named_with_its_option() {
     let hosts = Hosts::new(3);
     let words = refused(&["--config=/nonexistent/file"]);
     assert!(words.contains("config: /nonexistent/file: "), "{words}");
-    assert!(
-        words.contains("specify a readable text file"),
-        "{words}"
-    );
+    assert!(words.contains("specify a readable text file"), "{words}");
     let said = finish(&mut raft(["man", "--out=/nonexistent"]));
     let words = stderr(&said);
     assert_eq!(said.status.code(), Some(1), "{words}");
@@ -137,7 +134,10 @@ fn peer_options_name_each_voter_once() {
             &["--peer=1=127.0.0.1:7403,1=127.0.0.1:7404"],
             &["node 1 is listed twice"],
         ),
-        (&["--peer=1=127.0.0.1:7402"], &["no peers are configured", "--alone"]),
+        (
+            &["--peer=1=127.0.0.1:7402"],
+            &["no peers are configured", "--alone"],
+        ),
         (
             &["--peer=2=127.0.0.1:7402"],
             &["node 2", "same address", "127.0.0.1:7402"],
@@ -147,7 +147,7 @@ fn peer_options_name_each_voter_once() {
         let words = refused(&[&rest[..], more].concat());
         assert!(
             parts.iter().all(|part| words.contains(part)),
-            "{words} lacks one of {parts:?}"
+            "{words} does not contain all of {parts:?}"
         );
     }
     assert!(!hosts.state_dir(1).exists());
@@ -175,7 +175,7 @@ fn a_hook_that_cannot_be_run_is_refused_at_the_start() {
         let words = refused(&[&rest[..], &[hook]].concat());
         assert!(
             parts.iter().all(|part| words.contains(part)),
-            "{words} lacks one of {parts:?}"
+            "{words} does not contain all of {parts:?}"
         );
     }
     assert!(!hosts.state_dir(1).exists());

@@ -112,11 +112,11 @@ fn wait_for_heartbeats(leader: &Node, others: &[Node]) {
 
 /// Sends a thousand datagrams a second to the nodes, which drop them.
 fn load(addresses: &[String], over: &AtomicBool) {
-    let stranger = UdpSocket::bind("127.0.0.1:0").expect("the loopback");
+    let outsider = UdpSocket::bind("127.0.0.1:0").expect("the loopback");
     while !over.load(Ordering::Relaxed) {
         for address in addresses {
             // A socket may be full.
-            let _ = stranger.send_to(&[0; 85], address);
+            let _ = outsider.send_to(&[0; 85], address);
         }
         std::thread::sleep(Duration::from_millis(3));
     }

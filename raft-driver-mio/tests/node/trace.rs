@@ -17,13 +17,13 @@ type Envelope = (String, String, String);
 
 /// The contents of a cluster's traces.
 #[derive(Default)]
-struct Told {
+struct Traces {
     sent: BTreeSet<Envelope>,
     received: Vec<Envelope>,
     gained: Vec<(u64, Value)>,
 }
 
-impl Told {
+impl Traces {
     fn read(&mut self, path: &Path, node: u64) {
         let text = std::fs::read_to_string(path).expect("a trace");
         let parse = |line| serde_json::from_str::<Value>(line).expect("JSON");
@@ -80,16 +80,17 @@ fn each_received_message_in_a_trace_was_sent_in_another() {
         node.shutdown(Work::Ended);
         node.clone().join().expect("an orderly end");
     }
-    let mut told = Told::default();
+    let mut traces = Traces::default();
     for (path, node) in &paths {
-        told.read(path, *node);
+        traces.read(path, *node);
     }
-    assert!(told.gained.contains(&(led.id().0, term.0.into())));
-    assert!(told.received.len() > 4);
+    assert!(traces.gained.contains(&(led.id().0, term.0.into())));
+    assert!(traces.received.len() > 4);
     assert!(
-        told.received
+        traces
+            .received
             .iter()
-            .all(|message| told.sent.contains(message))
+            .all(|message| traces.sent.contains(message))
     );
 }
 

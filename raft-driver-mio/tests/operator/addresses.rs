@@ -29,7 +29,7 @@ fn sentinel(store: &str, question: &str) -> Vec<String> {
     let (mut socket, mut text) = (TcpStream::connect(store).expect("a store"), String::new());
     let commands = format!("AUTH secret\r\nSENTINEL {question} raft\r\nQUIT\r\n");
     socket.write_all(commands.as_bytes()).expect("sent");
-    socket.read_to_string(&mut text).expect("an answer");
+    socket.read_to_string(&mut text).expect("a response");
     let words: Vec<_> = text.lines().filter(|line| !line.starts_with('$')).collect();
     let facts = words.windows(4).filter(|words| words[0] == "ip");
     facts
@@ -38,7 +38,7 @@ fn sentinel(store: &str, question: &str) -> Vec<String> {
 }
 
 #[test]
-fn all_nodes_take_the_same_list_of_peers() {
+fn all_nodes_accept_the_same_list_of_peers() {
     let hosts = Hosts::new(3);
     let [one, two] = [1, 2].map(|id| hosts.address(id));
     let three = hosts.address(3).replace(":7400", ":7401");
@@ -60,7 +60,7 @@ fn all_nodes_take_the_same_list_of_peers() {
 }
 
 #[test]
-fn a_node_tells_the_others_its_own_entry() {
+fn a_node_advertises_its_own_entry_in_the_peer_list() {
     let hosts = Hosts::new(1);
     let kv = format!("--kv={}", hosts.address(1));
     let node = hosts.start(1, &["--peer=1=one.invalid:7", &kv, super::QUICK]);

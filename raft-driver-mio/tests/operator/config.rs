@@ -64,7 +64,10 @@ fn errors_in_a_file_for_all_hosts_name_the_place_and_the_remedy() {
         let command = ["node", "--config", &file, "--state-dir", &state, "--init"];
         let (status, _, words) = said(raft(command).args(more));
         assert_eq!(status, Some(78), "{words}");
-        assert!(!fs::exists(&state).expect("a look"), "it made state");
+        assert!(
+            !fs::exists(&state).expect("a readable directory"),
+            "it made state"
+        );
         words
     };
     let two = format!("\"{}\"", hosts.address(2));
@@ -111,7 +114,7 @@ fn errors_in_a_file_for_all_hosts_name_the_place_and_the_remedy() {
         let words = run(&text, &more);
         assert!(
             parts.iter().all(|part| words.contains(part)),
-            "{words} lacks one of {parts:?}"
+            "{words} does not contain all of {parts:?}"
         );
     }
 }
@@ -197,9 +200,12 @@ fn check_config_checks_all_nodes_and_starts_nothing() {
         "kill budget       180 ms",
         "1313 ms on average after a crash, 2000 ms at most",
     ] {
-        assert!(text.contains(part), "{text} lacks {part}");
+        assert!(text.contains(part), "{text} does not contain {part}");
     }
-    assert!(!fs::exists(hosts.path(1)).expect("a look"), "it made state");
+    assert!(
+        !fs::exists(hosts.path(1)).expect("a readable directory"),
+        "it made state"
+    );
 
     let two = hosts.address(2);
     for (text, parts) in [
@@ -242,7 +248,7 @@ fn check_config_checks_all_nodes_and_starts_nothing() {
         assert!(
             words.starts_with("raft check-config: ")
                 && parts.iter().all(|part| words.contains(part)),
-            "{words} lacks one of {parts:?}"
+            "{words} does not contain all of {parts:?}"
         );
     }
 }
@@ -356,7 +362,10 @@ fn each_step_of_a_key_rotation_is_a_valid_key_file() {
     assert!(words.contains("raft keygen --id N"), "{words}");
     let other = hosts.path("key.256");
     assert_eq!(said(&mut raft(["keygen", "--id=256", &other])).0, Some(2));
-    assert!(!fs::exists(&other).expect("a look"), "it made a key");
+    assert!(
+        !fs::exists(&other).expect("a readable directory"),
+        "it made a key"
+    );
 }
 
 /// The first code block in `language`.
@@ -403,7 +412,7 @@ fn a_first_start_with_exit_creates_the_state_and_succeeds() {
     let (code, _, log) = said(&mut first_start);
     assert_eq!(code, Some(0), "{log}");
     assert!(
-        fs::exists(hosts.path("1/state")).expect("a look"),
+        fs::exists(hosts.path("1/state")).expect("a readable directory"),
         "no state: {log}"
     );
 }

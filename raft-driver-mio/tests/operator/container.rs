@@ -78,7 +78,7 @@ fn process_1_leaves_no_zombies_and_obeys_signals() {
 }
 
 #[test]
-fn a_file_system_that_reports_no_size_takes_writes() {
+fn a_file_system_that_reports_no_size_accepts_writes() {
     let hosts = Hosts::new(1);
     let kv = format!("--kv={}", hosts.address(1));
     let member = hosts.member("node", 1, &[&kv, QUICK]);

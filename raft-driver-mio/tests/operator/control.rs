@@ -26,13 +26,13 @@ fn other(id: u64) -> u64 {
 fn follow(hosts: &Hosts, id: u64, arguments: &[&str]) -> (Process, Lines) {
     let mut command = hosts.command(id, arguments);
     let child = command.stdout(Stdio::piped()).spawn();
-    let mut child = child.expect("the program runs");
+    let mut child = child.expect("raft starts");
     let lines = Lines::of(child.stdout.take().expect("a pipe"));
     (Process(child), lines)
 }
 
 #[test]
-fn exit_statuses_tell_the_leader() {
+fn exit_statuses_report_the_leader() {
     let hosts = Hosts::steady(3);
     for command in [
         &["leader"][..],
@@ -382,7 +382,7 @@ fn a_slow_watcher_gets_the_latest_state_and_blocks_nobody() {
     idle.read_line(&mut String::new()).expect("the first state");
     // More changes than fit into a socket buffer.
     let mut busy = UnixStream::connect(node.state_dir.join("control.sock")).expect("a socket");
-    let answers = Lines::of(busy.try_clone().expect("a socket"));
+    let responses = Lines::of(busy.try_clone().expect("a socket"));
     const CHANGES: usize = 20_000;
     for _ in 0..CHANGES / 100 {
         let turns = "{\"command\":\"pause\"}\n{\"command\":\"resume\"}\n".repeat(50);
@@ -391,19 +391,19 @@ fn a_slow_watcher_gets_the_latest_state_and_blocks_nobody() {
     busy.write_all(b"{\"command\":\"pause\"}\n")
         .expect("a node");
     for _ in 0..=CHANGES {
-        assert_eq!(answers.next().as_deref(), Some("{\"ok\":true}"));
+        assert_eq!(responses.next().as_deref(), Some("{\"ok\":true}"));
     }
     let lines = Lines::of(idle);
-    let mut told = 0;
+    let mut received = 0;
     loop {
-        told += 1;
+        received += 1;
         let line = lines.next().expect("the node is there");
         let change: Status = serde_json::from_str(&line).expect("JSON");
         // The latest, unless more follows; the test hangs if the latest never comes.
         if change.paused && client::status(&node.state_dir).expect("a status").paused {
             break;
         }
-        assert!(told <= CHANGES + 2, "more lines than changes");
+        assert!(received <= CHANGES + 2, "more lines than changes");
     }
 }
 
@@ -421,7 +421,7 @@ fn wait_ends_when_its_condition_holds_or_after_its_timeout() {
     // Started before the nodes.
     let waiting = |id: u64, what: &str| {
         let child = hosts.command(id, &["wait", what]).spawn();
-        Process(child.expect("the program runs"))
+        Process(child.expect("raft starts"))
     };
     let mut any: Vec<Process> = (1..=3).map(|id| waiting(id, "--any")).collect();
     let mut to_lead: Vec<Process> = (1..=3).map(|id| waiting(id, "--leader")).collect();

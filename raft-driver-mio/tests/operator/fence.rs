@@ -157,7 +157,7 @@ fn a_higher_term_starts_when_all_processes_of_the_lower_one_have_ended() {
         .command("1", &["--", "sh", "-c", script])
         .stdout(Stdio::piped())
         .spawn();
-    let mut older = Process(child.expect("the program runs"));
+    let mut older = Process(child.expect("raft starts"));
     let pids = Lines::of(older.0.stdout.take().expect("a pipe")).next();
     let pids = pids.expect("a line");
     let (main, left) = pids.split_once(' ').expect("two ids");
@@ -173,7 +173,7 @@ fn a_higher_term_starts_when_all_processes_of_the_lower_one_have_ended() {
     assert_eq!(code, Some(75), "{words}");
     let mark = fence.path("mark");
     let child = fence.command("2", &["--", "touch", &mark]).spawn();
-    let mut younger = Process(child.expect("the program runs"));
+    let mut younger = Process(child.expect("raft starts"));
     older.signal(Signal::KILL);
     older.wait();
     assert!(
@@ -203,7 +203,7 @@ fn after_the_lock_file_was_removed_a_waiting_command_waits_for_the_new_one() {
             let script = ["sh", "-c", "echo; exec sleep 1000"];
             let mut command = fence.command("1", &["--"]);
             let child = command.args(script).stdout(Stdio::piped()).spawn();
-            let mut child = child.expect("the program runs");
+            let mut child = child.expect("raft starts");
             let lines = Lines::of(child.stdout.take().expect("a pipe"));
             assert!(lines.next().is_some(), "it runs");
             Process(child)
@@ -211,7 +211,7 @@ fn after_the_lock_file_was_removed_a_waiting_command_waits_for_the_new_one() {
         let first = holder();
         let mut waiting = fence.command("1", options);
         let waiting = waiting.arg("true").spawn();
-        let mut waiting = Process(waiting.expect("the program runs"));
+        let mut waiting = Process(waiting.expect("raft starts"));
         wait_until("it waits for the lock", || has_open(&waiting, &lock));
         fs::remove_file(&lock).expect("a lock");
         let second = holder();
@@ -248,7 +248,7 @@ fn a_symbolic_link_shares_the_lock_of_its_target() {
 
     let mut holder = fence.command("9", &["--", "sh", "-c", "echo; exec sleep 1000"]);
     let holder = holder.stdout(Stdio::piped()).spawn();
-    let mut holder = Process(holder.expect("the program runs"));
+    let mut holder = Process(holder.expect("raft starts"));
     let lines = Lines::of(holder.0.stdout.take().expect("a pipe"));
     assert!(lines.next().is_some(), "it runs");
     let (code, _, words) = said(&mut through("9", &["--wait=50ms", "--", "true"]));
@@ -273,12 +273,7 @@ fn many_concurrent_commands_run_in_the_order_of_their_terms() {
         .map(|index| index * 7 % 25)
         .map(|term| {
             let mut command = fence.command(&term.to_string(), &["--", "sh", "-c", &script]);
-            Process(
-                command
-                    .stderr(Stdio::null())
-                    .spawn()
-                    .expect("the program runs"),
-            )
+            Process(command.stderr(Stdio::null()).spawn().expect("raft starts"))
         })
         .collect();
     for mut child in children {

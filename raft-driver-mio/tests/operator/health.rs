@@ -4,7 +4,7 @@ use std::net::UdpSocket;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use super::http::{ask, place};
+use super::http::{ask, http_address};
 use crate::common::hosts::{Hosts, Node, raft};
 use crate::common::{Done, wait_until};
 
@@ -30,7 +30,10 @@ fn start(hosts: &Hosts, id: u64) -> Node {
     let mut options = hosts.options(id);
     options.retain(|option| !option.starts_with("--peer"));
     options.push(format!("--peer={}={}", 3 - id, published(hosts, 3 - id)));
-    options.extend([format!("--http={}", place(hosts, id)), "--init".to_owned()]);
+    options.extend([
+        format!("--http={}", http_address(hosts, id)),
+        "--init".to_owned(),
+    ]);
     Node::spawn(raft(options), id, hosts.state_dir(id))
 }
 
@@ -46,7 +49,7 @@ fn a_small_mtu_shows_in_log_status_and_readiness_until_it_is_raised() {
             scope.spawn(move || forward(&socket, &to, longest, done));
             start(&hosts, id)
         });
-        let ready = |node: &Node| ask(&place(&hosts, node.id), "GET", "/readyz").0;
+        let ready = |node: &Node| ask(&http_address(&hosts, node.id), "GET", "/readyz").0;
         for node in &nodes {
             node.line(&["event=cannot_commit", "raise the MTU"]);
             wait_until("the status names the cause", || {

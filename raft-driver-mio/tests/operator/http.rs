@@ -12,54 +12,54 @@ use crate::common::hosts::{Hosts, Node, leader, raft, said};
 use crate::common::{PATIENCE, wait_until};
 
 /// The HTTP address of node `id`.
-pub(crate) fn place(hosts: &Hosts, id: u64) -> String {
+pub(crate) fn http_address(hosts: &Hosts, id: u64) -> String {
     hosts.address(id).replace(":7400", ":7401")
 }
 
 pub(crate) fn start(hosts: &Hosts, id: u64) -> Node {
-    let node = hosts.start(id, &[&format!("--http={}", place(hosts, id))]);
+    let node = hosts.start(id, &[&format!("--http={}", http_address(hosts, id))]);
     node.line(&["event=http"]);
     node
 }
 
-fn connect(place: &str) -> TcpStream {
-    let stream = TcpStream::connect(place).expect("a listener");
+fn connect(http_address: &str) -> TcpStream {
+    let stream = TcpStream::connect(http_address).expect("a listener");
     stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     stream
 }
 
 /// Sends `bytes` and returns the whole answer.
-fn converse(place: &str, bytes: &[u8]) -> String {
-    let mut stream = connect(place);
+fn converse(http_address: &str, bytes: &[u8]) -> String {
+    let mut stream = connect(http_address);
     // The server may close before it has read everything.
     let _ = stream.write_all(bytes);
-    let mut answer = Vec::new();
-    let _ = stream.read_to_end(&mut answer);
-    String::from_utf8_lossy(&answer).into_owned()
+    let mut response = Vec::new();
+    let _ = stream.read_to_end(&mut response);
+    String::from_utf8_lossy(&response).into_owned()
 }
 
 /// Sends a request, and returns the status, headers and body of the response.
-pub(crate) fn ask(place: &str, method: &str, path: &str) -> (u16, String, String) {
-    let request = format!("{method} {path} HTTP/1.1\r\nHost: {place}\r\n\r\n");
-    let answer = converse(place, request.as_bytes());
-    let (head, body) = answer.split_once("\r\n\r\n").expect("a head");
+pub(crate) fn ask(http_address: &str, method: &str, path: &str) -> (u16, String, String) {
+    let request = format!("{method} {path} HTTP/1.1\r\nHost: {http_address}\r\n\r\n");
+    let response = converse(http_address, request.as_bytes());
+    let (head, body) = response.split_once("\r\n\r\n").expect("a head");
     let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
     (status.expect("a status"), head.to_owned(), body.to_owned())
 }
 
-fn get(place: &str, path: &str) -> (u16, Value) {
-    let (status, _, body) = ask(place, "GET", path);
+fn get(http_address: &str, path: &str) -> (u16, Value) {
+    let (status, _, body) = ask(http_address, "GET", path);
     (status, serde_json::from_str(&body).expect("JSON"))
 }
 
 /// Retries while the node's event loop is too slow to respond, as on a busy machine.
-fn get_from_loop(place: &str, path: &str) -> (u16, Value) {
-    let mut answer = (0, Value::Null);
+fn get_from_loop(http_address: &str, path: &str) -> (u16, Value) {
+    let mut response = (0, Value::Null);
     wait_until("the loop answers", || {
-        answer = get(place, path);
-        answer.1 != json!({ "alive": false }) && answer.1 != json!({ "ready": false })
+        response = get(http_address, path);
+        response.1 != json!({ "alive": false }) && response.1 != json!({ "ready": false })
     });
-    answer
+    response
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn a_node_is_ready_when_it_has_joined() {
     let hosts = Hosts::steady(3);
     let nodes = hosts.start_all();
     leader(&nodes);
-    let at = place(&hosts, 4);
+    let at = http_address(&hosts, 4);
     let fourth = hosts.start(4, &["--join", &format!("--http={at}")]);
     fourth.line(&["event=http"]);
     let (status, body) = get_from_loop(&at, "/readyz");
@@ -78,7 +78,7 @@ fn a_node_is_ready_when_it_has_joined() {
 }
 
 #[test]
-fn a_node_that_lost_its_disk_and_founds_the_cluster_again_stops() {
+fn a_node_that_lost_its_disk_and_bootstraps_again_stops() {
     let hosts = Hosts::steady(3);
     let mut nodes = hosts.start_all();
     let first = leader(&nodes);
@@ -97,14 +97,14 @@ fn a_node_that_lost_its_disk_and_founds_the_cluster_again_stops() {
 fn a_load_balancer_finds_the_leader() {
     let hosts = Hosts::steady(3);
     let mut nodes = vec![start(&hosts, 1)];
-    let one = place(&hosts, 1);
+    let one = http_address(&hosts, 1);
     assert_eq!(get(&one, "/leader").0, 503);
     assert_eq!(get(&one, "/readyz").0, 503, "no leader, no use");
     assert_eq!(get_from_loop(&one, "/livez").0, 200);
     nodes.extend([start(&hosts, 2), start(&hosts, 3)]);
     let first = leader(&nodes);
     for id in 1..=3 {
-        let at = place(&hosts, id);
+        let at = http_address(&hosts, id);
         let (status, body) = get(&at, "/leader");
         assert_eq!(status, if id == first { 200 } else { 503 }, "{body}");
         assert_eq!(
@@ -125,9 +125,9 @@ fn a_load_balancer_finds_the_leader() {
     let state_dir = &nodes[first as usize - 1].state_dir;
     client::ask(state_dir, &Request::Isolate { on: true }).expect("cut off");
     wait_until("its lease ends", || {
-        get(&place(&hosts, first), "/leader").0 == 503
+        get(&http_address(&hosts, first), "/leader").0 == 503
     });
-    let leads = |id| get(&place(&hosts, id), "/leader").0 == 200;
+    let leads = |id| get(&http_address(&hosts, id), "/leader").0 == 200;
     wait_until("another leads", || {
         (1..=3).any(|id| id != first && leads(id))
     });
@@ -136,11 +136,11 @@ fn a_load_balancer_finds_the_leader() {
 #[test]
 fn a_leader_that_must_wait_for_a_kill_delay_is_not_active() {
     let started = |hosts: &Hosts, kill_delay: &str| {
-        let http = format!("--http={}", place(hosts, 1));
+        let http = format!("--http={}", http_address(hosts, 1));
         hosts.start(1, &[&http, &format!("--kill-delay={kill_delay}")])
     };
     let hosts = Hosts::steady(1);
-    let at = place(&hosts, 1);
+    let at = http_address(&hosts, 1);
     let node = started(&hosts, "1h");
     node.line(&["event=lease_gained"]);
     wait_until("it has a lease", || {
@@ -168,7 +168,7 @@ fn a_leader_that_must_wait_for_a_kill_delay_is_not_active() {
     });
 
     let hosts = Hosts::steady(1);
-    let at = place(&hosts, 1);
+    let at = http_address(&hosts, 1);
     let _node = hosts.start(1, &[super::QUICK, "--http", &at, "--kill-delay=500ms"]);
     let (code, _, words) = hosts.ask(1, &["wait", "--leader"]);
     assert_eq!(code, Some(0), "{words}");
@@ -181,7 +181,7 @@ fn a_leader_that_must_wait_for_a_kill_delay_is_not_active() {
 fn invalid_requests_get_an_error_status() {
     let hosts = Hosts::steady(1);
     let _node = start(&hosts, 1);
-    let at = place(&hosts, 1);
+    let at = http_address(&hosts, 1);
     wait_until("it leads", || get(&at, "/leader").0 == 200);
     for method in ["HEAD", "OPTIONS"] {
         let (status, head, body) = ask(&at, method, "/leader");
@@ -201,10 +201,10 @@ fn invalid_requests_get_an_error_status() {
         (&[b'G'; 100_000], "431"),
         (many.as_bytes(), "431"),
     ] {
-        let answer = converse(&at, bytes);
+        let response = converse(&at, bytes);
         assert!(
-            answer.starts_with(&format!("HTTP/1.1 {status} ")),
-            "{answer}"
+            response.starts_with(&format!("HTTP/1.1 {status} ")),
+            "{response}"
         );
     }
 }
@@ -214,7 +214,7 @@ fn slow_and_many_clients_block_neither_the_node_nor_others() {
     let hosts = Hosts::steady(3);
     let nodes: Vec<Node> = (1..=3).map(|id| start(&hosts, id)).collect();
     let first = leader(&nodes);
-    let at = place(&hosts, first);
+    let at = http_address(&hosts, first);
     let status = |node: &Node| node.status().expect("a status");
     let node = &nodes[first as usize - 1];
     let before = status(node);
@@ -247,17 +247,17 @@ fn slow_and_many_clients_block_neither_the_node_nor_others() {
 fn a_silent_client_is_disconnected_after_a_timeout() {
     let hosts = Hosts::steady(1);
     let _node = start(&hosts, 1);
-    let mut stream = connect(&place(&hosts, 1));
+    let mut stream = connect(&http_address(&hosts, 1));
     stream.write_all(b"GET ").expect("a listener");
     assert_eq!(stream.read(&mut [0]).expect("an end"), 0);
     // So is a client that keeps sending after its response.
-    let mut stream = connect(&place(&hosts, 1));
+    let mut stream = connect(&http_address(&hosts, 1));
     stream
         .write_all(b"GET /livez HTTP/1.1\r\n\r\n")
         .expect("a listener");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("an answer");
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("a response");
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     stream.shutdown(Shutdown::Both).expect("an end");
 }
 
@@ -271,12 +271,12 @@ fn a_public_address_needs_an_option_and_a_taken_port_creates_no_state() {
         words.contains("--http-public") && words.contains("0.0.0.0:7401"),
         "{words}"
     );
-    let taken = TcpListener::bind(place(&hosts, 1)).expect("the loopback");
-    let (code, _, words) = refused(&[&format!("--http={}", place(&hosts, 1))]);
+    let taken = TcpListener::bind(http_address(&hosts, 1)).expect("the loopback");
+    let (code, _, words) = refused(&[&format!("--http={}", http_address(&hosts, 1))]);
     assert_eq!(code, Some(1));
-    assert!(words.contains(&place(&hosts, 1)), "{words}");
+    assert!(words.contains(&http_address(&hosts, 1)), "{words}");
     assert!(
-        !std::fs::exists(hosts.path(1)).expect("a look"),
+        !std::fs::exists(hosts.path(1)).expect("a readable directory"),
         "it made state"
     );
     drop(taken);

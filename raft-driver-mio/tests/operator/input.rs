@@ -21,7 +21,7 @@ fn succeeds(command: &mut Command) -> String {
 
 fn pipe(text: &str) -> std::io::PipeReader {
     let (reader, mut writer) = std::io::pipe().expect("a pipe");
-    writer.write_all(text.as_bytes()).expect("room");
+    writer.write_all(text.as_bytes()).expect("free space");
     reader
 }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use super::QUICK;
-use super::http::{ask, place};
+use super::http::{ask, http_address};
 use crate::common::hosts::{Hosts, Node, Process, raft, said};
 use crate::common::{PATIENCE, wait_until};
 
@@ -43,14 +43,14 @@ fn find_all<T>(kind: &str, fetch: impl Fn(&str) -> T, shows: impl Fn(&T, &str) -
     let (mut missing, began) = (released(kind), Instant::now());
     while let Some((asked, _)) = missing.first().copied() {
         assert!(began.elapsed() < PATIENCE, "{kind}: gone: {missing:?}");
-        let answer = fetch(asked);
-        missing.retain(|(owner, name)| *owner != asked || !shows(&answer, name));
+        let response = fetch(asked);
+        missing.retain(|(owner, name)| *owner != asked || !shows(&response, name));
         std::thread::sleep(Duration::from_millis(10));
     }
 }
 
 #[test]
-fn no_command_or_flag_goes() {
+fn released_commands_and_flags_remain() {
     for (_, command) in released("commands") {
         let (code, _, words) = said(raft(command.split('/')).arg("-h"));
         assert_eq!(code, Some(0), "{words}");
@@ -73,7 +73,7 @@ fn no_command_or_flag_goes() {
 }
 
 #[test]
-fn no_key_or_variable_goes() {
+fn released_keys_and_variables_remain() {
     let hosts = Hosts::new(1);
     let line = |(_, key)| match key {
         "id" => "id = 1\n".to_owned(),
@@ -96,11 +96,11 @@ fn no_key_or_variable_goes() {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn no_route_metric_or_field_goes() {
+fn released_routes_metrics_and_fields_remain() {
     let hosts = Hosts::new(2);
     // The child fails, so each member gains and loses leadership.
     let _nodes = [1, 2].map(|id| {
-        let mut command = hosts.member("exec", id, &[QUICK, "--http", &place(&hosts, id)]);
+        let mut command = hosts.member("exec", id, &[QUICK, "--http", &http_address(&hosts, id)]);
         command.args(["--", "false"]);
         let node = Node::spawn(command, id, hosts.state_dir(id));
         node.wait_for_log("event=http");
@@ -118,7 +118,7 @@ fn no_route_metric_or_field_goes() {
         )
     };
     find_all("json", run, has);
-    let get = |route: &str| ask(&place(&hosts, 1), "GET", route).2;
+    let get = |route: &str| ask(&http_address(&hosts, 1), "GET", route).2;
     find_all("route", |route| json(get(route)), has);
     let noise = UdpSocket::bind("127.0.0.1:0").expect("the loopback");
     noise.send_to(b"12345", hosts.address(1)).expect("sent");
@@ -132,7 +132,7 @@ fn no_route_metric_or_field_goes() {
 }
 
 #[test]
-fn no_variable_or_field_of_a_hook_goes_and_a_node_can_end_with_its_input() {
+fn released_hook_variables_remain_and_a_node_can_exit_with_its_input() {
     let hosts = Hosts::new(1);
     let output = fs::File::create(hosts.path("output")).expect("a file");
     let options = [
@@ -179,7 +179,7 @@ fn restart_is_the_opposite_of_once() {
 }
 
 #[test]
-fn the_demo_takes_its_size_and_timing_and_prints_json() {
+fn the_demo_accepts_a_size_and_timing_and_prints_json() {
     for nodes in [1, 2, 4] {
         let options = [
             "demo",
@@ -193,7 +193,7 @@ fn the_demo_takes_its_size_and_timing_and_prints_json() {
         assert_eq!(code, Some(0), "{words}");
         let report: Value = serde_json::from_str(&text).expect("JSON");
         for (_, field) in released("demo") {
-            assert!(has(&report, field), "{text} lacks {field}");
+            assert!(has(&report, field), "{text} does not contain {field}");
         }
         assert!(report["ok"] == true && report["nodes"] == nodes, "{text}");
         let number = |name: &str| report["failovers"][0][name].as_f64().expect(name);

@@ -84,9 +84,9 @@ fn a_restored_store_is_the_one_of_the_backup() {
     let mut send = |command: &str| {
         let sent = client.get_mut().write_all(command.as_bytes());
         sent.expect("sent");
-        let mut answer = String::new();
-        client.read_line(&mut answer).expect("an answer");
-        assert_eq!(answer, "+OK\r\n");
+        let mut response = String::new();
+        client.read_line(&mut response).expect("a response");
+        assert_eq!(response, "+OK\r\n");
     };
     let value = "é\\n".repeat(200_000);
     for command in [
@@ -206,7 +206,7 @@ fn a_backup_replaces_what_a_killed_one_has_left() {
 
 /// The store discards old changes, so a watch on idle keys must not keep an old cursor.
 #[test]
-fn a_watch_of_quiet_keys_goes_on_from_the_latest_change() {
+fn a_watch_of_idle_keys_continues_from_the_latest_change() {
     let store = TcpListener::bind("127.0.0.1:0").expect("a port");
     let at = format!("--kv={}", store.local_addr().expect("an address"));
     let watch = raft(["kv", "watch", "quiet", &at]).spawn();
@@ -216,7 +216,7 @@ fn a_watch_of_quiet_keys_goes_on_from_the_latest_change() {
     let (mut last, mut seen) = (0, Vec::new());
     while seen.len() < 3 {
         let words = request(&mut input);
-        let answer = match &*words[1] {
+        let response = match &*words[1] {
             "LAST" => {
                 last += 1;
                 format!("$3\r\n{last}-0\r\n")
@@ -227,14 +227,14 @@ fn a_watch_of_quiet_keys_goes_on_from_the_latest_change() {
                 "*-1\r\n".to_owned()
             }
         };
-        socket.write_all(answer.as_bytes()).expect("sent");
+        socket.write_all(response.as_bytes()).expect("sent");
     }
     assert_eq!(seen, ["1-0", "2-0", "3-0"]);
 }
 
 /// If clients used up its file descriptors, it could not write its state, and would exit.
 #[test]
-fn a_member_keeps_files_for_itself() {
+fn a_member_reserves_file_descriptors_for_itself() {
     let hosts = Hosts::new(1);
     let node = hosts.member("node", 1, &[&at(&hosts, 1), QUICK]);
     let mut limited = Command::new("sh");
@@ -247,11 +247,11 @@ fn a_member_keeps_files_for_itself() {
     node.line(&["kv_ready"]);
     let connect = || TcpStream::connect(hosts.address(1)).expect("a server");
     let clients: Vec<TcpStream> = (0..10).map(|_| connect()).collect();
-    let mut answer = String::new();
+    let mut response = String::new();
     let mut refused = BufReader::new(connect());
-    refused.read_line(&mut answer).expect("an answer");
+    refused.read_line(&mut response).expect("a response");
     assert_eq!(
-        answer,
+        response,
         "-ERR 10 clients are connected to this member, the limit `connections`\r\n"
     );
     drop(clients);
@@ -261,7 +261,7 @@ fn a_member_keeps_files_for_itself() {
 }
 
 #[test]
-fn a_watch_goes_on_after_a_failover_and_a_restart() {
+fn a_watch_continues_after_a_failover_and_a_restart() {
     let hosts = Hosts::new(3);
     let start = |id| hosts.start(id, &[&at(&hosts, id), "--election-timeout=500ms"]);
     let mut nodes: Vec<Node> = (1..=3).map(start).collect();
@@ -276,7 +276,7 @@ fn a_watch_goes_on_after_a_failover_and_a_restart() {
     let (mut lost, _) = take_leader(&mut nodes);
     let mut command = raft(["kv", "watch", "c/", &at(&hosts, lost.id)]);
     let child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn();
-    let mut watch = Process(child.expect("the program runs"));
+    let mut watch = Process(child.expect("raft starts"));
     let lines = Lines::of(watch.0.stdout.take().expect("a pipe"));
     let next = || lines.next().expect("a line");
     assert_eq!(next(), r#"{"key":"c/a","value":"1"}"#);
@@ -306,7 +306,7 @@ fn a_watch_reports_a_member_that_is_cut_off_and_ends_on_a_removed_one() {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn();
-    let mut watch = Process(child.expect("the program runs"));
+    let mut watch = Process(child.expect("raft starts"));
     let values = Lines::of(watch.0.stdout.take().expect("a pipe"));
     let errors = Lines::of(watch.0.stderr.take().expect("a pipe"));
     values.find(&["old"]);
@@ -338,7 +338,7 @@ fn the_limits_of_the_store_are_options() {
     node.line(&["kv_ready"]);
     let connect = || TcpStream::connect(hosts.address(1)).expect("a server");
     let mut client = connect();
-    let answers = Lines::of(client.try_clone().expect("a socket"));
+    let responses = Lines::of(client.try_clone().expect("a socket"));
     for (key, size, part) in [
         ("abc", 2 << 20, "+OK"),
         ("abcd", 1, "`key`, 3 "),
@@ -350,8 +350,8 @@ fn the_limits_of_the_store_are_options() {
             "*3\r\n$3\r\nSET\r\n${length}\r\n{key}\r\n${size}\r\n{value}\r\n"
         )
         .expect("sent");
-        let answer = answers.next().expect("an answer");
-        assert!(answer.contains(part), "{answer}");
+        let response = responses.next().expect("a response");
+        assert!(response.contains(part), "{response}");
     }
     Lines::of(connect()).find(&["-ERR 1 client"]);
 }

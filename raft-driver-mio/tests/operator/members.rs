@@ -88,7 +88,7 @@ fn a_host_that_lost_its_disk_comes_back_with_the_command_that_its_error_names() 
 }
 
 #[test]
-fn a_change_goes_on_when_it_is_repeated_on_another_member() {
+fn a_change_continues_when_it_is_repeated_on_another_member() {
     let hosts = Hosts::steady(3);
     let mut nodes = hosts.start_all();
     let first = leader(&nodes);
@@ -134,7 +134,7 @@ fn a_change_goes_on_when_it_is_repeated_on_another_member() {
 }
 
 #[test]
-fn a_wrong_number_changes_nothing() {
+fn a_wrong_id_changes_nothing() {
     let hosts = Hosts::steady(3);
     let nodes = hosts.start_all();
     let first = leader(&nodes);
@@ -182,7 +182,7 @@ fn a_member_stays_while_the_others_have_no_majority() {
 }
 
 #[test]
-fn a_survivor_goes_on_alone_and_others_join_it() {
+fn a_survivor_continues_alone_and_others_join_it() {
     let hosts = Hosts::steady(3);
     let mut nodes = hosts.start_all();
     leader(&nodes);
@@ -203,7 +203,7 @@ fn a_survivor_goes_on_alone_and_others_join_it() {
     assert_eq!(code, Some(1), "{words}");
     assert!(words.contains("nothing has changed"), "{words}");
     for part in ["node 1 of raft", "ends with entry", "removed: 2, 3"] {
-        assert!(text.contains(part), "{text} lacks {part}");
+        assert!(text.contains(part), "{text} does not contain {part}");
     }
     let (code, _, words) = hosts.ask(1, &["recover", "--yes"]);
     assert_eq!(code, Some(0), "{words}");

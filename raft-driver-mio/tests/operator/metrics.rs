@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::http::{ask, place, start};
+use super::http::{ask, http_address, start};
 use crate::common::hosts::{Hosts, Node, leader};
 use crate::common::{PATIENCE, wait_until};
 
@@ -70,7 +70,7 @@ impl Metrics {
     }
 
     fn scrape(hosts: &Hosts, node: u64) -> Metrics {
-        let (status, head, text) = ask(&place(hosts, node), "GET", "/metrics");
+        let (status, head, text) = ask(&http_address(hosts, node), "GET", "/metrics");
         assert_eq!(status, 200);
         assert!(head.contains("text/plain; version=0.0.4"), "{head}");
         let samples = samples(&text);

@@ -186,15 +186,15 @@ fn status_all_shows_the_reports_of_the_peers_and_marks_silent_ones() {
 
     nodes[silent as usize - 1].signal(Signal::STOP);
     let without_one = |more: &[&str], part: &str| {
-        let mut answer = Default::default();
+        let mut response = Default::default();
         wait_until("the running nodes answer before the timeout", || {
-            answer = hosts.ask(
+            response = hosts.ask(
                 asked,
                 &[&["status", "--all", "--timeout=300ms"], more].concat(),
             );
-            answer.1.matches(part).count() == 1
+            response.1.matches(part).count() == 1
         });
-        answer
+        response
     };
     let (code, text, _) = without_one(&[], ": no response");
     assert_eq!(code, Some(1), "{text}");
@@ -234,7 +234,7 @@ fn many_requests_for_reports_send_few_datagrams() {
     let began = std::time::Instant::now();
     let before = nodes[0].status().expect("a status");
     for _ in 0..2_000 {
-        client::ask(&nodes[0].state_dir, &Request::AskPeers).expect("an answer");
+        client::ask(&nodes[0].state_dir, &Request::AskPeers).expect("a response");
     }
     let after = nodes[0].status().expect("a status");
     // 20 requests per second to each of two peers, and as many datagrams each for heartbeats and for responses.

@@ -36,7 +36,7 @@ impl Manager {
         Node::spawn(command, 1, self.hosts.path(1))
     }
 
-    fn told(&self) -> String {
+    fn notification(&self) -> String {
         let mut buffer = [0; 1024];
         let length = self.socket.recv(&mut buffer).expect("a notice");
         String::from_utf8_lossy(&buffer[..length]).into_owned()
@@ -46,8 +46,11 @@ impl Manager {
     fn wait_for(&self, start: &str) -> Vec<String> {
         let mut all = Vec::new();
         loop {
-            all.push(self.told());
-            if all.last().is_some_and(|told| told.starts_with(start)) {
+            all.push(self.notification());
+            if all
+                .last()
+                .is_some_and(|notification| notification.starts_with(start))
+            {
                 return all;
             }
         }
@@ -58,7 +61,7 @@ impl Manager {
 fn the_service_manager_gets_ready_status_and_stopping() {
     let manager = Manager::new();
     let mut node = manager.start(None);
-    assert_eq!(manager.told(), "READY=1\n", "before anything else");
+    assert_eq!(manager.notification(), "READY=1\n", "before anything else");
     assert!(node.status().is_some(), "ready and not there");
     manager.wait_for("STATUS=leader term 1\n");
     node.signal(Signal::HUP);
@@ -69,7 +72,8 @@ fn the_service_manager_gets_ready_status_and_stopping() {
     node.signal(Signal::TERM);
     let rest = manager.wait_for("STOPPING=1\n");
     assert!(
-        rest.iter().all(|told| told != "WATCHDOG=1\n"),
+        rest.iter()
+            .all(|notification| notification != "WATCHDOG=1\n"),
         "nobody asked for it"
     );
     assert_eq!(node.wait(), Some(0));
@@ -88,11 +92,11 @@ fn the_socket_may_have_an_abstract_name() {
     command.env("NOTIFY_SOCKET", format!("@{name}"));
     let manager = Manager { hosts, socket };
     let _node = Node::spawn(command, 1, manager.hosts.path(1));
-    assert_eq!(manager.told(), "READY=1\n");
+    assert_eq!(manager.notification(), "READY=1\n");
 }
 
 #[test]
-fn the_watchdog_is_fed_while_the_node_answers() {
+fn the_watchdog_is_notified_while_the_node_responds() {
     let manager = Manager::new();
     let mut node = manager.start(Some(Duration::from_millis(200)));
     for _ in 0..3 {
@@ -115,7 +119,7 @@ fn lines_for_the_journal_have_a_priority_and_no_time() {
     let mut command = raft(hosts.options(1));
     command.arg("--init").env("JOURNAL_STREAM", stream);
     let child = command.stderr(Stdio::from(file)).spawn();
-    let mut node = crate::common::hosts::Process(child.expect("the program runs"));
+    let mut node = crate::common::hosts::Process(child.expect("raft starts"));
     let read = || std::fs::read_to_string(&log).expect("a log");
     crate::common::wait_until("it leads", || read().contains("event=lease_gained"));
     node.signal(Signal::TERM);

@@ -86,7 +86,7 @@ fn clients_use_the_store_over_tls() {
 }
 
 #[test]
-fn a_reload_takes_a_new_certificate_only_with_its_key() {
+fn a_reload_accepts_a_new_certificate_only_with_its_key() {
     let (hosts, node) = start();
     let copy = |from, to| fs::copy(hosts.path(from), hosts.path(to)).expect("a file");
     let reload = |parts: &[&str]| {
@@ -96,7 +96,10 @@ fn a_reload_takes_a_new_certificate_only_with_its_key() {
     copy("own.crt", "old.crt");
     certify(&hosts, "new", 1);
     copy("new.crt", "own.crt");
-    reload(&["reload_failed", "the key that belongs to the first certificate"]);
+    reload(&[
+        "reload_failed",
+        "the key that belongs to the first certificate",
+    ]);
     check(&hosts, "old.crt", "kv del a", 0, "");
     copy("new.key", "own.key");
     reload(&["event=reloaded"]);
@@ -139,7 +142,9 @@ fn a_long_pipeline_arrives_whole() {
         expected += &value;
     }
     client.write_all(b"QUIT\r\n").expect("sent");
-    let mut answers = String::new();
-    client.read_to_string(&mut answers).expect("an orderly end");
-    assert!(answers == expected + "+OK\r\n");
+    let mut responses = String::new();
+    client
+        .read_to_string(&mut responses)
+        .expect("an orderly end");
+    assert!(responses == expected + "+OK\r\n");
 }

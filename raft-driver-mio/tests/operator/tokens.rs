@@ -48,7 +48,7 @@ fn run(hosts: &Hosts, subcommand: &str, file: &str) {
 }
 
 #[test]
-fn a_released_backup_is_restored_twice_and_a_survivor_goes_on() {
+fn a_released_backup_is_restored_twice_and_a_survivor_is_recovered() {
     let (hosts, mut last) = (Hosts::new(1), (1_000_000, 1_000_000));
     let (node, file) = (start(&hosts, 1), hosts.path("backup"));
     std::fs::write(&file, "{\"keys\":0,\"crc32\":0}\n").expect("a file");

@@ -57,7 +57,10 @@ fn assert_same_fields(request: &[u8], entry: &[u8]) {
     let (request, mut entry) = (text(request), text(entry));
     for name in [r"\xa8commands", r"\xa8answered", r"\xa4from"] {
         let field = entry.split_off(entry.find(name).expect("a field"));
-        assert!(request.contains(&field), "{request} lacks {field}");
+        assert!(
+            request.contains(&field),
+            "{request} does not contain {field}"
+        );
     }
 }
 
@@ -112,7 +115,7 @@ fn golden_image() {
     }
     let [restored, replayed] = [restored, replayed].map(|replica| {
         let mut written = Vec::new();
-        replica.image().expect("an image")(&mut written).expect("room");
+        replica.image().expect("an image")(&mut written).expect("free space");
         written
     });
     assert_eq!(text(&restored), text(image));
@@ -146,7 +149,7 @@ fn golden_segments() {
     let mut files = MemoryFiles::default();
     files.salt = 0x5a17;
     let mut log = DiskLog::create(files, "raft", NodeId(1), None).expect("a log");
-    log.install(at(7), &members).expect("room");
+    log.install(at(7), &members).expect("free space");
     let contents = [
         (None, None),
         (None, Some(b"command".to_vec())),
@@ -166,10 +169,10 @@ fn golden_segments() {
             &[command],
         );
     }
-    log.write(&mut batch).expect("room");
-    log.delete(at(8), &members).expect("room");
+    log.write(&mut batch).expect("free space");
+    log.delete(at(8), &members).expect("free space");
     let mut log = log.with_segments_of(1);
-    log.mark().expect("room");
+    log.mark().expect("free space");
 
     let released = [read("segments/1"), read("segments/2")];
     let written: Vec<String> = log.files().files.values().map(|file| text(file)).collect();

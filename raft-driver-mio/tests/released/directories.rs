@@ -28,26 +28,26 @@ impl Client {
         Client(BufReader::new(socket))
     }
 
-    /// The raw response, escaped as in `answers.tsv`.
+    /// The raw response, escaped as in `responses.tsv`.
     fn ask(&mut self, command: &str) -> String {
         let line = format!("{command}\r\n");
         self.0.get_mut().write_all(line.as_bytes()).expect("sent");
-        let (mut answer, mut parts) = (Vec::new(), 1);
+        let (mut response, mut parts) = (Vec::new(), 1);
         while parts > 0 {
             let mut line = String::new();
-            self.0.read_line(&mut line).expect("an answer");
-            answer.extend(line.bytes());
+            self.0.read_line(&mut line).expect("a response");
+            response.extend(line.bytes());
             match (&line[..1], line[1..].trim_end().parse::<u64>()) {
                 ("*", Ok(count)) => parts += count,
                 ("$", Ok(length)) => {
                     let mut value = self.0.by_ref().take(length + 2);
-                    value.read_to_end(&mut answer).expect("a value");
+                    value.read_to_end(&mut response).expect("a value");
                 }
                 _ => {}
             }
             parts -= 1;
         }
-        answer.escape_ascii().to_string()
+        response.escape_ascii().to_string()
     }
 }
 
@@ -70,10 +70,10 @@ fn assert_same_backup(hosts: &Hosts, id: u64, released: &Path) {
 /// Compares all keys with their values, expiries and indexes, the change history, and the results of `RAFT ONCE`.
 fn assert_whole(hosts: &Hosts, id: u64, stored: &Path) {
     let mut client = Client::of(hosts, id);
-    let answers = fs::read_to_string(stored.join("answers.tsv")).expect("a file");
-    for line in answers.lines() {
-        let (command, answer) = line.split_once('\t').expect("two columns");
-        assert_eq!(client.ask(command), answer, "member {id}: {command}");
+    let responses = fs::read_to_string(stored.join("answers.tsv")).expect("a file");
+    for line in responses.lines() {
+        let (command, response) = line.split_once('\t').expect("two columns");
+        assert_eq!(client.ask(command), response, "member {id}: {command}");
     }
     // It was set to 4,000,000,000 seconds, and the cluster's time stood still since.
     let left = client.ask("TTL a:expires");

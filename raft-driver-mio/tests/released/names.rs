@@ -1,4 +1,4 @@
-//! Deprecated names in the core and in this driver, from before 0.1.0.
+//! Deprecated names in the core and in this driver, from the election-only release.
 #![expect(deprecated, reason = "these names are under test")]
 
 use std::time::Duration;

@@ -12,13 +12,13 @@ fn hosts(count: u64) -> Cluster {
 }
 
 #[test]
-fn a_backup_amid_commands_founds_another_cluster_that_restarts_without_it() {
+fn a_backup_under_load_bootstraps_a_cluster_that_restarts_without_it() {
     let (old, members) = three();
     let [path, later] =
         ["backup", "later"].map(|name| old.members[0].state_dir.with_file_name(name));
     assert_eq!(members[0].propose("home".to_owned()), Ok(1));
     let pages = ["a", "b"].repeat(50).into_iter();
-    let _under_way: Vec<_> = pages
+    let _in_flight: Vec<_> = pages
         .map(|page| members[0].try_propose(page.to_owned()))
         .collect();
     let index = members[1].backup(&path).expect("a backup");
@@ -31,19 +31,19 @@ fn a_backup_amid_commands_founds_another_cluster_that_restarts_without_it() {
     drop(members);
 
     let new = hosts(3);
-    let found = |index: usize, path| {
+    let bootstrap = |index: usize, path| {
         restore(new.members[index].settings(false), Visits::default(), path).expect("a member")
     };
-    let founders = [0, 1].map(|index| found(index, &path));
-    assert_eq!(founders[0].propose("home".to_owned()), Ok(2));
-    let state = founders[1].read(Visits::clone).expect("a leader");
+    let initial_members = [0, 1].map(|index| bootstrap(index, &path));
+    assert_eq!(initial_members[0].propose("home".to_owned()), Ok(2));
+    let state = initial_members[1].read(Visits::clone).expect("a leader");
     let [a, b] = ["a", "b"].map(|page| state.0.get(page).copied().unwrap_or(0));
     assert!(a == b || a == b + 1, "no prefix of the commands: {state:?}");
-    let error = found(2, &later).join().expect_err("another backup");
+    let error = bootstrap(2, &later).join().expect_err("another backup");
     assert!(error.to_string().contains("differs"), "{error}");
 
-    founders[0].abort();
-    founders[0].join().expect("an orderly end");
+    initial_members[0].abort();
+    initial_members[0].join().expect("an orderly end");
     let again = restore(new.members[0].settings(true), Visits::default(), &later);
     assert!(matches!(again, Err(StartError::Store(_))), "{again:?}");
     fs::remove_file(&path).expect("a file");
@@ -71,11 +71,11 @@ fn a_failed_backup_keeps_the_old_one_and_a_damaged_one_is_refused() {
     assert_eq!(fs::read(&path).expect("a file"), whole);
     assert_eq!(folder.path().read_dir().expect("a folder").count(), 1);
 
-    let jobs = founding::Jobs::<1>::default();
+    let jobs = initial_state::Jobs::<1>::default();
     let error = restore(new.members[0].settings(true), jobs, &path).expect_err("no jobs");
     assert!(error.to_string().contains("another type"), "{error}");
 
-    let found = |bytes: &[u8], join| {
+    let bootstrap = |bytes: &[u8], join| {
         let _ = fs::remove_file(&path);
         fs::write(&path, bytes).expect("a file");
         let mut settings = new.members[0].settings(true);
@@ -95,14 +95,17 @@ fn a_failed_backup_keeps_the_old_one_and_a_damaged_one_is_refused() {
     for at in 0..whole.len() {
         let mut flipped = whole.clone();
         flipped[at] ^= 1;
-        assert_eq!(found(&flipped, false).expect_err("a wrong bit"), damaged);
-        assert_eq!(found(&whole[..at], false).expect_err("a part"), damaged);
+        assert_eq!(
+            bootstrap(&flipped, false).expect_err("a wrong bit"),
+            damaged
+        );
+        assert_eq!(bootstrap(&whole[..at], false).expect_err("a part"), damaged);
     }
     assert!(!new.members[0].state_dir.exists());
-    let error = found(&whole, true).expect_err("it joins");
+    let error = bootstrap(&whole, true).expect_err("it joins");
     assert!(error.contains("founds a new cluster"), "{error}");
     assert_eq!(
-        found(&whole, false)
+        bootstrap(&whole, false)
             .expect("a member")
             .propose("home".to_owned()),
         Ok(2)

@@ -1,7 +1,7 @@
 //! Commands and reads in a healthy cluster.
 
 mod backup;
-mod founding;
+mod initial_state;
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -43,7 +43,7 @@ pub(crate) fn three() -> (Cluster, Vec<Replicated<Visits>>) {
 }
 
 #[test]
-fn any_member_takes_commands_and_reads_them_back() {
+fn any_member_accepts_commands_and_reads_them_back() {
     let (_cluster, members) = three();
     for (count, member) in (1..=9).zip(members.iter().cycle()) {
         assert_eq!(member.propose("home".to_owned()), Ok(count));
@@ -54,13 +54,13 @@ fn any_member_takes_commands_and_reads_them_back() {
 }
 
 #[test]
-fn callers_on_all_members_lose_and_double_nothing() {
+fn concurrent_commands_on_all_members_are_applied_exactly_once() {
     let (_cluster, members) = three();
     std::thread::scope(|scope| {
         for member in members.iter().flat_map(|member| [member; 8]) {
             scope.spawn(|| {
                 for _ in 0..20 {
-                    member.propose("home".to_owned()).expect("an answer");
+                    member.propose("home".to_owned()).expect("a response");
                 }
             });
         }
@@ -85,7 +85,9 @@ fn a_caller_can_wait_for_the_changes_of_others() {
     let (_cluster, members) = three();
     assert_eq!(members[0].propose("home".to_owned()), Ok(1));
     let (reader, mut seen) = (&members[1], members[1].applied());
-    let _news = members[0].try_propose("news".to_owned()).expect("room");
+    let _news = members[0]
+        .try_propose("news".to_owned())
+        .expect("free space");
     while !reader.peek(|visits| visits.0.contains_key("news")) {
         let next = reader.wait(seen, PATIENCE).expect("a change");
         assert!(next > seen);
@@ -99,17 +101,18 @@ fn a_caller_can_wait_for_the_changes_of_others() {
 }
 
 #[test]
-fn commands_run_in_order_and_an_answer_that_has_arrived_is_not_given_up() {
+fn commands_run_in_order_and_giving_up_returns_a_result_that_has_arrived() {
     let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
     let member = start(&cluster.members[0], true);
-    let [first, second] = [(); 2].map(|()| member.try_propose("home".to_owned()).expect("room"));
+    let [first, second] =
+        [(); 2].map(|()| member.try_propose("home".to_owned()).expect("free space"));
     assert_eq!(member.propose("home".to_owned()), Ok(3));
     assert_eq!((first.give_up(), second.abandon()), (Ok(1), Ok(2)));
 }
 
 /// A state machine whose snapshot blocks on a channel when it starts and before it finishes.
 struct Large {
-    told: SyncSender<()>,
+    progress: SyncSender<()>,
     is_empty: bool,
 }
 
@@ -127,8 +130,8 @@ impl Storage for Large {
         if self.is_empty {
             return Ok(Box::new(|_| Ok(())));
         }
-        let told = self.told.clone();
-        let write = move |_: &mut dyn io::Write| told.send(()).and_then(|()| told.send(()));
+        let progress = self.progress.clone();
+        let write = move |_: &mut dyn io::Write| progress.send(()).and_then(|()| progress.send(()));
         Ok(Box::new(move |to| write(to).map_err(io::Error::other)))
     }
 
@@ -142,9 +145,9 @@ fn nothing_waits_for_a_snapshot_that_takes_long() {
     let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
     let mut settings = cluster.members[0].settings(true);
     settings.max_log = 100_000;
-    let (sender, told) = sync_channel(0);
+    let (sender, progress) = sync_channel(0);
     let large = Large {
-        told: sender,
+        progress: sender,
         is_empty: true,
     };
     let member = replicate(settings, large).expect("a member");
@@ -156,12 +159,12 @@ fn nothing_waits_for_a_snapshot_that_takes_long() {
             .map(|log| log.snapshot)
     };
     assert_eq!(member.propose("x".repeat(200_000)), Ok(()));
-    told.recv_timeout(PATIENCE).expect("it begins");
+    progress.recv_timeout(PATIENCE).expect("it begins");
     for _ in 0..3 {
         assert_eq!(member.propose("x".to_owned()), Ok(()));
     }
     assert_eq!(snapshot(), Some(LogIndex(0)));
-    told.recv_timeout(PATIENCE).expect("it goes on");
+    progress.recv_timeout(PATIENCE).expect("it goes on");
     wait_until("a snapshot", || snapshot() > Some(LogIndex(0)));
 }
 

@@ -14,7 +14,7 @@ fn status(program: &[&str]) -> Option<i32> {
 }
 
 #[test]
-fn with_once_a_member_ends_with_the_status_of_its_program() {
+fn with_once_a_member_exits_with_the_status_of_its_child() {
     assert_eq!(status(&["true"]), Some(0));
     assert_eq!(status(&["sh", "-c", "exit 7"]), Some(7));
     assert_eq!(status(&["sh", "-c", "kill -9 $$"]), Some(137));
@@ -38,7 +38,7 @@ fn a_member_does_not_start_without_an_executable_program() {
 }
 
 #[test]
-fn with_once_a_member_ends_if_its_program_was_removed() {
+fn with_once_a_member_exits_if_its_executable_was_removed() {
     let hosts = Hosts::new(3);
     let program = hosts.path("program");
     fs::copy("/bin/true", &program).expect("a copy");
@@ -56,10 +56,10 @@ fn wrong_options_and_failures_have_their_own_exit_statuses() {
     let hosts = Hosts::new(1);
     let mut wrong = hosts.exec(1, &[]);
     let output = wrong.args(["--stop-signal=KILL", "--", "true"]).output();
-    let output = output.expect("the program runs");
+    let output = output.expect("raft starts");
     assert_eq!(output.status.code(), Some(125));
     assert!(String::from_utf8_lossy(&output.stderr).contains("KILL"));
-    let output = hosts.exec(1, &[]).output().expect("the program runs");
+    let output = hosts.exec(1, &[]).output().expect("raft starts");
     assert_eq!(output.status.code(), Some(125), "no program is given");
     let output = hosts.output(&["--cluster=no name"], &["true"]);
     assert_eq!(output.status.code(), Some(78));
@@ -74,7 +74,7 @@ fn wrong_options_and_failures_have_their_own_exit_statuses() {
 }
 
 #[test]
-fn a_program_that_ends_starts_again_and_other_hosts_come_first() {
+fn a_child_that_exits_is_restarted_preferably_on_another_host() {
     let hosts = Hosts::new(1);
     let program = ["sh", "-c", "echo $RAFT_TERM >> $TEST_LEDGER; exit 3"];
     let member = hosts.start_program(1, &[], &program);
@@ -118,7 +118,7 @@ fn a_proc_of_another_pid_namespace_is_refused() {
     let member = hosts.exec(1, &[]);
     let mut inside = unshare(env!("CARGO_BIN_EXE_raft"));
     inside.args(member.get_args()).args(["--", "true"]);
-    let output = inside.output().expect("the program runs");
+    let output = inside.output().expect("raft starts");
     let error = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(78), "{error}");
     assert!(error.contains("--mount-proc"), "{error}");
@@ -126,7 +126,7 @@ fn a_proc_of_another_pid_namespace_is_refused() {
 }
 
 #[test]
-fn a_leader_that_waits_after_failures_hands_over_as_soon_as_another_member_can_lead() {
+fn a_leader_in_backoff_transfers_leadership_as_soon_as_another_member_can_lead() {
     let hosts = Hosts::new(2);
     let good = hosts.start_program(
         1,
@@ -144,9 +144,9 @@ fn a_leader_that_waits_after_failures_hands_over_as_soon_as_another_member_can_l
     assert_eq!(hosts.written(), failures + "1\n");
 }
 
-// This is why --once is not the default: with it on all members, one failure would take a member down.
+// This is how the README runs it. With --once on all members, one failure would take the cluster down.
 #[test]
-fn all_members_survive_a_program_that_fails_once() {
+fn all_members_survive_a_child_that_fails_once() {
     let hosts = Hosts::new(3);
     let program =
         "echo start >> $TEST_LEDGER; mkdir $TEST_LEDGER.failed && exit 1; exec sleep 10000";
@@ -160,7 +160,7 @@ fn all_members_survive_a_program_that_fails_once() {
 }
 
 #[test]
-fn a_leader_whose_program_does_not_run_is_not_active() {
+fn a_leader_whose_child_is_not_running_is_not_active() {
     let hosts = Hosts::new(1);
     let program = "test -e $TEST_LEDGER || exit 3; exec sleep 10000";
     let member = hosts.start_program(1, &[], &["sh", "-c", program]);
@@ -185,7 +185,7 @@ fn a_leader_whose_program_does_not_run_is_not_active() {
 }
 
 #[test]
-fn with_once_a_lost_leadership_ends_the_member() {
+fn with_once_a_member_exits_when_it_loses_leadership() {
     let hosts = Hosts::new(3);
     let mut members = [1, 2, 3].map(|id| hosts.start_instance(id, &["--once"]));
     let first = hosts.active_after(0);
@@ -197,7 +197,7 @@ fn with_once_a_lost_leadership_ends_the_member() {
 }
 
 #[test]
-fn a_program_is_told_of_its_leadership() {
+fn the_child_gets_the_leadership_in_its_environment() {
     let hosts = Hosts::new(1);
     let program =
         "env > $TEST_LEDGER.new; cat >> $TEST_LEDGER.new; mv $TEST_LEDGER.new $TEST_LEDGER";
@@ -227,7 +227,7 @@ fn a_program_is_told_of_its_leadership() {
 }
 
 #[test]
-fn the_allocator_leaves_the_program_its_huge_pages() {
+fn the_allocator_does_not_disable_huge_pages_for_the_child() {
     let has_them = ["grep", "-q", "THP_enabled:.1", "/proc/self/status"];
     let alone = Command::new("env").args(has_them).status().expect("grep");
     assert!(!alone.success() || status(&has_them) == Some(0));

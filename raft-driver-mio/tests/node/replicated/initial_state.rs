@@ -41,14 +41,14 @@ fn stop<const V: u32>(member: &Replicated<Jobs<V>>) {
 }
 
 #[test]
-fn a_restart_and_a_new_member_continue_from_the_founding_state() {
+fn a_restart_and_a_new_member_continue_from_the_initial_state() {
     let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
     let host = &cluster.members[0];
-    let founder = start::<1>(host, true, &[1, 2]);
-    assert_eq!(founder.propose(3), Ok(1));
-    stop(&founder);
-    let founder = start::<1>(host, false, &[]);
-    assert_eq!(jobs(&founder), [1, 2, 3]);
+    let initial = start::<1>(host, true, &[1, 2]);
+    assert_eq!(initial.propose(3), Ok(1));
+    stop(&initial);
+    let initial = start::<1>(host, false, &[]);
+    assert_eq!(jobs(&initial), [1, 2, 3]);
 
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
     let address = socket.local_addr().expect("an address").to_string();
@@ -59,21 +59,23 @@ fn a_restart_and_a_new_member_continue_from_the_founding_state() {
         host.state_dir.with_file_name("2"),
     );
     let like = host.settings(false);
-    (settings.keys, settings.options, settings.join) = (like.keys, like.options, true);
+    settings.keys = like.keys;
+    settings.options = like.options;
+    settings.join = true;
     settings.peers = vec![(
         host.id,
         host.socket.local_addr().expect("an address").into(),
     )];
     let joined = replicate(settings, Jobs::<1>::default()).expect("a member");
     wait_until("it is added", || {
-        let step = founder.change_members(MemberChange::Add(NodeId(2), address.clone()));
+        let step = initial.change_members(MemberChange::Add(NodeId(2), address.clone()));
         matches!(step, Ok(Step::Done))
     });
     assert_eq!(jobs(&joined), [1, 2, 3]);
 }
 
 #[test]
-fn a_directory_without_the_founding_state_gets_it_and_damage_is_refused() {
+fn a_missing_initial_state_is_stored_and_a_corrupt_one_is_rejected() {
     let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
     let host = &cluster.members[0];
     let file = host.state_dir.join("founding");
@@ -91,7 +93,7 @@ fn a_directory_without_the_founding_state_gets_it_and_damage_is_refused() {
 }
 
 #[test]
-fn a_founder_with_another_state_stops_before_it_answers_a_read() {
+fn an_initial_member_with_another_state_stops_before_it_serves_a_read() {
     let cluster = Cluster::bind(3, "127.0.0.1").expect("the loopback");
     let equal = [0, 1].map(|index| start::<1>(&cluster.members[index], true, &[1, 2]));
     assert_eq!(equal[0].propose(3), Ok(1));
@@ -122,7 +124,7 @@ fn the_version_rises_without_a_command_when_the_last_member_is_upgraded() {
 }
 
 #[test]
-fn a_backup_keeps_time_and_version_and_suits_no_older_program() {
+fn a_backup_keeps_time_and_version_and_is_rejected_by_older_code() {
     let [old, new] = [1, 2].map(|size| Cluster::bind(size, "127.0.0.1").expect("the loopback"));
     let path = old.members[0].state_dir.with_file_name("backup");
     let member = start::<2>(&old.members[0], true, &[7]);
