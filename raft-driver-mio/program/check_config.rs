@@ -144,7 +144,7 @@ fn describe(settings: &Settings, config: &Config, encrypted: bool) -> String {
         ("kill delay", kill_delay),
         ("failover", failover(settings, config, wait)),
         (
-            "hand-over",
+            "transfer",
             "immediate, once the old leader's work has stopped".to_owned(),
         ),
     ];
@@ -218,7 +218,7 @@ mod tests {
             "kill budget       90.1 ms".to_owned(),
             "failover          642 ms on average after a crash, 1000 ms at most".to_owned(),
         ] {
-            assert!(text.contains(&part), "{text} lacks {part}");
+            assert!(text.contains(&part), "{text} does not contain {part}");
         }
     }
 
@@ -228,7 +228,7 @@ mod tests {
         settings.kill_delay = Duration::from_millis(90);
         let text = describe(&settings, &config, true);
         for part in ["90.0 ms: fits", "642 ms on average after a crash, 1000 ms"] {
-            assert!(text.contains(part), "{text} lacks {part}");
+            assert!(text.contains(part), "{text} does not contain {part}");
         }
         settings.kill_delay = Duration::from_secs(5);
         // 5.4 s * 101 / 99 - 500 ms.
@@ -237,7 +237,7 @@ mod tests {
             "5651 ms on average after a crash, 6009 ms at most",
         ] {
             let text = describe(&settings, &config, true);
-            assert!(text.contains(part), "{text} lacks {part}");
+            assert!(text.contains(part), "{text} does not contain {part}");
         }
         settings.prefer = vec![NodeId(2)];
         let text = describe(&settings, &config, true);

@@ -123,7 +123,10 @@ mod tests {
         {
             let name = command.get_name();
             let in_overview = format!("raft\\-{}", name.replace('-', "\\-"));
-            assert!(overview.contains(&in_overview), "raft.1 lacks {name}");
+            assert!(
+                overview.contains(&in_overview),
+                "raft.1 does not contain {name}"
+            );
             let page = pages
                 .iter()
                 .find(|(file, _)| *file == format!("raft-{name}.1"));
@@ -134,11 +137,14 @@ mod tests {
             {
                 checked += 1;
                 if let Some(long) = option.get_long() {
-                    assert!(page.contains(&escaped(long)), "{name} lacks --{long}");
+                    assert!(
+                        page.contains(&escaped(long)),
+                        "{name} does not contain --{long}"
+                    );
                 }
                 if let Some(env) = option.get_env() {
                     let env = env.to_string_lossy();
-                    assert!(page.contains(&*env), "{name} lacks {env}");
+                    assert!(page.contains(&*env), "{name} does not contain {env}");
                 }
             }
             if name == "wait" {

@@ -55,8 +55,8 @@ impl Trace {
                 let _done = done;
                 if let Err(error) = writer.write_all(&waiting) {
                     let path = writer.path.display();
-                    warn!(event = "trace_failed", path = %path, error = %error, remedy = "free disk space, and restart the node to \
-                        resume tracing");
+                    let remedy = "free disk space, and restart the node to resume tracing";
+                    warn!(event = "trace_failed", path = %path, error = %error, remedy);
                 }
             })?;
         Ok(Trace {
@@ -245,10 +245,10 @@ mod tests {
                 what: What::Synced {},
                 state: None,
             };
-            sender.send(record).expect("room");
+            sender.send(record).expect("capacity");
         }
         drop(sender);
-        writer.write_all(&receiver).expect("the disk has room");
+        writer.write_all(&receiver).expect("free space");
         let (now, aside) = (lines(&path), lines(&dir.path().join("trace.1")));
         assert_eq!(now[0], serde_json::json!({}));
         assert_eq!(aside[0], serde_json::json!({}));

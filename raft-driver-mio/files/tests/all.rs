@@ -1,4 +1,4 @@
-//! Runs the programs in `examples/`. `cargo test -p raft-files` builds them, but not with a filter or `--test`.
+//! Runs the binaries in `examples/`. `cargo test -p raft-files` builds them, but not with a filter or `--test`.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;

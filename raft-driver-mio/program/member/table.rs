@@ -112,7 +112,7 @@ mod tests {
                 "alpha",
                 "id: 4 is not among the nodes in the file: 1, 2, 3",
             ),
-            (None, "the host beta: pass --id", "the host beta: give --id"),
+            (None, "beta", "the host beta: pass --id"),
             (Some(3), "alpha", "two nodes have the id 3"),
         ] {
             let error = find(id, host).expect_err(part);

@@ -225,7 +225,7 @@ fn check_config_checks_all_nodes_and_starts_nothing() {
         (good.replace("/key\"", "/no-key\""), ["node 1: ", "no-key"]),
         (
             good.replace("id = 3", "id = 2"),
-            ["node 1: ", "node 2 is listed twice"],
+            ["node 1: ", "node 2 is named twice"],
         ),
         (
             good.replace("state-dir", "state-dri"),

@@ -76,7 +76,7 @@ mod tests {
         let (sender, response) = sync_channel(1);
         source.pending = Some(response);
         assert!(source.status().is_none(), "it hangs");
-        sender.send(late).expect("room");
+        sender.send(late).expect("capacity");
         let mut shown = None;
         // A busy machine may not respond in time.
         while shown.is_none() {
