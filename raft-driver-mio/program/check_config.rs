@@ -14,8 +14,8 @@ use crate::member::{self, EX_CONFIG, config};
 
 /// Check a configuration without starting a node
 ///
-/// Validates the options, the key file, and every entry of a [[node]] table. Then prints the resulting timings, such as the failover time.
-/// A key that is a systemd credential is checked only when this command runs inside the service.
+/// Validates the options, the key file, and every node in a shared file. Then prints the resulting timings, such as the failover
+/// time. A key that is a systemd credential is checked only when this command runs inside the service.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:

@@ -72,7 +72,7 @@ impl Summary {
         let mut sum = Hasher::new_with_initial(self.crc32);
         sum.update(line);
         sum.update(b"\n");
-        self.keys = self.keys + 1;
+        self.keys += 1;
         self.crc32 = sum.finalize();
     }
 
