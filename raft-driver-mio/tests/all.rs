@@ -5,7 +5,6 @@ mod common;
 mod demo;
 mod examples;
 mod exec;
-mod frame;
 mod key;
 mod node;
 #[cfg(feature = "cli")]
@@ -15,5 +14,6 @@ mod readme;
 mod released;
 mod store;
 mod threats;
+mod transport;
 mod troubleshooting;
 mod tutorial;

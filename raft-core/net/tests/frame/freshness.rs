@@ -2,7 +2,7 @@
 
 use quickcheck::{Arbitrary, Gen, TestResult, quickcheck};
 use raft_core::{Message, Term, TimeoutNow};
-use raft_driver_mio::{DropReason, Opened, Transport};
+use raft_net::{DropReason, Opened, Transport};
 
 use super::nodes::{A, B, acquaint, greet, pair, sealed, unsealed};
 

@@ -1,27 +1,25 @@
 //! Reports that operators request, and their requests.
 
 use raft_core::{LogIndex, NodeId, RoleKind, Term};
-use raft_driver_mio::{DropReason, LogStatus, Opened, Status};
+use raft_net::{DropReason, Opened, PeerReport};
 
 use super::nodes::{A, B, pair, sealed};
 
-fn status() -> Status {
-    let mut status = Status::default();
-    status.role = RoleKind::Leader;
-    status.term = Term(u64::MAX);
-    status.leader = Some(NodeId(u64::MAX));
-    status.active = true;
-    status.lease_remaining_seconds = f64::MAX;
-    status.paused = true;
-    status.fit = false;
-    status.witness = true;
-    status.uptime_seconds = f64::MAX;
-    status.voters_reachable = 64;
-    status.version = "10.100.10000-rc.1000".to_owned();
-    let mut log = LogStatus::default();
-    log.commit = LogIndex(u64::MAX);
-    status.log = Some(log);
-    status
+fn longest_report() -> PeerReport {
+    PeerReport {
+        role: RoleKind::Leader,
+        term: Term(u64::MAX),
+        leader: Some(NodeId(u64::MAX)),
+        active: true,
+        lease_remaining_seconds: f64::MAX,
+        paused: true,
+        fit: false,
+        witness: true,
+        uptime_seconds: f64::MAX,
+        voters_reachable: 64,
+        commit: LogIndex(u64::MAX),
+        version: "10.100.10000-rc.1000".to_owned(),
+    }
 }
 
 #[test]
@@ -30,10 +28,10 @@ fn a_report_is_no_longer_than_its_request() {
     let question = a.seal_question(B).to_vec();
     assert_eq!(question.len(), 156, "the published size");
     assert_eq!(b.open(&question), Opened::Question { from: A });
-    let answer = b.seal_report(A, &status()).to_vec();
+    let answer = b.seal_report(A, longest_report()).to_vec();
     assert!(answer.len() <= question.len(), "{}", answer.len());
-    let status = Box::new(status());
-    assert_eq!(a.open(&answer), Opened::Report { from: B, status });
+    let report = longest_report();
+    assert_eq!(a.open(&answer), Opened::Report { from: B, report });
 }
 
 #[test]
@@ -48,7 +46,7 @@ fn a_stale_request_gets_no_report() {
     assert_eq!(from, A);
     assert!(answer.len() < recorded.len());
     // The same for a restarted node, and for the replay of an answer.
-    let answer = b.seal_report(A, &status()).to_vec();
+    let answer = b.seal_report(A, longest_report()).to_vec();
     let mut again = sealed(B, 99);
     assert!(matches!(again.open(&recorded), Opened::Stale { .. }));
     a.renew_challenge();

@@ -2,7 +2,8 @@
 
 use quickcheck::quickcheck;
 use raft_core::{Message, NodeId, Options, RequestVoteResponse, Term};
-use raft_driver_mio::{DropReason, Identity, MAX_DATAGRAM, MAX_TERM, Opened, Transport};
+use raft_net::{DropReason, MAX_DATAGRAM, Opened, Transport};
+use raft_replica::files::{Identity, MAX_TERM};
 
 use super::nodes::{
     A, AnyMessage, B, CLUSTER, VOTERS, acquaint, keyring, members, messages, pair, random, sealed,

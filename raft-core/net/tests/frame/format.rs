@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use quickcheck::quickcheck;
 use raft_core::{Config, Message, NodeId, Options, Protocol, Term, TimeoutNow};
-use raft_driver_mio::{Identity, Keyring, MAX_DATAGRAM, Opened, TimingDigest, Transport};
+use raft_net::{Keyring, MAX_DATAGRAM, Opened, TimingDigest, Transport};
+use raft_replica::files::Identity;
 
 use super::nodes::{
     A, AnyMessage, B, CLUSTER, identity, keyring, members, messages, pair, sealed, timing, unsealed,

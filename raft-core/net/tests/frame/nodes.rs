@@ -1,8 +1,5 @@
 //! Nodes, keys and messages for the tests.
 
-use std::fs::Permissions;
-use std::io::Write;
-use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use quickcheck::{Arbitrary, Gen};
@@ -11,7 +8,8 @@ use raft_core::{
     Options, RequestPreVote, RequestPreVoteResponse, RequestVote, RequestVoteResponse, Round, Term,
     TimeoutNow,
 };
-use raft_driver_mio::{Identity, Keyring, MAX_TERM, Opened, TimingDigest, Transport};
+use raft_net::{Keyring, Opened, TimingDigest, Transport};
+use raft_replica::files::{Identity, MAX_TERM};
 
 pub(crate) const CLUSTER: &str = "test";
 pub(crate) const A: NodeId = NodeId(1);
@@ -19,14 +17,8 @@ pub(crate) const B: NodeId = NodeId(2);
 
 /// A keyring. Each key is an id and a byte that the key repeats.
 pub(crate) fn keyring(keys: &[(u8, u8)]) -> Keyring {
-    let mut file = tempfile::Builder::new()
-        .permissions(Permissions::from_mode(0o600))
-        .tempfile()
-        .unwrap();
-    for (id, byte) in keys {
-        writeln!(file, "{id}:{}", format!("{byte:02x}").repeat(32)).unwrap();
-    }
-    Keyring::read(file.path()).unwrap()
+    let line = |(id, byte): &(u8, u8)| format!("{id}:{}\n", format!("{byte:02x}").repeat(32));
+    Keyring::parse(&keys.iter().map(line).collect::<String>()).unwrap()
 }
 
 pub(crate) const VOTERS: [NodeId; 3] = [A, B, NodeId(3)];
