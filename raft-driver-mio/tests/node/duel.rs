@@ -1,46 +1,49 @@
-//! One node against a test that plays node 2. The test has the key and the socket of that peer.
+//! A node on a real socket, and a peer that the test scripts. The test has the key and the socket of node 2.
 
 use std::net::UdpSocket;
 use std::time::Duration;
 
-use raft_driver_mio::raft_core::{
-    Heartbeat, HeartbeatResponse, LogIndex, Message, NodeId, RequestPreVote,
-    RequestPreVoteResponse, RequestVote, RequestVoteResponse, RoleKind, Round, Term, TimeoutNow,
-};
-use raft_driver_mio::{Handle, Keyring, MAX_DATAGRAM, Opened, Settings, Status, start};
+use raft_driver_mio::raft_core::{Heartbeat, Message, NodeId, RoleKind, Round, Term};
+use raft_driver_mio::{Handle, MAX_DATAGRAM, Opened, Settings, start};
 
 use super::impostor::Impostor;
 use crate::common::cluster::{Cluster, status, when_free};
 use crate::common::{PATIENCE, wait_until};
 
-/// How many datagrams are sent before a wait for their arrival. A socket's buffer holds them.
+/// How many datagrams are sent before waiting for their arrival, so that the socket's buffer cannot overflow.
 const BATCH: usize = 16;
-/// The node's timers do not fire in this time.
-pub(crate) const IDLE: Duration = Duration::from_secs(3600);
+/// Long enough that the node's timers never fire during a test.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(3600);
 
 pub(crate) struct Duel {
-    pub(crate) cluster: Cluster,
+    cluster: Cluster,
     pub(crate) node: Handle,
     pub(crate) peer: Impostor,
     /// The socket of the peer.
     pub(crate) socket: UdpSocket,
-    election_timeout: Duration,
 }
 
-/// The decisions of a node, and how often it wrote its state.
-pub(crate) type Decided = (Term, Option<NodeId>, Option<NodeId>, RoleKind, Round, u64);
+/// Everything that a forged or replayed datagram must leave unchanged.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Decisions {
+    pub(crate) term: Term,
+    voted_for: Option<NodeId>,
+    leader: Option<NodeId>,
+    role: RoleKind,
+    round: Round,
+    state_file_writes: u64,
+}
 
-pub(crate) fn decided(node: &Handle) -> Decided {
-    let Status {
-        term,
-        voted_for,
-        leader,
-        role,
-        round,
-        sync_seconds,
-        ..
-    } = status(node);
-    (term, voted_for, leader, role, round, sync_seconds.count)
+pub(crate) fn decided(node: &Handle) -> Decisions {
+    let status = status(node);
+    Decisions {
+        term: status.term,
+        voted_for: status.voted_for,
+        leader: status.leader,
+        role: status.role,
+        round: status.round,
+        state_file_writes: status.sync_seconds.count,
+    }
 }
 
 /// Sends all datagrams and waits until the node has read them.
@@ -57,47 +60,36 @@ pub(crate) fn deliver(node: &Handle, from: &UdpSocket, datagrams: &[Vec<u8>]) {
     }
 }
 
-/// How many datagrams and messages the node has dropped for this reason.
-pub(crate) fn dropped(node: &Handle, reason: &str) -> u64 {
-    status(node).dropped.get(reason).copied().unwrap_or(0)
-}
-
 impl Duel {
-    pub(crate) fn new(election_timeout: Duration) -> Duel {
+    pub(crate) fn connected() -> Duel {
         let cluster = Cluster::bind(3, "127.0.0.1").expect("the loopback");
-        let settings = |first| settings(&cluster, election_timeout, first);
-        let node = raft_driver_mio::start(settings(true)).expect("a node");
-        let peer = peer(settings(false), "test", None);
+        let node = start(settings(&cluster, true)).expect("a node");
+        let Settings { options, keys, .. } = settings(&cluster, false);
+        let peer = Impostor::new("test", NodeId(2), &options, keys.expect("a key"));
         let socket = cluster.members[1].socket.try_clone().expect("a socket");
-        socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-        Duel {
+        let mut duel = Duel {
             cluster,
             node,
             peer,
             socket,
-            election_timeout,
-        }
+        };
+        duel.connect();
+        duel
     }
 
-    /// A peer that differs only in the cluster's name or in the keys.
-    pub(crate) fn peer_with(&self, cluster: &str, keys: Option<Keyring>) -> Impostor {
-        let settings = settings(&self.cluster, self.election_timeout, false);
-        peer(settings, cluster, keys)
-    }
-
-    /// Exchanges challenges, until the node hears the peer.
-    pub(crate) fn greet(&mut self) {
+    /// Exchanges challenges, until the node accepts the peer's datagrams.
+    pub(crate) fn connect(&mut self) {
         let mut known = false;
-        wait_until("the node answers", || {
-            // Repeat: the node answers within a rate limit, which others may have used up.
-            self.say(None);
+        wait_until("the node responds", || {
+            // Repeat: the node responds within a rate limit, which others may have used up.
+            self.send(None);
             let mut buffer = [0; MAX_DATAGRAM];
             let timeout = Some(Duration::from_millis(50));
             self.socket.set_read_timeout(timeout).expect("a timeout");
             while !known && let Ok(length) = self.socket.recv(&mut buffer) {
                 match self.peer.0.open(&buffer[..length]) {
                     Opened::Stale { answer, .. } => {
-                        // An answer still on its way would count as the datagram of the next `deliver`.
+                        // A response still in flight would count as the datagram of the next `deliver`.
                         deliver(&self.node, &self.socket, &[answer.to_vec()]);
                     }
                     Opened::Message { .. }
@@ -112,61 +104,47 @@ impl Duel {
         let timeout = Some(PATIENCE);
         self.socket.set_read_timeout(timeout).expect("a timeout");
         let stale = self.stale();
-        self.say(None);
-        assert_eq!(self.stale(), stale, "the node does not hear its peer");
+        self.send(None);
+        assert_eq!(self.stale(), stale, "the node rejects its peer");
     }
 
-    /// The number of stale datagrams.
+    /// How many datagrams the node has dropped because they echo no valid challenge.
     pub(crate) fn stale(&self) -> u64 {
-        dropped(&self.node, "stale") + dropped(&self.node, "stale_elsewhere")
+        let dropped = status(&self.node).dropped;
+        let reasons = ["stale", "stale_elsewhere"].iter();
+        reasons.filter_map(|reason| dropped.get(*reason)).sum()
     }
 
     /// Sends a message, waits until the node has read it, and returns its datagram.
-    pub(crate) fn say(&mut self, message: Option<&Message>) -> Vec<u8> {
+    pub(crate) fn send(&mut self, message: Option<&Message>) -> Vec<u8> {
         let datagram = self.peer.seal(self.node.id(), message);
         deliver(&self.node, &self.socket, std::slice::from_ref(&datagram));
         datagram
     }
 
-    /// Restarts the node from its state.
+    /// Restarts the node from its data directory, and discards what it sent before.
     pub(crate) fn restart_node(&mut self) {
         self.node.abort();
-        self.node.join().expect("an end");
-        self.drain();
-        self.node = when_free(|| start(settings(&self.cluster, self.election_timeout, false)));
-    }
-
-    /// Another run of the peer.
-    pub(crate) fn restart_peer(&mut self) {
-        self.drain();
-        self.peer = self.peer_with("test", None);
-    }
-
-    /// Discards the unread datagrams of the peer's socket.
-    pub(crate) fn drain(&self) {
+        self.node.join().expect("a clean exit");
         self.socket.set_nonblocking(true).expect("a mode");
         while self.socket.recv(&mut [0; MAX_DATAGRAM]).is_ok() {}
         self.socket.set_nonblocking(false).expect("a mode");
+        self.node = when_free(|| start(settings(&self.cluster, false)));
     }
 
-    /// The node must still work: it follows a leader of a higher term.
+    /// Checks that the node still works: it follows a leader of a higher term.
     pub(crate) fn assert_alive(&mut self) {
         let term = Term(status(&self.node).term.0 + 1);
-        self.say(Some(&heartbeat(term, 1)));
+        self.send(Some(&heartbeat(term, 1)));
         let status = status(&self.node);
         assert_eq!((status.term, status.leader), (term, Some(NodeId(2))));
     }
 }
 
-fn settings(cluster: &Cluster, election_timeout: Duration, first_start: bool) -> Settings {
+fn settings(cluster: &Cluster, first_start: bool) -> Settings {
     let mut settings = cluster.members[0].settings(first_start);
-    settings.options.election_timeout = election_timeout;
+    settings.options.election_timeout = ELECTION_TIMEOUT;
     settings
-}
-
-fn peer(settings: Settings, cluster: &str, keys: Option<Keyring>) -> Impostor {
-    let keys = keys.or(settings.keys).expect("a key");
-    Impostor::new(cluster, NodeId(2), &settings.options, keys)
 }
 
 pub(crate) fn heartbeat(term: Term, round: u64) -> Message {
@@ -175,46 +153,4 @@ pub(crate) fn heartbeat(term: Term, round: u64) -> Message {
         round: Round(round),
         lease: Duration::from_millis(800),
     })
-}
-
-/// One message of each kind. Together they lead the node, get its vote, and ask it to take over, up to `term` + 2.
-pub(crate) fn each_kind(term: Term) -> [Message; 9] {
-    let next = Term(term.0 + 1);
-    let (last_log, nonce) = (Default::default(), 1);
-    [
-        heartbeat(term, 1),
-        Message::RequestPreVote(RequestPreVote {
-            prospective_term: next,
-            last_log,
-            nonce,
-        }),
-        Message::RequestPreVoteResponse(RequestPreVoteResponse {
-            term,
-            nonce,
-            vote_granted: true,
-            leading: false,
-        }),
-        heartbeat(term, 2),
-        Message::RequestVote(RequestVote {
-            term: next,
-            last_log,
-            leadership_transfer: true,
-        }),
-        Message::RequestVoteResponse(RequestVoteResponse {
-            term: next,
-            vote_granted: true,
-        }),
-        heartbeat(next, 1),
-        Message::HeartbeatResponse(HeartbeatResponse {
-            term: next,
-            success: true,
-            round: Round(1),
-            can_campaign: true,
-            commit: LogIndex(0),
-        }),
-        Message::TimeoutNow(TimeoutNow {
-            term: next,
-            stopped: false,
-        }),
-    ]
 }

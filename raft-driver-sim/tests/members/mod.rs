@@ -3,7 +3,10 @@
 mod database;
 mod dir;
 mod healing;
+mod helpers;
 mod limits;
+mod outages;
+mod transfers;
 
 use raft_driver_sim::cluster::Promise;
 use raft_driver_sim::cluster::swarm::{Swarm, Totals};

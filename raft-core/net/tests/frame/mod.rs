@@ -2,6 +2,6 @@
 
 mod format;
 mod freshness;
-mod nodes;
+pub(crate) mod nodes;
 mod questions;
 mod refusals;

@@ -1,0 +1,85 @@
+//! Shorthands for scripted scenarios on a three-node cluster.
+
+use std::time::Duration;
+
+use raft_core::{NodeId, Term};
+use raft_driver_sim::cluster::{Cluster, Crash, Ledger, Setup, Write};
+use raft_replica::member::{LogStatus, Settings, Stats, View};
+
+/// The default election timeout.
+pub(super) const T: Duration = Duration::from_millis(500);
+/// The longest wait for anything that must eventually happen.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const VOTERS: [NodeId; 3] = [NodeId(0), NodeId(1), NodeId(2)];
+
+pub(super) type Nodes = Cluster<'static, Ledger>;
+
+/// A cluster that has committed one command.
+pub(super) fn bootstrap(setup: &Setup) -> Nodes {
+    let mut cluster = Ledger::cluster(setup, 1).unwrap();
+    assert_eq!(write(&mut cluster, VOTERS[0]), 1);
+    cluster
+}
+
+/// The same, restarted with other member settings.
+pub(super) fn bootstrap_with(configure: impl Fn(&mut Settings)) -> Nodes {
+    let mut cluster = bootstrap(&Setup::default());
+    for node in VOTERS {
+        cluster.crash(node, Crash::Kill);
+        configure(cluster.settings_mut(node));
+        cluster.start(node);
+    }
+    cluster
+}
+
+/// Commits a command through a node, and returns the number of commands so far.
+#[track_caller]
+pub(super) fn write(cluster: &mut Nodes, node: NodeId) -> u64 {
+    let result = cluster.call(node, &Write::put(0, 10), TIMEOUT).unwrap();
+    result.unwrap().count
+}
+
+/// The number of commands so far, from a linearizable read.
+#[track_caller]
+pub(super) fn read(cluster: &mut Nodes, node: NodeId) -> u64 {
+    cluster.read(node, TIMEOUT).unwrap().count()
+}
+
+#[track_caller]
+pub(super) fn run_until(cluster: &mut Nodes, condition: impl FnMut(&mut Nodes) -> bool) {
+    assert!(cluster.run_until(TIMEOUT, condition).unwrap(), "timed out");
+}
+
+/// Waits for a leader with a valid lease.
+#[track_caller]
+pub(super) fn leader(cluster: &mut Nodes) -> (NodeId, Term) {
+    let find = |it: &Nodes| {
+        it.leader()
+            .and_then(|node| Some((node, lease_term(it, node)?)))
+    };
+    run_until(cluster, |it| find(it).is_some());
+    find(cluster).unwrap()
+}
+
+/// The term in which a node holds a valid lease.
+pub(super) fn lease_term(cluster: &Nodes, node: NodeId) -> Option<Term> {
+    let (term, _) = cluster.view(node)?.lease_at(cluster.local_time(node))?;
+    Some(term)
+}
+
+/// The two other voters.
+pub(super) fn others(node: NodeId) -> [NodeId; 2] {
+    [1, 2].map(|offset| NodeId((node.0 + offset) % 3))
+}
+
+pub(super) fn view(cluster: &Nodes, node: NodeId) -> View {
+    *cluster.view(node).unwrap()
+}
+
+pub(super) fn stats(cluster: &Nodes, node: NodeId) -> Stats {
+    cluster.member(node).unwrap().member().stats()
+}
+
+pub(super) fn log_status(cluster: &Nodes, node: NodeId) -> LogStatus {
+    stats(cluster, node).log.unwrap()
+}

@@ -1,0 +1,190 @@
+//! Leadership transfers, when the application must stop its work before another node may start.
+
+use std::time::Duration;
+
+use raft_core::{Config, NodeId, Options, Term, TransferRefusal, Turn};
+use raft_driver_sim::cluster::Setup;
+use raft_replica::member::{Admin, Reply, TransferError, Work, takeover_wait};
+
+use super::helpers::{
+    Nodes, T, TIMEOUT, VOTERS, bootstrap, bootstrap_with, leader, lease_term, others, run_until,
+    stats, view,
+};
+
+type Successor = Result<NodeId, TransferError>;
+
+fn refused(reason: TransferRefusal) -> Successor {
+    Err(TransferError::Refused(reason))
+}
+
+/// Sends a transfer request to a node, and waits for the final reply.
+#[track_caller]
+fn request(cluster: &mut Nodes, node: NodeId, request: Admin) -> Successor {
+    let token = cluster.admin(node, request);
+    let mut result = None;
+    run_until(cluster, |it| {
+        if let Some(Reply::Transfer(successor)) = it.reply(token) {
+            result = Some(successor);
+        }
+        result.is_some()
+    });
+    result.unwrap()
+}
+
+#[track_caller]
+fn transfer(cluster: &mut Nodes, node: NodeId, to: Option<NodeId>) -> Successor {
+    request(cluster, node, Admin::Transfer(to))
+}
+
+/// Completes a transfer, as the application does once its work has stopped.
+#[track_caller]
+fn hand_over(cluster: &mut Nodes, node: NodeId, to: Option<NodeId>) -> Successor {
+    request(cluster, node, Admin::HandOver(to, Work::Ended))
+}
+
+/// Waits for a leader that has had responses from both followers.
+fn settled_leader(cluster: &mut Nodes) -> (NodeId, Term) {
+    leader(cluster);
+    cluster.run_for(T).unwrap();
+    leader(cluster)
+}
+
+/// Moves the leadership to `node`, and returns its term.
+fn make_leader(cluster: &mut Nodes, node: NodeId) -> Term {
+    let (current, _) = settled_leader(cluster);
+    if current != node {
+        assert_eq!(hand_over(cluster, current, Some(node)), Ok(node));
+    }
+    let (current, term) = settled_leader(cluster);
+    assert_eq!(current, node);
+    term
+}
+
+fn with_stop_timeout(stop_timeout: Duration) -> Nodes {
+    bootstrap_with(|settings| settings.stop_timeout = Some(stop_timeout))
+}
+
+#[test]
+fn an_impossible_transfer_is_not_announced() {
+    let mut cluster = with_stop_timeout(TIMEOUT);
+    let (first, _) = settled_leader(&mut cluster);
+    let unknown = refused(TransferRefusal::UnknownTarget);
+    assert_eq!(transfer(&mut cluster, first, Some(NodeId(9))), unknown);
+    assert!(!view(&cluster, first).handing_over);
+
+    let [follower, _] = others(first);
+    let not_leader = refused(TransferRefusal::NotLeader);
+    assert_eq!(transfer(&mut cluster, follower, None), not_leader);
+    assert_eq!(hand_over(&mut cluster, follower, None), not_leader);
+}
+
+#[test]
+fn a_transfer_without_a_successor_is_cancelled() {
+    let mut cluster = with_stop_timeout(TIMEOUT);
+    let (first, term) = settled_leader(&mut cluster);
+    transfer(&mut cluster, first, None).unwrap();
+    for node in others(first) {
+        cluster.admin(node, Admin::SetPaused(true));
+    }
+    cluster.run_for(2 * T).unwrap();
+    let nobody = refused(TransferRefusal::NobodyAnswered);
+    assert_eq!(transfer(&mut cluster, first, None), nobody);
+    assert!(view(&cluster, first).handing_over);
+
+    assert_eq!(hand_over(&mut cluster, first, None), nobody);
+    assert!(!view(&cluster, first).handing_over);
+    assert_eq!(lease_term(&cluster, first), Some(term));
+}
+
+#[test]
+fn a_transfer_proceeds_without_the_application_after_the_stop_timeout() {
+    let mut cluster = with_stop_timeout(4 * T);
+    let (first, term) = settled_leader(&mut cluster);
+    transfer(&mut cluster, first, None).unwrap();
+    cluster.run_for(3 * T).unwrap();
+    assert_eq!(lease_term(&cluster, first), Some(term));
+
+    cluster.run_for(2 * T).unwrap();
+    let (second, next) = leader(&mut cluster);
+    assert!(second != first && next > term);
+    assert!(!view(&cluster, second).tenure.unwrap().predecessor_stopped);
+    assert!(!view(&cluster, first).handing_over);
+}
+
+#[test]
+fn an_unfit_node_is_not_elected_even_after_a_resume() {
+    let mut cluster = bootstrap(&Setup::default());
+    let (first, _) = settled_leader(&mut cluster);
+    let [fit, unfit] = others(first);
+    for node in [first, unfit] {
+        cluster.admin(node, Admin::SetFit(false));
+        cluster.admin(node, Admin::SetPaused(true));
+        cluster.admin(node, Admin::SetPaused(false));
+    }
+    // The leader loses its quorum and steps down. The two unfit nodes are then a majority, but neither may campaign.
+    cluster.set_paused(fit, true);
+    cluster.partition(&[first]);
+    cluster.run_for(4 * T).unwrap();
+    cluster.heal(first);
+    cluster.run_for(4 * T).unwrap();
+    assert_eq!(cluster.leader(), None);
+    cluster.set_paused(fit, false);
+    assert_eq!(settled_leader(&mut cluster).0, fit);
+    assert!(!stats(&cluster, unfit).fit && !stats(&cluster, unfit).paused);
+    assert!(stats(&cluster, fit).fit);
+
+    // A transfer does not choose an unfit node either.
+    let nobody = refused(TransferRefusal::NobodyAnswered);
+    assert_eq!(hand_over(&mut cluster, fit, None), nobody);
+    cluster.admin(unfit, Admin::SetFit(true));
+    cluster.run_for(T).unwrap();
+    assert_eq!(transfer(&mut cluster, fit, None), Ok(unfit));
+}
+
+#[test]
+fn every_new_leader_waits_for_a_long_kill_delay() {
+    let kill_delay = 10 * TIMEOUT;
+    let mut cluster = bootstrap_with(|settings| settings.kill_delay = kill_delay);
+    let is_waiting = |cluster: &Nodes, node| {
+        let (view, now) = (view(cluster, node), cluster.local_time(node));
+        view.tenure.unwrap().may_start > now && view.active_at(now).is_none()
+    };
+    let (first, _) = settled_leader(&mut cluster);
+    assert!(takeover_wait(&cluster.settings_mut(first).config, kill_delay) > Duration::ZERO);
+    assert!(is_waiting(&cluster, first));
+
+    // This leader never started its work, but the work of an earlier leader may still be running.
+    let second = hand_over(&mut cluster, first, None).unwrap();
+    assert_eq!(leader(&mut cluster).0, second);
+    assert!(is_waiting(&cluster, second));
+}
+
+#[test]
+fn take_back_returns_the_leadership_to_the_most_preferred_node() {
+    let [last, second, preferred] = VOTERS;
+    let mut cluster = bootstrap_with(|settings| settings.take_back = vec![preferred, second]);
+    let term = make_leader(&mut cluster, last);
+    run_until(&mut cluster, |it| lease_term(it, preferred).is_some());
+    // No other node led in between.
+    assert_eq!(lease_term(&cluster, preferred), term.next());
+}
+
+#[test]
+fn without_take_back_a_leader_stays_although_another_node_has_priority() {
+    let mut cluster = bootstrap_with(|settings| {
+        let id = settings.config.id();
+        let turn = Turn {
+            index: 2 - id.0 as u8,
+            of: 3,
+        };
+        let options = Options {
+            turn,
+            ..Options::default()
+        };
+        settings.config = Config::new(id, options).unwrap();
+    });
+    let term = make_leader(&mut cluster, VOTERS[0]);
+    // Take-back would need ten election timeouts.
+    cluster.run_for(12 * T).unwrap();
+    assert_eq!(lease_term(&cluster, VOTERS[0]), Some(term));
+}
