@@ -27,7 +27,8 @@ NONE = "none"
 FILES = {"bugs.toml": 2, "member.toml": 1}
 BUGS = {bug["name"]: bug | {"least": least} for file, least in FILES.items() for bug in tomllib.loads((HERE / file).read_text())["bug"]}
 
-CORE = ["-p", "raft-core"]
+CORE = ["-p", "raft-core-tests"]
+REPLICA = ["-p", "raft-replica-tests"]
 SIM = ["-p", "raft-driver-sim"]
 FUZZ = ["--manifest-path", "fuzz/Cargo.toml", "--no-default-features", "--test", "replay"]
 # The arguments of `cargo test`, before and after `--`.
@@ -39,10 +40,10 @@ LAYERS = {
     "explorer": (SIM + ["--test", "all"], ["explore::"]),
     "swarm": (SIM + ["--test", "all"], ["swarm::"]),
     "simulated-log": (SIM + ["--test", "all"], ["log::"]),
-    "replica": (["-p", "raft-replica", "--test", "all"], ["replica::"]),
+    "replica": (REPLICA + ["--test", "all"], ["replica::"]),
     "simulated-replica": (SIM + ["--test", "all"], ["replicated::"]),
     "lab-4": (SIM + ["--test", "all"], ["lab_4"]),
-    "member": (["-p", "raft-replica", "--lib"], ["member::", "files::"]),
+    "member": (REPLICA + ["--test", "unit"], ["member::", "files::"]),
     "simulated-member": (SIM + ["--test", "all"], ["members::"]),
     "searched-member": (SIM + ["--test", "all"], ["search::"]),
     "figure2": (FUZZ, ["figure2"]),

@@ -4,12 +4,9 @@
 mod arbitrary;
 mod cluster;
 mod driver_loop;
-#[cfg(feature = "serde")]
 mod invariants;
 mod node;
 mod roles;
-#[cfg(feature = "serde")]
 mod serde;
 mod timers_and_lease;
-#[cfg(feature = "wire")]
 mod wire;

@@ -1,5 +1,5 @@
 //! How long commands take while an image of a million keys is written:
-//! `cargo test --release -p raft-replica --features kv --test all kv:: -- --ignored --nocapture`
+//! `cargo test --release -p raft-replica-tests --test all kv:: -- --ignored --nocapture`
 
 use std::io;
 use std::thread;
