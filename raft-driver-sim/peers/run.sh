@@ -1,24 +1,18 @@
 #!/usr/bin/env bash
-# Builds both, measures both and prints the tables of raft-core/docs/performance.md. Needs Rust and valgrind.
+# Measures raft-core and the `raft` crate, and prints the tables of raft-core/docs/performance.md. Needs Rust and valgrind.
 set -euo pipefail
 cd "$(dirname "$0")"
 
-# Crate raft's codec is generated with protoc when it is built. Crate protobuf-build ships one.
-if [ -z "${PROTOC:-}" ]; then
-    cargo fetch --locked
-    shipped=(${CARGO_HOME:-$HOME/.cargo}/registry/src/*/protobuf-build-0.14.1/bin/protoc-linux-x86_64)
-    mkdir -p target
-    install -m 755 "${shipped[0]}" target/protoc
-    export PROTOC=$PWD/target/protoc
-fi
-cargo build --release --locked
+# shellcheck source=raft-driver-sim/peers/protoc.sh
+. ./protoc.sh
+cargo build --profile micro --locked
 
 instructions() { # WHO UNIT COUNT
-    valgrind --tool=callgrind --callgrind-out-file=/dev/null target/release/cost "$@" 2>&1 |
+    valgrind --tool=callgrind --callgrind-out-file=/dev/null target/micro/cost "$@" 2>&1 |
         awk '/Collected/ { print $4 }'
 }
 
-# The difference of two runs: what the process and the group cost once is in both.
+# Subtracting a shorter run cancels the one-time cost of starting the process and the cluster.
 per_unit() { # WHO UNIT
     echo $((($(instructions "$1" "$2" 2000) - $(instructions "$1" "$2" 1000)) / 1000))
 }
@@ -41,8 +35,8 @@ done
 echo
 echo "| bytes of a node, allocations of a unit | raft-core | raft |"
 echo "|---|--:|--:|"
-target/release/memory | awk '{ printf "| %s %s | %s | %s |\n", $1, $2, $3, $4 }'
+target/micro/memory | awk '{ printf "| %s %s | %s | %s |\n", $1, $2, $3, $4 }'
 echo
 echo "| nanoseconds (median of 15) | raft-core | raft | times faster |"
 echo "|---|--:|--:|--:|"
-target/release/cost | awk '{ printf "| %s | %s | %s | %.1f |\n", $1, $2, $3, $3 / $2 }'
+target/micro/cost | awk '{ printf "| %s | %s | %s | %.1f |\n", $1, $2, $3, $3 / $2 }'
