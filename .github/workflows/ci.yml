@@ -23,4 +23,4 @@ jobs:
       # A newer clippy has new warnings.
       - run: rustup default 1.95.0
       # Only root can install the tools and make network namespaces. For other users, .ci/run skips those steps.
-      - run: sudo env CI_SECONDS=3600 "PATH=$PATH" "RUSTUP_HOME=$HOME/.rustup" "CARGO_HOME=$HOME/.cargo" .ci/run
+      - run: sudo env "PATH=$PATH" "RUSTUP_HOME=$HOME/.rustup" "CARGO_HOME=$HOME/.cargo" .ci/run

@@ -1,0 +1,42 @@
+# shellcheck shell=sh
+# The environment and the step runner of .ci/run and .ci/full. Source this in the root of the repository.
+if ! command -v cargo >/dev/null 2>&1; then
+    echo "cargo is missing: install Rust (https://rustup.rs) and run this again" >&2
+    exit 1
+fi
+export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$PWD/target}"
+export PATH="$CARGO_TARGET_DIR/tools/deny/bin:$CARGO_TARGET_DIR/tools/bin:$PATH"
+# Nothing is rebuilt here, so incremental compilation would only cost time.
+export CARGO_INCREMENTAL=0
+
+summary=""
+
+# Runs a command, and exits if it fails. Status 77 means that this machine lacks a tool or a privilege, and the command has said which.
+step() {
+    echo
+    echo "== $*"
+    started=$(date +%s)
+    status=0
+    "$@" || status=$?
+    note=""
+    case $status in
+        0) ;;
+        77) note="  (SKIPPED)" ;;
+        *) echo "FAILED: $*" >&2 && exit "$status" ;;
+    esac
+    summary="$summary$(printf '%5d s  %s%s' $(($(date +%s) - started)) "$*" "$note")
+"
+}
+
+# Runs a command that needs a tool: with_tool TOOL COMMAND...
+with_tool() {
+    command -v "$1" >/dev/null 2>&1 || { echo "$1 is missing, and .ci/install could not install it" && return 77; }
+    shift
+    "$@"
+}
+
+print_summary() {
+    echo
+    echo "Seconds of each step:"
+    printf '%s' "$summary"
+}
