@@ -29,7 +29,7 @@ BUGS = {bug["name"]: bug | {"least": least} for file, least in FILES.items() for
 
 CORE = ["-p", "raft-core-tests"]
 REPLICA = ["-p", "raft-replica-tests"]
-SIM = ["-p", "raft-driver-sim"]
+SIM = ["-p", "raft-driver-sim-tests"]
 FUZZ = ["--manifest-path", "fuzz/Cargo.toml", "--no-default-features", "--test", "replay"]
 # The arguments of `cargo test`, before and after `--`.
 LAYERS = {

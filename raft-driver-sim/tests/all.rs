@@ -1,10 +1,7 @@
-//! All integration tests of this crate are in one binary, so that they are linked once and run in parallel.
+//! The integration tests of the library are in one binary, so that they are linked once and run in parallel. `binary/` tests `raft-sim`.
 
-mod cli;
 mod election_times;
 mod explore;
-mod explore_cli;
-mod input;
 mod kv;
 mod lab;
 mod log;

@@ -2,7 +2,7 @@
 //!
 //! `explore-counts.txt` records the number of states for each set of bounds, so any change in the core's behaviour shows up as a changed
 //! count. Larger searches take minutes and gigabytes. Run them with
-//! `cargo test --release -p raft-driver-sim --test all explore:: -- --ignored --nocapture`.
+//! `cargo test --release -p raft-driver-sim-tests --test all explore:: -- --ignored --nocapture`.
 
 use raft_driver_sim::explore::{Bounds, Network, Options, Report, explore};
 

@@ -50,7 +50,7 @@ fn leaders(timeline: &Timeline) -> Vec<(u64, u64)> {
 
 #[test]
 fn the_pictures_are_up_to_date() {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/pictures");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/pictures");
     for name in DRAWN_SCENARIOS {
         let (timeline, scenario) = timeline(name);
         let drawn = timeline.svg(scenario.picture.clone());
@@ -61,7 +61,7 @@ fn the_pictures_are_up_to_date() {
         let kept = std::fs::read_to_string(&file).unwrap_or_default();
         assert!(
             kept == drawn,
-            "{} is out of date: draw it again with {UPDATE_VARIABLE}=1 cargo test -p raft-driver-sim --test all pictures::",
+            "{} is out of date: draw it again with {UPDATE_VARIABLE}=1 cargo test -p raft-driver-sim-tests --test all pictures::",
             file.display()
         );
     }

@@ -70,30 +70,3 @@ fn a_failure_shrinks_to_the_steps_that_cause_it() {
     let without_cause = text.replace("clock-percent 10", "clock-percent 100");
     assert_eq!(Swarm::from_script(&without_cause).unwrap().shrink(), None);
 }
-
-#[cfg(feature = "cli")]
-#[test]
-fn the_binary_replays_a_file_and_names_what_is_wrong_with_it() {
-    let text = include_str!("scripts/slow-clock.toml");
-    let file = tempfile::NamedTempFile::new().unwrap();
-    for (from, to, status, printed) in [
-        ("", "", 1, "both hold a lease"),
-        ("percent 10", "percent 100", 0, "all invariants hold"),
-        ("load busy", "load heavy", 2, "`load heavy` is not a step"),
-        ("keys = 32", "keys = 0", 2, "`keys` must be from 1 to 32"),
-        ("keys", "locks", 2, "unknown field `locks`"),
-    ] {
-        std::fs::write(&file, text.replace(from, to)).unwrap();
-        let output = crate::cli::raft_sim(&[
-            "swarm",
-            "--members",
-            "--replay",
-            file.path().to_str().unwrap(),
-        ]);
-        let all = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        assert!(
-            output.status.code() == Some(status) && all.contains(printed),
-            "{to}: {all}"
-        );
-    }
-}

@@ -112,7 +112,7 @@ fn a_transfer_proceeds_without_the_application_after_the_stop_timeout() {
 }
 
 #[test]
-fn an_unfit_node_is_not_elected_even_after_a_resume() {
+fn an_unfit_node_gets_no_lease_even_after_a_resume() {
     let mut cluster = bootstrap(&Setup::default());
     let (first, _) = settled_leader(&mut cluster);
     let [fit, unfit] = others(first);
@@ -121,13 +121,14 @@ fn an_unfit_node_is_not_elected_even_after_a_resume() {
         cluster.admin(node, Admin::SetPaused(true));
         cluster.admin(node, Admin::SetPaused(false));
     }
-    // The leader loses its quorum and steps down. The two unfit nodes are then a majority, but neither may campaign.
+    // The leader loses its quorum and steps down. The two unfit nodes are then a majority. One of them may stand in as the leader
+    // to keep the log available, but it must not take a lease.
     cluster.set_paused(fit, true);
     cluster.partition(&[first]);
     cluster.run_for(4 * T).unwrap();
     cluster.heal(first);
-    cluster.run_for(4 * T).unwrap();
-    assert_eq!(cluster.leader(), None);
+    let has_lease = |it: &mut Nodes| VOTERS.iter().any(|node| lease_term(it, *node).is_some());
+    assert!(!cluster.run_until(8 * T, has_lease).unwrap());
     cluster.set_paused(fit, false);
     assert_eq!(settled_leader(&mut cluster).0, fit);
     assert!(!stats(&cluster, unfit).fit && !stats(&cluster, unfit).paused);

@@ -1,5 +1,3 @@
 //! Programs, scripts and scenarios that were written for an earlier release keep working.
 
 mod names;
-#[cfg(feature = "cli")]
-mod program;

@@ -8,7 +8,7 @@ fn the_published_table_is_what_happens_and_the_defaults_are_as_good_as_the_best_
     let table = Table::measure(10).expect("no invariant breaks");
     let published = std::fs::read_to_string(concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../raft-core/docs/bad-networks.md"
+        "/../../raft-core/docs/bad-networks.md"
     ))
     .expect("the document exists");
     assert!(

@@ -1,16 +1,19 @@
 //! Tests of the exit status and the JSON output of `raft-sim`.
-#![cfg(feature = "cli")]
+
+mod explore;
+mod input;
+mod released;
 
 use std::process::{Command, Output};
 
-pub(crate) fn raft_sim(arguments: &[&str]) -> Output {
+fn raft_sim(arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_raft-sim"))
         .args(arguments)
         .output()
         .expect("raft-sim starts")
 }
 
-pub(crate) fn json(arguments: &[&str]) -> serde_json::Value {
+fn json(arguments: &[&str]) -> serde_json::Value {
     let output = raft_sim(arguments);
     serde_json::from_slice(&output.stdout).expect("one JSON object")
 }
@@ -164,4 +167,30 @@ fn a_bad_network_is_drawn_with_the_default_protocol_and_with_plain_raft() {
             .unwrap_or_else(|| panic!("{said}"))
     };
     assert!(leaderships(&["--plain"]) > leaderships(&[]));
+}
+
+#[test]
+fn swarm_replays_a_member_script_and_names_what_is_wrong_with_it() {
+    let text = include_str!("../members/scripts/slow-clock.toml");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for (from, to, status, printed) in [
+        ("", "", 1, "both hold a lease"),
+        ("percent 10", "percent 100", 0, "all invariants hold"),
+        ("load busy", "load heavy", 2, "`load heavy` is not a step"),
+        ("keys = 32", "keys = 0", 2, "`keys` must be from 1 to 32"),
+        ("keys", "locks", 2, "unknown field `locks`"),
+    ] {
+        std::fs::write(&file, text.replace(from, to)).unwrap();
+        let output = raft_sim(&[
+            "swarm",
+            "--members",
+            "--replay",
+            file.path().to_str().unwrap(),
+        ]);
+        let all = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(
+            output.status.code() == Some(status) && all.contains(printed),
+            "{to}: {all}"
+        );
+    }
 }

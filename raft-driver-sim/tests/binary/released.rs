@@ -1,6 +1,6 @@
 //! Tests that `raft-sim` keeps every option and JSON field that was ever released. The lists must only grow.
 
-use crate::cli::{json, raft_sim};
+use crate::{json, raft_sim};
 
 fn words(text: &str) -> Vec<&str> {
     text.split_whitespace().collect()

@@ -1,5 +1,4 @@
 //! Tests of the exit status, JSON output and files of `raft-sim explore`.
-#![cfg(feature = "cli")]
 
 use std::path::PathBuf;
 use std::process::{Command, Output};

@@ -1,5 +1,4 @@
 //! Tests that `raft-sim` accepts realistic input: paths with `~` or spaces, Windows line endings, and irregular spacing.
-#![cfg(feature = "cli")]
 
 use std::fs;
 use std::path::Path;
