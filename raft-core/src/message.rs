@@ -180,14 +180,42 @@ pub struct AppendEntries {
 
 impl AppendEntries {
     /// The index of the last entry, or of `prev_log` without entries.
+    #[doc(hidden)]
     #[inline]
-    pub(crate) fn end(&self) -> LogIndex {
+    pub fn end(&self) -> LogIndex {
         LogIndex(
             self.prev_log
                 .index
                 .0
                 .saturating_add(self.entries.count.into()),
         )
+    }
+
+    /// One message with the same effect as this one followed by `next`, if there is one. Not a stable interface.
+    #[doc(hidden)]
+    #[inline]
+    pub fn merged_with(&self, next: &AppendEntries) -> Option<AppendEntries> {
+        let follows = self.term == next.term && self.end() == next.prev_log.index;
+        if !follows || self.compacted || next.compacted {
+            return None;
+        }
+        if self.entries.count == 0 {
+            return Some(*next);
+        }
+        // The entries of a message have one term. A membership change travels alone, because in a longer message it would become an
+        // empty entry.
+        let is_uniform =
+            self.entries.term == next.entries.term && self.change.or(next.change).is_none();
+        let count = self.entries.count.checked_add(next.entries.count)?;
+        (is_uniform || next.entries.count == 0).then_some(AppendEntries {
+            prev_log: self.prev_log,
+            entries: Entries {
+                count,
+                ..self.entries
+            },
+            change: self.change,
+            ..*next
+        })
     }
 }
 

@@ -1,9 +1,8 @@
-//! Messages that wait for one follower become one message.
+//! Merges the `AppendEntries` messages that wait for one follower.
 //!
-//! The earlier message moves to the place of the later one. That is always safe, because a network may delay it, too.
+//! The earlier message moves to the place of the later one. That is always safe, because the network could delay it too.
 
 use crate::action::{Action, LogAction};
-use crate::log::Entries;
 use crate::message::{AppendEntries, Message};
 use crate::types::{LogIndex, NodeId};
 
@@ -22,7 +21,7 @@ pub(super) fn sent_entries(action: &Action) -> Option<(NodeId, &AppendEntries)> 
 
 /// Adds a message to the next one for its follower, unless that one waits for a sync. Returns whether it did.
 ///
-/// `later` are the following actions, each with whether all writes before it are on stable storage. `committed` is the commit
+/// `later` yields the following actions, each with whether all writes before it are durable. `committed` is the commit
 /// index that was carried out.
 pub(super) fn into_later<'a>(
     action: &Action,
@@ -39,7 +38,10 @@ pub(super) fn into_later<'a>(
         } = action
         {
             if *to == follower {
-                return second.leader_commit <= committed && prepend(first, second);
+                let both = first
+                    .merged_with(second)
+                    .filter(|it| it.leader_commit <= committed);
+                return both.map(|both| *second = both).is_some();
             }
         } else if let (Action::Log(LogAction::Commit { through }), true) = (&action, is_synced) {
             committed = through.index;
@@ -48,26 +50,4 @@ pub(super) fn into_later<'a>(
         }
     }
     false
-}
-
-/// Lets `second` say all that `first` says, if one message can.
-fn prepend(first: &AppendEntries, second: &mut AppendEntries) -> bool {
-    let follows = first.term == second.term && first.end() == second.prev_log.index;
-    if !follows || first.compacted || second.compacted {
-        return false;
-    }
-    let Entries { term, count } = first.entries;
-    if count == 0 {
-        return true;
-    }
-    // The entries of a message are of one term, and a change of members travels alone.
-    let alike = term == second.entries.term && first.change.or(second.change).is_none();
-    let sum = count.checked_add(second.entries.count);
-    let Some(count) = sum.filter(|_| alike || second.entries.count == 0) else {
-        return false;
-    };
-    second.prev_log = first.prev_log;
-    second.entries = Entries { term, count };
-    second.change = first.change;
-    true
 }
