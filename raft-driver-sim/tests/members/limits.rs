@@ -317,6 +317,7 @@ fn a_follower_that_has_deleted_its_state_restarts_votes_and_gets_one_from_the_ne
                 cluster.run_for(SECOND / 1_000)?;
             }
         }
+        cluster.set_stalled(leader, Lane::Transfer, true);
         cluster.run_for(wait * SECOND / 1_000)?;
         assert!(cluster.disk(small).used() <= SEGMENT);
         cluster.crash(leader, Crash::Kill);

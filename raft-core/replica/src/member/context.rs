@@ -21,7 +21,7 @@ use super::markers::Marker;
 use super::packet::Packet;
 use super::settings::Settings;
 
-/// The contents of entries. Raft's own entries have none.
+/// The commands of consecutive entries. A leader's initial entry and a membership change have none.
 pub(crate) type Contents = Vec<Option<Bytes>>;
 
 pub(crate) type Core = Node<Box<dyn Rng + Send>, Duration, Contents>;
@@ -40,6 +40,20 @@ pub(crate) struct Context {
 }
 
 impl Context {
+    pub(crate) fn new(settings: Settings, node: Core) -> Context {
+        Context {
+            id: settings.config.id(),
+            settings,
+            node,
+            now: Duration::ZERO,
+            gate: Gate::default(),
+            handshakes: Handshakes::default(),
+            committed_terms: CommittedTerms::default(),
+            outputs: VecDeque::new(),
+            markers: Cell::default(),
+        }
+    }
+
     pub(crate) fn state(&self) -> &State {
         self.node.raft().state()
     }
@@ -65,7 +79,7 @@ impl Context {
         let is_presumed_lost = match self.state().role() {
             Role::Leader(_) => false,
             Role::PreCandidate(_) | Role::Candidate(_) => true,
-            // Plain Raft has only this part.
+            // In plain Raft a follower is always in this state, so it says nothing there.
             Role::Follower(follower) => {
                 follower.part == Part::LeaderLost
                     && self.settings.config.protocol() == Protocol::Standard
@@ -74,13 +88,13 @@ impl Context {
         self.state().leader().filter(|_| !is_presumed_lost)
     }
 
-    /// Whether a node votes. `None` if it is no member.
+    /// Whether a node is a voter. `None` if it is not a member.
     pub(crate) fn votes(&self, id: NodeId) -> Option<bool> {
         let members = self.state().membership();
         members.slot_of(id).map(|slot| members.is_voter(slot))
     }
 
-    /// How far a member is, if this one leads.
+    /// The replication progress of a follower, if this member leads.
     pub(crate) fn progress(&self, id: NodeId) -> Option<&Progress> {
         let Role::Leader(leader) = self.state().role() else {
             return None;
@@ -92,7 +106,7 @@ impl Context {
             .get(self.state().membership().slot_of(id)?)
     }
 
-    /// Whether this member leads, and the other one has answered within four election timeouts.
+    /// Whether this member leads, and the other one has responded within four election timeouts.
     pub(crate) fn is_in_touch(&self, id: NodeId) -> bool {
         let (Role::Leader(leader), Some(slot)) =
             (self.state().role(), self.state().membership().slot_of(id))
@@ -108,12 +122,12 @@ impl Context {
             < 4 * self.election_timeout().as_nanos()
     }
 
-    /// Whether the node has no part of the log yet.
+    /// Whether the node is waiting for its first snapshot, and has no log until then.
     pub(crate) fn is_joining(&self) -> bool {
         self.state().log().is_some_and(|log| !log.has_base())
     }
 
-    /// Steps the core. The member carries out the actions before it takes the next input.
+    /// Steps the core. The member carries out the actions before it looks at the next input.
     pub(crate) fn step(&mut self, event: Event) -> &[Action] {
         self.node.step(event.clone());
         self.trace(|| What::Event(event));

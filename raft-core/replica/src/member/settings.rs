@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use raft_core::{Config, LogPosition, NodeId};
 
+use super::space::policy::Reserve;
+
 /// The settings of a [`Member`](super::Member).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -76,34 +78,34 @@ impl Settings {
     }
 }
 
-/// Sizes in bytes. A simulation makes them tiny, to reach every path.
+/// Size limits in bytes. A simulation makes them tiny, to reach every code path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Limits {
-    /// A snapshot is due when the log has grown by this, or by twice the latest snapshot (up to 1 GiB) if that is more. 32 MiB.
-    /// Members begin up to a quarter earlier, each at another time.
+    /// A snapshot is due when the log has grown by this much, or by twice the size of the latest snapshot (up to 1 GiB) if that is
+    /// more. Each member starts up to a quarter earlier, so that they take turns. The default is 32 MiB.
+    #[doc(alias = "snapshot_threshold")]
     pub log: u64,
-    /// The entries in one packet, unless a single entry is larger, and a piece of a snapshot. 256 KiB.
+    /// The size of the entries in one packet, unless a single entry is larger, and of one chunk of a snapshot. The default is 256 KiB.
     pub packet: usize,
-    /// Each of these queues: unread packets, requests, entries that wait for the disk or the state machine, and received pieces
-    /// of a snapshot. 16 MiB.
+    /// The size of each of these queues: unread packets, requests, entries that wait for the disk or the state machine, and received
+    /// chunks of a snapshot. The default is 16 MiB.
     pub backlog: usize,
-    /// A leader's entries that are not committed, or not applied. 64 MiB.
+    /// The size of a leader's entries that are not committed, or not applied. The default is 64 MiB.
     pub uncommitted: usize,
 }
 
 impl Limits {
-    /// The size of a file of the log, and of the reserve that new commands leave free on the disk.
+    /// The size of one file of the log. It is also the reserve: the disk space that a member needs beside two snapshots.
     pub fn segment(&self) -> u64 {
         self.log.min(64 << 20)
     }
 
-    /// The part of the reserve for deletions and votes.
-    pub(crate) fn floor(&self) -> u64 {
-        self.segment() / 8
+    pub(crate) fn reserve(&self) -> Reserve {
+        Reserve(self.segment())
     }
 
-    /// The growth of the log at which the successor of a snapshot of this size is due at the latest.
+    /// How far the log may grow after a snapshot of this size before the next one is due.
     pub fn log_after(&self, snapshot: u64) -> u64 {
         self.log.max(snapshot.saturating_mul(2).min(1 << 30))
     }

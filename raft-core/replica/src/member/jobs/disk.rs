@@ -13,7 +13,8 @@ use crate::files::{StateFile, StoreError, aside, is_full};
 use crate::log::DiskLog;
 use crate::member::error::Failure;
 use crate::member::jobs::{
-    Done, Finished, ImageTask, Job, Lane, LogResult, LogTask, Received, Renew, Task, TransferTask,
+    Done, Finished, ImageTask, Job, Lane, LogResult, LogTask, ReadResult, Received, Renew, Task,
+    TransferTask,
 };
 use crate::member::startup::log_files::UnopenedLog;
 
@@ -21,15 +22,15 @@ use crate::member::startup::log_files::UnopenedLog;
 #[derive(Debug)]
 pub struct Disk {
     pub(crate) state: Option<StateFile>,
-    /// `None` after an error, too: half a frame may be on the disk, and a frame after it would be unreadable.
+    /// Also `None` after an error, because a partial frame may be on disk, and any frame after it would be unreadable.
     pub(crate) log: Option<DiskLog<SegmentFiles>>,
     pub(crate) snapshots: Snapshots,
     pub(crate) incoming: Option<Incoming>,
-    /// How much of the disk snapshots and entries leave free.
+    /// The space that snapshots and entries leave free for the state file.
     pub(crate) floor: u64,
 }
 
-/// From now on, neither the loss of the last entries nor damage to them looks like a torn write.
+/// Records the end of the log. After that, neither the loss nor the corruption of the last entries is mistaken for a torn write.
 pub(crate) fn mark(log: &mut DiskLog<SegmentFiles>, commit: LogPosition) -> io::Result<()> {
     let end = log.end();
     log.files_mut().record_end(end, commit)?;
@@ -37,7 +38,7 @@ pub(crate) fn mark(log: &mut DiskLog<SegmentFiles>, commit: LogPosition) -> io::
 }
 
 impl Disk {
-    /// Takes the files of one lane out, for another thread. The result runs the jobs of that lane from now on.
+    /// Moves the files of one lane into a new `Disk`, so that another thread can run the jobs of that lane.
     #[must_use]
     pub fn split_off(&mut self, lane: Lane) -> Disk {
         Disk {
@@ -49,7 +50,7 @@ impl Disk {
         }
     }
 
-    /// Runs a job, and blocks until it has ended.
+    /// Runs a job, and blocks until it is done.
     pub fn run(&mut self, job: Job) -> Done {
         Done(match (job.0, &mut self.state) {
             (Task::Renew(Renew::Bind(_)), _) => return Done::wrong_lane(),
@@ -67,12 +68,18 @@ impl Disk {
                     Err(error) => Finished::Failed(Failure::Persist(error)),
                 }
             }
-            (Task::Log(task, measures), _) => {
-                self.change_log(task, measures).unwrap_or_else(|error| {
+            (
+                Task::Log {
+                    task,
+                    measure_free_space,
+                },
+                _,
+            ) => self
+                .change_log(task, measure_free_space)
+                .unwrap_or_else(|error| {
                     self.log = None;
                     Finished::Failed(Failure::Log(error))
-                })
-            }
+                }),
             (Task::Record(record), _) => {
                 let dir = &*self.snapshots.0;
                 // The next vote must still fit.
@@ -127,25 +134,36 @@ impl Disk {
             }
             LogTask::Write(batch) => log.write(batch),
             LogTask::Install(position, members) => log.install(*position, members),
-            LogTask::Delete(through, members, _) => log.delete(*through, members),
+            LogTask::Delete {
+                through, members, ..
+            } => log.delete(*through, members),
             // The deletion itself may still fit into the last file.
-            LogTask::EndSegment(_) if self.snapshots.0.free()? <= self.floor => Ok(()),
-            LogTask::EndSegment(last) => log.end_segment(*last),
-            LogTask::Read(wanted) => {
-                let entries = log.read(wanted.first, wanted.last, wanted.bytes);
+            LogTask::EndSegment { .. } if self.snapshots.0.free()? <= self.floor => Ok(()),
+            LogTask::EndSegment { last } => log.end_segment(*last),
+            LogTask::Read(request) => {
+                let entries = log.read(request.first, request.last, request.bytes);
                 let entries = entries.map_err(|error| explain(&*self.snapshots.0, error));
-                read = Some(Box::new((*wanted, entries)));
+                read = Some(Box::new(ReadResult {
+                    request: *request,
+                    entries,
+                }));
                 Ok(())
             }
-            LogTask::Mark(commit) => mark(log, *commit),
-            LogTask::Close(Some(commit)) => {
-                mark(log, *commit).and_then(|()| log.files_mut().trim())
-            }
-            LogTask::Close(None) => log.files_mut().trim(),
+            LogTask::RecordEnd { commit } => mark(log, *commit),
+            LogTask::Close {
+                commit: Some(commit),
+            } => mark(log, *commit).and_then(|()| log.files_mut().trim()),
+            LogTask::Close { commit: None } => log.files_mut().trim(),
             LogTask::Measure => Ok(()),
         };
         let mut removed = log.files_mut().take_removed();
-        if !matches!(task, LogTask::Delete(.., false)) {
+        if !matches!(
+            task,
+            LogTask::Delete {
+                is_urgent: false,
+                ..
+            }
+        ) {
             removed.clear();
         }
         let (is_done, free) = match changed {
@@ -185,13 +203,13 @@ impl Disk {
                 };
                 return Finished::SnapshotWritten(written.unwrap_or_else(panicked));
             }
-            // After an error, the files take room until the next snapshot.
+            // After an error, the files stay until the next snapshot.
             ImageTask::Prune {
                 newest,
-                used,
-                damaged,
+                in_use,
+                corrupt,
             } => {
-                let _ = self.snapshots.remove_before(newest, &used, &damaged);
+                let _ = self.snapshots.remove_before(newest, &in_use, &corrupt);
                 return Finished::Pruned;
             }
             ImageTask::Free(entries) => drop(entries),
@@ -218,12 +236,15 @@ impl Disk {
                     self.snapshots.read(position, offset, limit).map(Into::into),
                 );
             }
-            (TransferTask::Check(position), incoming) => {
+            (TransferTask::Verify(position), incoming) => {
                 self.incoming = incoming;
-                return Finished::SnapshotChecked(position, self.snapshots.check(position).err());
+                return Finished::SnapshotVerified(
+                    position,
+                    self.snapshots.check(position).map(drop),
+                );
             }
-            (TransferTask::Close(removes), _) => {
-                if removes {
+            (TransferTask::Close { delete }, _) => {
+                if delete {
                     let _ = self.snapshots.remove_received(None);
                 }
                 return Finished::Nothing;
@@ -234,19 +255,23 @@ impl Disk {
                     .snapshots
                     .receive(position, self.floor / 2)
                     .map_err(failed);
-                begun.map(|incoming| Received::Begun(self.incoming.insert(incoming).offset()))
+                begun.map(|incoming| Received::Opened {
+                    offset: self.incoming.insert(incoming).offset(),
+                })
             }
             (TransferTask::Append(bytes), Some(mut incoming)) => {
                 incoming.append(&bytes).map_err(failed).map(|()| {
                     self.incoming = Some(incoming);
-                    Received::Appended(bytes.len())
+                    Received::Appended { bytes: bytes.len() }
                 })
             }
-            (TransferTask::Finish(joining), Some(incoming)) => {
-                incoming.finish(joining).map(Received::Whole)
+            (TransferTask::Finish { joining }, Some(incoming)) => {
+                incoming.finish(joining).map(Received::Complete)
             }
-            // An earlier job of this attempt has failed, and has told the member.
-            (TransferTask::Append(_) | TransferTask::Finish(_), None) => return Finished::Nothing,
+            // An earlier job of this attempt has failed, and has reported that.
+            (TransferTask::Append(_) | TransferTask::Finish { .. }, None) => {
+                return Finished::Nothing;
+            }
         };
         if fetched.is_err() {
             // Half a snapshot would keep a full disk full.

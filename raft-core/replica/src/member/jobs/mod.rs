@@ -1,4 +1,8 @@
-//! Work that blocks. The member describes it, and the host runs it on any thread.
+//! Blocking work. The member describes it as a [`Job`], and the driver runs it on any thread and returns a [`Done`].
+//!
+//! This keeps the member free of I/O, and keeps a slow disk or state machine from delaying heartbeats. Jobs in one [`Lane`] run in order.
+//! The member assumes no order between lanes: if one job must follow another in a different lane, it waits for the first result.
+//! [`disk`] and [`machine`] run the jobs.
 
 pub(super) mod disk;
 pub(super) mod machine;
@@ -20,7 +24,7 @@ use crate::files::{File, StoreError};
 use crate::log::Batch;
 use crate::storage::WriteImage;
 
-/// The jobs of a lane run in order. Lanes have no order among them.
+/// A queue of jobs. The jobs of one lane run in order, and lanes are independent of each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
     /// Writes the term and the vote. The member waits for it, so it needs no thread of its own.
@@ -35,18 +39,20 @@ pub enum Lane {
     Transfer,
 }
 
-/// Work that blocks. It owns its data.
+/// Blocking work. It owns its data, so it can run on any thread.
 pub struct Job(pub(crate) Task);
 
 pub(crate) enum Task {
     Persist(HardState, LogPosition, Option<Box<DiskIdentity>>),
     Renew(Renew),
     Record(DiskRecord),
-    /// With `true`, the free space is measured.
-    Log(LogTask, bool),
+    Log {
+        task: LogTask,
+        measure_free_space: bool,
+    },
     Apply(ApplyTask),
     Image(ImageTask),
-    /// The number tells the attempts apart.
+    /// The number identifies the attempt.
     Transfer(u64, TransferTask),
 }
 
@@ -65,30 +71,43 @@ pub(crate) enum Renew {
 pub(crate) enum LogTask {
     Write(Batch),
     Install(LogPosition, Membership),
-    /// With `true`, the room is needed at once.
-    Delete(LogPosition, Membership, bool),
-    /// With the last entry, if all entries are about to be deleted.
-    EndSegment(Option<LogIndex>),
-    Read(Wanted),
-    /// Records the end of the log, and a committed entry.
-    Mark(LogPosition),
-    /// With a committed entry, it marks too.
-    Close(Option<LogPosition>),
+    Delete {
+        through: LogPosition,
+        members: Membership,
+        /// Whether the job waits until the space is free. Otherwise another lane closes the deleted files.
+        is_urgent: bool,
+    },
+    /// Starts a new file. `last` is set if all entries are about to be deleted.
+    EndSegment {
+        last: Option<LogIndex>,
+    },
+    Read(ReadRequest),
+    /// Records the end of the log and a committed entry, so that a restart can tell lost entries from a torn write.
+    RecordEnd {
+        commit: LogPosition,
+    },
+    /// Records the end too, if `commit` is set.
+    Close {
+        commit: Option<LogPosition>,
+    },
     Measure,
 }
 
-/// Entries that only the disk has.
+/// Entries that are no longer in memory.
 #[derive(Clone, Copy)]
-pub(crate) struct Wanted {
+pub(crate) struct ReadRequest {
     /// `None` for this member's state machine.
     pub(crate) follower: Option<NodeId>,
     pub(crate) first: LogIndex,
     pub(crate) last: LogIndex,
-    /// Reading ends with the frame that reaches this size.
+    /// Reading stops after the frame that reaches this size.
     pub(crate) bytes: u64,
 }
 
-pub(crate) type OldEntries = Result<Vec<Entry<Bytes>>, StoreError>;
+pub(crate) struct ReadResult {
+    pub(crate) request: ReadRequest,
+    pub(crate) entries: Result<Vec<Entry<Bytes>>, StoreError>,
+}
 
 pub(crate) enum ApplyTask {
     Entries(Committed),
@@ -100,12 +119,12 @@ pub(crate) enum ApplyTask {
 /// Committed entries.
 #[derive(Default)]
 pub(crate) struct Committed {
-    /// Those with a request.
+    /// The entries that carry a request.
     pub(crate) entries: Vec<(LogPosition, Bytes)>,
     pub(crate) through: LogIndex,
     /// The members, if they have changed.
     pub(crate) members: Option<Membership>,
-    /// Whether so much waits for the state machine that the member may wait for it too.
+    /// Whether the backlog is so large that the member may be waiting for this job.
     pub(crate) is_awaited: bool,
     /// See [`Job::is_urgent`].
     pub(crate) may_wait: bool,
@@ -116,10 +135,10 @@ pub(crate) enum ImageTask {
     /// Removes the snapshots before the newest one, except those in use.
     Prune {
         newest: LogPosition,
-        used: Vec<LogPosition>,
-        damaged: Vec<LogPosition>,
+        in_use: Vec<LogPosition>,
+        corrupt: Vec<LogPosition>,
     },
-    /// Freeing millions of entries takes longer than a heartbeat may.
+    /// Frees memory. With millions of entries, that would delay a heartbeat.
     Free(VecDeque<Entry<Bytes>>),
     /// Closes removed files of the log, so that no write waits until their blocks are free.
     Close(Vec<Box<dyn File>>),
@@ -131,17 +150,21 @@ pub(crate) enum TransferTask {
         offset: u64,
         limit: u64,
     },
-    Check(LogPosition),
+    Verify(LogPosition),
     Begin(LogPosition),
     Append(Bytes),
-    /// Closes the file of an attempt that was given up. With `true`, it is removed.
-    Close(bool),
-    /// With the id of this node if it has no log yet.
-    Finish(Option<NodeId>),
+    /// Closes the file of an abandoned download.
+    Close {
+        delete: bool,
+    },
+    /// `joining` is the id of this node, if it has no log yet.
+    Finish {
+        joining: Option<NodeId>,
+    },
 }
 
 impl Job {
-    /// Whether somebody may wait for this job. If not, a host need not wake the thread of its lane: an urgent job follows within
+    /// Whether anyone may be waiting for this job. If not, the driver need not wake the thread of its lane, because an urgent job follows within
     /// milliseconds.
     pub fn is_urgent(&self) -> bool {
         !matches!(&self.0, Task::Apply(ApplyTask::Entries(committed)) if committed.may_wait)
@@ -153,7 +176,7 @@ impl Job {
             Task::Persist(..) => Lane::State,
             Task::Renew(Renew::Drain(lane)) => lane,
             Task::Renew(Renew::Bind(_)) => Lane::Apply,
-            Task::Log(..) | Task::Renew(_) => Lane::Log,
+            Task::Log { .. } | Task::Renew(_) => Lane::Log,
             Task::Apply(_) => Lane::Apply,
             Task::Image(_) => Lane::Image,
             Task::Transfer(..) | Task::Record(_) => Lane::Transfer,
@@ -176,23 +199,23 @@ pub(crate) enum Finished {
     ImageTaken(WriteImage, CheckImage),
     SnapshotWritten(io::Result<Snapshot>),
     SnapshotRead(u64, io::Result<Bytes>),
-    SnapshotChecked(LogPosition, Option<StoreError>),
+    SnapshotVerified(LogPosition, Result<(), StoreError>),
     Pruned,
     Received(u64, Result<Received, StoreError>),
 }
 
 pub(crate) struct LogResult {
     pub(crate) task: LogTask,
-    /// False if the disk had no room for the task. The log is as before.
+    /// False if the disk had no space for the task. The log is then unchanged.
     pub(crate) is_done: bool,
     /// The length of the log's files.
     pub(crate) bytes: u64,
     pub(crate) free: Option<u64>,
-    pub(crate) read: Option<Box<(Wanted, OldEntries)>>,
+    pub(crate) read: Option<Box<ReadResult>>,
     pub(crate) removed: Vec<Box<dyn File>>,
 }
 
-/// How far the state machine is.
+/// The progress of the state machine.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Applied {
     pub(crate) through: LogIndex,
@@ -202,23 +225,27 @@ pub(crate) struct Applied {
     pub(crate) alarm: Option<Duration>,
     /// The cluster's time.
     pub(crate) time: Duration,
-    /// The version that all members know.
+    /// The version that all members support.
     pub(crate) version: u32,
     pub(crate) size: Option<u64>,
-    /// The term that a restore asks for.
+    /// The lowest term that a restored backup allows.
     pub(crate) least_term: Term,
     pub(crate) is_awaited: bool,
 }
 
 pub(crate) enum Received {
-    /// The file has this many bytes of an earlier attempt.
-    Begun(u64),
-    Appended(usize),
-    Whole(Snapshot),
+    /// The file has `offset` bytes from an earlier attempt.
+    Opened {
+        offset: u64,
+    },
+    Appended {
+        bytes: usize,
+    },
+    Complete(Snapshot),
 }
 
 impl Done {
-    /// Whether the member may wait for this. If not, a host need not wake it: the next turn of its loop is early enough.
+    /// Whether the member may be waiting for this result. If not, the driver need not wake it; its next turn is early enough.
     pub fn is_urgent(&self) -> bool {
         match &self.0 {
             Finished::Nothing => false,
@@ -228,7 +255,7 @@ impl Done {
     }
 
     pub(crate) fn wrong_lane() -> Done {
-        let error = io::Error::other("the host gave a job to the runner of another lane");
+        let error = io::Error::other("the driver gave a job to the runner of another lane");
         Done(Finished::Failed(Failure::State(error)))
     }
 }

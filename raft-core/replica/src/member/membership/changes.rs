@@ -260,7 +260,7 @@ fn remove(
     if let Err(reason) = cx.node.raft().check_change(change, None) {
         return refusal(reason);
     }
-    if is_voter && !space.is_stored_without(cx, id) {
+    if is_voter && !space.peers.is_stored_without(cx, id) {
         cx.mark(Marker::RemovalWaitsForFollowers);
         return refusal(ChangeRefusal::NoMajority);
     }

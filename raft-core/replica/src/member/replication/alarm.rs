@@ -1,4 +1,4 @@
-//! A leader tells its caller when the [alarm](crate::StateMachine::alarm) of the state is due.
+//! On the leader, notifies the local client session when the [alarm](crate::StateMachine::alarm) of the state is due.
 
 use std::time::Duration;
 
@@ -6,9 +6,9 @@ use crate::member::context::Context;
 use crate::member::io::{News, Notice};
 
 /// Alarms within this time share an entry.
-const PAUSE: Duration = Duration::from_millis(10);
+const MIN_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Its times are those of the host's clock.
+/// These times are on the driver's clock.
 #[derive(Default)]
 pub(crate) struct Alarm {
     deadline: Option<Duration>,
@@ -20,11 +20,11 @@ impl Alarm {
         self.deadline
     }
 
-    /// `due` and `time` are times of the cluster.
+    /// `due` and `time` are in cluster time.
     pub(crate) fn serve(&mut self, cx: &mut Context, due: Option<Duration>, time: Duration) {
         self.deadline = due.filter(|_| cx.leads()).map(|due| {
             if due <= time && self.quiet_until <= cx.now {
-                self.quiet_until = cx.now + PAUSE;
+                self.quiet_until = cx.now + MIN_INTERVAL;
                 cx.notify(Notice::Caller(News::Alarm(time)));
             }
             cx.now

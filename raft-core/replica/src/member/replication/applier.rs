@@ -1,4 +1,4 @@
-//! Committed entries on their way to the state machine.
+//! Gives committed entries and snapshots to the state machine, and tracks how far it has applied them.
 
 use std::time::Duration;
 
@@ -15,18 +15,18 @@ use crate::member::membership::record::is_addresses;
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Applier {
-    /// The last entry that the state machine was given.
+    /// The last entry that the state machine has been given.
     given: LogPosition,
     applied: Applied,
     /// The size of the entries between the two.
     backlog: usize,
-    /// The members that the state machine was told.
-    told: Option<Membership>,
+    /// The membership that it has been given.
+    members: Option<Membership>,
     /// The snapshots that it has yet to load.
     loading: Vec<LogPosition>,
     unsaved_since: Option<Duration>,
     batch_delay: BatchDelay,
-    /// Whether the host may be keeping jobs until an urgent one follows.
+    /// Whether the driver may be holding back jobs until an urgent one follows.
     owes_urgent_job: bool,
 }
 
@@ -36,7 +36,7 @@ impl Applier {
             given,
             applied,
             backlog: 0,
-            told: None,
+            members: None,
             loading: Vec::new(),
             unsaved_since: None,
             batch_delay: BatchDelay::default(),
@@ -84,10 +84,10 @@ impl Applier {
         let members = cx
             .state()
             .members_at(through.index)
-            .filter(|members| self.told.as_ref() != Some(members))
+            .filter(|members| self.members.as_ref() != Some(members))
             .cloned();
         if members.is_some() {
-            self.told.clone_from(&members);
+            self.members.clone_from(&members);
         }
         let entry_at = |index| log.entries().entry(index);
         cx.committed_terms.commit(self.given, through, entry_at);
@@ -113,12 +113,12 @@ impl Applier {
     fn give(&mut self, cx: &mut Context, committed: Committed) {
         self.owes_urgent_job = committed.may_wait;
         if !committed.may_wait && !cx.leads() {
-            self.batch_delay.pause(cx);
+            self.batch_delay.start(cx);
         }
         cx.run(Task::Apply(ApplyTask::Entries(committed)));
     }
 
-    /// A caller or reader on this member has begun to wait.
+    /// A client on this node has begun a write or a read.
     pub(crate) fn hurry(&mut self, cx: &Context) {
         self.batch_delay.hurry(cx);
     }

@@ -1,34 +1,34 @@
-//! In a busy cluster, news gather for a moment, unless a caller or reader waits for them.
+//! The delay with which a busy member batches work that no client is waiting for. Fewer wake-ups and syncs save CPU time.
 
 use std::time::Duration;
 
 use crate::member::context::Context;
 
-/// The longest pause. It is also at most a tenth of the heartbeat interval.
-const PAUSE: Duration = Duration::from_millis(5);
+/// The longest delay. It is also at most a tenth of the heartbeat interval.
+const MAX_DELAY: Duration = Duration::from_millis(5);
 
-/// The pace of the news for one receiver.
+/// The delay for one receiver: a follower, or the local state machine.
 #[derive(Default)]
-pub(crate) struct BatchDelay {
-    pause_ends: Duration,
-    hurry_ends: Duration,
+pub(super) struct BatchDelay {
+    ends: Duration,
+    suspended_until: Duration,
 }
 
 impl BatchDelay {
-    /// The receiver has got all news.
-    pub(crate) fn pause(&mut self, cx: &Context) {
-        self.pause_ends = cx.now + PAUSE.min(cx.settings.config.heartbeat_interval() / 10);
+    /// Starts a delay. Call this when the receiver has just been brought up to date.
+    pub(super) fn start(&mut self, cx: &Context) {
+        self.ends = cx.now + MAX_DELAY.min(cx.settings.config.heartbeat_interval() / 10);
     }
 
-    /// The receiver has begun a write or a read.
-    pub(crate) fn hurry(&mut self, cx: &Context) {
-        self.hurry_ends = cx.now + cx.settings.config.heartbeat_interval();
+    /// Turns the delay off for a while, because a client at the receiver has begun a write or a read.
+    pub(super) fn hurry(&mut self, cx: &Context) {
+        self.suspended_until = cx.now + cx.settings.config.heartbeat_interval();
     }
 
-    /// Until when news wait, if they do.
-    pub(crate) fn waits_until(&self, now: Duration) -> Option<Duration> {
-        (self.hurry_ends..self.pause_ends)
+    /// The end of the delay, if one is in effect.
+    pub(super) fn waits_until(&self, now: Duration) -> Option<Duration> {
+        (self.suspended_until..self.ends)
             .contains(&now)
-            .then_some(self.pause_ends)
+            .then_some(self.ends)
     }
 }

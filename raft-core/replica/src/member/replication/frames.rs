@@ -1,4 +1,4 @@
-//! What members send each other through their streams, beside the datagrams: entries, requests, and answers to questions.
+//! The frames that members exchange on their ordered streams: entries, forwarded requests and control messages (*notes*).
 
 use std::collections::BTreeMap;
 
@@ -23,58 +23,58 @@ pub(crate) enum Frame {
     Entries(AppendEntries, Contents),
     /// A request of a member's session, for the leader to propose.
     Request(Bytes),
-    /// Anything small.
+    /// A control message.
     Note(Note),
 }
 
-/// A question, or its answer.
+/// A control message. The order of the variants is part of the wire format.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Note {
-    /// Which entry must a follower have applied before it answers its readers?
-    ReadIndex { question: u64 },
-    /// This one.
-    ReadIndexIs { question: u64, index: LogIndex },
+    /// A follower asks for a read index.
+    ReadIndex { request: u64 },
+    /// The response to [`Note::ReadIndex`].
+    ReadIndexIs { request: u64, index: LogIndex },
     /// A follower needs a snapshot that contains at least this entry.
     NeedSnapshot { at_least: LogPosition },
-    /// The leader has one.
+    /// The leader offers a snapshot.
     HaveSnapshot { position: LogPosition },
-    /// The follower has the bytes before `offset`.
+    /// The follower accepts the offer. It already has the bytes before `offset`.
     SendSnapshot { position: LogPosition, offset: u64 },
-    /// The leader's disk is full.
+    /// The disk of the leader, or of too many voters, is full.
     Full,
-    /// A follower's operator wants this change of members.
+    /// A follower forwards a membership change.
     Change(MemberChange),
-    /// The leader's answer.
+    /// The leader's response to it.
     ChangeIs(MemberChange, Step),
-    /// Where are the members? A node that joins may know only one.
+    /// Asks for the members' addresses. A joining node may know only one.
     FindMembers,
-    /// There.
+    /// The response to [`Note::FindMembers`].
     MembersAre(BTreeMap<NodeId, String>),
-    /// The answer to [`Note::Full`]: a follower's disk has room.
-    HasRoom,
+    /// The response to [`Note::Full`] of a follower that could take over.
+    HasSpace,
     /// [`Note::Change`] in a cluster with an identity, with the [age](crate::member::membership::incarnations::Seat::age) of the seat in the sender's log.
     ChangeAt(MemberChange, u64),
-    /// The size of an offered snapshot. Only a follower that has sent [`Note::NoRoom`] gets it, so no older release does.
+    /// The size of an offered snapshot. Only a follower that has sent [`Note::FollowerIsFull`] gets it, so no older release does.
     SnapshotSize { position: LogPosition, bytes: u64 },
-    /// The answer of a follower that has deleted its state: an earlier leader had a snapshot of this entry.
+    /// From a follower that has discarded its state: this entry is committed, because an earlier leader had a snapshot of it.
     Committed(LogPosition),
-    /// The answer to [`Note::FindMembers`] of a former voter.
+    /// Tells a former voter that it has been removed.
     #[serde(skip)]
     Removed,
     /// A follower's disk is full.
     #[serde(skip)]
-    NoRoom,
+    FollowerIsFull,
     /// The leader cannot commit the commands of this follower.
     #[serde(skip)]
     CannotCommit(Cause),
 }
 
-/// The first release with a log resets its stream at an unknown note, but ignores an answer to a question that it has not asked.
-/// So later notes without content travel as answers to this question, with their place in the list as the index.
+/// Release 0.1.0 resets its stream on an unknown note, but ignores a read index that it has not requested. So later notes without
+/// fields are encoded as a [`Note::ReadIndexIs`] for this request id, with their position in the list below as the index.
 const NEVER_ASKED: u64 = u64::MAX;
 static LATER_NOTES: [Note; 7] = [
     Note::Removed,
-    Note::NoRoom,
+    Note::FollowerIsFull,
     Note::CannotCommit(Cause::NoStream),
     Note::CannotCommit(Cause::SmallMtu),
     Note::CannotCommit(Cause::DiskFull),
@@ -86,7 +86,7 @@ impl Note {
     fn wrapped(&self) -> Note {
         match LATER_NOTES.iter().position(|later| later == self) {
             Some(place) => Note::ReadIndexIs {
-                question: NEVER_ASKED,
+                request: NEVER_ASKED,
                 index: LogIndex(place as u64),
             },
             None => self.clone(),
@@ -96,7 +96,7 @@ impl Note {
     fn unwrapped(self) -> Note {
         match self {
             Note::ReadIndexIs {
-                question: NEVER_ASKED,
+                request: NEVER_ASKED,
                 index,
             } => LATER_NOTES.get(index.0 as usize).cloned().unwrap_or(self),
             other => other,
@@ -129,7 +129,7 @@ impl Frame {
             Frame::Request(request) => (Head::Request, &[Some(request.clone())][..]),
             Frame::Note(note) => (Head::Note(note.wrapped()), none),
         };
-        // Only a sequence without a length cannot be written, and there is none.
+        // Encoding fails only for a sequence of unknown length, and there is none.
         let mut first = postcard::to_extend(&head, Vec::new()).unwrap_or_default();
         let content = content.iter().flatten();
         let length: usize = content.clone().map(Bytes::len).sum();
@@ -140,8 +140,15 @@ impl Frame {
         [first.into()].into_iter().chain(content.cloned()).collect()
     }
 
-    /// `None` if no member can have sent this.
-    pub(crate) fn decode(frame: &Bytes) -> Option<Frame> {
+    /// `None` if the frame is malformed.
+    pub(crate) fn from_parts(parts: &[Bytes]) -> Option<Frame> {
+        match parts {
+            [whole] => Frame::decode(whole),
+            parts => Frame::decode(&parts.concat().into()),
+        }
+    }
+
+    fn decode(frame: &Bytes) -> Option<Frame> {
         let (head, content) = postcard::take_from_bytes::<Head>(frame).ok()?;
         let mut content = frame.slice_ref(content);
         let frame = match head {
@@ -187,11 +194,11 @@ mod tests {
     #[test]
     fn golden_bytes() {
         let (term, index, id) = (Term(3), LogIndex(9), NodeId(4));
-        let (position, question) = (LogPosition { term, index }, 7);
+        let (position, request) = (LogPosition { term, index }, 7);
         let change_is = |change, step| Note::ChangeIs(change, step);
         let notes: [(Note, &[u8]); 16] = [
-            (Note::ReadIndex { question }, &[2, 0, 7]),
-            (Note::ReadIndexIs { question, index }, &[2, 1, 7, 9]),
+            (Note::ReadIndex { request }, &[2, 0, 7]),
+            (Note::ReadIndexIs { request, index }, &[2, 1, 7, 9]),
             (Note::NeedSnapshot { at_least: position }, &[2, 2, 3, 9]),
             (Note::HaveSnapshot { position }, &[2, 3, 3, 9]),
             (
@@ -223,7 +230,7 @@ mod tests {
                 Note::MembersAre([(id, "a".into())].into()),
                 &[2, 9, 1, 4, 1, 97],
             ),
-            (Note::HasRoom, &[2, 10]),
+            (Note::HasSpace, &[2, 10]),
             (
                 Note::ChangeAt(MemberChange::Remove(id), 3),
                 &[2, 11, 1, 4, 3],
@@ -233,7 +240,7 @@ mod tests {
                 &[2, 1, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1, 0],
             ),
             (
-                Note::NoRoom,
+                Note::FollowerIsFull,
                 &[2, 1, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1, 1],
             ),
         ];
@@ -295,13 +302,13 @@ mod tests {
             assert_eq!(frame.encode().len() > 1, size > SMALL);
             let bytes = joined(&frame);
             assert_eq!(Frame::decode(&bytes), Some(frame));
-            // A frame that was cut, or has more than it says, is none.
+            // A truncated frame is malformed, and so is one with trailing bytes.
             assert_eq!(Frame::decode(&bytes.slice(..bytes.len() - 1)), None);
             assert_eq!(Frame::decode(&[&*bytes, b"x"].concat().into()), None);
         }
         for frame in [
             Frame::Request(Bytes::from_static(b"request")),
-            Frame::Note(Note::ReadIndex { question: 7 }),
+            Frame::Note(Note::ReadIndex { request: 7 }),
         ] {
             assert_eq!(Frame::decode(&joined(&frame)), Some(frame));
         }

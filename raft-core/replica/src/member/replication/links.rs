@@ -1,4 +1,4 @@
-//! How much each peer's channels take, and the notes that wait for them.
+//! Flow control: the send credit for each peer's channels, and the notes that wait for credit.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,7 +10,7 @@ use crate::member::identity::header::Header;
 use crate::member::io::Output;
 use crate::member::packet::{Channel, LinkOrder, Packet};
 
-/// How many notes wait for a peer at most. The oldest is dropped: every question is repeated.
+/// How many notes wait for a peer at most. The oldest is dropped: every request is retried.
 const MAX_NOTES: usize = 16;
 
 #[derive(Default)]
@@ -25,7 +25,7 @@ struct Link {
 
 #[derive(Default)]
 struct Window {
-    room: usize,
+    credit: usize,
     is_requested: bool,
 }
 
@@ -38,7 +38,7 @@ impl Links {
         }
     }
 
-    /// Whether a channel takes a packet now. If not, the transport is asked for room.
+    /// Whether a channel has send credit. If not, the transport is asked for more.
     pub(crate) fn request_credit(
         &mut self,
         cx: &mut Context,
@@ -46,16 +46,16 @@ impl Links {
         channel: Channel,
     ) -> bool {
         let window = self.window(to, channel);
-        if window.room == 0 && !std::mem::replace(&mut window.is_requested, true) {
+        if window.credit == 0 && !std::mem::replace(&mut window.is_requested, true) {
             cx.outputs
                 .push_back(Output::Link(LinkOrder::Connect(to, channel)));
         }
-        window.room > 0
+        window.credit > 0
     }
 
     pub(crate) fn send(&mut self, cx: &mut Context, to: NodeId, packet: Packet) {
         let window = self.window(to, packet.channel());
-        window.room = window.room.saturating_sub(packet.size() + Header::LENGTH);
+        window.credit = window.credit.saturating_sub(packet.size() + Header::LENGTH);
         cx.send(to, packet);
     }
 
@@ -63,7 +63,7 @@ impl Links {
         self.send(cx, to, Packet::Frame(frame.encode()));
     }
 
-    /// Sends a note, or lets it wait. It then leaves before any entries: the channel to a follower that lags is mostly full.
+    /// Sends or queues a note. A queued note goes before any entries, because the channel to a follower that lags is nearly always full.
     pub(crate) fn send_note(&mut self, cx: &mut Context, to: NodeId, note: Note) {
         if self.request_credit(cx, to, Channel::Ordered) {
             return self.send_frame(cx, to, &Frame::Note(note));
@@ -76,9 +76,15 @@ impl Links {
         notes.push_back(note);
     }
 
-    pub(crate) fn grant(&mut self, cx: &mut Context, peer: NodeId, channel: Channel, room: usize) {
+    pub(crate) fn grant(
+        &mut self,
+        cx: &mut Context,
+        peer: NodeId,
+        channel: Channel,
+        credit: usize,
+    ) {
         *self.window(peer, channel) = Window {
-            room,
+            credit,
             is_requested: false,
         };
         for note in std::mem::take(&mut self.0.entry(peer).or_default().notes) {
@@ -95,11 +101,12 @@ impl Links {
         cx.outputs.push_back(Output::Link(LinkOrder::Reset(peer)));
     }
 
-    /// Lets requests for room be repeated, and forgets former peers.
+    /// Lets requests for credit be repeated, and forgets former peers.
     pub(crate) fn tick(&mut self, is_peer: impl Fn(NodeId) -> bool) {
         self.0.retain(|id, _| is_peer(*id));
         for link in self.0.values_mut() {
-            (link.ordered.is_requested, link.bulk.is_requested) = (false, false);
+            link.ordered.is_requested = false;
+            link.bulk.is_requested = false;
         }
     }
 }

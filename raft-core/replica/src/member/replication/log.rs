@@ -1,23 +1,29 @@
-//! The entries in memory, and the jobs that bring them to the disk.
+//! The log as the member sees it: the entries in memory, and the queue of jobs that write, read and delete its files.
+//!
+//! One job runs at a time. A job that finds no space leaves the files unchanged and is retried, so a full disk never loses an entry.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use raft_core::{Append, LogIndex, LogPosition, Membership, NodeId};
 
-use super::recent::{Piece, Recent};
+use super::recent::{Chunk, Recent};
 use crate::files::snapshots::Snapshot;
 use crate::log::Batch;
 use crate::member::context::{Contents, Context};
 use crate::member::jobs::state_writer::StateWriter;
-use crate::member::jobs::{ImageTask, LogResult, LogTask, Task, Wanted};
+use crate::member::jobs::{ImageTask, LogResult, LogTask, ReadRequest, Task};
 use crate::member::markers::Marker;
 use crate::member::status::timings::Timings;
 
-/// How long a write waits for its mark, how long a full disk is left alone, and how old a measurement of the free
-/// space may be.
-const PAUSE: Duration = Duration::from_secs(1);
-/// A larger batch gives its memory back.
+/// How soon after a write the end of the log is recorded.
+const RECORD_END_DELAY: Duration = Duration::from_secs(1);
+/// The pause after a job has found no space.
+const FULL_DISK_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The free space is measured this often, and whenever this fraction of a segment has been written.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
+const MEASUREMENTS_PER_SEGMENT: u64 = 16;
+/// The memory of a larger batch is not reused.
 const MAX_SPARE: usize = 1 << 20;
 /// The size of the applied entries that stay in memory.
 const MAX_KEPT: u64 = 4 << 20;
@@ -32,29 +38,30 @@ pub(crate) struct Log {
     /// An empty batch whose memory is used again.
     spare: Batch,
     /// The size of the batch that is being synced, and its last entry.
-    syncing: (usize, LogPosition),
-    /// One task runs at a time, because a task that finds no room must be repeated before the next one.
+    syncing_bytes: usize,
+    syncing_last: LogPosition,
     tasks: VecDeque<LogTask>,
-    /// At most one for each reader. Reads take turns with the tasks, and need no room.
-    reads: VecDeque<Wanted>,
+    /// At most one for each reader. Reads alternate with the other tasks, and continue on a full disk.
+    reads: VecDeque<ReadRequest>,
     has_read: bool,
     running: Option<(Awaited, Duration)>,
-    not_before: Duration,
+    retry_at: Duration,
     is_installing: bool,
-    /// When the first frame after the latest mark was written.
-    unmarked: Option<Duration>,
-    /// The last committed entry, for the mark. If a restarted leader had forgotten it, a follower with a smaller disk would have to
+    /// When the log first changed after its end was last recorded.
+    end_changed_at: Option<Duration>,
+    /// The last committed entry, which is recorded with the end. If a restarted leader had forgotten it, a follower with a smaller disk would have to
     /// store the whole log before it could compact any of it.
     pub(crate) commit: LogPosition,
     /// The length of the log's files.
     bytes: u64,
     free: u64,
     /// When the free space was measured, and how much was written since.
-    measured: (Duration, u64),
+    measured_at: Duration,
+    written_since: u64,
     syncs: Timings,
 }
 
-/// The meaning of a task's end for the core.
+/// What the member waits for from the running task.
 #[derive(Clone, Copy)]
 enum Awaited {
     Sync,
@@ -72,18 +79,20 @@ impl Log {
             batch: Batch::default(),
             lowest: None,
             spare: Batch::default(),
-            syncing: Default::default(),
+            syncing_bytes: 0,
+            syncing_last: LogPosition::default(),
             tasks: [LogTask::Measure].into(),
             reads: VecDeque::new(),
             has_read: false,
             running: None,
-            not_before: Duration::ZERO,
+            retry_at: Duration::ZERO,
             is_installing: false,
-            unmarked: Some(Duration::ZERO),
+            end_changed_at: Some(Duration::ZERO),
             commit,
             bytes: 0,
             free,
-            measured: Default::default(),
+            measured_at: Duration::ZERO,
+            written_since: 0,
             syncs: Timings::default(),
         }
     }
@@ -94,13 +103,13 @@ impl Log {
 
     /// The size of the entries that are not on the disk yet.
     pub(crate) fn unsynced(&self) -> usize {
-        self.batch.bytes() + self.syncing.0
+        self.batch.bytes() + self.syncing_bytes
     }
 
-    /// The free space of the disk, when all entries are written.
+    /// The free space that will be left when all entries are written.
     pub(crate) fn free(&self) -> u64 {
         self.free
-            .saturating_sub(self.measured.1 + self.unsynced() as u64)
+            .saturating_sub(self.written_since + self.unsynced() as u64)
     }
 
     /// Whether a task has run for so long that the core would fall silent if it were a sync.
@@ -109,7 +118,7 @@ impl Log {
             .is_some_and(|(_, began)| cx.since(began) > 2 * cx.election_timeout())
     }
 
-    /// Whether the disk takes nothing at all.
+    /// Whether the latest write has found no space at all.
     pub(crate) fn is_blocked(&self) -> bool {
         self.free == 0
     }
@@ -137,12 +146,13 @@ impl Log {
         if let Some(lowest) = self.lowest.take() {
             state_writer.log_may_end(cx, lowest);
         }
-        self.syncing = (self.batch.bytes(), self.entries.last());
+        self.syncing_bytes = self.batch.bytes();
+        self.syncing_last = self.entries.last();
         let batch = std::mem::replace(&mut self.batch, std::mem::take(&mut self.spare));
         self.tasks.push_back(LogTask::Write(batch));
     }
 
-    /// Begins anew after a snapshot, which is on stable storage.
+    /// Replaces the log by an empty one that follows a durable snapshot.
     pub(crate) fn install(
         &mut self,
         cx: &mut Context,
@@ -160,23 +170,25 @@ impl Log {
         ));
     }
 
-    /// The state machine has the entries up to here.
-    pub(crate) fn forget(&mut self, cx: &Context, through: LogIndex) {
+    /// Releases the memory of entries that the state machine has been given.
+    pub(crate) fn release(&mut self, cx: &Context, through: LogIndex) {
         let kept = MAX_KEPT.min(cx.settings.limits.log / 2);
-        self.entries.forget(through, kept as usize);
+        self.entries.release(through, kept as usize);
     }
 
     /// Deletes entries from the disk, because a snapshot on stable storage holds them.
-    pub(crate) fn delete(&mut self, through: LogPosition, members: Membership, needs_room: bool) {
-        self.tasks
-            .push_back(LogTask::Delete(through, members, needs_room));
+    pub(crate) fn delete(&mut self, through: LogPosition, members: Membership, is_urgent: bool) {
+        self.tasks.push_back(LogTask::Delete {
+            through,
+            members,
+            is_urgent,
+        });
     }
 
     /// Lets the following deletion remove the last file too.
     pub(crate) fn end_segment(&mut self, through: LogPosition) {
-        self.tasks.push_back(LogTask::EndSegment(
-            (through == self.entries.last()).then_some(through.index),
-        ));
+        let last = (through == self.entries.last()).then_some(through.index);
+        self.tasks.push_back(LogTask::EndSegment { last });
     }
 
     /// Reads some entries for a follower, or for the state machine.
@@ -189,7 +201,7 @@ impl Log {
     ) {
         let bytes = READ_PACKETS.saturating_mul(cx.settings.limits.packet as u64);
         self.reads.retain(|earlier| earlier.follower != follower);
-        self.reads.push_back(Wanted {
+        self.reads.push_back(ReadRequest {
             follower,
             first,
             last,
@@ -198,11 +210,11 @@ impl Log {
     }
 
     /// Holds old entries until the state machine has them.
-    pub(crate) fn hold(&mut self, piece: Piece) {
-        self.entries.old = piece;
+    pub(crate) fn hold_for_replay(&mut self, chunk: Chunk) {
+        self.entries.old = chunk;
     }
 
-    /// Other files have changed.
+    /// Call this after other files have changed.
     pub(crate) fn measure_again(&mut self) {
         self.tasks.push_back(LogTask::Measure);
     }
@@ -217,9 +229,16 @@ impl Log {
     }
 
     fn next_task(&mut self, cx: &Context, is_stale: bool) -> Option<LogTask> {
-        let may_write = self.not_before <= cx.now;
-        if may_write && self.unmarked.take_if(|at| cx.since(*at) >= PAUSE).is_some() {
-            return Some(LogTask::Mark(self.commit));
+        let may_write = self.retry_at <= cx.now;
+        if may_write
+            && self
+                .end_changed_at
+                .take_if(|at| cx.since(*at) >= RECORD_END_DELAY)
+                .is_some()
+        {
+            return Some(LogTask::RecordEnd {
+                commit: self.commit,
+            });
         }
         let task_waits = may_write && !self.tasks.is_empty();
         self.has_read = !(self.reads.is_empty() || self.has_read && task_waits);
@@ -231,11 +250,11 @@ impl Log {
     }
 
     /// Starts the next task. Call this only while the state file is not being written.
-    pub(crate) fn start_job(&mut self, cx: &mut Context, needs_room: bool) {
+    pub(crate) fn start_job(&mut self, cx: &mut Context, is_space_short: bool) {
         if self.running.is_some() {
             return;
         }
-        let is_stale = cx.since(self.measured.0) >= PAUSE;
+        let is_stale = cx.since(self.measured_at) >= MEASURE_INTERVAL;
         let Some(task) = self.next_task(cx, is_stale) else {
             return;
         };
@@ -246,13 +265,17 @@ impl Log {
             _ => Awaited::Nothing,
         };
         self.running = Some((awaited, cx.now));
-        let has_grown = self.measured.1 >= cx.settings.limits.segment() / 16;
-        let measures = is_stale
-            || needs_room
+        let has_grown =
+            self.written_since >= cx.settings.limits.segment() / MEASUREMENTS_PER_SEGMENT;
+        let measure_free_space = is_stale
+            || is_space_short
             || has_grown
             || self.free == 0
             || !matches!(task, LogTask::Write(_) | LogTask::Read(..));
-        cx.run(Task::Log(task, measures));
+        cx.run(Task::Log {
+            task,
+            measure_free_space,
+        });
     }
 
     pub(crate) fn finished(
@@ -267,19 +290,24 @@ impl Log {
         if !result.removed.is_empty() {
             cx.run(Task::Image(ImageTask::Close(result.removed)));
         }
-        self.measured.1 += result.bytes.saturating_sub(self.bytes);
+        self.written_since += result.bytes.saturating_sub(self.bytes);
         self.bytes = result.bytes;
         if let Some(free) = result.free {
-            (self.free, self.measured) = (free, (cx.now, 0));
+            self.free = free;
+            self.measured_at = cx.now;
+            self.written_since = 0;
         }
         if !result.is_done {
             cx.mark(Marker::LogWriteRetried);
-            // Nothing was acknowledged, and the log is as before. The member falls silent like one whose disk hangs, and goes on
-            // when there is room.
-            self.not_before = cx.now + PAUSE;
+            // Nothing was acknowledged, and the log is unchanged. The member falls silent like one whose disk hangs, and
+            // continues when there is space.
+            self.retry_at = cx.now + FULL_DISK_RETRY_DELAY;
             match result.task {
                 // These can wait, and must not hold up a deletion.
-                LogTask::Mark(_) | LogTask::EndSegment(_) => self.unmarked = Some(self.not_before),
+                LogTask::RecordEnd { .. } | LogTask::EndSegment { .. } => {
+                    self.end_changed_at = Some(self.retry_at)
+                }
+                // The deletions in the queue may free the space that it needs.
                 task @ LogTask::Write(_) => self.tasks.push_back(task),
                 task => self.tasks.push_front(task),
             }
@@ -287,9 +315,9 @@ impl Log {
         }
         if !matches!(
             result.task,
-            LogTask::Mark(_) | LogTask::Measure | LogTask::Read(_)
+            LogTask::RecordEnd { .. } | LogTask::Measure | LogTask::Read(_)
         ) {
-            self.unmarked.get_or_insert(cx.now);
+            self.end_changed_at.get_or_insert(cx.now);
         }
         if let LogTask::Write(mut batch) = result.task
             && batch.bytes() <= MAX_SPARE
@@ -299,9 +327,9 @@ impl Log {
         }
         match awaited {
             Awaited::Sync => {
-                self.syncing.0 = 0;
+                self.syncing_bytes = 0;
                 self.syncs.add(cx.since(began));
-                state_writer.log_synced(self.syncing.1);
+                state_writer.log_synced(self.syncing_last);
                 cx.node.synced();
             }
             Awaited::Install => self.is_installing = false,
@@ -310,10 +338,11 @@ impl Log {
     }
 
     pub(crate) fn stop(&mut self, cx: &mut Context) {
-        let marks = self.unmarked.is_some() || self.running.is_some();
-        cx.run(Task::Log(
-            LogTask::Close(marks.then_some(self.commit)),
-            false,
-        ));
+        let has_changed = self.end_changed_at.is_some() || self.running.is_some();
+        let commit = has_changed.then_some(self.commit);
+        cx.run(Task::Log {
+            task: LogTask::Close { commit },
+            measure_free_space: false,
+        });
     }
 }

@@ -1,6 +1,7 @@
-//! Linearizable reads: which entry must the state machine have applied before a reader may look?
+//! Finds the *read index* of linearizable reads: the entry that the state machine must have applied before a read may run.
 //!
-//! An index that is right for a read is right for all earlier ones. So any number of reads takes constant memory.
+//! The leader gets it from the core, and a follower asks the leader. An index is valid only for reads that began before it was
+//! requested. It is then valid for all of them, so any number of pending reads needs constant memory.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,32 +13,32 @@ use crate::member::admin::Token;
 use crate::member::context::Context;
 use crate::member::io::Notice;
 
-/// How many repeated questions may still get their answer. On a slow link, answers take longer than a repetition.
+/// How many retried requests may still get their response. On a slow link, a response takes longer than the retry interval.
 const MAX_ASKED: usize = 64;
 
 pub(crate) struct Reads {
     /// The latest read without an index.
     latest: Option<Token>,
-    /// A leader's read for its own host.
+    /// A leader's read for a local client.
     own: Option<(Read, Token)>,
-    /// A leader's reads for its followers, with the numbers of their questions.
+    /// A leader's reads for its followers, with the ids of their requests.
     for_peers: BTreeMap<NodeId, (Read, u64)>,
-    /// A follower's questions without an answer. Reads that come meanwhile share the next one.
+    /// A follower's requests without a response. Reads that begin meanwhile share the next one.
     asked: VecDeque<(u64, Token)>,
-    question: u64,
-    /// How many ticks the latest question is old.
+    request: u64,
+    /// The age of the latest request, in ticks.
     age: u32,
 }
 
 impl Reads {
-    /// The first question has a random number: an answer to a question of an earlier process must not count.
-    pub(crate) fn new(question: u64) -> Reads {
+    /// Request ids start at a random number, so that a response to a request of an earlier process is ignored.
+    pub(crate) fn new(request: u64) -> Reads {
         Reads {
             latest: None,
             own: None,
             for_peers: BTreeMap::new(),
             asked: VecDeque::new(),
-            question,
+            request,
             age: 0,
         }
     }
@@ -51,21 +52,21 @@ impl Reads {
     }
 
     /// Begins a follower's read at this leader.
-    pub(crate) fn begin_for(&mut self, cx: &Context, follower: NodeId, question: u64) {
+    pub(crate) fn begin_for(&mut self, cx: &Context, follower: NodeId, request: u64) {
         if let Some(read) = cx.node.read(cx.now) {
-            self.for_peers.entry(follower).or_insert((read, question));
+            self.for_peers.entry(follower).or_insert((read, request));
         }
     }
 
     pub(crate) fn serve(&mut self, cx: &mut Context, links: &mut Links) {
-        self.for_peers.retain(
-            |follower, (read, question)| match cx.node.read_index(read) {
+        self.for_peers
+            .retain(|follower, (read, request)| match cx.node.read_index(read) {
                 Ok(Some(index)) => {
                     links.send_note(
                         cx,
                         *follower,
                         Note::ReadIndexIs {
-                            question: *question,
+                            request: *request,
                             index,
                         },
                     );
@@ -73,8 +74,7 @@ impl Reads {
                 }
                 // After an error the follower asks the next leader.
                 waits => waits.is_ok(),
-            },
-        );
+            });
         while let Some((read, token)) = self
             .own
             .take()
@@ -90,23 +90,24 @@ impl Reads {
             && let Some(leader) = cx.state().leader().filter(|leader| *leader != cx.id)
             && (self.asked.is_empty() || self.age > 1)
         {
-            (self.question, self.age) = (self.question.wrapping_add(1), 0);
+            self.request = self.request.wrapping_add(1);
+            self.age = 0;
             if self.asked.len() == MAX_ASKED {
                 self.asked.pop_front();
             }
-            self.asked.push_back((self.question, token));
+            self.asked.push_back((self.request, token));
             links.send_note(
                 cx,
                 leader,
                 Note::ReadIndex {
-                    question: self.question,
+                    request: self.request,
                 },
             );
         }
     }
 
-    pub(crate) fn answered(&mut self, cx: &mut Context, question: u64, index: LogIndex) {
-        if let Some(&(_, token)) = self.asked.iter().find(|(asked, _)| *asked == question) {
+    pub(crate) fn responded(&mut self, cx: &mut Context, request: u64, index: LogIndex) {
+        if let Some(&(_, token)) = self.asked.iter().find(|(asked, _)| *asked == request) {
             self.release(cx, token, index);
         }
     }
@@ -121,8 +122,8 @@ impl Reads {
         self.age = self.age.saturating_add(1);
     }
 
-    /// The questions may be lost, or another member leads.
-    pub(crate) fn repeat(&mut self) {
+    /// Asks again, because the link has broken or the leader has changed.
+    pub(crate) fn retry(&mut self) {
         self.asked.clear();
     }
 }

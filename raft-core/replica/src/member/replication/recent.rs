@@ -15,15 +15,16 @@ pub(crate) struct Recent {
     entries: VecDeque<Entry<Bytes>>,
     last: LogPosition,
     bytes: usize,
-    /// How many of them the state machine was given, and their size.
-    given: (usize, usize),
+    /// How many of them the state machine has been given, and their size.
+    given_count: usize,
+    given_bytes: usize,
     /// Earlier entries that were read for the state machine.
-    pub(crate) old: Piece,
+    pub(crate) old: Chunk,
 }
 
 /// Entries that were read from the disk.
 #[derive(Default)]
-pub(crate) struct Piece {
+pub(crate) struct Chunk {
     pub(crate) first: LogIndex,
     pub(crate) entries: Vec<Entry<Bytes>>,
 }
@@ -32,7 +33,7 @@ pub(crate) fn size(entry: &Entry<Bytes>) -> usize {
     entry.command.as_ref().map_or(0, Bytes::len)
 }
 
-impl Piece {
+impl Chunk {
     pub(crate) fn entry(&self, index: LogIndex) -> Option<&Entry<Bytes>> {
         self.entries
             .get(usize::try_from(index.0.checked_sub(self.first.0)?).ok()?)
@@ -50,14 +51,15 @@ impl Piece {
 }
 
 impl Recent {
-    /// Begins anew after this entry, and returns the former entries.
+    /// Starts empty after this entry, and returns the former entries.
     pub(crate) fn reset(&mut self, last: LogPosition) -> VecDeque<Entry<Bytes>> {
         let former = std::mem::take(self);
-        (self.after, self.last) = (last.index, last);
+        self.after = last.index;
+        self.last = last;
         former.entries
     }
 
-    /// The last entry that only the disk has.
+    /// The last entry that is only on disk.
     pub(crate) fn after(&self) -> LogIndex {
         self.after
     }
@@ -78,14 +80,14 @@ impl Recent {
     }
 
     pub(crate) fn check(&self) -> Result<(), Violation> {
-        let (count, (given, given_bytes)) = (self.entries.len(), self.given);
+        let (count, given) = (self.entries.len(), self.given_count);
         ensure(
             self.last.index.0 == self.after.0 + count as u64 && given <= count,
             "the entries in memory end at the last index",
         )?;
         let bytes = |count| self.entries.iter().take(count).map(size).sum::<usize>();
         ensure(
-            count > MAX_RECOUNTED || (bytes(count), bytes(given)) == (self.bytes, given_bytes),
+            count > MAX_RECOUNTED || (bytes(count), bytes(given)) == (self.bytes, self.given_bytes),
             "the byte counters of the log match its entries",
         )
     }
@@ -116,16 +118,18 @@ impl Recent {
         self.last = LogPosition { term, index };
     }
 
-    /// The state machine has the entries up to here, so they are committed and on the disk. Those that fit into `kept` bytes stay.
-    pub(crate) fn forget(&mut self, through: LogIndex, kept: usize) {
-        self.old = Piece::default();
-        let count = self.count_through(through).max(self.given.0);
-        let new: usize = self.entries.range(self.given.0..count).map(size).sum();
-        self.given = (count, self.given.1 + new);
-        while self.given.0 * size_of::<Entry<Bytes>>() + self.given.1 > kept
+    /// Releases entries that the state machine has been given, which are committed and on disk. The latest `kept` bytes stay.
+    pub(crate) fn release(&mut self, through: LogIndex, kept: usize) {
+        self.old = Chunk::default();
+        let count = self.count_through(through).max(self.given_count);
+        let new: usize = self.entries.range(self.given_count..count).map(size).sum();
+        self.given_count = count;
+        self.given_bytes += new;
+        while self.given_count * size_of::<Entry<Bytes>>() + self.given_bytes > kept
             && let Some(entry) = self.entries.pop_front()
         {
-            self.given = (self.given.0 - 1, self.given.1 - size(&entry));
+            self.given_count -= 1;
+            self.given_bytes -= size(&entry);
             self.bytes -= size(&entry);
             self.after.0 += 1;
         }

@@ -1,4 +1,4 @@
-//! After a start, committed entries come from the disk piece by piece, as fast as the state machine takes them.
+//! Replays the log after a restart. Entries are read in chunks, as fast as the state machine applies them, so memory use is bounded.
 
 use raft_core::{LogIndex, LogPosition};
 
@@ -8,9 +8,9 @@ use crate::member::context::Context;
 
 #[derive(Default)]
 pub(crate) struct Replay {
-    /// The last committed entry, until the state machine was given it.
+    /// The last committed entry, until the state machine has been given it.
     goal: Option<LogPosition>,
-    /// The first entry of the latest piece that was asked for.
+    /// The first entry of the latest chunk that was requested.
     asked: LogIndex,
 }
 
@@ -23,7 +23,7 @@ impl Replay {
         self.goal.is_some()
     }
 
-    /// The entry up to which the state machine can go on now.
+    /// The last entry that can be given to the state machine now.
     pub(crate) fn next(
         &mut self,
         cx: &Context,
@@ -38,10 +38,12 @@ impl Replay {
         if std::mem::replace(&mut self.asked, first) != first {
             log.read(cx, None, first, last);
         }
-        // From this size on, the state machine wakes the member.
+        // With a larger backlog, the state machine's next result wakes the member.
         let limits = cx.settings.limits;
-        let has_room = applier.backlog() <= limits.backlog.min(limits.uncommitted) / 2;
-        let piece = &log.entries().old;
-        piece.last().filter(|_| has_room && piece.first == first)
+        let has_capacity = applier.backlog() <= limits.backlog.min(limits.uncommitted) / 2;
+        let chunk = &log.entries().old;
+        chunk
+            .last()
+            .filter(|_| has_capacity && chunk.first == first)
     }
 }

@@ -1,4 +1,4 @@
-//! The requests of callers: a follower forwards them, and a leader stamps and proposes them.
+//! Client requests. A follower forwards them. The leader adds the time, a random seed and the version, and proposes them.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -12,22 +12,28 @@ use super::log::Log;
 use crate::member::context::Context;
 use crate::member::invariants::{MAX_RECOUNTED, Violation, ensure};
 use crate::member::packet::Channel;
-use crate::member::space::{Admission, Space};
+use crate::member::random::Random;
+use crate::member::space::{Space, Verdict};
 use crate::member::startup::contents::RequestChecks;
 use crate::stamp::{Clock, Stamp};
 
 /// How many requests share a proposal at most.
 const MAX_PROPOSED: usize = 256;
 
+pub(super) struct Request {
+    pub(super) bytes: Bytes,
+    /// Whether the state machine is known to be able to decode it.
+    pub(super) is_checked: bool,
+}
+
 pub(crate) struct Requests {
-    /// Each with whether it is known to be readable.
-    waiting: VecDeque<(Bytes, bool)>,
+    waiting: VecDeque<Request>,
     bytes: usize,
     /// The size of this leader's entries that are not committed yet.
     uncommitted: usize,
     /// The cluster's time, as this leader continues it.
     clock: Clock,
-    seed: u64,
+    random: Random,
     checks: RequestChecks,
 }
 
@@ -38,7 +44,7 @@ impl Requests {
             bytes: 0,
             uncommitted: 0,
             clock: Clock::new(Duration::ZERO),
-            seed,
+            random: Random::new(seed),
             checks,
         }
     }
@@ -48,24 +54,24 @@ impl Requests {
     }
 
     pub(crate) fn check(&self) -> Result<(), Violation> {
-        let sizes = self.waiting.iter().map(|(request, _)| request.len());
+        let sizes = self.waiting.iter().map(|request| request.bytes.len());
         ensure(
             self.waiting.len() > MAX_RECOUNTED || sizes.sum::<usize>() == self.bytes,
             "the byte counter of the requests matches their queue",
         )
     }
 
-    pub(crate) fn push(&mut self, cx: &Context, request: Bytes, is_checked: bool) {
-        // The caller repeats a request that finds no room.
-        if self.bytes < cx.settings.limits.backlog && !request.is_empty() {
-            self.bytes += request.len();
-            self.waiting.push_back((request, is_checked));
+    pub(super) fn push(&mut self, cx: &Context, request: Request) {
+        // The client retries a request that is dropped here.
+        if self.bytes < cx.settings.limits.backlog && !request.bytes.is_empty() {
+            self.bytes += request.bytes.len();
+            self.waiting.push_back(request);
         }
     }
 
-    fn pop(&mut self) -> Option<(Bytes, bool)> {
+    fn pop(&mut self) -> Option<Request> {
         let request = self.waiting.pop_front()?;
-        self.bytes -= request.0.len();
+        self.bytes -= request.bytes.len();
         Some(request)
     }
 
@@ -74,14 +80,14 @@ impl Requests {
         self.bytes = 0;
     }
 
-    pub(crate) fn begin_to_lead(&mut self, cx: &Context, applier: &Applier) {
+    pub(crate) fn leadership_gained(&mut self, cx: &Context, applier: &Applier) {
         self.clock = Clock::new(cx.now);
         self.uncommitted = 0;
-        self.follow_time(cx, applier);
+        self.cluster_time(cx, applier);
     }
 
-    /// Entries of earlier leaders may show a later time.
-    pub(crate) fn follow_time(&mut self, cx: &Context, applier: &Applier) -> Duration {
+    /// The cluster time. It never goes back, so it jumps ahead if an entry of an earlier leader has a later time.
+    pub(crate) fn cluster_time(&mut self, cx: &Context, applier: &Applier) -> Duration {
         self.clock.time(applier.applied().time, cx.now)
     }
 
@@ -95,22 +101,22 @@ impl Requests {
 
     pub(crate) fn forward(&mut self, cx: &mut Context, links: &mut Links) {
         let Some(leader) = cx.state().leader().filter(|leader| *leader != cx.id) else {
-            // The callers repeat them to the next leader.
+            // The clients retry with the next leader.
             return self.clear();
         };
         while !self.waiting.is_empty()
             && links.request_credit(cx, leader, Channel::Ordered)
-            && let Some((request, _)) = self.pop()
+            && let Some(request) = self.pop()
         {
-            links.send_frame(cx, leader, &Frame::Request(request));
+            links.send_frame(cx, leader, &Frame::Request(request.bytes));
         }
     }
 
+    /// Proposes as many waiting requests as the limits and the disk allow.
     pub(crate) fn propose(
         &mut self,
         cx: &mut Context,
         applier: &Applier,
-        links: &mut Links,
         log: &Log,
         space: &mut Space,
     ) {
@@ -120,45 +126,36 @@ impl Requests {
         let (mut contents, before) = (Vec::new(), self.uncommitted);
         while contents.len() < MAX_PROPOSED
             && self.uncommitted.max(applier.backlog()) < cx.settings.limits.uncommitted
-            && let Some((request, is_checked)) = self.pop()
+            && let Some(request) = self.pop()
         {
-            let bytes = (self.uncommitted - before + request.len()) as u64;
-            match space.admit(cx, links, log, bytes, contents.is_empty(), || {
-                (self.checks.shrinks)(&request)
-            }) {
-                Admission::Take => {}
-                Admission::Refuse => continue,
-                Admission::Wait => {
-                    self.bytes += request.len();
-                    self.waiting.push_front((request, is_checked));
+            let (batched, bytes) = ((self.uncommitted - before) as u64, request.bytes.len());
+            let is_deletion = || (self.checks.shrinks)(&request.bytes);
+            match space.admit_request(cx, log, batched, bytes as u64, is_deletion) {
+                Verdict::Propose => {}
+                Verdict::Reject => continue,
+                Verdict::Wait => {
+                    self.bytes += bytes;
+                    self.waiting.push_front(request);
                     break;
                 }
             }
-            if !is_checked && !(self.checks.can_read)(&request) {
+            if !request.is_checked && !(self.checks.can_read)(&request.bytes) {
                 // As an entry, it would stop all members.
                 cx.warn_of_drop("request_unreadable", None);
                 continue;
             }
             let stamp = Stamp {
-                time: self.follow_time(cx, applier),
-                seed: self.next_seed(),
+                time: self.cluster_time(cx, applier),
+                seed: self.random.next(),
                 version: applier.applied().version,
             };
-            let entry = stamp.entry(&request);
+            let entry = stamp.entry(&request.bytes);
             self.uncommitted += entry.len();
             contents.push(Some(entry.into()));
         }
         if !contents.is_empty() {
-            // Only a log without a next index refuses them now.
+            // This can fail only if the log has run out of indexes.
             let _ = cx.propose(contents);
         }
-    }
-
-    /// SplitMix64.
-    fn next_seed(&mut self) -> u64 {
-        self.seed = self.seed.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mixed = (self.seed ^ (self.seed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        mixed ^ (mixed >> 31)
     }
 }

@@ -1,4 +1,7 @@
-//! A leader's entries on their way to the followers.
+//! The leader's queue of `AppendEntries` messages for each follower.
+//!
+//! A queued message holds only positions. The entries are looked up, in memory or on disk, when the link has send credit, so a slow
+//! follower costs almost no memory.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,11 +14,11 @@ use raft_core::{
 use super::frames::{Frame, MAX_ENTRIES};
 use super::links::Links;
 use super::log::Log;
-use super::recent::{Piece, size};
+use super::recent::{Chunk, size};
 use crate::member::context::{Contents, Context};
 use crate::member::packet::{Channel, Packet};
 
-/// How many messages may wait for a follower. They hold positions only. Raft repairs the loss of further ones.
+/// How many messages may wait for a follower. Raft repairs the loss of further ones.
 const MAX_WAITING: usize = 64;
 
 #[derive(Default)]
@@ -24,8 +27,8 @@ pub(crate) struct SendQueues(BTreeMap<NodeId, SendQueue>);
 #[derive(Default)]
 struct SendQueue {
     waiting: VecDeque<AppendEntries>,
-    /// Entries that only the disk still had.
-    old: Piece,
+    /// Entries that were read from disk for this follower.
+    old: Chunk,
     is_reading: bool,
 }
 
@@ -38,29 +41,29 @@ impl SendQueues {
         to: NodeId,
         message: AppendEntries,
     ) {
-        let feed = self.0.entry(to).or_default();
-        feed.push(message);
-        feed.serve(cx, links, log, to);
+        let queue = self.0.entry(to).or_default();
+        queue.push(message);
+        queue.serve(cx, links, log, to);
     }
 
     pub(crate) fn serve(&mut self, cx: &mut Context, links: &mut Links, log: &mut Log) {
-        for (to, feed) in &mut self.0 {
-            feed.serve(cx, links, log, *to);
+        for (to, queue) in &mut self.0 {
+            queue.serve(cx, links, log, *to);
         }
     }
 
-    /// The disk has read old entries for a follower.
-    pub(crate) fn read(&mut self, follower: NodeId, piece: Piece) {
-        if let Some(feed) = self.0.get_mut(&follower) {
-            if piece.entries.is_empty() {
-                feed.waiting.clear();
+    pub(crate) fn entries_read(&mut self, follower: NodeId, chunk: Chunk) {
+        if let Some(queue) = self.0.get_mut(&follower) {
+            if chunk.entries.is_empty() {
+                queue.waiting.clear();
             }
-            (feed.old, feed.is_reading) = (piece, false);
+            queue.old = chunk;
+            queue.is_reading = false;
         }
     }
 
     pub(crate) fn memory(&self) -> usize {
-        self.0.values().map(|feed| feed.old.bytes()).sum()
+        self.0.values().map(|queue| queue.old.bytes()).sum()
     }
 
     pub(crate) fn retain(&mut self, is_peer: impl Fn(NodeId) -> bool) {
@@ -75,9 +78,9 @@ impl SendQueues {
     }
 }
 
-/// A leader gives up if no majority answers about its log. A follower that still receives a large entry, or makes room for it, gives
-/// the answer that is always true and promises nothing: both logs are equal up to entry 0.
-pub(crate) fn show_life(cx: &mut Context, leader: NodeId) {
+/// A leader steps down if no majority responds to its entries. A follower that is still receiving a large entry, or freeing space for
+/// it, therefore sends the one response that is always true and acknowledges nothing: both logs match up to index 0.
+pub(crate) fn send_keepalive(cx: &mut Context, leader: NodeId) {
     if cx.state().leader() == Some(leader) && !cx.is_joining() && !cx.node.is_stalled(cx.now) {
         let (term, round) = (cx.state().current_term(), cx.state().round());
         let response = AppendEntriesResponse {
@@ -94,24 +97,20 @@ pub(crate) fn show_life(cx: &mut Context, leader: NodeId) {
     }
 }
 
-fn end(message: &AppendEntries) -> u64 {
-    message.prev_log.index.0 + u64::from(message.entries.count)
-}
-
 impl SendQueue {
     fn push(&mut self, message: AppendEntries) {
-        // After a repair, the core repeats entries that still wait.
+        // After a refusal, the core resends entries that are still in the queue.
         let first = message.prev_log.index.0;
         while message.entries.count > 0
             && let Some(last) = self.waiting.back_mut()
-            && end(last) > first
+            && last.end().0 > first
         {
             match first.saturating_sub(last.prev_log.index.0) {
                 0 => _ = self.waiting.pop_back(),
                 kept => last.entries.count = kept as u32,
             }
         }
-        // A newer message asks and tells all that an older one without entries does.
+        // A newer message makes an older one without entries redundant, even if it does not continue it.
         if self
             .waiting
             .back()
@@ -120,24 +119,15 @@ impl SendQueue {
             self.waiting.pop_back();
         }
         if let Some(last) = self.waiting.back_mut()
-            && (end(last), last.entries.term, last.change, message.change)
-                == (first, message.entries.term, None, None)
-            && let Some(count) = last.entries.count.checked_add(message.entries.count)
+            && let Some(both) = last.merged_with(&message)
         {
-            *last = AppendEntries {
-                prev_log: last.prev_log,
-                entries: Entries {
-                    count,
-                    ..last.entries
-                },
-                ..message
-            };
+            *last = both;
         } else if self.waiting.len() < MAX_WAITING {
             self.waiting.push_back(message);
         }
     }
 
-    /// Sends as much as the channel takes, in pieces, so that the follower writes while it receives.
+    /// Sends as much as the credit allows, in chunks, so that the follower writes while it receives.
     fn serve(&mut self, cx: &mut Context, links: &mut Links, log: &mut Log, to: NodeId) {
         while let Some(&message) = self.waiting.front()
             && links.request_credit(cx, to, Channel::Ordered)
@@ -152,7 +142,7 @@ impl SendQueue {
                 return;
             }
             self.waiting.pop_front();
-            let Some(contents) = self.piece(log, &message, cx.settings.limits.packet) else {
+            let Some(contents) = self.chunk(log, &message, cx.settings.limits.packet) else {
                 continue;
             };
             let (term, count) = (message.entries.term, contents.len() as u32);
@@ -163,7 +153,7 @@ impl SendQueue {
             if count < message.entries.count {
                 let prev_log = LogPosition {
                     term,
-                    index: LogIndex(end(&first)),
+                    index: first.end(),
                 };
                 let entries = Entries {
                     term,
@@ -188,13 +178,13 @@ impl SendQueue {
     }
 
     /// The contents of the first entries of a message. `None` if the log has other entries by now.
-    fn piece(&self, log: &Log, message: &AppendEntries, limit: usize) -> Option<Contents> {
+    fn chunk(&self, log: &Log, message: &AppendEntries, limit: usize) -> Option<Contents> {
         let (mut contents, mut bytes) = (Vec::new(), 0);
         let entry = |index| {
             self.entry(log, index)
                 .filter(|entry| entry.term == message.entries.term)
         };
-        for entry in (message.prev_log.index.0 + 1..=end(message))
+        for entry in (message.prev_log.index.0 + 1..=message.end().0)
             .take(MAX_ENTRIES)
             .map_while(entry)
         {

@@ -1,4 +1,4 @@
-//! When a member writes a snapshot, and when it removes older ones.
+//! When a member takes a snapshot of its own state. [`Compaction::due`] lists all triggers.
 
 use std::io;
 use std::time::Duration;
@@ -13,51 +13,95 @@ use crate::member::context::Context;
 use crate::member::jobs::{ApplyTask, ImageTask, Task};
 use crate::member::markers::Marker;
 use crate::member::membership::directory::Directory;
+use crate::member::space::Space;
+use crate::member::space::policy::{Cleanup, Level};
 use crate::storage::WriteImage;
 
-/// How long a snapshot waits after the state has shrunk, because more deletions may follow, and at least after a failure.
-const PAUSE: Duration = Duration::from_secs(1);
-/// Each member uses at most one snapshot.
-const MAX_DAMAGED: usize = raft_core::Membership::MAX_MEMBERS;
+/// How long a snapshot waits after the state has shrunk, because more deletions may follow.
+const SHRINK_DELAY: Duration = Duration::from_secs(1);
+/// The shortest pause after a failed attempt.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// An attempt that is unlikely to help follows the previous one after at least this time, and after this many times its duration.
+const SPECULATIVE_DELAY: Duration = Duration::from_secs(3);
+const SPECULATIVE_FACTOR: u32 = 10;
 
 #[derive(Default)]
 pub(crate) struct Compaction {
+    state: State,
     newest: Option<Snapshot>,
-    is_damaged: bool,
-    /// See [`Compaction::discard_state`].
-    awaits: Option<LogPosition>,
-    /// The latest snapshots that were found damaged.
-    damaged: Vec<LogPosition>,
-    /// An entry that the log has lost, and that a snapshot must hold.
-    needed: LogIndex,
+    condition: Condition,
     /// The size of the committed entries after the newest snapshot.
-    grown: u64,
-    is_wanted: bool,
-    writing: Option<Attempt>,
-    /// When the latest attempt ended, and how long it took.
-    latest: (Duration, Duration),
-    /// After a failure: the earliest time for the next attempt, and the growth at which it is due anyway.
-    retry: Option<(Duration, u64)>,
-    /// The present size of the state, the largest since the latest snapshot began, and since when it is much smaller.
-    size: u64,
-    peak: u64,
-    shrunk: Option<Duration>,
-    /// The newest snapshot and those in use, when older files were removed last.
-    pruned: (LogPosition, Vec<LogPosition>),
-    is_pruning: bool,
+    growth: u64,
+    /// An applied entry that cannot be read from the log. The next snapshot replaces it.
+    unreadable: LogIndex,
+    /// Whether a follower has just asked for a newer snapshot. It repeats the request.
+    is_requested: bool,
+    state_size: StateSize,
+    previous: Timing,
+}
+
+#[derive(Default)]
+enum State {
+    #[default]
+    Idle,
+    Writing(Attempt),
+    /// The previous attempt has failed.
+    Failed,
+}
+
+/// The condition of the newest snapshot.
+#[derive(Clone, Copy, Default, PartialEq)]
+enum Condition {
+    #[default]
+    Intact,
+    Corrupt,
+    /// It is a placeholder, or is about to be replaced by one. The member awaits the leader's snapshot of this position.
+    Discarded(LogPosition),
+}
+
+/// Why a snapshot is due.
+#[derive(Clone, Copy, PartialEq)]
+enum Reason {
+    /// A placeholder must replace the state.
+    Discarding,
+    /// The newest snapshot or the log is corrupt, while the state in memory is intact.
+    Corruption,
+    FollowerRequest,
+    /// The state is much smaller than its files.
+    Shrunk,
+    LowSpace,
+    LogSize,
 }
 
 /// A snapshot that is being written.
-pub(crate) struct Attempt {
-    pub(crate) snapshot: Snapshot,
-    /// The size of the entries between it and the one before.
-    pub(crate) covers: u64,
-    /// Whether the state has shrunk, so that the log before it should go at once.
-    pub(crate) frees_space: bool,
+pub(super) struct Attempt {
+    pub(super) snapshot: Snapshot,
+    /// The size of the entries between it and the previous one.
+    pub(super) covers: u64,
+    /// Whether the state has shrunk, in which case the log before the snapshot is deleted at once.
+    pub(super) frees_space: bool,
+    state_size: u64,
     began: Duration,
+    is_retry: bool,
 }
 
-/// The text of damage names a remedy that a running member does not need.
+#[derive(Default)]
+struct Timing {
+    ended: Duration,
+    took: Duration,
+}
+
+/// The size that the state machine reports for its state. It is only a hint.
+#[derive(Default)]
+struct StateSize {
+    now: u64,
+    /// The largest size since the newest snapshot.
+    peak: u64,
+    /// Since when a smaller snapshot would be worth writing.
+    shrunk_at: Option<Duration>,
+}
+
+/// The message of a corruption error names a remedy that a running member does not need.
 fn cause(error: &StoreError) -> String {
     match error {
         StoreError::SnapshotDamaged(path, _) | StoreError::LogDamaged(path, ..) => {
@@ -68,211 +112,250 @@ fn cause(error: &StoreError) -> String {
 }
 
 impl Compaction {
-    /// The newest snapshot, unless it is damaged or discarded.
+    /// The newest snapshot, unless it is corrupt or discarded.
     pub(crate) fn newest(&self) -> Option<&Snapshot> {
         self.newest
             .as_ref()
-            .filter(|_| !self.is_damaged && !self.is_discarded())
+            .filter(|_| self.condition == Condition::Intact)
     }
 
-    /// The last entry of the newest snapshot, in whatever condition that is.
-    pub(crate) fn covered(&self) -> LogIndex {
-        self.newest
-            .as_ref()
-            .map_or(LogIndex(0), |it| it.position.index)
+    /// The position of the newest snapshot, in any condition.
+    pub(crate) fn position(&self) -> Option<LogPosition> {
+        self.newest.as_ref().map(|it| it.position)
     }
 
-    /// The size of the newest snapshot.
-    pub(crate) fn length(&self) -> u64 {
-        self.newest.as_ref().map_or(0, |newest| newest.length)
+    /// The size of the newest snapshot, in any condition.
+    pub(super) fn length(&self) -> u64 {
+        self.newest.as_ref().map_or(0, |it| it.length)
     }
 
-    pub(crate) fn grown(&self) -> u64 {
-        self.grown
+    pub(super) fn growth(&self) -> u64 {
+        self.growth
     }
 
-    /// Whether the disk holds a file that is about to go.
-    pub(crate) fn is_busy(&self) -> bool {
-        self.writing.is_some() || self.is_pruning
+    pub(super) fn is_writing(&self) -> bool {
+        matches!(self.state, State::Writing(_))
     }
 
-    /// Whether a new snapshot may end a lack of room. The state's size is only a hint, so it is also tried now and then.
-    pub(crate) fn may_be_smaller(&self, cx: &Context) -> bool {
-        let (ended, took) = self.latest;
-        let pause = if self.size < self.peak {
-            PAUSE
-        } else {
-            (3 * PAUSE).max(10 * took)
-        };
-        self.grown > 0 && cx.since(ended) >= pause
+    /// Whether the latest attempt that has ended was a failure.
+    pub(super) fn has_failed(&self) -> bool {
+        matches!(
+            self.state,
+            State::Failed | State::Writing(Attempt { is_retry: true, .. })
+        )
     }
 
-    /// Whether an older snapshot stays, because it is in use.
-    pub(crate) fn keeps_older(&self) -> bool {
-        !self.pruned.1.is_empty()
-    }
-
-    pub(crate) fn has_failed(&self) -> bool {
-        self.retry.is_some()
-    }
-
-    pub(crate) fn committed(&mut self, bytes: usize) {
-        self.grown += bytes as u64;
-    }
-
-    /// The state has this size now.
-    pub(crate) fn measured(&mut self, size: u64) {
-        (self.size, self.peak) = (size, self.peak.max(size));
-    }
-
-    /// A smaller snapshot pays if it frees files, or if a follower `is_waiting` that may have no room for the present one.
-    pub(crate) fn look_for_shrinking(&mut self, cx: &Context, log: u64, is_waiting: bool) {
-        let frees_files = self.length() + log > 2 * cx.settings.limits.segment();
-        let pays = self.peak - self.size > self.peak / 4 && (frees_files || is_waiting);
-        self.shrunk = pays.then(|| self.shrunk.unwrap_or(cx.now));
-    }
-
-    /// A follower needs a newer snapshot, or the disk needs room.
-    pub(crate) fn want(&mut self) {
-        self.is_wanted = true;
-    }
-
-    /// The log cannot be read at this entry, which was applied.
-    pub(crate) fn must_cover(&mut self, cx: &Context, index: LogIndex, error: &StoreError) {
-        if index > self.needed {
-            cx.mark(Marker::CorruptEntriesReplaced);
-            self.needed = index;
-            let (error, remedy) = (
-                cause(error),
-                "check the disk: a snapshot replaces these entries",
-            );
-            warn!(event = "log_damaged", node = cx.id.0, error, remedy);
+    /// The leader's snapshot for which this member has [discarded](Self::discard_state) its state.
+    pub(super) fn awaits(&self) -> Option<LogPosition> {
+        match self.condition {
+            Condition::Discarded(awaits) => Some(awaits),
+            Condition::Intact | Condition::Corrupt => None,
         }
     }
 
-    /// The state in memory is whole, so a new snapshot repairs the damage.
-    pub(crate) fn damaged(&mut self, cx: &Context, position: LogPosition, error: &StoreError) {
-        self.damaged.insert(0, position);
-        self.damaged.truncate(MAX_DAMAGED);
-        if self
-            .newest()
-            .is_some_and(|newest| newest.position == position)
-        {
+    pub(super) fn committed(&mut self, bytes: usize) {
+        self.growth += bytes as u64;
+    }
+
+    pub(crate) fn set_state_size(&mut self, size: u64) {
+        self.state_size.now = size;
+        self.state_size.peak = self.state_size.peak.max(size);
+    }
+
+    /// Notices that the state has shrunk by a quarter. A smaller snapshot is then worth writing if it frees a segment or more, or if a
+    /// full follower may have no space for the current one.
+    pub(super) fn watch_state_size(&mut self, cx: &Context, space: &Space) {
+        let (usage, size) = (space.usage(), &mut self.state_size);
+        let frees_files = usage.snapshot + usage.log > 2 * usage.reserve.whole();
+        let has_shrunk = size.peak - size.now > size.peak / 4;
+        let pays = has_shrunk && (frees_files || space.peers.is_any_full());
+        size.shrunk_at = pays.then(|| size.shrunk_at.unwrap_or(cx.now));
+    }
+
+    pub(super) fn request(&mut self) {
+        self.is_requested = true;
+    }
+
+    pub(super) fn entry_is_corrupt(&mut self, cx: &Context, index: LogIndex, error: &StoreError) {
+        if index > self.unreadable {
+            cx.mark(Marker::CorruptEntriesReplaced);
+            self.unreadable = index;
+            let remedy = "check the disk; a snapshot replaces these entries";
+            warn!(
+                event = "log_damaged",
+                node = cx.id.0,
+                error = cause(error),
+                remedy
+            );
+        }
+    }
+
+    pub(super) fn snapshot_is_corrupt(
+        &mut self,
+        cx: &Context,
+        position: LogPosition,
+        error: &StoreError,
+    ) {
+        if self.newest().is_some_and(|it| it.position == position) {
             cx.mark(Marker::CorruptSnapshotReplaced);
-            self.is_damaged = true;
-            let error = cause(error);
+            self.condition = Condition::Corrupt;
+            let remedy = "check the disk; this member writes a new snapshot";
             warn!(
                 event = "snapshot_damaged",
                 node = cx.id.0,
-                error,
-                remedy = "check the disk: this member writes a new snapshot"
+                error = cause(error),
+                remedy
             );
         }
     }
 
-    /// Lets a placeholder replace the snapshot and the entries, because the leader's snapshot fits only without them.
+    /// Replaces the snapshot and the log by a placeholder, because the leader's snapshot fits only without them.
     ///
-    /// That snapshot must lie beyond this member's last entry. A majority then holds a committed entry that this member lacks, and
-    /// all before it. Until it has installed a snapshot, the member takes no entries, so it cannot win an election. The position
-    /// of its last entry stays, so it votes as before.
-    pub(crate) fn discard_state(&mut self, cx: &Context, awaits: LogPosition) {
-        let remedy = "give this member as much disk as the others: it has no copy until the leader's snapshot has arrived";
+    /// This is safe only if that snapshot lies beyond this member's last entry. A majority then holds a committed entry that this
+    /// member does not have, and therefore all earlier ones. Until it has installed a snapshot, the member accepts no entries, so it
+    /// cannot win an election. It keeps the position of its last entry, so it votes as before.
+    pub(super) fn discard_state(&mut self, cx: &Context, awaits: LogPosition) {
+        let remedy = "give this member as much disk space as the others; it has no copy of the state until the leader's snapshot arrives";
         warn!(event = "state_discarded", node = cx.id.0, remedy);
         cx.mark(Marker::StateDiscarded);
-        (self.awaits, self.retry) = (Some(awaits), None);
+        self.condition = Condition::Discarded(awaits);
+        self.state = State::Idle;
     }
 
-    pub(crate) fn is_discarded(&self) -> bool {
-        self.awaits.is_some()
+    /// Makes a snapshot the newest one.
+    pub(super) fn adopt(&mut self, snapshot: Snapshot, growth: u64) {
+        self.condition = snapshot
+            .awaits
+            .map_or(Condition::Intact, Condition::Discarded);
+        self.newest = Some(snapshot);
+        self.growth = growth;
+        match &mut self.state {
+            State::Writing(attempt) => attempt.is_retry = false,
+            state => *state = State::Idle,
+        }
     }
 
-    pub(crate) fn awaits(&self) -> Option<LogPosition> {
-        self.awaits
-    }
-
-    /// The state machine goes on from this snapshot.
-    pub(crate) fn installed(&mut self, snapshot: Snapshot) {
-        self.awaits = snapshot.awaits;
-        (self.newest, self.is_damaged, self.grown, self.retry) = (Some(snapshot), false, 0, None);
-    }
-
-    /// The growth of the log at which a snapshot is due. Each member has another one, up to a quarter below the limit: if all
-    /// wrote their snapshots at the same time, every majority would be slow.
+    /// The growth of the log at which a snapshot is due. It differs between members by up to a quarter: if all of them wrote their
+    /// snapshots at the same time, every majority would be slow.
     fn interval(&self, cx: &Context) -> u64 {
-        let (members, limit) = (
-            cx.state().membership(),
-            cx.settings.limits.log_after(self.length()),
-        );
+        let members = cx.state().membership();
+        let limit = cx.settings.limits.log_after(self.length());
         let earlier = members.iter().filter(|id| *id < cx.id).count() as u64;
         limit - limit / 4 / members.iter().count().max(1) as u64 * earlier
     }
 
+    /// The reason to take a snapshot now, if there is one.
+    fn due(&self, cx: &Context, space: &Space) -> Option<Reason> {
+        let (size, rested) = (&self.state_size, cx.since(self.previous.ended));
+        let may_speculate =
+            rested >= SPECULATIVE_DELAY.max(SPECULATIVE_FACTOR * self.previous.took);
+        let frees_space = match space.level() {
+            Level::Normal => false,
+            Level::Compact | Level::Throttle => true,
+            // Deletions may have made the state fit. The size is only a hint, so a snapshot is also tried now and then.
+            Level::Full => {
+                space.usage().waiting > 0
+                    || size.now < size.peak && rested >= SHRINK_DELAY
+                    || may_speculate
+            }
+        };
+        let covered = self.position().unwrap_or_default().index;
+        if self.awaits().is_some() {
+            Some(Reason::Discarding)
+        } else if self.condition == Condition::Corrupt || self.unreadable > covered {
+            Some(Reason::Corruption)
+        } else if size
+            .shrunk_at
+            .is_some_and(|at| cx.since(at) >= SHRINK_DELAY)
+        {
+            Some(Reason::Shrunk)
+        } else if self.is_requested {
+            Some(Reason::FollowerRequest)
+        } else if frees_space && space.usage().cleanup != Cleanup::Pending {
+            Some(Reason::LowSpace)
+        } else if self.growth >= self.interval(cx) && (may_speculate || !self.has_failed()) {
+            Some(Reason::LogSize)
+        } else {
+            None
+        }
+    }
+
+    /// Whether a snapshot as of `position` can begin, and would differ from the newest one.
+    fn can_begin(&self, cx: &Context, position: LogPosition) -> bool {
+        let is_ready = match self.state {
+            State::Idle => true,
+            State::Writing(_) => false,
+            State::Failed => cx.since(self.previous.ended) >= RETRY_DELAY.max(self.previous.took),
+        };
+        let has_state =
+            !cx.is_joining() && !self.newest.as_ref().is_some_and(Snapshot::is_placeholder);
+        is_ready
+            && has_state
+            && self
+                .newest()
+                .is_none_or(|it| it.position.index < position.index)
+    }
+
     /// Asks the state machine for an image as of `position`, the last entry that it was given.
-    pub(crate) fn begin_if_due(
+    pub(super) fn begin_if_due(
         &mut self,
         cx: &mut Context,
+        space: &Space,
         directory: &Directory,
         position: LogPosition,
     ) {
-        let (not_before, due_at) = self.retry.unwrap_or((Duration::ZERO, self.interval(cx)));
-        let has_shrunk = self.shrunk.is_some_and(|at| cx.since(at) >= PAUSE);
-        if (std::mem::take(&mut self.is_wanted)
-            || self.is_damaged
-            || self.is_discarded()
-            || self.needed > self.newest().map_or(LogIndex(0), |it| it.position.index)
-            || has_shrunk
-            || self.grown >= due_at)
-            && !self.is_busy()
-            && !cx.is_joining()
-            && !self.newest.as_ref().is_some_and(|it| it.is_placeholder())
-            && not_before <= cx.now
-            && self
-                .newest()
-                .is_none_or(|newest| newest.position.index < position.index)
-            && let Some(members) = cx.state().members_at(position.index).cloned()
-        {
-            let snapshot = Snapshot {
+        let reason = self.due(cx, space).filter(|_| self.can_begin(cx, position));
+        self.is_requested = false;
+        let Some(reason) = reason else {
+            return;
+        };
+        let Some(members) = cx.state().members_at(position.index).cloned() else {
+            return;
+        };
+        self.state = State::Writing(Attempt {
+            snapshot: Snapshot {
                 position,
                 members,
                 directory: directory.store(),
                 length: 0,
-                awaits: self.awaits,
-            };
-            self.writing = Some(Attempt {
-                snapshot,
-                covers: self.grown,
-                frees_space: false,
-                began: cx.now,
-            });
-            if self.is_discarded() {
-                let empty: WriteImage = Box::new(|to| ChunkWriter::new(to)?.finish());
-                return self.image_taken(cx, empty, |_| Ok(()));
-            }
+                awaits: self.awaits(),
+            },
+            covers: self.growth,
+            frees_space: false,
+            state_size: 0,
+            began: cx.now,
+            is_retry: self.has_failed(),
+        });
+        if reason == Reason::Discarding {
+            let empty: WriteImage = Box::new(|to| ChunkWriter::new(to)?.finish());
+            self.image_taken(cx, empty, |_| Ok(()));
+        } else {
             cx.run(Task::Apply(ApplyTask::TakeImage));
         }
     }
 
-    pub(crate) fn image_taken(&mut self, cx: &mut Context, image: WriteImage, check: CheckImage) {
-        if let Some(attempt) = &mut self.writing {
-            (attempt.frees_space, self.peak) = (self.shrunk.take().is_some(), self.size);
-            cx.run(Task::Image(ImageTask::Write(
-                attempt.snapshot.clone(),
-                image,
-                check,
-            )));
+    pub(super) fn image_taken(&mut self, cx: &mut Context, image: WriteImage, check: CheckImage) {
+        if let State::Writing(attempt) = &mut self.state {
+            attempt.frees_space = self.state_size.shrunk_at.is_some();
+            attempt.state_size = self.state_size.now;
+            let snapshot = attempt.snapshot.clone();
+            cx.run(Task::Image(ImageTask::Write(snapshot, image, check)));
         }
     }
 
-    /// Returns the attempt if its snapshot is the newest now.
-    pub(crate) fn written(
+    /// Returns the attempt if it has produced the newest snapshot.
+    pub(super) fn written(
         &mut self,
         cx: &Context,
         written: io::Result<Snapshot>,
     ) -> Option<Attempt> {
-        let attempt = self.writing.take()?;
-        self.latest = (cx.now, cx.since(attempt.began));
-        // After a failure too: a file that could not be removed may be its cause.
-        self.pruned = Default::default();
+        let State::Writing(attempt) = std::mem::take(&mut self.state) else {
+            return None;
+        };
+        self.previous = Timing {
+            ended: cx.now,
+            took: cx.since(attempt.began),
+        };
         let snapshot = written
             .inspect_err(|error| self.failed(cx, &attempt, error))
             .ok()?;
@@ -284,64 +367,28 @@ impl Compaction {
             term = term.0,
             bytes = snapshot.length
         );
-        // A snapshot of the leader may have overtaken this one.
-        if self
-            .newest
-            .as_ref()
-            .is_some_and(|newest| newest.position.index > index)
-        {
+        self.state_size.peak = attempt.state_size.max(self.state_size.now);
+        self.state_size.shrunk_at = None;
+        // The member may have installed a later snapshot from the leader in the meantime.
+        if self.position().is_some_and(|newest| newest.index > index) {
             cx.mark(Marker::OwnSnapshotOvertaken);
             return None;
         }
-        let grown = self.grown.saturating_sub(attempt.covers);
-        self.installed(snapshot);
-        self.grown = grown;
+        self.adopt(snapshot, self.growth.saturating_sub(attempt.covers));
         Some(attempt)
     }
 
     fn failed(&mut self, cx: &Context, attempt: &Attempt, error: &io::Error) {
         cx.mark(Marker::SnapshotWriteFailed);
-        let due_at = self.grown + cx.settings.limits.log_after(self.length()) / 8;
-        if attempt.frees_space {
-            self.peak = u64::MAX;
-        }
-        if self
-            .retry
-            .replace((cx.now + PAUSE.max(cx.since(attempt.began)), due_at))
-            .is_none()
-        {
+        self.state = State::Failed;
+        if !attempt.is_retry {
             let remedy = match error.kind() {
                 io::ErrorKind::InvalidData => {
-                    "correct the type of the state: the log grows until a snapshot is written"
+                    "fix the type of the state so that it can be serialized; the log grows until a snapshot is written"
                 }
-                _ => "free the disk: the log grows until a snapshot is written",
+                _ => "free some disk space; the log grows until a snapshot is written",
             };
             warn!(event = "snapshot_failed", node = cx.id.0, %error, remedy);
         }
-    }
-
-    /// Removes the files of older snapshots, unless they are `used`.
-    pub(crate) fn prune(&mut self, cx: &mut Context, used: impl Iterator<Item = LogPosition>) {
-        let Some(newest) = self.newest.as_ref().map(|newest| newest.position) else {
-            return;
-        };
-        let kept = (
-            newest,
-            used.filter(|used| used.index < newest.index)
-                .collect::<Vec<_>>(),
-        );
-        if kept != self.pruned && !self.is_pruning {
-            let (used, damaged) = (kept.1.clone(), self.damaged.clone());
-            cx.run(Task::Image(ImageTask::Prune {
-                newest,
-                used,
-                damaged,
-            }));
-            (self.pruned, self.is_pruning) = (kept, true);
-        }
-    }
-
-    pub(crate) fn pruned(&mut self) {
-        self.is_pruning = false;
     }
 }

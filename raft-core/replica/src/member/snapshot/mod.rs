@@ -1,17 +1,27 @@
-//! How much of the past a member keeps on its disk: it connects the parts that write, lend and fetch snapshots with those that
-//! measure the room and delete entries.
+//! Snapshots: they bound the size of the log, and bring followers up to date whose entries the leader has deleted.
+//!
+//! | module | decides |
+//! |---|---|
+//! | [`compaction`] | when this member takes a snapshot |
+//! | [`retention`] | which entries are deleted afterwards |
+//! | [`pruning`] | which older snapshots are deleted |
+//! | [`send`], [`receive`] | how a snapshot gets from the leader to a follower |
+//!
+//! This file connects them, and measures their files for the [disk-space policy](super::space). The invariants are:
+//!
+//! - No entry is deleted before a snapshot that covers it is durable.
+//! - A received snapshot is verified and durable before the core hears of it.
+//! - A member gives up its state only for a snapshot that lies beyond its log, and does not lead until it has one again.
 
 pub(super) mod compaction;
+mod pruning;
 pub(super) mod receive;
 mod retention;
 pub(super) mod send;
 
-use std::time::Duration;
-
 use raft_core::{AppendEntries, Event, LogIndex, LogPosition, NodeId};
 
-use super::context::{Contents, Context};
-use super::error::Failure;
+use super::context::Context;
 use super::identity::divergence::may_accept_snapshot;
 use super::jobs::Finished;
 use super::membership::directory::Directory;
@@ -20,117 +30,113 @@ use super::replication::frames::Note;
 use super::replication::links::Links;
 use super::replication::log::Log;
 use super::space::Space;
+use super::space::policy::{Cleanup, Level, Usage};
 use crate::files::StoreError;
 use crate::files::snapshots::Snapshot;
 use compaction::Compaction;
+use pruning::Pruning;
 use receive::Receiver;
 use retention::Retention;
-use send::Uploads;
+use send::Sender;
 
-/// After so many snapshots of its own on the way to one commit index, a follower with little room asks for the leader's.
-const CRAWL: u32 = 2;
+/// A follower that is short of space may need a snapshot of its own for every few entries that it catches up. After this many, while
+/// the leader's commit index stands still, it asks for the leader's snapshot instead.
+const MAX_EARLY_SNAPSHOTS: u32 = 2;
 
 #[derive(Default)]
-pub(crate) struct History {
-    pub(crate) space: Space,
+pub(crate) struct Snapshots {
     pub(crate) compaction: Compaction,
+    pub(crate) sender: Sender,
+    pub(crate) receiver: Receiver,
     retention: Retention,
-    pub(crate) uploads: Uploads,
-    pub(crate) fetch: Receiver,
-    /// The free space that the leader's snapshot has lacked.
-    awaited_room: Option<u64>,
-    /// The highest commit index in a leader's messages, also in those that were dropped for lack of room.
+    pruning: Pruning,
+    /// The latest reliable measurement of [`Usage::capacity`].
+    capacity: Option<u64>,
+    /// The highest commit index in a leader's messages, including those that were dropped for lack of space.
     leader_commit: LogIndex,
-    /// How many snapshots were written for lack of room since that index rose.
-    forced: u32,
-    /// When the leader offered a snapshot whose room this member's own one was taking.
-    postponed: Option<Duration>,
+    /// How many snapshots this member has taken for lack of space since that index last rose.
+    early_snapshots: u32,
 }
 
-impl History {
-    pub(crate) fn new(snapshot: Option<Snapshot>, state_size: Option<u64>) -> History {
-        let mut history = History {
-            fetch: Receiver::new(snapshot.clone()),
-            ..History::default()
+impl Snapshots {
+    pub(crate) fn new(newest: Option<Snapshot>, state_size: Option<u64>) -> Snapshots {
+        let mut snapshots = Snapshots {
+            receiver: Receiver::new(newest.clone()),
+            ..Snapshots::default()
         };
-        history.compaction.measured(state_size.unwrap_or(0));
-        snapshot.into_iter().for_each(|it| history.installed(it));
-        history
+        snapshots.compaction.set_state_size(state_size.unwrap_or(0));
+        if let Some(snapshot) = newest {
+            snapshots.installed(snapshot);
+        }
+        snapshots
     }
 
-    /// False while the member waits for a snapshot in place of its [discarded](Compaction::discard_state) state.
+    /// False while the member waits for the snapshot for which it has [discarded](Compaction::discard_state) its state.
     pub(crate) fn has_state(&self) -> bool {
-        !self.compaction.is_discarded()
+        self.compaction.awaits().is_none()
     }
 
     pub(crate) fn installed(&mut self, snapshot: Snapshot) {
-        self.retention = Retention::installed(snapshot.position.index);
-        self.compaction.installed(snapshot);
+        self.retention = Retention::after_install(snapshot.position.index);
+        self.compaction.adopt(snapshot, 0);
     }
 
     pub(crate) fn committed(&mut self, cx: &Context, after: LogIndex, bytes: usize) {
         self.compaction.committed(bytes);
-        self.retention.committed(cx, after, bytes);
+        self.retention.committed(cx, after, bytes as u64);
     }
 
-    /// Lets a snapshot stand in for an applied entry that cannot be read.
-    pub(crate) fn replace_entries(&mut self, cx: &Context, index: LogIndex, error: &StoreError) {
-        self.retention.give_up(index);
-        self.compaction.must_cover(cx, index, error);
+    /// Lets a snapshot replace an applied entry that cannot be read.
+    pub(crate) fn entry_is_corrupt(&mut self, cx: &Context, index: LogIndex, error: &StoreError) {
+        self.retention.entry_is_corrupt(index);
+        self.compaction.entry_is_corrupt(cx, index, error);
     }
 
-    /// Whether a follower looks at this message.
-    pub(crate) fn accepts(
+    /// Whether a follower may store the entries of this message, as far as snapshots are concerned.
+    pub(crate) fn admit_entries(
         &mut self,
         cx: &Context,
-        log: &Log,
+        space: &Space,
         message: &AppendEntries,
-        contents: &Contents,
     ) -> bool {
-        self.fetch.hears(cx, message);
+        self.receiver.observe_leader(cx, message);
         if message.leader_commit > self.leader_commit {
-            (self.leader_commit, self.forced) = (message.leader_commit, 0);
+            self.leader_commit = message.leader_commit;
+            self.early_snapshots = 0;
         }
-        if !self.has_state() {
-            return message.entries.count == 0
-                || message.prev_log.index > cx.state().last_log().index;
+        // The core stores nothing of these, and its refusal is what makes the leader offer a snapshot.
+        if message.entries.count == 0 || message.prev_log.index > cx.state().last_log().index {
+            return true;
         }
-        if message.entries.count > 0 && self.saves_room_for_fetch(cx) {
-            return false;
-        }
-        let bytes = contents.iter().flatten().map(|it| it.len() as u64).sum();
-        self.space.accepts(cx, log, message, bytes)
+        // More entries would cause a snapshot of this member's own, and that would not fit beside the download.
+        let saves_space = space.level() >= Level::Compact && !self.receiver.is_idle();
+        self.has_state() && (!saves_space || message.compacted)
     }
 
-    /// Whether this follower writes a whole snapshot for every few entries that it catches up. The leader's commit index stands
-    /// still meanwhile, so the cluster may be waiting.
-    fn crawls(&self, cx: &Context) -> bool {
-        self.forced >= CRAWL && self.leader_commit > cx.state().last_log().index
-    }
-
-    /// Further entries would cause a snapshot, and the disk has no room for it beside the leader's.
-    fn saves_room_for_fetch(&self, cx: &Context) -> bool {
-        let is_recent = |at| cx.since(at) < 2 * cx.election_timeout();
-        self.crawls(cx) && (self.fetch.is_under_way() || self.postponed.is_some_and(is_recent))
-    }
-
+    /// Responds to a follower's request for a snapshot.
     pub(crate) fn offer(
         &mut self,
         cx: &mut Context,
         links: &mut Links,
+        space: &Space,
         to: NodeId,
         at_least: LogPosition,
     ) {
-        if !self.space.follower_has_space(to) {
+        if space.peers.is_full(to) {
             let newest = self.compaction.newest().map(|it| (it.position, it.length));
             let (position, bytes) = newest.unwrap_or_default();
             links.send_note(cx, to, Note::SnapshotSize { position, bytes });
         }
-        self.uploads
+        self.sender
             .offer(cx, links, &mut self.compaction, to, at_least);
     }
 
-    pub(crate) fn sized(
+    pub(crate) fn send(&mut self, cx: &Context, to: NodeId, position: LogPosition, offset: u64) {
+        self.sender
+            .begin(cx, &self.compaction, to, position, offset);
+    }
+
+    pub(crate) fn size_announced(
         &mut self,
         cx: &mut Context,
         links: &mut Links,
@@ -138,168 +144,200 @@ impl History {
         position: LogPosition,
         bytes: u64,
     ) {
-        self.fetch.sized(position, bytes);
-        // A new leader may not know of this commit, and may need this member for any other.
+        self.receiver.size_announced(position, bytes);
+        // A new leader may not know that the awaited entry is committed, and may need this member to commit anything.
         if let Some(awaited) = self.compaction.awaits().filter(|it| *it > position) {
             links.send_note(cx, leader, Note::Committed(awaited));
         }
     }
 
-    pub(crate) fn ask(
-        &mut self,
-        cx: &mut Context,
-        links: &mut Links,
-        from: NodeId,
-        at_least: LogPosition,
-    ) {
-        if self.fetch.lacked_room() {
-            self.space.lacks_room(cx);
-        }
-        self.fetch.ask(cx, links, from, at_least);
-    }
-
     pub(crate) fn offered(&mut self, cx: &mut Context, from: NodeId, position: LogPosition) {
-        self.postponed = (self.crawls(cx) && self.compaction.is_busy()).then_some(cx.now);
-        // The core does not install a snapshot whose last entry is in its log.
-        let is_of_use = match self.has_state() {
+        let is_acceptable = match self.has_state() {
             true => may_accept_snapshot(cx, from),
+            // The core does not install a snapshot whose last entry is in its log.
             false => position.index > cx.state().last_log().index,
         };
-        if is_of_use && self.postponed.is_none() {
-            self.fetch.offered(cx, from, position);
+        if is_acceptable {
+            self.receiver.offered(cx, from, position);
         }
     }
 
-    pub(crate) fn lend(&mut self, cx: &Context, to: NodeId, position: LogPosition, offset: u64) {
-        self.uploads
-            .begin(cx, &self.compaction, to, position, offset);
-    }
-
-    /// A member without its state, or without room to catch up by entries, also needs a snapshot from a leader that still has them.
-    pub(crate) fn tick(&mut self, cx: &mut Context, links: &mut Links) {
-        self.space.tick(cx);
+    /// The core asks for a snapshot only if the leader has deleted the entries. This covers the followers that cannot use them.
+    pub(crate) fn tick(&mut self, cx: &mut Context, links: &mut Links, space: &Space) {
         let mut at_least = cx.state().last_log();
-        let is_stuck = !self.space.has_room()
-            && self.compaction.has_failed()
-            && self.leader_commit > at_least.index;
-        let needs_snapshot = is_stuck || self.crawls(cx) || !self.has_state();
+        let cannot_compact = space.is_full() && self.compaction.has_failed();
+        let is_too_slow = self.early_snapshots >= MAX_EARLY_SNAPSHOTS;
+        let lags = self.leader_commit > at_least.index;
+        let needs_snapshot = !self.has_state() || lags && (cannot_compact || is_too_slow);
         if let Some(leader) = cx.known_leader().filter(|_| needs_snapshot) {
             at_least.index.0 += 1;
-            self.fetch.ask(cx, links, leader, at_least);
+            self.receiver.request(cx, links, leader, at_least);
         }
     }
 
-    /// Takes the result of a job on a snapshot.
-    pub(crate) fn finished(
+    pub(crate) fn job_finished(
         &mut self,
         cx: &mut Context,
         log: &mut Log,
         links: &mut Links,
+        space: &Space,
         finished: Finished,
-    ) -> Result<(), Failure> {
+    ) {
         match finished {
             Finished::ImageTaken(image, check) => self.compaction.image_taken(cx, image, check),
             Finished::SnapshotWritten(written) => {
                 log.measure_again();
-                if let Some(new) = self.compaction.written(cx, written) {
-                    self.forced = self.forced.saturating_add(self.space.needs_room().into());
-                    let between = cx.settings.limits.log_after(self.compaction.length());
-                    let position @ LogPosition { index, .. } = new.snapshot.position;
-                    if new.snapshot.is_placeholder() {
-                        let members = Box::new(new.snapshot.members);
-                        cx.step(Event::SnapshotReceived { position, members });
-                    }
-                    self.retention
-                        .written(cx, index, new.covers, between, new.frees_space);
+                // Also after a failure, whose cause may be a file that could not be deleted earlier.
+                self.pruning.run_again();
+                let Some(attempt) = self.compaction.written(cx, written) else {
+                    return;
+                };
+                let is_early = space.level() >= Level::Compact;
+                self.early_snapshots = self.early_snapshots.saturating_add(is_early.into());
+                let interval = cx.settings.limits.log_after(self.compaction.length());
+                self.retention.snapshot_written(cx, &attempt, interval);
+                if attempt.snapshot.is_placeholder() {
+                    let position = attempt.snapshot.position;
+                    let members = Box::new(attempt.snapshot.members);
+                    cx.step(Event::SnapshotReceived { position, members });
                 }
             }
             Finished::Pruned => {
-                self.compaction.pruned();
+                self.pruning.finished();
                 log.measure_again();
             }
-            Finished::SnapshotChecked(position, damage) => {
-                self.uploads.checked();
-                if let Some(error) = damage {
-                    self.compaction.damaged(cx, position, &error);
+            Finished::SnapshotVerified(position, result) => {
+                self.sender.verified();
+                if let Err(error) = result {
+                    self.pruning.mark_corrupt(position);
+                    self.compaction.snapshot_is_corrupt(cx, position, &error);
                 }
             }
-            Finished::SnapshotRead(attempt, piece) => self.uploads.read(cx, links, attempt, piece),
-            Finished::Received(attempt, fetched) => {
-                if fetched.is_err() {
-                    self.awaited_room =
-                        Some(self.fetch.needed_room(cx)).filter(|room| log.free() < *room);
+            Finished::SnapshotRead(attempt, chunk) => {
+                self.sender.chunk_read(cx, links, attempt, chunk)
+            }
+            Finished::Received(attempt, result) => {
+                if result.is_err() {
                     log.measure_again();
                 }
-                return self.fetch.finished(cx, links, attempt, fetched);
+                self.receiver.job_finished(cx, links, attempt, result);
             }
             _ => {}
         }
-        Ok(())
     }
 
-    /// Removes needless files, and measures the room. `uncommitted` is the size of a leader's entries that are not committed.
-    pub(crate) fn make_room(
+    /// Whether no job changes the snapshot files, so that the free space is known.
+    fn is_settled(&self, log: &Log) -> bool {
+        !self.compaction.is_writing() && !self.pruning.is_running() && log.is_measured()
+    }
+
+    /// Starts to delete the snapshots that nobody uses. Call this before [`usage`](Self::usage).
+    pub(crate) fn prune(&mut self, cx: &mut Context, applier: &Applier) {
+        if let Some(newest) = self.compaction.position() {
+            let in_use = self
+                .sender
+                .pinned()
+                .chain(applier.loading().iter().copied());
+            self.pruning.serve(cx, newest, in_use);
+        }
+    }
+
+    /// Measures the files.
+    pub(crate) fn usage(&mut self, cx: &Context, log: &Log) -> Usage {
+        let (snapshot, unsynced) = (self.compaction.length(), log.unsynced() as u64);
+        let is_settled = self.is_settled(log);
+        if is_settled {
+            self.capacity = Some(log.free().saturating_add(unsynced + log.bytes() + snapshot));
+        }
+        let keeps_files = self.retention.keeps_any() || self.pruning.keeps_older_snapshot();
+        let cleanup = if self.compaction.has_failed() || log.is_blocked() {
+            Cleanup::Failed
+        } else if is_settled && !keeps_files {
+            Cleanup::Done
+        } else {
+            Cleanup::Pending
+        };
+        Usage {
+            reserve: cx.settings.limits.reserve(),
+            capacity: self.capacity.unwrap_or(u64::MAX),
+            free: log.free(),
+            log: log.bytes(),
+            snapshot,
+            growth: self.compaction.growth(),
+            unsynced,
+            waiting: 0,
+            cleanup,
+            has_overflowed: log.is_blocked()
+                || self.receiver.is_out_of_space()
+                || !self.has_state(),
+        }
+    }
+
+    /// Deletes the entries and partial downloads that need not stay, and responds to an offer of the leader.
+    pub(crate) fn serve(
         &mut self,
         cx: &mut Context,
         log: &mut Log,
-        links: &mut Links,
+        space: &Space,
         applier: &Applier,
-        uncommitted: usize,
     ) {
-        let History {
-            space,
-            compaction,
-            retention,
-            uploads,
-            fetch,
-            awaited_room,
-            ..
-        } = self;
-        let is_waiting = space.has_full_follower() || uploads.is_stuck();
-        compaction.look_for_shrinking(cx, log.bytes(), is_waiting);
-        let loading = applier.loading().iter().copied();
-        compaction.prune(cx, uploads.positions().chain(loading));
-        space.measure(
-            cx,
-            log,
-            compaction,
-            uncommitted,
-            retention.keeps_any(),
-            applier.given().index,
-        );
-        space.announce(cx, links);
-        if awaited_room.take_if(|room| *room <= log.free()).is_some() {
-            fetch.retry_soon(cx);
+        self.compaction.watch_state_size(cx, space);
+        self.receiver.clean_up(cx, space.is_full());
+        let followers = |cx: &Context| self.sender.follower_positions(cx);
+        self.retention
+            .trim(cx, log, space.level() >= Level::Compact, followers);
+
+        let Some(offer) = self.receiver.offer() else {
+            return;
+        };
+        let is_settled =
+            self.is_settled(log) && log.unsynced() == 0 && applier.loading().is_empty();
+        if space.level() >= Level::Compact && !is_settled {
+            return;
         }
-        fetch.tidy(cx, !space.has_room());
-        retention.trim(cx, log, space.needs_room(), |cx| uploads.reached(cx));
+        // After one download has run out of space, the announced size saves further attempts.
+        let Some(size) = offer.size.filter(|_| self.receiver.is_out_of_space()) else {
+            return self.receiver.begin(cx, offer);
+        };
+        let usage = space.usage();
+        let is_tight = log.free() < size.saturating_add(usage.reserve.deletions());
+        if is_tight
+            && self.has_state()
+            && is_beyond_log(cx, offer.position)
+            && usage.could_hold(size)
+        {
+            self.receiver.abandon();
+            self.compaction.discard_state(cx, offer.position);
+        } else if log.free() <= size {
+            self.receiver.abandon();
+        } else {
+            self.receiver.begin(cx, offer);
+        }
     }
 
-    /// Begins a snapshot or a placeholder, if it is due. The state machine must have been given all committed entries.
+    /// Begins a snapshot if one is due. The state machine must have been given all committed entries, up to `given`.
     pub(crate) fn compact(
         &mut self,
         cx: &mut Context,
-        log: &Log,
+        space: &Space,
         directory: &Directory,
-        applier: &Applier,
+        given: LogPosition,
     ) {
-        let is_settled = !self.compaction.is_busy()
-            && log.is_measured()
-            && log.unsynced() == 0
-            && applier.loading().is_empty();
-        if is_settled
-            && let Some((position, bytes)) = self.fetch.take_too_large(cx)
-            && log.free() < self.fetch.needed_room(cx)
-            && self.has_state()
-            && self.space.could_keep(cx, bytes)
-        {
-            self.compaction.discard_state(cx, position);
+        if self.pruning.is_running() {
+            return;
         }
-        // The bulk may be entries whose commit this member has not heard of. It will never apply them, and the cluster has
-        // committed their places. Only a change of members would have an effect if it counted as committed.
-        let (given, state) = (applier.given(), cx.state());
+        // A placeholder also replaces the entries that this member does not know to be committed, which may be most of its files. It
+        // will never apply them, and the cluster has committed their indexes. Only a membership change would have an effect if it
+        // were treated as committed.
+        let state = cx.state();
         let covers_all = !self.has_state() && state.membership().since() <= given.index;
         let position = if covers_all { state.last_log() } else { given };
-        self.compaction.begin_if_due(cx, directory, position);
+        self.compaction.begin_if_due(cx, space, directory, position);
     }
+}
+
+/// Whether a log that ends with this entry is both longer and more up to date than this member's.
+fn is_beyond_log(cx: &Context, position: LogPosition) -> bool {
+    let last = cx.state().last_log();
+    position.index > last.index && position.term >= last.term && !cx.is_joining()
 }

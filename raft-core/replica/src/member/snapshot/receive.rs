@@ -1,4 +1,10 @@
-//! A snapshot on its way from the leader.
+//! Downloads a snapshot from the leader.
+//!
+//! The follower drives the transfer, so the leader keeps no state that a retry depends on:
+//!
+//! 1. The follower sends `NeedSnapshot`, and the leader responds with `HaveSnapshot`.
+//! 2. The follower opens a file, and sends `SendSnapshot` with the number of bytes that an earlier attempt has left in it.
+//! 3. The leader streams the rest. The follower verifies and syncs the file, and only then tells the core.
 
 use std::io;
 use std::time::Duration;
@@ -13,62 +19,88 @@ use crate::member::context::Context;
 use crate::member::error::Failure;
 use crate::member::jobs::{Received, Task, TransferTask};
 use crate::member::markers::Marker;
-use crate::member::packet::Packet;
 use crate::member::plausibility::is_possible_snapshot;
 use crate::member::replication::frames::{Note, bulk_header};
 use crate::member::replication::links::Links;
 
-/// A sender may be silent for two election timeouts. Each silence in a row doubles this, because its disk or the link may be slow.
+/// For how many election timeouts a sender may be silent. It doubles with each timeout in a row, because the link may just be slow.
+const SILENCE_LIMIT: u32 = 2;
+/// The pause after a snapshot could not be stored. It doubles with each failure in a row.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 const MAX_DOUBLINGS: u32 = 4;
-/// The pause after a file that could not be stored. It doubles too.
-const PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
 pub(crate) struct Receiver {
-    download: Option<Download>,
+    state: State,
+    file: PartialFile,
+    /// Numbers the downloads, so that the job results of an abandoned one are ignored.
     attempt: u64,
-    /// How often the sender was silent, and how often a file could not be stored, since the latest success.
-    silences: u32,
+    /// The timeouts and the failures since the last success.
+    timeouts: u32,
     failures: u32,
-    /// The position that the first snapshot of a node without a log must reach.
-    present: LogPosition,
-    /// Whether the disk may hold a half-received file open, and whether there surely is none.
-    is_open: bool,
-    is_tidy: bool,
-    not_before: Duration,
-    /// The latest snapshot that could not be stored.
-    failed: LogPosition,
-    /// Whether the latest attempt has found no room, and whether that is news.
-    lacked_room: bool,
-    is_news: bool,
-    /// The latest size that the leader has told.
-    size: (LogPosition, u64),
-    /// The snapshots that the core may install.
-    received: Vec<Snapshot>,
+    /// The snapshot that did not fit on the disk, until the member has reached that position in some way.
+    too_large: Option<LogPosition>,
+    /// The position and size that the leader announced last.
+    announced: Option<(LogPosition, u64)>,
+    /// The position that the first snapshot of a joining node must reach.
+    join_position: LogPosition,
+    /// Complete snapshots that the core may install.
+    complete: Vec<Snapshot>,
+}
+
+enum State {
+    Idle {
+        retry_at: Duration,
+    },
+    /// The leader has a snapshot. The download begins once this member's own snapshot is written, if both would not fit.
+    Offered(Offer),
+    Downloading(Download),
+}
+
+const READY: State = State::Idle {
+    retry_at: Duration::ZERO,
+};
+
+impl Default for State {
+    fn default() -> State {
+        READY
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Offer {
+    from: NodeId,
+    pub(super) position: LogPosition,
+    /// Known only to a follower that has said that it is full.
+    pub(super) size: Option<u64>,
 }
 
 struct Download {
-    from: NodeId,
-    position: LogPosition,
+    offer: Offer,
     stage: Stage,
-    /// The size of the pieces that are not on the disk yet.
+    /// The size of the chunks that are not on disk yet.
     unwritten: usize,
-    moved: Duration,
+    last_progress: Duration,
 }
 
 #[derive(PartialEq)]
 enum Stage {
     Opening,
-    /// It waits for a transfer with this header. Pieces of an earlier one may still arrive.
-    Asked(Bytes),
+    /// Waiting for a stream with this header. Chunks of an earlier stream may still arrive.
+    Requested(Bytes),
     Receiving,
-    Checking,
+    Verifying,
 }
 
-/// Whether a log that ends with this entry is both longer and more up to date than this member's.
-fn is_beyond_log(cx: &Context, position: LogPosition) -> bool {
-    let last = cx.state().last_log();
-    position.index > last.index && position.term >= last.term && !cx.is_joining()
+/// The file of an incomplete download. It allows the next attempt to resume, but takes space.
+#[derive(Default, PartialEq)]
+enum PartialFile {
+    /// An open file keeps its space even after it is deleted.
+    Open,
+    /// It may exist, also from before a restart.
+    #[default]
+    Closed,
+    Deleted,
 }
 
 fn is_needed(cx: &Context, snapshot: LogPosition) -> bool {
@@ -76,246 +108,269 @@ fn is_needed(cx: &Context, snapshot: LogPosition) -> bool {
 }
 
 impl Receiver {
-    /// A crash may have come between the arrival of the `newest` snapshot and its install.
-    pub(crate) fn new(newest: Option<Snapshot>) -> Receiver {
+    /// The member may have crashed after it received the `newest` snapshot and before it installed it.
+    pub(super) fn new(newest: Option<Snapshot>) -> Receiver {
         Receiver {
-            received: newest.into_iter().collect(),
+            complete: newest.into_iter().collect(),
             ..Receiver::default()
         }
     }
 
-    pub(crate) fn is_under_way(&self) -> bool {
-        self.download.is_some()
+    pub(super) fn is_idle(&self) -> bool {
+        matches!(self.state, State::Idle { .. })
+    }
+
+    pub(super) fn is_out_of_space(&self) -> bool {
+        self.too_large.is_some()
     }
 
     pub(crate) fn unwritten(&self) -> usize {
-        self.download
-            .as_ref()
-            .map_or(0, |download| download.unwritten)
+        match &self.state {
+            State::Downloading(download) => download.unwritten,
+            State::Idle { .. } | State::Offered(_) => 0,
+        }
     }
 
-    /// The leader has deleted entries that this member needs. The core repeats this until the snapshot is there.
-    pub(crate) fn ask(
+    fn position(&self) -> Option<LogPosition> {
+        match &self.state {
+            State::Offered(offer) | State::Downloading(Download { offer, .. }) => {
+                Some(offer.position)
+            }
+            State::Idle { .. } => None,
+        }
+    }
+
+    fn may_begin(&self, cx: &Context) -> bool {
+        matches!(self.state, State::Idle { retry_at } if retry_at <= cx.now)
+    }
+
+    /// Asks for a snapshot, unless one is on its way. The core repeats this call until the snapshot is there.
+    pub(crate) fn request(
         &mut self,
         cx: &mut Context,
         links: &mut Links,
         from: NodeId,
-        at_least: LogPosition,
+        mut at_least: LogPosition,
     ) {
-        // The leader has deleted the entries after this snapshot, and sends no more of it.
-        if self
-            .download
-            .as_ref()
-            .is_some_and(|it| it.position < at_least)
-        {
+        // The leader has deleted the entries after this snapshot, and stops sending it.
+        if self.position().is_some_and(|position| position < at_least) {
             cx.mark(Marker::DownloadOutdated);
-            self.give_up();
+            self.abandon();
         }
-        // A newer snapshot may be smaller.
-        if at_least > self.failed {
-            self.not_before = self.not_before.min(cx.now + 2 * PAUSE);
-        }
-        let is_silent = |download: &mut Download| {
-            let waits = matches!(download.stage, Stage::Asked(_) | Stage::Receiving)
-                && download.unwritten == 0;
-            waits && cx.since(download.moved) > cx.election_timeout() * (2 << self.silences)
-        };
-        if self.download.take_if(is_silent).is_some() {
+        let patience = cx.election_timeout() * (SILENCE_LIMIT << self.timeouts);
+        if let State::Downloading(download) = &self.state
+            && matches!(download.stage, Stage::Requested(_) | Stage::Receiving)
+            && download.unwritten == 0
+            && cx.since(download.last_progress) > patience
+        {
             cx.mark(Marker::DownloadTimedOut);
-            self.silences = MAX_DOUBLINGS.min(self.silences + 1);
+            self.state = READY;
+            self.timeouts = MAX_DOUBLINGS.min(self.timeouts + 1);
         }
-        if self.download.is_none() && self.not_before <= cx.now {
-            links.send_note(
-                cx,
-                from,
-                Note::NeedSnapshot {
-                    at_least: if cx.is_joining() {
-                        at_least.max(self.present).max(cx.gate.since())
-                    } else {
-                        at_least
-                    },
-                },
-            );
+        if cx.is_joining() {
+            at_least = at_least.max(self.join_position).max(cx.gate.since());
+        }
+        if self.may_begin(cx) {
+            links.send_note(cx, from, Note::NeedSnapshot { at_least });
         }
     }
 
-    /// The sender leads no more, or the link to it has broken. The file stays for the next attempt.
-    pub(crate) fn give_up(&mut self) {
-        self.download
-            .take_if(|download| download.stage != Stage::Checking);
+    /// Ends a download that is not complete. Its file stays, so that the next attempt can resume.
+    pub(crate) fn abandon(&mut self) {
+        match &self.state {
+            State::Idle { .. }
+            | State::Downloading(Download {
+                stage: Stage::Verifying,
+                ..
+            }) => {}
+            State::Offered(_) | State::Downloading(_) => self.state = READY,
+        }
     }
 
-    /// An open file keeps its room, even after it was removed.
-    pub(crate) fn tidy(&mut self, cx: &mut Context, is_full: bool) {
-        // Entries have overtaken the snapshot, and the leader sends no more of it.
+    /// Forgets what entries have made unnecessary, and releases the space of an abandoned download.
+    pub(super) fn clean_up(&mut self, cx: &mut Context, is_disk_full: bool) {
+        self.too_large.take_if(|position| !is_needed(cx, *position));
         if self
-            .download
-            .as_ref()
-            .is_some_and(|it| !is_needed(cx, it.position))
+            .position()
+            .is_some_and(|position| !is_needed(cx, position))
         {
             cx.mark(Marker::DownloadOvertakenByEntries);
-            self.give_up();
+            self.abandon();
         }
-        if self.download.is_none() && (self.is_open || is_full && !self.is_tidy) {
-            (self.is_open, self.is_tidy) = (false, is_full);
-            cx.run(Task::Transfer(self.attempt, TransferTask::Close(is_full)));
+        let next = match is_disk_full {
+            true => PartialFile::Deleted,
+            false => PartialFile::Closed,
+        };
+        let is_unused = !matches!(self.state, State::Downloading(_));
+        if is_unused && self.file != next && self.file != PartialFile::Deleted {
+            self.file = next;
+            let close = TransferTask::Close {
+                delete: is_disk_full,
+            };
+            cx.run(Task::Transfer(self.attempt, close));
         }
     }
 
-    /// A node without a log asks for a snapshot with the present members, which shows whether it is a voter that has lost its disk.
-    /// A leader of an older release does not see to that.
-    pub(crate) fn hears(&mut self, cx: &Context, message: &AppendEntries) {
-        if cx.is_joining() && message.term > self.present.term {
-            self.present = LogPosition {
+    /// A joining node asks for a snapshot with the current membership, which shows whether it is a voter that has lost its disk. A
+    /// leader of 0.1.0 does not ensure that by itself.
+    pub(super) fn observe_leader(&mut self, cx: &Context, message: &AppendEntries) {
+        if cx.is_joining() && message.term > self.join_position.term {
+            self.join_position = LogPosition {
                 term: message.term,
                 index: message.leader_commit,
             };
         }
     }
 
-    /// The free space that the leader's snapshot needs, as far as it is known.
-    pub(crate) fn needed_room(&self, cx: &Context) -> u64 {
-        self.size.1.saturating_add(cx.settings.limits.floor() / 2)
+    pub(super) fn size_announced(&mut self, position: LogPosition, bytes: u64) {
+        self.announced = Some((position, bytes));
     }
 
-    pub(crate) fn lacked_room(&self) -> bool {
-        self.lacked_room
-    }
-
-    pub(crate) fn sized(&mut self, position: LogPosition, bytes: u64) {
-        self.size = (position, bytes);
-    }
-
-    /// Once after each failure: the position and size of a snapshot beyond this member's last entry, for which the disk had no room.
-    pub(crate) fn take_too_large(&mut self, cx: &Context) -> Option<(LogPosition, u64)> {
-        let (position, bytes) = self.size;
-        let has_failed =
-            std::mem::take(&mut self.is_news) && self.lacked_room && position == self.failed;
-        (has_failed && self.download.is_none() && is_beyond_log(cx, position))
-            .then_some((position, bytes))
-    }
-
-    /// The disk has room again.
-    pub(crate) fn retry_soon(&mut self, cx: &Context) {
-        (self.not_before, self.failures) = (cx.now + PAUSE, 0);
-    }
-
-    /// Bytes of a piece have arrived.
-    pub(crate) fn moves(&mut self, cx: &Context) {
-        self.download
-            .iter_mut()
-            .for_each(|download| download.moved = cx.now);
-    }
-
-    pub(crate) fn offered(&mut self, cx: &mut Context, from: NodeId, position: LogPosition) {
-        if self.download.is_none()
-            && is_needed(cx, position)
-            && is_possible_snapshot(cx, position)
+    pub(super) fn offered(&mut self, cx: &Context, from: NodeId, position: LogPosition) {
+        let is_valid = is_possible_snapshot(cx, position)
             && position >= cx.gate.since()
-            && self.not_before <= cx.now
-            && cx.state().leader() == Some(from)
-        {
-            self.attempt += 1;
-            (self.is_open, self.is_tidy) = (true, false);
-            self.download = Some(Download {
+            && cx.state().leader() == Some(from);
+        if is_valid && is_needed(cx, position) && self.may_begin(cx) {
+            let size = self
+                .announced
+                .filter(|(it, _)| *it == position)
+                .map(|(_, bytes)| bytes);
+            self.state = State::Offered(Offer {
                 from,
                 position,
-                stage: Stage::Opening,
-                unwritten: 0,
-                moved: cx.now,
+                size,
             });
-            cx.run(Task::Transfer(self.attempt, TransferTask::Begin(position)));
         }
     }
 
-    pub(crate) fn receive(&mut self, cx: &mut Context, from: NodeId, packet: Packet) {
-        let Some(download) = self
-            .download
-            .as_mut()
-            .filter(|download| download.from == from)
-        else {
-            return;
-        };
-        download.moved = cx.now;
-        match (packet, &download.stage) {
-            (Packet::BulkBegan(header), Stage::Asked(asked)) if header == *asked => {
-                download.stage = Stage::Receiving
+    /// The offer that waits for [`begin`](Self::begin) or [`abandon`](Self::abandon).
+    pub(super) fn offer(&self) -> Option<Offer> {
+        match self.state {
+            State::Offered(offer) => Some(offer),
+            State::Idle { .. } | State::Downloading(_) => None,
+        }
+    }
+
+    pub(super) fn begin(&mut self, cx: &mut Context, offer: Offer) {
+        self.attempt += 1;
+        self.file = PartialFile::Open;
+        self.state = State::Downloading(Download {
+            offer,
+            stage: Stage::Opening,
+            unwritten: 0,
+            last_progress: cx.now,
+        });
+        cx.run(Task::Transfer(
+            self.attempt,
+            TransferTask::Begin(offer.position),
+        ));
+    }
+
+    /// Notes that bytes have arrived from a peer, and returns the download if that peer is its sender.
+    fn progress(&mut self, cx: &Context, from: NodeId) -> Option<&mut Download> {
+        match &mut self.state {
+            State::Downloading(download) if download.offer.from == from => {
+                download.last_progress = cx.now;
+                Some(download)
             }
-            (Packet::Bulk(piece), Stage::Receiving) => {
-                download.unwritten += piece.len();
-                cx.run(Task::Transfer(self.attempt, TransferTask::Append(piece)));
-            }
-            (Packet::BulkEnded { complete: true }, Stage::Receiving) => {
-                download.stage = Stage::Checking;
-                let joining = cx.is_joining().then_some(cx.id);
-                cx.run(Task::Transfer(self.attempt, TransferTask::Finish(joining)));
-            }
-            // The file stays for the next attempt.
-            (_, Stage::Receiving) => self.download = None,
+            _ => None,
+        }
+    }
+
+    /// A part of a chunk has arrived.
+    pub(crate) fn is_arriving(&mut self, cx: &Context, from: NodeId) {
+        self.progress(cx, from);
+    }
+
+    pub(crate) fn stream_began(&mut self, cx: &Context, from: NodeId, header: &Bytes) {
+        match self.progress(cx, from).map(|download| &mut download.stage) {
+            // The new stream replaces the one that was being received.
+            Some(Stage::Receiving) => self.abandon(),
+            Some(stage) if *stage == Stage::Requested(header.clone()) => *stage = Stage::Receiving,
             _ => {}
         }
     }
 
-    pub(crate) fn finished(
+    pub(crate) fn chunk_received(&mut self, cx: &mut Context, from: NodeId, chunk: Bytes) {
+        if let Some(download) = self
+            .progress(cx, from)
+            .filter(|it| it.stage == Stage::Receiving)
+        {
+            download.unwritten += chunk.len();
+            cx.run(Task::Transfer(self.attempt, TransferTask::Append(chunk)));
+        }
+    }
+
+    pub(crate) fn stream_ended(&mut self, cx: &mut Context, from: NodeId, is_complete: bool) {
+        match self
+            .progress(cx, from)
+            .filter(|it| it.stage == Stage::Receiving)
+        {
+            Some(download) if is_complete => {
+                download.stage = Stage::Verifying;
+                let joining = cx.is_joining().then_some(cx.id);
+                cx.run(Task::Transfer(
+                    self.attempt,
+                    TransferTask::Finish { joining },
+                ));
+            }
+            Some(_) => self.abandon(),
+            None => {}
+        }
+    }
+
+    pub(super) fn job_finished(
         &mut self,
         cx: &mut Context,
         links: &mut Links,
         attempt: u64,
-        fetched: Result<Received, StoreError>,
-    ) -> Result<(), Failure> {
-        let Some(download) = self.download.as_mut().filter(|_| attempt == self.attempt) else {
-            return Ok(());
+        result: Result<Received, StoreError>,
+    ) {
+        let download = match &mut self.state {
+            State::Downloading(download) if attempt == self.attempt => download,
+            _ => return,
         };
-        let position = download.position;
-        download.moved = cx.now;
-        match fetched {
-            Ok(Received::Begun(offset)) => {
+        let Offer { from, position, .. } = download.offer;
+        download.last_progress = cx.now;
+        match result {
+            Ok(Received::Opened { offset }) => {
                 if offset > 0 {
                     cx.mark(Marker::DownloadResumed);
                 }
-                download.stage = Stage::Asked(bulk_header(position, offset));
-                links.send_note(cx, download.from, Note::SendSnapshot { position, offset });
+                download.stage = Stage::Requested(bulk_header(position, offset));
+                links.send_note(cx, from, Note::SendSnapshot { position, offset });
             }
-            Ok(Received::Appended(bytes)) => {
-                download.unwritten = download.unwritten.saturating_sub(bytes)
+            Ok(Received::Appended { bytes }) => {
+                download.unwritten = download.unwritten.saturating_sub(bytes);
             }
-            Ok(Received::Whole(snapshot)) => {
-                (self.download, self.lacked_room) = (None, false);
-                (self.silences, self.failures) = (0, 0);
+            Ok(Received::Complete(snapshot)) => {
+                self.state = READY;
+                self.too_large = None;
+                self.timeouts = 0;
+                self.failures = 0;
                 let members = Box::new(snapshot.members.clone());
                 cx.step(Event::SnapshotReceived { position, members });
                 if cx.state().log().is_some_and(|log| log.base() == position) {
-                    self.received.push(snapshot);
+                    self.complete.push(snapshot);
                 }
-            }
-            Err(error @ StoreError::LostVoter(..)) => {
-                return Err(Failure::Lost(error));
             }
             Err(error) => {
                 cx.mark(Marker::DownloadFailed);
-                // The core asks again.
-                self.download = None;
-                (self.failed, self.is_news) = (position, true);
-                self.lacked_room = matches!(&error, StoreError::Io(.., error) if is_full(error));
-                self.not_before = cx.now + PAUSE * (1 << self.failures);
+                let retry_at = cx.now + RETRY_DELAY * (1 << self.failures);
+                self.state = State::Idle { retry_at };
                 self.failures = MAX_DOUBLINGS.min(self.failures + 1);
+                let is_too_large = matches!(&error, StoreError::Io(.., error) if is_full(error));
+                self.too_large = is_too_large.then_some(position);
                 warn!(event = "snapshot_not_received", node = cx.id.0, %error);
             }
         }
-        Ok(())
     }
 
-    /// The snapshot that the core installs.
+    /// Takes the snapshot that the core installs, and forgets earlier ones.
     pub(crate) fn take(&mut self, position: LogPosition) -> Result<Snapshot, Failure> {
-        let place = self
-            .received
-            .iter()
-            .position(|snapshot| snapshot.position == position);
-        let snapshot = place.and_then(|place| self.received.drain(..=place).next_back());
-        snapshot.ok_or_else(|| {
-            Failure::Log(io::Error::other(
-                "the core installs a snapshot that is not there",
-            ))
-        })
+        let place = self.complete.iter().position(|it| it.position == position);
+        let snapshot = place.and_then(|place| self.complete.drain(..=place).next_back());
+        let missing = || io::Error::other("the core installs a snapshot that was not received");
+        snapshot.ok_or_else(|| Failure::Log(missing()))
     }
 }

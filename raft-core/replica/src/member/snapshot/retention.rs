@@ -1,145 +1,146 @@
-//! Which entries stay although a snapshot holds them.
+//! Decides which entries stay on disk although a snapshot covers them.
 //!
-//! A short tail stays until the next start, for followers that lag a little. For a follower that lags more, or fetches a snapshot, a leader keeps
-//! the entries of two more snapshots on its disk. So a follower whose link carries the writes needs one snapshot, and a slower one
-//! costs no memory.
+//! A short tail stays until the next restart, for followers that lag a little. For a follower that lags more, or is downloading a
+//! snapshot, the leader also keeps the entries of the two previous snapshot intervals. So a follower whose link can carry the write
+//! load needs only one snapshot, and a slower one costs a bounded amount of disk space and no memory. When space is short, nothing stays.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use raft_core::{Event, LogIndex, LogPosition};
 
+use super::compaction::Attempt;
 use crate::member::context::Context;
 use crate::member::replication::log::Log;
 
-/// The tail is this part of the limit of the log.
-const TAIL: u64 = 8;
-/// The tail is measured in this many steps.
-const STEPS: u64 = 8;
-/// How often entries are deleted while a follower catches up, and how long they wait for followers if the disk needs room.
-const PAUSE: Duration = Duration::from_secs(1);
+/// The tail is this fraction of [`Limits::log`](crate::member::Limits::log).
+const TAIL_DIVISOR: u64 = 8;
+/// The size of the tail is tracked in this many spans.
+const SPANS_PER_TAIL: u64 = 8;
+/// How often entries are deleted while a follower catches up.
+const DELETION_INTERVAL: Duration = Duration::from_secs(1);
+/// How long followers get to fetch the entries before a new snapshot when space is short.
+const GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
-pub(crate) struct Retention {
-    /// The last entry of the newest snapshot, and when it was written.
-    snapshot: (LogIndex, Duration),
+pub(super) struct Retention {
+    /// The last entry of the newest snapshot, and when that was written.
+    snapshot: LogIndex,
+    written_at: Duration,
     /// The entry before the tail.
     tail: LogIndex,
-    /// Steps of committed entries: the entry before each, and its size.
-    steps: VecDeque<(LogIndex, u64)>,
+    /// The committed entries after the snapshot.
+    spans: VecDeque<Span>,
+    /// The intervals between earlier snapshots that may stay for followers.
+    intervals: VecDeque<Span>,
     /// The last entry that could not be read.
     unreadable: LogIndex,
-    /// Earlier snapshots whose later entries may stay, each with the size of the entries up to the next one.
-    earlier: VecDeque<(LogIndex, u64)>,
     /// Whether the state has shrunk, so that no entry should stay.
     frees_space: bool,
-    /// The latest snapshot before which all files were removed.
+    /// The latest snapshot before which all log files were deleted.
     emptied: LogIndex,
     next_deletion: Duration,
 }
 
+/// Consecutive entries.
+struct Span {
+    after: LogIndex,
+    bytes: u64,
+}
+
 impl Retention {
-    pub(crate) fn installed(snapshot: LogIndex) -> Retention {
+    pub(super) fn after_install(snapshot: LogIndex) -> Retention {
         Retention {
-            snapshot: (snapshot, Duration::ZERO),
+            snapshot,
             tail: snapshot,
             ..Retention::default()
         }
     }
 
-    /// Entries of this size were committed behind `after`.
-    pub(crate) fn committed(&mut self, cx: &Context, after: LogIndex, bytes: usize) {
-        match self.steps.back_mut() {
-            Some((_, size)) if *size <= cx.settings.limits.log / TAIL / STEPS => {
-                *size += bytes as u64
-            }
-            _ => self.steps.push_back((after, bytes as u64)),
+    pub(super) fn committed(&mut self, cx: &Context, after: LogIndex, bytes: u64) {
+        let span_size = cx.settings.limits.log / TAIL_DIVISOR / SPANS_PER_TAIL;
+        match self.spans.back_mut() {
+            Some(span) if span.bytes <= span_size => span.bytes += bytes,
+            _ => self.spans.push_back(Span { after, bytes }),
         }
     }
 
-    /// A new snapshot `covers` this many bytes of entries. `between` is the usual size of the entries between two snapshots.
-    pub(crate) fn written(
-        &mut self,
-        cx: &Context,
-        snapshot: LogIndex,
-        covers: u64,
-        between: u64,
-        frees_space: bool,
-    ) {
-        self.earlier.push_back((self.snapshot.0, covers));
-        while self.earlier.iter().map(|(_, bytes)| bytes).sum::<u64>()
-            > (between / 2).saturating_mul(5)
-        {
-            self.earlier.pop_front();
+    /// `interval` is the usual size of the entries between two snapshots.
+    pub(super) fn snapshot_written(&mut self, cx: &Context, attempt: &Attempt, interval: u64) {
+        self.intervals.push_back(Span {
+            after: self.snapshot,
+            bytes: attempt.covers,
+        });
+        // Two intervals, and half of one as a margin because they vary.
+        let limit = (interval / 2).saturating_mul(5);
+        while self.intervals.iter().map(|it| it.bytes).sum::<u64>() > limit {
+            self.intervals.pop_front();
         }
-        (self.snapshot, self.tail) = ((snapshot, cx.now), snapshot);
-        let covered = self.steps.partition_point(|(after, _)| *after < snapshot);
-        let mut left = cx.settings.limits.log / TAIL;
-        for (after, bytes) in self.steps.drain(..covered).rev() {
+        self.snapshot = attempt.snapshot.position.index;
+        self.written_at = cx.now;
+        self.frees_space = attempt.frees_space;
+        self.next_deletion = cx.now;
+
+        self.tail = self.snapshot;
+        let covered = self.spans.partition_point(|it| it.after < self.snapshot);
+        let mut left = cx.settings.limits.log / TAIL_DIVISOR;
+        for Span { after, bytes } in self.spans.drain(..covered).rev() {
             if bytes > left {
-                // The entries of a step count as equally large.
+                // The entries of a span are assumed to have equal sizes.
                 self.tail.0 -= (self.tail.0 - after.0).saturating_mul(left).div_ceil(bytes);
                 break;
             }
-            (self.tail, left) = (after, left - bytes);
+            self.tail = after;
+            left -= bytes;
         }
-        (self.frees_space, self.next_deletion) = (frees_space, cx.now);
     }
 
-    /// An entry on the disk is unreadable. Followers get a snapshot instead.
-    pub(crate) fn give_up(&mut self, index: LogIndex) {
+    /// Followers get a snapshot instead of this entry.
+    pub(super) fn entry_is_corrupt(&mut self, index: LogIndex) {
         self.unreadable = self.unreadable.max(index);
     }
 
-    /// Whether a lack of room would make more files go.
-    pub(crate) fn keeps_any(&self) -> bool {
-        self.emptied < self.snapshot.0
+    /// Whether the log has files that the newest snapshot makes unnecessary.
+    pub(super) fn keeps_any(&self) -> bool {
+        self.emptied < self.snapshot
     }
 
-    /// Deletes the entries that need not stay. `followers` are the last entries that they have, or will have with their snapshot.
-    pub(crate) fn trim(
+    /// Deletes the entries that need not stay. `followers` returns the last entry that each follower has, or will have with its snapshot.
+    pub(super) fn trim(
         &mut self,
         cx: &mut Context,
         log: &mut Log,
-        needs_room: bool,
+        is_space_short: bool,
         followers: impl Fn(&Context) -> Vec<LogIndex>,
     ) {
-        let (snapshot, tail) = (self.snapshot.0, self.tail);
+        let (snapshot, tail) = (self.snapshot, self.tail);
         let base = cx.state().log().map_or(snapshot, |log| log.base().index);
-        let empties = needs_room || self.frees_space || self.unreadable > base;
+        let should_empty = is_space_short || self.frees_space || self.unreadable > base;
         let is_due = tail > base && self.next_deletion <= cx.now;
-        if !self.keeps_any() || !empties && !is_due {
+        if !self.keeps_any() || !should_empty && !is_due {
             return;
         }
-        self.next_deletion = cx.now + PAUSE;
-        let oldest = self
-            .earlier
-            .front()
-            .map_or(tail, |(index, _)| *index)
-            .max(base);
+        self.next_deletion = cx.now + DELETION_INTERVAL;
+        let oldest = self.intervals.front().map_or(tail, |it| it.after).max(base);
         let needed = followers(cx)
             .into_iter()
             .filter(|index| *index >= oldest)
             .fold(snapshot, LogIndex::min);
-        let empties = empties && (needed == snapshot || cx.since(self.snapshot.1) >= PAUSE);
-        let on_disk = if empties { snapshot } else { tail.min(needed) };
-        let at = |index| {
-            let term = cx.state().log()?.term_at(index)?;
-            Some((
-                LogPosition { term, index },
-                cx.state().members_at(index)?.clone(),
-            ))
-        };
-        let Some((position, members)) = at(on_disk) else {
+        let empties =
+            should_empty && (needed == snapshot || cx.since(self.written_at) >= GRACE_PERIOD);
+        let index = if empties { snapshot } else { tail.min(needed) };
+        let term = cx.state().log().and_then(|log| log.term_at(index));
+        let Some((term, members)) = term.zip(cx.state().members_at(index).cloned()) else {
             return;
         };
+        let through = LogPosition { term, index };
         if empties {
             self.emptied = snapshot;
-            log.end_segment(position);
+            log.end_segment(through);
         }
-        if empties || is_due && on_disk > base {
-            cx.step(Event::Compacted { through: on_disk });
-            log.delete(position, members, empties);
+        if empties || is_due && index > base {
+            cx.step(Event::Compacted { through: index });
+            log.delete(through, members, empties);
             log.measure_again();
         }
     }

@@ -1,4 +1,6 @@
-//! Snapshots on their way to followers.
+//! Sends snapshots to followers. [`receive`](super::receive) describes the protocol.
+//!
+//! From the offer until the follower has caught up, the leader *pins* the snapshot: it keeps the file, and the entries after it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,45 +16,53 @@ use crate::member::packet::{Channel, Packet};
 use crate::member::replication::frames::{Note, bulk_header};
 use crate::member::replication::links::Links;
 
-/// How long a snapshot stays for a follower that is silent.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a snapshot stays pinned for a follower that is silent.
+const PIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
-pub(crate) struct Uploads {
-    by_follower: BTreeMap<NodeId, Loan>,
-    /// The members whose latest answer showed that they have a log.
+pub(crate) struct Sender {
+    uploads: BTreeMap<NodeId, Upload>,
+    /// The members whose latest response showed that they have a log.
     with_log: BTreeSet<NodeId>,
+    /// Numbers the streams, so that the job results of an abandoned one are ignored.
     attempts: u64,
-    /// How many checks of sent snapshots are under way.
-    checks: usize,
-}
-
-struct Loan {
-    position: LogPosition,
-    until: Duration,
-    upload: Option<Upload>,
-    /// Whether a part was sent, but not all.
-    is_begun: bool,
-    /// How often the follower has asked for the file from its beginning.
-    starts: u32,
+    /// How many sent snapshots are being verified.
+    verifying: usize,
 }
 
 struct Upload {
-    attempt: u64,
-    offset: u64,
-    has_begun: bool,
-    is_reading: bool,
+    position: LogPosition,
+    expires: Duration,
+    state: State,
 }
 
-impl Uploads {
-    /// The snapshots that followers are fetching.
-    pub(crate) fn positions(&self) -> impl Iterator<Item = LogPosition> {
-        self.by_follower.values().map(|loan| loan.position)
+enum State {
+    /// The snapshot was offered, or was sent completely.
+    Pinned,
+    Sending {
+        attempt: u64,
+        offset: u64,
+        step: Step,
+    },
+    /// The link broke, so the follower has a part of the file.
+    Interrupted,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Step {
+    SendHeader,
+    ReadChunk,
+    AwaitChunk,
+}
+
+impl Sender {
+    pub(super) fn pinned(&self) -> impl Iterator<Item = LogPosition> {
+        self.uploads.values().map(|upload| upload.position)
     }
 
     /// The last entry that each follower has, or will have with its snapshot.
-    pub(crate) fn reached(&self, cx: &Context) -> Vec<LogIndex> {
-        let reached = |id| {
+    pub(super) fn follower_positions(&self, cx: &Context) -> Vec<LogIndex> {
+        let position = |id| {
             let progress = cx
                 .progress(id)
                 .filter(|it| cx.is_in_touch(id) && !it.lost_entries)?;
@@ -62,13 +72,11 @@ impl Uploads {
                 SendMode::Snapshot => None,
             }
         };
-        let followers = cx.state().membership().peers_of(cx.id).filter_map(reached);
-        followers
-            .chain(self.positions().map(|position| position.index))
-            .collect()
+        let followers = cx.state().membership().peers_of(cx.id).filter_map(position);
+        followers.chain(self.pinned().map(|it| it.index)).collect()
     }
 
-    pub(crate) fn answered(&mut self, cx: &Context, from: NodeId, result: AppendResult) {
+    pub(crate) fn follower_responded(&mut self, cx: &Context, from: NodeId, result: AppendResult) {
         match result != AppendResult::NoBase && cx.progress(from).is_some_and(|it| !it.lost_entries)
         {
             true => self.with_log.insert(from),
@@ -76,8 +84,8 @@ impl Uploads {
         };
     }
 
-    /// Offers a snapshot, or lets one be written. The follower asks again.
-    pub(crate) fn offer(
+    /// Offers a snapshot, or has a suitable one written. The follower repeats its request until it gets an offer.
+    pub(super) fn offer(
         &mut self,
         cx: &mut Context,
         links: &mut Links,
@@ -85,42 +93,36 @@ impl Uploads {
         to: NodeId,
         at_least: LogPosition,
     ) {
-        if !cx.leads() || self.checks > 0 {
+        if !cx.leads() || self.verifying > 0 {
             return;
         }
-        // After a broken link, a follower goes on with the snapshot of which it has a part.
-        let begun = self
-            .by_follower
-            .get(&to)
-            .filter(|loan| loan.is_begun && loan.position >= at_least);
-        if let Some(&Loan { position, .. }) = begun
-            && cx
-                .state()
-                .members_at(position.index)
-                .is_some_and(|members| self.shows_vote(cx, to, members))
-        {
+        let upload = self.uploads.get(&to);
+        // A follower resumes the snapshot of which it has a part.
+        let resumable = upload.filter(|it| {
+            let members = cx.state().members_at(it.position.index);
+            !matches!(it.state, State::Pinned)
+                && it.position >= at_least
+                && members.is_some_and(|members| self.is_safe_for(cx, to, members))
+        });
+        if let Some(&Upload { position, .. }) = resumable {
             return links.send_note(cx, to, Note::HaveSnapshot { position });
         }
-        let newest = compaction
-            .newest()
-            .filter(|it| it.position >= at_least && self.shows_vote(cx, to, &it.members));
-        let Some(position) = newest.map(|newest| newest.position) else {
-            return compaction.want();
+        let newest = compaction.newest();
+        let newest =
+            newest.filter(|it| it.position >= at_least && self.is_safe_for(cx, to, &it.members));
+        let Some(position) = newest.map(|it| it.position) else {
+            return compaction.request();
         };
-        // The question may be older than the transfer that is under way.
-        if self
-            .by_follower
-            .get(&to)
-            .is_none_or(|loan| loan.upload.is_none())
-        {
-            self.lend(cx, to, position, None);
+        // The request may be older than the stream that is being sent.
+        if !upload.is_some_and(|it| matches!(it.state, State::Sending { .. })) {
+            self.pin(cx, to, position, State::Pinned);
         }
         links.send_note(cx, to, Note::HaveSnapshot { position });
     }
 
-    /// A node without a log refuses a snapshot that names it as a voter: it has lost its disk. A snapshot from before its promotion
-    /// would let it vote again, without the entries that it had acknowledged.
-    fn shows_vote(&self, cx: &Context, id: NodeId, snapshot: &Membership) -> bool {
+    /// A node without a log refuses a snapshot that lists it as a voter, because it must then have lost its disk. A snapshot from
+    /// before its promotion would hide that, and let it vote again without the entries that it had acknowledged.
+    fn is_safe_for(&self, cx: &Context, id: NodeId, snapshot: &Membership) -> bool {
         let votes = |members: &Membership| members.voters().any(|voter| voter == id);
         let state = cx.state();
         // No snapshot can show a promotion that is not committed, and the commit may need this voter.
@@ -128,8 +130,8 @@ impl Uploads {
         votes(snapshot) || !votes(state.membership()) || !is_promoted && self.with_log.contains(&id)
     }
 
-    /// A follower has the bytes before `offset`, and asks for the rest.
-    pub(crate) fn begin(
+    /// Begins to send a snapshot to a follower that has the bytes before `offset`.
+    pub(super) fn begin(
         &mut self,
         cx: &Context,
         compaction: &Compaction,
@@ -137,47 +139,61 @@ impl Uploads {
         position: LogPosition,
         offset: u64,
     ) {
-        let newest = compaction.newest().map(|newest| newest.position);
-        if self.positions().chain(newest).any(|kept| kept == position) {
+        let newest = compaction.newest().map(|it| it.position);
+        if self.pinned().chain(newest).any(|it| it == position) {
             self.attempts += 1;
-            let upload = Some(Upload {
+            let state = State::Sending {
                 attempt: self.attempts,
                 offset,
-                has_begun: false,
-                is_reading: false,
-            });
-            self.lend(cx, to, position, upload);
+                step: Step::SendHeader,
+            };
+            self.pin(cx, to, position, state);
         }
     }
 
-    /// Reads the next piece for each channel that has room.
+    fn pin(&mut self, cx: &Context, to: NodeId, position: LogPosition, state: State) {
+        let expires = cx.now + PIN_TIMEOUT;
+        self.uploads.insert(
+            to,
+            Upload {
+                position,
+                expires,
+                state,
+            },
+        );
+    }
+
+    /// Releases the snapshots that nobody needs, and reads the next chunk for each stream that has send credit.
     pub(crate) fn serve(&mut self, cx: &mut Context, links: &mut Links) {
         let base = cx.state().log().map_or(LogIndex(0), |log| log.base().index);
-        self.by_follower.retain(|id, loan| {
+        self.uploads.retain(|id, upload| {
             let progress = cx.progress(*id).filter(|it| !it.lost_entries);
             if progress.is_some() && cx.is_in_touch(*id) {
-                loan.until = cx.now + PATIENCE;
+                upload.expires = cx.now + PIN_TIMEOUT;
             }
-            let has_arrived = progress
-                .is_some_and(|it| it.mode == SendMode::Stream && it.matched >= loan.position.index);
+            let is_installed = progress.is_some_and(|it| {
+                it.mode == SendMode::Stream && it.matched >= upload.position.index
+            });
             // Without the entries after it, the follower needs a newer snapshot anyway.
-            loan.until > cx.now && !has_arrived && loan.position.index >= base
+            upload.expires > cx.now && !is_installed && upload.position.index >= base
         });
-        for (to, loan) in &mut self.by_follower {
-            if let Some(upload) = loan.upload.as_mut().filter(|upload| !upload.is_reading)
+        for (to, upload) in &mut self.uploads {
+            if let State::Sending {
+                attempt,
+                offset,
+                step,
+            } = &mut upload.state
+                && *step != Step::AwaitChunk
                 && links.request_credit(cx, *to, Channel::Bulk)
             {
-                let (position, offset, limit) = (
-                    loan.position,
-                    upload.offset,
-                    cx.settings.limits.packet as u64,
-                );
-                if !std::mem::replace(&mut upload.has_begun, true) {
+                let (position, offset) = (upload.position, *offset);
+                if *step == Step::SendHeader {
                     links.send(cx, *to, Packet::BulkBegan(bulk_header(position, offset)));
                 }
-                upload.is_reading = true;
+                *step = Step::AwaitChunk;
+                let limit = cx.settings.limits.packet as u64;
                 cx.run(Task::Transfer(
-                    upload.attempt,
+                    *attempt,
                     TransferTask::Read {
                         position,
                         offset,
@@ -188,70 +204,55 @@ impl Uploads {
         }
     }
 
-    pub(crate) fn read(
+    pub(super) fn chunk_read(
         &mut self,
         cx: &mut Context,
         links: &mut Links,
-        attempt: u64,
-        piece: io::Result<Bytes>,
+        read_for: u64,
+        chunk: io::Result<Bytes>,
     ) {
-        let piece = piece.unwrap_or_default();
-        for (to, loan) in &mut self.by_follower {
-            let Some(upload) = loan
-                .upload
-                .as_mut()
-                .filter(|upload| upload.attempt == attempt)
-            else {
-                continue;
+        // A read error ends the stream like the end of the file. The follower then finds that the checksum is wrong.
+        let chunk = chunk.unwrap_or_default();
+        for (to, upload) in &mut self.uploads {
+            let (offset, step) = match &mut upload.state {
+                State::Sending {
+                    attempt,
+                    offset,
+                    step,
+                } if *attempt == read_for => (offset, step),
+                _ => continue,
             };
-            loan.until = cx.now + PATIENCE;
-            (upload.offset, upload.is_reading) = (upload.offset + piece.len() as u64, false);
-            loan.is_begun = !piece.is_empty();
-            if piece.is_empty() {
-                // After an error too: the follower checks the file.
-                loan.upload = None;
-                // A damaged file must not be sent over and over.
-                self.checks += 1;
-                cx.run(Task::Transfer(attempt, TransferTask::Check(loan.position)));
-                return links.send(cx, *to, Packet::BulkEnded { complete: true });
+            upload.expires = cx.now + PIN_TIMEOUT;
+            if !chunk.is_empty() {
+                *offset += chunk.len() as u64;
+                *step = Step::ReadChunk;
+                return links.send(cx, *to, Packet::Bulk(chunk));
             }
-            return links.send(cx, *to, Packet::Bulk(piece));
+            upload.state = State::Pinned;
+            // A corrupt file must not be sent over and over.
+            self.verifying += 1;
+            cx.run(Task::Transfer(
+                read_for,
+                TransferTask::Verify(upload.position),
+            ));
+            return links.send(cx, *to, Packet::BulkEnded { complete: true });
         }
     }
 
-    fn lend(&mut self, cx: &Context, to: NodeId, position: LogPosition, upload: Option<Upload>) {
-        let earlier = self
-            .by_follower
-            .get(&to)
-            .filter(|loan| loan.position == position);
-        let is_start = upload.as_ref().is_some_and(|upload| upload.offset == 0);
-        let loan = Loan {
-            position,
-            until: cx.now + PATIENCE,
-            is_begun: false,
-            starts: earlier.map_or(0, |loan| loan.starts) + u32::from(is_start),
-            upload,
-        };
-        self.by_follower.insert(to, loan);
+    pub(super) fn verified(&mut self) {
+        self.verifying = self.verifying.saturating_sub(1);
     }
 
-    /// Whether a follower could not store its snapshot.
-    pub(crate) fn is_stuck(&self) -> bool {
-        self.by_follower.values().any(|loan| loan.starts > 1)
-    }
-
-    pub(crate) fn checked(&mut self) {
-        self.checks = self.checks.saturating_sub(1);
-    }
-
-    pub(crate) fn broken(&mut self, peer: NodeId) {
-        if let Some(loan) = self.by_follower.get_mut(&peer) {
-            loan.upload.take_if(|upload| upload.has_begun);
+    pub(crate) fn link_broken(&mut self, peer: NodeId) {
+        if let Some(upload) = self.uploads.get_mut(&peer)
+            && matches!(upload.state, State::Sending { step, .. } if step != Step::SendHeader)
+        {
+            upload.state = State::Interrupted;
         }
     }
 
-    pub(crate) fn clear(&mut self) {
-        self.by_follower.clear();
+    pub(crate) fn leadership_lost(&mut self) {
+        self.uploads.clear();
         self.with_log.clear();
     }
 }

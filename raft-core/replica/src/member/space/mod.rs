@@ -1,306 +1,223 @@
-//! Keeps the log from filling the disk.
+//! Keeps the log from filling the disk, and keeps reads and deletions working when the state does.
 //!
-//! Only a new snapshot makes the log shorter, and it must fit beside the old one. So the member keeps *slack*: the room that is left
-//! beside the log and two snapshots, if every entry since the latest one has made the state larger. The reserve is one segment.
+//! Only a snapshot makes the log shorter, and a new snapshot must fit beside the old one. A member that let its log use all free space
+//! could never compact again. So it watches its *headroom*: the space that would be left during the next snapshot. R is the reserve,
+//! the size of one log segment.
 //!
-//! | when | then |
-//! |---|---|
-//! | the slack nears half the reserve | a snapshot is written early, and all entries before it are deleted |
-//! | it is under a quarter | a leader lets requests wait for that snapshot |
-//! | it is under an eighth | a follower drops entries, unless the cluster cannot commit without it |
-//! | even without a log it is under the reserve | the disk is *full*: only commands that shrink the state are taken |
-//! | the disk would hold the leader's snapshot twice, but not beside a follower's outdated files | the follower deletes these first |
+//! | [`Level`] | when | a leader | a follower |
+//! |---|---|---|---|
+//! | `Normal` | | accepts requests | accepts entries |
+//! | `Compact` | headroom under R/2, plus the growth since the last snapshot | takes a snapshot early, and deletes all entries before it | the same |
+//! | `Throttle` | headroom under R/4 | lets requests wait for that snapshot | drops entries until then; the leader sends them again |
+//! | `Full` | the disk cannot hold two snapshots and R, or something did not fit | has clients refuse all but deletions; transfers leadership | tells the leader; without headroom, stores only what the cluster needs it for |
+//!
+//! The invariant is that a deletion can always be committed while a majority has R/32 free, and that R/64 stays free for votes.
+//!
+//! [`policy`] computes the level and the decision about each entry from sizes alone. This file measures those sizes and acts on the
+//! result, and [`peers`] tracks which other members are full. The document `disk-space.md` describes the same for operators.
 
-use std::collections::BTreeMap;
+pub(super) mod peers;
+pub(super) mod policy;
+
 use std::time::Duration;
 
 use raft_core::{AppendEntries, LogIndex, NodeId};
 use tracing::{info, warn};
 
 use super::context::Context;
-use super::io::{News, Notice};
 use super::leadership::LeadershipState;
 use super::markers::Marker;
 use super::replication::frames::Note;
 use super::replication::links::Links;
 use super::replication::log::Log;
-use super::snapshot::compaction::Compaction;
+use peers::{FULL_NOTE_LIFETIME, Peers};
+use policy::{Decision, Level, Usage};
 
-/// After this many election timeouts, a full leader tries again to give way.
-const REST: u32 = 3;
-/// How often a full disk is announced, and how long a follower's announcement counts.
-const REPEAT: Duration = Duration::from_millis(250);
-const VALID: Duration = Duration::from_secs(2);
-/// How often a follower without room lets its leader learn how far it is. Each time the leader sends entries in vain.
-const REPORT: Duration = Duration::from_secs(4);
+/// How often a follower that drops entries still lets the leader learn where its log ends. Each time, the leader resends entries.
+const PROGRESS_REPORT_INTERVAL: Duration = Duration::from_secs(4);
 
 #[derive(Default)]
 pub(crate) struct Space {
-    /// The room for the log and the snapshots. `None` before the first measurement.
-    capacity: Option<u64>,
-    /// The largest size that the next snapshot can have.
-    estimate: u64,
-    /// The last entry that this estimate includes as committed.
-    counted: LogIndex,
-    /// The slack without a log.
-    spare: u64,
-    is_full: bool,
-    needs_room: bool,
-    /// Whether a snapshot or a deletion is going to make room.
-    expects_room: bool,
-    /// The size of the request or the entries that wait for room.
-    awaited: Option<u64>,
-    /// The leader's commit index, and since when later entries wait.
-    uncommitted: Option<(LogIndex, Duration)>,
-    /// When this follower last told how far it is.
-    reported: Duration,
-    full_followers: BTreeMap<NodeId, Duration>,
-    /// Whether this leader can commit only with a full follower.
-    lacks_majority: bool,
-    /// The commit index at the latest tick.
-    earlier_commit: LogIndex,
-    /// The first and the latest of the leader's announcements in a row.
-    full_leader: Option<(Duration, Duration)>,
-    next_announcement: Duration,
-    refused: u64,
-    refused_at: Option<Duration>,
-    gave_way: Option<Duration>,
+    usage: Usage,
+    level: Level,
+    pub(crate) peers: Peers,
+    /// How many requests this member has rejected as the leader, and when it last did.
+    rejected: u64,
+    rejected_at: Option<Duration>,
+    /// On a follower that drops uncommitted entries: the leader's commit index, and since when it has not advanced.
+    blocked_commit: Option<(LogIndex, Duration)>,
+    progress_reported_at: Duration,
 }
 
-/// The fate of a request at a leader.
-pub(crate) enum Admission {
-    Take,
+/// What a leader does with a request.
+pub(crate) enum Verdict {
+    Propose,
     Wait,
-    Refuse,
+    Reject,
 }
 
 impl Space {
-    pub(crate) fn has_room(&self) -> bool {
-        !self.is_full
+    pub(crate) fn level(&self) -> Level {
+        self.level
     }
 
-    /// Whether entries that a snapshot holds should go at once.
-    pub(crate) fn needs_room(&self) -> bool {
-        self.needs_room
+    pub(crate) fn usage(&self) -> &Usage {
+        &self.usage
     }
 
-    /// How many requests were refused for lack of room.
-    pub(crate) fn refused(&self) -> u64 {
-        self.refused
+    pub(crate) fn is_full(&self) -> bool {
+        self.level == Level::Full
     }
 
-    /// The slack after `more` bytes of entries that are not written yet.
-    fn slack(&self, log: &Log, more: u64) -> u64 {
-        let needed = log.bytes() + 2 * self.estimate + 3 * (log.unsynced() as u64 + more);
-        self.capacity
-            .unwrap_or(u64::MAX)
-            .saturating_sub(needed)
-            .min(log.free().saturating_sub(more))
+    /// Whether a member is full, as far as this one knows.
+    pub(crate) fn is_full_at(&self, cx: &Context, id: NodeId) -> bool {
+        self.peers.is_full(id) || id == cx.id && self.is_full()
     }
 
-    /// `keeps_any` tells whether the log has files that the newest snapshot makes needless.
-    pub(crate) fn measure(
-        &mut self,
-        cx: &Context,
-        log: &Log,
-        compaction: &mut Compaction,
-        uncommitted: usize,
-        keeps_any: bool,
-        given: LogIndex,
-    ) {
-        self.counted = given;
-        let (reserve, grown) = (cx.settings.limits.segment(), compaction.grown());
-        let is_settled = !compaction.is_busy() && log.is_measured();
-        self.estimate = compaction.length() + grown + uncommitted as u64;
-        if is_settled {
-            let capacity = log
-                .free()
-                .saturating_add(log.unsynced() as u64 + log.bytes() + compaction.length());
-            self.capacity = Some(capacity);
-        }
-        // Files that stay for followers go before the disk counts as full.
-        let is_final = is_settled && !keeps_any && !compaction.keeps_older();
-        // A request may be larger than the reserve. Another member may have room for it.
-        let has_refused = self.refused_at.is_some_and(|at| cx.since(at) < VALID);
-        let is_stuck = log.is_blocked()
-            || has_refused
-            || compaction.is_discarded()
-            || compaction.has_failed() && self.slack(log, 0) < reserve / 2;
-        self.spare = self
-            .capacity
-            .unwrap_or(u64::MAX)
-            .saturating_sub(2 * compaction.length());
-        self.set_full(
-            cx,
-            is_stuck || self.spare < reserve && (is_final || self.is_full),
-        );
-        self.needs_room = self.is_full
-            || self.spare < reserve
-            || self.slack(log, self.awaited.unwrap_or(0)) < reserve / 2 + grown;
-        let pays = log.bytes() > reserve / 16 || self.awaited.is_some() && grown > 0;
-        if self.needs_room && is_final && (pays || self.is_full && compaction.may_be_smaller(cx)) {
-            compaction.want();
-        }
-        self.expects_room = !compaction.has_failed()
-            && !log.is_blocked()
-            && (!is_final || grown > 0 || uncommitted > 0);
-        self.gave_way = self
-            .gave_way
-            .filter(|at| self.is_full && cx.since(*at) < REST * cx.election_timeout());
+    pub(crate) fn rejected(&self) -> u64 {
+        self.rejected
     }
 
-    /// The leader's snapshot has found no room.
-    pub(crate) fn lacks_room(&mut self, cx: &Context) {
-        self.refused_at = Some(cx.now);
-    }
-
-    /// Whether the disk could go on with a snapshot of this size, without its present files.
-    pub(crate) fn could_keep(&self, cx: &Context, bytes: u64) -> bool {
-        let room = self.capacity.unwrap_or(0);
-        bytes <= room / 2 && bytes + cx.settings.limits.segment() <= room
-    }
-
-    fn set_full(&mut self, cx: &Context, is_full: bool) {
-        let remedy = "free the disk, or delete data: it must hold the state twice";
-        match (std::mem::replace(&mut self.is_full, is_full), is_full) {
+    /// Updates the level from new measurements, and tells clients and peers if a disk is full.
+    pub(crate) fn update(&mut self, cx: &mut Context, links: &mut Links, measured: Usage) {
+        // A request can be larger than the reserve. Counting as full lets a member with more space take over.
+        let has_rejected = self
+            .rejected_at
+            .is_some_and(|at| cx.since(at) < FULL_NOTE_LIFETIME);
+        self.usage = Usage {
+            waiting: self.usage.waiting,
+            has_overflowed: measured.has_overflowed || has_rejected,
+            ..measured
+        };
+        let was_full = self.is_full();
+        self.level = self.usage.level(self.level);
+        let remedy = "free some space or delete data; the disk must hold the state twice";
+        match (was_full, self.is_full()) {
             (false, true) => warn!(event = "disk_full", node = cx.id.0, remedy),
             (true, false) => info!(event = "disk_has_room", node = cx.id.0),
             _ => {}
         }
+        self.peers.update(cx, links, self.is_full());
     }
 
-    /// Lets callers refuse new commands while this member has no room, or no majority has. A command that was never sent has a
-    /// clear answer, and holds up no deletion.
-    pub(crate) fn announce(&mut self, cx: &mut Context, links: &mut Links) {
-        self.full_followers
-            .retain(|_, at| cx.leads() && cx.since(*at) < VALID);
-        let members = cx.state().membership();
-        let has_room = |id: &NodeId| !self.full_followers.contains_key(id) && cx.is_in_touch(*id);
-        self.lacks_majority = !self.full_followers.is_empty()
-            && members.voters().filter(has_room).count() < members.majority();
-        if self.is_full || self.lacks_majority {
-            self.tell_full(cx, links);
-        }
-    }
-
-    fn tell_full(&mut self, cx: &mut Context, links: &mut Links) {
-        if cx.now < self.next_announcement {
-            return;
-        }
-        self.next_announcement = cx.now + REPEAT;
-        cx.notify(Notice::Caller(News::Full));
-        if cx.leads() {
-            for follower in cx.state().membership().peers_of(cx.id).collect::<Vec<_>>() {
-                links.send_note(cx, follower, Note::Full);
-            }
-        } else if let Some(leader) = cx.known_leader() {
-            links.send_note(cx, leader, Note::NoRoom);
-        }
-    }
-
-    /// Decides about a leader's request, which brings its next proposal to `bytes`.
-    pub(crate) fn admit(
-        &mut self,
-        cx: &mut Context,
-        links: &mut Links,
-        log: &Log,
-        bytes: u64,
-        is_first: bool,
-        shrinks: impl Fn() -> bool,
-    ) -> Admission {
-        let limits = cx.settings.limits;
-        self.awaited = None;
-        // A full follower must store all entries before a deletion.
-        if self.lacks_majority && !shrinks() {
-            cx.mark(Marker::MajorityIsFull);
-            self.refused += 1;
-            return Admission::Refuse;
-        }
-        if self.slack(log, bytes) >= limits.segment() / 4 {
-            return Admission::Take;
-        }
-        // A disk that hangs makes no room. The core notices it only by an entry, and then lets another member lead.
-        if log.hangs(cx) && is_first && log.unsynced() == 0 {
-            return Admission::Take;
-        }
-        if self.expects_room || !is_first {
-            self.awaited = Some(bytes);
-            return Admission::Wait;
-        }
-        if log.free() >= limits.floor() / 4 + bytes && shrinks() {
-            cx.mark(Marker::DeletionUsesReserve);
-            return Admission::Take;
-        }
-        self.refused += 1;
-        self.refused_at = Some(cx.now);
-        self.tell_full(cx, links);
-        Admission::Refuse
-    }
-
-    /// Whether a follower looks at a message with `bytes` of entries. The leader repeats a message that is dropped.
-    pub(crate) fn accepts(
+    /// Decides about a request on the leader. `batched` is the size of the requests before it in the same proposal.
+    pub(crate) fn admit_request(
         &mut self,
         cx: &Context,
         log: &Log,
+        batched: u64,
+        bytes: u64,
+        is_deletion: impl Fn() -> bool,
+    ) -> Verdict {
+        let verdict = match self.usage.decide(batched + bytes) {
+            // A full follower would have to store this entry before any later deletion could be committed.
+            _ if self.peers.is_majority_full() && !is_deletion() => {
+                cx.mark(Marker::MajorityIsFull);
+                Verdict::Reject
+            }
+            Decision::Accept => Verdict::Propose,
+            // Only one request at a time may use the reserve.
+            _ if batched > 0 => Verdict::Wait,
+            // A disk that hangs frees no space. The core notices the hang only through an unsynced entry, and then steps down.
+            _ if log.hangs(cx) && log.unsynced() == 0 => Verdict::Propose,
+            Decision::Wait => Verdict::Wait,
+            Decision::AcceptIfEssential if is_deletion() => {
+                cx.mark(Marker::DeletionUsesReserve);
+                Verdict::Propose
+            }
+            Decision::AcceptIfEssential | Decision::Reject => {
+                self.rejected_at = Some(cx.now);
+                Verdict::Reject
+            }
+        };
+        self.rejected += u64::from(matches!(verdict, Verdict::Reject));
+        self.usage.waiting = match verdict {
+            Verdict::Wait => batched + bytes,
+            Verdict::Propose | Verdict::Reject => 0,
+        };
+        verdict
+    }
+
+    /// Whether a follower passes a message with `bytes` of entries to the core. The leader resends what is dropped.
+    pub(crate) fn admit_entries(
+        &mut self,
+        cx: &Context,
+        measured: Usage,
         message: &AppendEntries,
         bytes: u64,
     ) -> bool {
-        let (last, floor) = (cx.state().last_log().index, cx.settings.limits.floor());
-        let follows = message.prev_log.index <= last;
-        let size = if follows {
+        // The core would refuse a message that leaves a gap, and the leader would then resend the dropped entries at once.
+        let leaves_gap = message.prev_log.index > cx.state().last_log().index;
+        let bytes = if leaves_gap {
+            self.usage.waiting
+        } else {
             bytes
-        } else {
-            self.awaited.unwrap_or(0)
         };
-        if size == 0 || message.compacted {
+        if bytes == 0 || message.compacted {
             return true;
         }
-        if self.slack(log, size) >= floor {
-            (self.awaited, self.uncommitted) = (None, None);
+        let decision = measured.decide(bytes);
+        if decision == Decision::Accept {
+            self.usage.waiting = 0;
+            self.blocked_commit = None;
             return true;
         }
-        self.awaited = Some(size);
-        let commit = message.leader_commit;
-        self.uncommitted.take_if(|(earlier, _)| *earlier != commit);
-        if message
-            .prev_log
-            .index
-            .0
-            .saturating_add(message.entries.count.into())
-            > commit.0
-        {
-            self.uncommitted.get_or_insert((commit, cx.now));
-        }
-        // Large entries leave room for a deletion.
-        let left = if size > floor / 8 {
-            floor / 2
-        } else {
-            floor / 6
-        };
-        let is_needed = self
-            .uncommitted
-            .is_some_and(|(_, since)| cx.since(since) >= cx.election_timeout());
-        // A burst of entries would take the room of the snapshot that their commit is going to cause.
-        let has_counted_all = cx.state().commit() <= self.counted && log.unsynced() == 0;
-        let may_exceed = if self.is_full {
-            is_needed
-        } else {
-            has_counted_all
-        };
-        if may_exceed && !self.expects_room && log.free() >= left + size {
+        self.usage.waiting = bytes;
+        // A member that is not full gets here with an entry that is larger than its headroom.
+        let is_essential = self.blocks_commit(cx, message) || !self.is_full();
+        if decision == Decision::AcceptIfEssential && is_essential {
             cx.mark(Marker::FollowerUsesReserve);
             return true;
         }
-        // The leader may have a smaller snapshot by now.
-        let reports = !follows && cx.since(self.reported) >= REPORT;
+        // From the refusal, the leader learns that this member needs a snapshot, which may be smaller by now.
+        let reports = leaves_gap && cx.since(self.progress_reported_at) >= PROGRESS_REPORT_INTERVAL;
         if reports {
-            self.reported = cx.now;
+            self.progress_reported_at = cx.now;
         }
         reports
     }
 
-    /// Whether a majority has room only with this voter. A full member may have no room for the entries that it lacks, and no
-    /// deletion could then be committed.
+    /// Whether the leader has failed for an election timeout to commit the entries that this follower drops.
+    fn blocks_commit(&mut self, cx: &Context, message: &AppendEntries) -> bool {
+        let commit = message.leader_commit;
+        self.blocked_commit
+            .take_if(|(earlier, _)| *earlier != commit);
+        if message.end() > commit {
+            self.blocked_commit.get_or_insert((commit, cx.now));
+        }
+        self.blocked_commit
+            .is_some_and(|(_, since)| cx.since(since) >= cx.election_timeout())
+    }
+
+    /// The leader has announced that it cannot commit writes. A follower that could offers to take over.
+    pub(crate) fn leader_is_full(&mut self, cx: &mut Context, links: &mut Links, leader: NodeId) {
+        // With less headroom it would soon be full too. That is only better than a leader that stays full.
+        let has_plenty = self.usage.headroom(0) >= self.usage.reserve.whole();
+        let has_lasted = self.peers.leader_is_full(cx);
+        if !self.is_full() && (has_plenty || has_lasted) {
+            links.send_note(cx, leader, Note::HasSpace);
+        }
+    }
+
+    /// Accepts a follower's offer to take over, if this leader is still full.
+    pub(crate) fn transfer_leadership(
+        &mut self,
+        cx: &mut Context,
+        leadership: &mut LeadershipState,
+        to: NodeId,
+    ) {
+        if self.is_full()
+            && self.peers.may_transfer(cx)
+            && leadership.transfer(cx, Some(to)).is_ok()
+        {
+            cx.mark(Marker::FullLeaderTransfers);
+            self.peers.transfer_began(cx);
+            info!(event = "giving_way", node = cx.id.0, to = to.0);
+        }
+    }
+
+    /// Whether removing this voter would leave no majority with free space. A full member may be unable to store the entries that it
+    /// is missing, and no deletion could then be committed.
     pub(crate) fn needs_voter(&self, cx: &Context, id: NodeId) -> bool {
         let has_majority = |without: Option<NodeId>| {
             let voters = || {
@@ -309,69 +226,9 @@ impl Space {
                     .voters()
                     .filter(|it| Some(*it) != without)
             };
-            let has_room =
-                |it: &NodeId| self.follower_has_space(*it) && (*it != cx.id || self.has_room());
-            voters().all(|it| has_room(&it))
-                || 2 * voters().filter(has_room).count() > voters().count()
+            let full = voters().filter(|it| self.is_full_at(cx, *it)).count();
+            full == 0 || 2 * full < voters().count()
         };
         has_majority(None) && !has_majority(Some(id))
-    }
-
-    pub(crate) fn tick(&mut self, cx: &Context) {
-        self.earlier_commit = cx.state().commit();
-    }
-
-    /// Whether a majority of the other voters has shown that it can store the committed entries. A follower that lags may turn out to
-    /// be full, and a removal cannot be taken back.
-    pub(crate) fn is_stored_without(&self, cx: &Context, id: NodeId) -> bool {
-        let others = || cx.state().membership().voters().filter(|it| *it != id);
-        let has_entries = |id: &NodeId| {
-            *id == cx.id
-                || cx
-                    .progress(*id)
-                    .is_some_and(|it| it.matched >= self.earlier_commit)
-        };
-        2 * others().filter(has_entries).count() > others().count()
-    }
-
-    pub(crate) fn has_full_follower(&self) -> bool {
-        !self.full_followers.is_empty()
-    }
-
-    pub(crate) fn follower_has_space(&self, follower: NodeId) -> bool {
-        !self.full_followers.contains_key(&follower)
-    }
-
-    pub(crate) fn follower_is_full(&mut self, cx: &Context, follower: NodeId) {
-        self.full_followers.insert(follower, cx.now);
-    }
-
-    /// A follower that has room offers to take over.
-    pub(crate) fn leader_is_full(&mut self, cx: &mut Context, links: &mut Links, leader: NodeId) {
-        cx.notify(Notice::Caller(News::Full));
-        let recent = self
-            .full_leader
-            .filter(|(_, latest)| cx.since(*latest) < VALID);
-        let first = recent.map_or(cx.now, |(first, _)| first);
-        self.full_leader = Some((first, cx.now));
-        // With less, it would soon hand the leadership back. That is better only than a leader that stays full.
-        let has_plenty = self.spare >= cx.settings.limits.segment() / 2 * 3;
-        if self.has_room() && (has_plenty || cx.since(first) >= REST * cx.election_timeout()) {
-            links.send_note(cx, leader, Note::HasRoom);
-        }
-    }
-
-    /// Gives way to a follower that has room, if this leader still has none.
-    pub(crate) fn give_way(
-        &mut self,
-        cx: &mut Context,
-        leadership: &mut LeadershipState,
-        to: NodeId,
-    ) {
-        if self.is_full && self.gave_way.is_none() && leadership.transfer(cx, Some(to)).is_ok() {
-            cx.mark(Marker::FullLeaderTransfers);
-            self.gave_way = Some(cx.now);
-            info!(event = "giving_way", node = cx.id.0, to = to.0);
-        }
     }
 }

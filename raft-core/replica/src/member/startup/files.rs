@@ -211,7 +211,7 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
             log,
             snapshots: Snapshots(self.dir),
             incoming: None,
-            floor: self.settings.limits.floor() / 8,
+            floor: self.settings.limits.reserve().votes(),
         })
     }
 

@@ -9,8 +9,7 @@ use tracing::{info, warn};
 use super::cause::Cause;
 use super::stats::LogStatus;
 use crate::member::context::Context;
-use crate::member::io::Input;
-use crate::member::packet::{Channel, LinkEvent};
+use crate::member::packet::Channel;
 use crate::member::replication::frames::Note;
 use crate::member::replication::links::Links;
 use crate::member::space::Space;
@@ -44,23 +43,18 @@ fn is_term_committed(cx: &Context) -> bool {
 }
 
 impl Health {
-    /// Sees each input before its owner does.
-    pub(crate) fn observe(&mut self, cx: &Context, input: &Input) {
-        match *input {
-            Input::Link {
-                peer,
-                event: LinkEvent::Blocked(cause),
-            } => match cause {
-                Some(cause) => _ = self.blocked.insert(peer, cause),
-                None => _ = self.blocked.remove(&peer),
-            },
-            // The leader's stream works, so its verdict would arrive.
-            Input::Packet { from: peer, .. }
-            | Input::Link {
-                peer,
-                event: LinkEvent::Receiving,
-            } if cx.state().leader() == Some(peer) => self.stalled = Duration::ZERO,
-            _ => {}
+    /// The transport cannot serve a peer, or can again.
+    pub(crate) fn set_blocked(&mut self, peer: NodeId, cause: Option<Cause>) {
+        match cause {
+            Some(cause) => self.blocked.insert(peer, cause),
+            None => self.blocked.remove(&peer),
+        };
+    }
+
+    /// Bytes have arrived on a peer's stream. If that is the leader's, it would report any problem itself.
+    pub(crate) fn stream_received(&mut self, cx: &Context, from: NodeId) {
+        if cx.state().leader() == Some(from) {
+            self.stalled = Duration::ZERO;
         }
     }
 
@@ -123,7 +117,7 @@ impl Health {
     fn trouble(&self, cx: &Context, space: &Space, id: NodeId) -> Option<Cause> {
         if cx.gate.is_fenced(id) || cx.progress(id).is_some_and(|it| it.lost_entries) {
             Some(Cause::EntriesLost)
-        } else if !space.follower_has_space(id) || id == cx.id && !space.has_room() {
+        } else if space.is_full_at(cx, id) {
             Some(Cause::DiskFull)
         } else {
             self.blocked.get(&id).copied()

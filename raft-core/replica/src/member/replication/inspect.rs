@@ -1,0 +1,120 @@
+//! The accessors of [`Replication`], and the check of its invariants.
+
+use raft_core::{LogIndex, LogPosition, NodeId};
+
+use super::Replication;
+use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
+use crate::member::membership::changes;
+use crate::member::status::stats::LogStatus;
+
+impl Replication {
+    /// Whether the member reads from its streams. A follower stops while its disk or its state machine is behind, which slows the leader.
+    pub(crate) fn accepts_streams(&self, cx: &Context) -> bool {
+        let waiting = match self.replay.is_under_way() {
+            true => self.log.entries().bytes(),
+            false => self.log.unsynced(),
+        };
+        let backlog = (waiting + self.applier.backlog()).max(self.snapshots.receiver.unwritten());
+        !cx.node.is_stalled(cx.now) && (cx.leads() || backlog < cx.settings.limits.backlog)
+    }
+
+    pub(crate) fn follower_has_space(&self, follower: NodeId) -> bool {
+        !self.space.peers.is_full(follower)
+    }
+
+    /// `None` for a placeholder, whose record is older than its position.
+    pub(crate) fn committed_record(&self, after: LogIndex) -> Option<(LogIndex, Vec<u8>)> {
+        let is_new = self.directory.is_committed(LogIndex(after.0 + 1));
+        (is_new && self.snapshots.has_state()).then(|| self.directory.committed_record())
+    }
+
+    /// The last entry that is known to be committed. The position of a placeholder may never have been.
+    pub(crate) fn committed(&self) -> Option<LogPosition> {
+        let position = self.log.commit.max(self.applier.given());
+        self.snapshots.has_state().then_some(position)
+    }
+
+    pub(crate) fn applied(&self) -> LogIndex {
+        self.applier.applied().through
+    }
+
+    pub(crate) fn is_installing(&self) -> bool {
+        self.log.is_installing()
+    }
+
+    pub(crate) fn is_removed(&self) -> bool {
+        self.directory.is_removed()
+    }
+
+    /// `is_settled` means that the member has carried out all actions of the core, except those that wait for a write of the log.
+    pub(crate) fn check(&self, cx: &Context, is_settled: bool) -> Result<(), Violation> {
+        let (state, given, last) = (cx.state(), self.applier.given(), self.log.entries().last());
+        self.log.entries().check()?;
+        self.requests.check()?;
+        self.directory.check(last.index)?;
+        ensure(
+            self.applied() <= given.index,
+            "the state machine applies only entries that it was given",
+        )?;
+        ensure(
+            given.index <= state.commit(),
+            "the state machine is given only committed entries",
+        )?;
+        ensure(
+            self.log.commit.index <= state.commit(),
+            "only a committed entry is stored as committed",
+        )?;
+        ensure(
+            self.snapshots.has_state() || !cx.leads(),
+            "a member without its state does not lead",
+        )?;
+        if !is_settled || self.log.is_installing() || self.log.unsynced() > 0 {
+            return Ok(());
+        }
+        ensure(
+            last == state.last_log(),
+            "the member and the core have the same last entry",
+        )?;
+        let base = state.log().map_or(LogIndex(0), |log| log.base().index);
+        ensure(
+            base <= self
+                .snapshots
+                .compaction
+                .position()
+                .unwrap_or_default()
+                .index,
+            "a snapshot holds all deleted entries",
+        )
+    }
+
+    pub(crate) fn memory(&self) -> usize {
+        let entries = self.log.entries().bytes() + self.log.entries().old.bytes();
+        self.send_queues.memory()
+            + entries
+            + self.log.unsynced()
+            + self.requests.bytes()
+            + self.snapshots.receiver.unwritten()
+    }
+
+    pub(crate) fn status(&self, cx: &Context) -> LogStatus {
+        let status = LogStatus {
+            last: cx.state().last_log().index,
+            commit: cx.state().commit(),
+            applied: self.applier.applied().through,
+            snapshot: self
+                .snapshots
+                .compaction
+                .newest()
+                .map_or(LogIndex(0), |newest| newest.position.index),
+            bytes: self.log.bytes(),
+            has_room: !self.space.is_full(),
+            sync_seconds: self.log.syncs(),
+            refused: self.space.rejected(),
+            removed: self.is_removed(),
+            members: changes::members(cx, &self.directory),
+            ..LogStatus::default()
+        };
+        self.health.complete(cx, &self.space, status)
+    }
+}

@@ -1,0 +1,119 @@
+//! Which other members are full, and the announcements by which they find out.
+//!
+//! A full member repeats its announcement, and an announcement expires. So a lost one does no harm, and none has to be withdrawn.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft_core::{LogIndex, NodeId};
+
+use crate::member::context::Context;
+use crate::member::io::{News, Notice};
+use crate::member::replication::frames::Note;
+use crate::member::replication::links::Links;
+
+const FULL_NOTE_INTERVAL: Duration = Duration::from_millis(250);
+pub(super) const FULL_NOTE_LIFETIME: Duration = Duration::from_secs(2);
+/// In election timeouts: how long a full leader waits between two transfers, and how long a follower with little headroom waits
+/// before it offers to take over.
+const TRANSFER_DELAY: u32 = 3;
+
+#[derive(Default)]
+pub(crate) struct Peers {
+    /// On the leader: when each follower last said that it is full.
+    full_followers: BTreeMap<NodeId, Duration>,
+    /// On the leader: whether it can commit only with the help of a full follower.
+    is_majority_full: bool,
+    /// On the leader: its commit index at the latest tick.
+    earlier_commit: LogIndex,
+    /// On a follower: the current series of announcements by the leader.
+    full_leader: Option<Series>,
+    next_announcement: Duration,
+    next_transfer: Duration,
+}
+
+#[derive(Clone, Copy)]
+struct Series {
+    first: Duration,
+    latest: Duration,
+}
+
+impl Peers {
+    pub(crate) fn is_full(&self, follower: NodeId) -> bool {
+        self.full_followers.contains_key(&follower)
+    }
+
+    pub(crate) fn is_any_full(&self) -> bool {
+        !self.full_followers.is_empty()
+    }
+
+    pub(super) fn is_majority_full(&self) -> bool {
+        self.is_majority_full
+    }
+
+    pub(crate) fn follower_is_full(&mut self, cx: &Context, follower: NodeId) {
+        self.full_followers.insert(follower, cx.now);
+    }
+
+    /// Returns whether the leader has been full for so long that any follower with free space should take over.
+    pub(super) fn leader_is_full(&mut self, cx: &mut Context) -> bool {
+        cx.notify(Notice::Caller(News::Full));
+        let series = self
+            .full_leader
+            .filter(|it| cx.since(it.latest) < FULL_NOTE_LIFETIME);
+        let first = series.map_or(cx.now, |it| it.first);
+        self.full_leader = Some(Series {
+            first,
+            latest: cx.now,
+        });
+        cx.since(first) >= TRANSFER_DELAY * cx.election_timeout()
+    }
+
+    /// Makes clients refuse new writes while this member or a majority is full. A command that is refused before it is sent has a clear
+    /// outcome, and does not hold up the deletions behind it in its session.
+    pub(super) fn update(&mut self, cx: &mut Context, links: &mut Links, is_full: bool) {
+        self.full_followers
+            .retain(|_, at| cx.leads() && cx.since(*at) < FULL_NOTE_LIFETIME);
+        let members = cx.state().membership();
+        let can_store = |id: &NodeId| !self.is_full(*id) && cx.is_in_touch(*id);
+        self.is_majority_full =
+            self.is_any_full() && members.voters().filter(can_store).count() < members.majority();
+        if !is_full && !self.is_majority_full || cx.now < self.next_announcement {
+            return;
+        }
+        self.next_announcement = cx.now + FULL_NOTE_INTERVAL;
+        cx.notify(Notice::Caller(News::Full));
+        if cx.leads() {
+            for follower in cx.state().membership().peers_of(cx.id).collect::<Vec<_>>() {
+                links.send_note(cx, follower, Note::Full);
+            }
+        } else if let Some(leader) = cx.known_leader() {
+            links.send_note(cx, leader, Note::FollowerIsFull);
+        }
+    }
+
+    pub(super) fn may_transfer(&self, cx: &Context) -> bool {
+        self.next_transfer <= cx.now
+    }
+
+    pub(super) fn transfer_began(&mut self, cx: &Context) {
+        self.next_transfer = cx.now + TRANSFER_DELAY * cx.election_timeout();
+    }
+
+    pub(crate) fn tick(&mut self, cx: &Context) {
+        self.earlier_commit = cx.state().commit();
+    }
+
+    /// Whether a majority of the voters other than `id` has shown that it can store the committed entries. A follower that lags may
+    /// turn out to be full, and a removal cannot be undone.
+    pub(crate) fn is_stored_without(&self, cx: &Context, id: NodeId) -> bool {
+        let others = || cx.state().membership().voters().filter(|it| *it != id);
+        let has_entries = |id: &NodeId| {
+            *id == cx.id
+                || cx
+                    .progress(*id)
+                    .is_some_and(|it| it.matched >= self.earlier_commit)
+        };
+        2 * others().filter(has_entries).count() > others().count()
+    }
+}

@@ -1,0 +1,218 @@
+//! The disk-space policy: pure functions from measured sizes to decisions. The [parent module](super) has it as a table.
+
+/// The free space that a member keeps for different purposes. All of it derives from the size of one log segment.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Reserve(pub(crate) u64);
+
+impl Reserve {
+    /// A disk is full unless it can hold two snapshots and this much.
+    pub(crate) fn whole(self) -> u64 {
+        self.0
+    }
+
+    /// With less headroom, a member compacts early.
+    fn compact(self) -> u64 {
+        self.0 / 2
+    }
+
+    /// With less headroom, new entries wait for that compaction.
+    fn throttle(self) -> u64 {
+        self.0 / 4
+    }
+
+    /// Stays free for deletions, which must be logged before they can free anything.
+    pub(crate) fn deletions(self) -> u64 {
+        self.0 / 32
+    }
+
+    /// Stays free for the state file. Neither the log nor a snapshot may use it, because a member that cannot store a vote must stop.
+    pub(crate) fn votes(self) -> u64 {
+        self.0 / 64
+    }
+}
+
+/// How scarce free space is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Level {
+    #[default]
+    Normal,
+    /// The member takes a snapshot early, and keeps no entries for followers that lag.
+    Compact,
+    /// In addition, new entries wait for that snapshot.
+    Throttle,
+    /// Clients may only read and delete.
+    Full,
+}
+
+/// What happens to a new entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Decision {
+    Accept,
+    /// Compaction is going to free space.
+    Wait,
+    /// It fits only into the reserve. That is for deletions, and for entries that the cluster cannot commit without this member.
+    AcceptIfEssential,
+    Reject,
+}
+
+/// What a member can do to get more space.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Cleanup {
+    /// Files are being written or deleted, or are kept only for followers. The capacity may be larger than it seems.
+    #[default]
+    Pending,
+    /// Only a new snapshot can free more.
+    Done,
+    /// The latest snapshot could not be written.
+    Failed,
+}
+
+/// The measurements that the policy decides on. Sizes are in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Usage {
+    pub(crate) reserve: Reserve,
+    /// What the log and the snapshots may use: the free space plus their own files.
+    pub(crate) capacity: u64,
+    pub(crate) free: u64,
+    /// The size of the log's files.
+    pub(crate) log: u64,
+    /// The size of the newest snapshot.
+    pub(crate) snapshot: u64,
+    /// The size of the entries that the next snapshot will add to it.
+    pub(crate) growth: u64,
+    /// The size of the entries that are not on disk yet.
+    pub(crate) unsynced: u64,
+    /// The size of the entries that were last turned away and will be sent again, or zero.
+    pub(crate) waiting: u64,
+    pub(crate) cleanup: Cleanup,
+    /// Whether something that the member must store has just failed to fit: entries, a request or the leader's snapshot.
+    pub(crate) has_overflowed: bool,
+}
+
+impl Usage {
+    /// The space that would be left during the next snapshot, after `incoming` more bytes of entries.
+    ///
+    /// This assumes the worst case, in which every entry makes the state larger. An entry then counts three times: in the log, in the
+    /// next snapshot, and in the one after it, which is written before its predecessor is deleted.
+    pub(crate) fn headroom(&self, incoming: u64) -> u64 {
+        let needed = self.log + 2 * (self.snapshot + self.growth) + 3 * (self.unsynced + incoming);
+        let headroom = self.capacity.saturating_sub(needed);
+        headroom.min(self.free.saturating_sub(incoming))
+    }
+
+    /// A state that does not fit twice makes the disk full only after the cleanup, and from then on until it fits.
+    pub(crate) fn level(&self, previous: Level) -> Level {
+        let (reserve, headroom) = (self.reserve, self.headroom(self.waiting));
+        let state_fits = self.capacity.saturating_sub(2 * self.snapshot) >= reserve.whole();
+        let is_certain = self.cleanup != Cleanup::Pending || previous == Level::Full;
+        let cannot_compact = self.cleanup == Cleanup::Failed && headroom < reserve.compact();
+        if self.has_overflowed || cannot_compact || !state_fits && is_certain {
+            Level::Full
+        } else if headroom < reserve.throttle() {
+            Level::Throttle
+        } else if headroom < reserve.compact() + self.growth || !state_fits {
+            Level::Compact
+        } else {
+            Level::Normal
+        }
+    }
+
+    /// Decides about new entries of this size. Leaders and followers use the same rule.
+    pub(crate) fn decide(&self, bytes: u64) -> Decision {
+        let reserve = self.reserve;
+        let will_free_space = match self.cleanup {
+            Cleanup::Pending => true,
+            Cleanup::Done => self.growth + self.unsynced > 0,
+            Cleanup::Failed => false,
+        };
+        // Large entries must leave the space for a deletion that comes after them.
+        let is_small = bytes <= reserve.deletions() - reserve.votes();
+        let must_stay_free = match is_small {
+            true => reserve.votes(),
+            false => reserve.deletions(),
+        };
+        if self.headroom(bytes) >= reserve.throttle() {
+            Decision::Accept
+        } else if will_free_space {
+            Decision::Wait
+        } else if self.free >= bytes + must_stay_free {
+            Decision::AcceptIfEssential
+        } else {
+            Decision::Reject
+        }
+    }
+
+    /// Whether the member could work with a snapshot of this size if it deleted its own files.
+    pub(crate) fn could_hold(&self, snapshot: u64) -> bool {
+        snapshot <= self.capacity / 2 && snapshot + self.reserve.whole() <= self.capacity
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Cleanup::{Done, Failed, Pending};
+    use super::Decision::{Accept, AcceptIfEssential, Reject, Wait};
+    use super::Level::{Compact, Full, Normal, Throttle};
+    use super::*;
+
+    /// A disk of 1,000 bytes with a reserve of 128.
+    fn usage(snapshot: u64, log: u64, growth: u64, cleanup: Cleanup) -> Usage {
+        Usage {
+            reserve: Reserve(128),
+            capacity: 1_000,
+            free: 1_000 - snapshot - log,
+            log,
+            snapshot,
+            growth,
+            cleanup,
+            ..Usage::default()
+        }
+    }
+
+    #[test]
+    fn each_level_begins_at_its_threshold() {
+        // The snapshot, the log, the growth, the cleanup, the previous level and the new one.
+        for (snapshot, log, growth, cleanup, previous, level) in [
+            (400, 136, 0, Done, Normal, Normal),
+            (400, 137, 0, Done, Normal, Compact),
+            (400, 34, 34, Done, Normal, Normal),
+            (400, 35, 35, Done, Normal, Compact),
+            (400, 168, 0, Done, Normal, Compact),
+            (400, 169, 0, Done, Normal, Throttle),
+            (400, 136, 0, Failed, Normal, Normal),
+            (400, 137, 0, Failed, Normal, Full),
+            (436, 0, 0, Done, Full, Normal),
+            (437, 0, 0, Done, Normal, Full),
+            (437, 0, 0, Pending, Normal, Compact),
+            (437, 0, 0, Pending, Full, Full),
+        ] {
+            let usage = usage(snapshot, log, growth, cleanup);
+            assert_eq!(usage.level(previous), level, "{usage:?}");
+        }
+        let mut roomy = usage(0, 0, 0, Done);
+        roomy.waiting = 400;
+        assert_eq!(roomy.level(Normal), Throttle);
+        roomy.has_overflowed = true;
+        assert_eq!(roomy.level(Normal), Full);
+    }
+
+    #[test]
+    fn an_entry_is_accepted_waits_or_uses_the_reserve() {
+        // The snapshot, the growth, the cleanup, the size of the entry and the decision.
+        for (snapshot, growth, cleanup, bytes, decision) in [
+            (400, 0, Done, 56, Accept),
+            (400, 0, Done, 57, AcceptIfEssential),
+            (400, 0, Pending, 57, Wait),
+            (400, 1, Done, 57, Wait),
+            (400, 1, Failed, 57, AcceptIfEssential),
+            (900, 0, Done, 96, AcceptIfEssential),
+            (900, 0, Done, 97, Reject),
+            // A small deletion fits after the largest entry.
+            (996, 0, Done, 2, AcceptIfEssential),
+            (996, 0, Done, 3, Reject),
+        ] {
+            let usage = usage(snapshot, growth, growth, cleanup);
+            assert_eq!(usage.decide(bytes), decision, "{bytes} bytes, {usage:?}");
+        }
+    }
+}

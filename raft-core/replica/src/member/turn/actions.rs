@@ -1,0 +1,71 @@
+//! Carries out the actions of the core.
+
+use raft_core::trace::What;
+use raft_core::{Action, DropReason, Leadership, LogAction, Message, Next, Report};
+
+use super::Member;
+use crate::member::context::Contents;
+use crate::member::packet::Packet;
+
+impl Member {
+    pub(super) fn carry_out(&mut self, next: Next<Contents>) {
+        let action = match &next {
+            Next::CarryOut(action) => Some(*action),
+            Next::Write(append, _) => Some(Action::Log(LogAction::Append(*append))),
+            Next::Sync | Next::Wait(_) => None,
+        };
+        if let Some(action) = action {
+            self.carry_out_election_part(action);
+        }
+        let Some(log) = &mut self.log else {
+            return;
+        };
+        let (cx, state_writer) = (&mut self.cx, &mut self.state_writer);
+        if let Err(failure) = log.replication.carry_out(cx, next, state_writer) {
+            return self.stop(Err(failure));
+        }
+        match action {
+            Some(Action::Leadership(Leadership::Gained { .. })) => log.admission.wake(),
+            Some(Action::Report(Report::EntriesLost { follower })) => {
+                log.admission.entries_lost(cx, follower)
+            }
+            Some(Action::Report(Report::Dropped {
+                reason: DropReason::CommittedConflict,
+                ..
+            })) => {
+                log.update_admission();
+                let new = log.admission.conflict_found(cx, state_writer);
+                self.replace_core(new);
+            }
+            _ => {}
+        }
+    }
+
+    /// The part of an action that does not need a log.
+    ///
+    /// Changes of leadership and of the commit index are published at once. The next action may tell a peer that the lease has ended
+    /// or that an entry is committed, and local readers must not act on an older view after that.
+    fn carry_out_election_part(&mut self, action: Action) {
+        let cx = &mut self.cx;
+        cx.trace(|| What::Action(action));
+        match action {
+            Action::Persist(state) => self.state_writer.persist(cx, state),
+            Action::Log(LogAction::Commit { through }) => self.publisher.committed(cx, through),
+            Action::Send {
+                message: Message::AppendEntries(_),
+                ..
+            }
+            | Action::Log(_)
+            | Action::Timer(_) => {}
+            Action::Send { to, message } => cx.send(to, Packet::Message(message)),
+            Action::Leadership(change) => {
+                self.leadership.carry_out(cx, change);
+                self.publish();
+            }
+            Action::Report(report) => {
+                self.leadership.report(&action);
+                self.counters.report(cx, report);
+            }
+        }
+    }
+}

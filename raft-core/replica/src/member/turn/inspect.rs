@@ -1,0 +1,164 @@
+//! The accessors of a member, and the check of its invariants.
+
+use std::fmt;
+
+use raft_core::{LogIndex, NodeId, State};
+
+use super::{Member, Phase, WithLog};
+use crate::files::MAX_TERM;
+use crate::member::invariants::{Violation, ensure};
+use crate::member::leadership::contacts::Contact;
+use crate::member::markers;
+use crate::member::replication::Replication;
+use crate::member::settings::Settings;
+use crate::member::status::stats::{LogStatus, Stats};
+use crate::member::status::view::View;
+
+impl Member {
+    /// Checks the invariants, which hold whenever [`next`](Member::next) has returned [`Wait`](crate::member::Output::Wait). Debug
+    /// builds do this after each turn.
+    ///
+    /// # Errors
+    ///
+    /// The first invariant that is violated.
+    pub fn check(&self) -> Result<(), Violation> {
+        let (cx, view) = (&self.cx, self.view());
+        let (state, (stored, _)) = (cx.state(), self.state_writer.persisted_state());
+        ensure(
+            state.check(&cx.settings.config).is_ok(),
+            "the core keeps its invariants",
+        )?;
+        ensure(
+            stored.current_term <= MAX_TERM,
+            "the next start accepts the stored term",
+        )?;
+        ensure(
+            view.term <= stored.current_term,
+            "the published term is stored",
+        )?;
+        self.inbox.check()?;
+        let is_settled =
+            matches!(self.phase(), Phase::Running | Phase::Installing) && cx.node.is_idle();
+        if is_settled {
+            ensure(
+                stored == state.hard_state(),
+                "the term and the vote are stored",
+            )?;
+            let leads_in = |term| cx.leads() && term == state.current_term();
+            ensure(
+                view.tenure.is_none_or(|it| leads_in(it.term)),
+                "only a leader publishes a tenure",
+            )?;
+        }
+        let Some(log) = &self.log else {
+            return Ok(());
+        };
+        log.admission.check(cx)?;
+        log.replication.check(cx, is_settled)
+    }
+
+    /// The settings.
+    pub fn settings(&self) -> &Settings {
+        &self.cx.settings
+    }
+
+    /// The state of the core. It may be ahead of what is on disk.
+    pub fn state(&self) -> &State {
+        self.cx.state()
+    }
+
+    /// The view that was published last.
+    pub fn view(&self) -> &View {
+        self.publisher.view()
+    }
+
+    /// The disk id: a random number that identifies the data directory. It changes when the member starts over as a new disk. `None`
+    /// without a log.
+    pub fn disk(&self) -> Option<u64> {
+        Some(self.log.as_ref()?.admission.disk_identity().disk_id().0)
+    }
+
+    /// The cluster id, which distinguishes separate bootstraps of clusters with the same name. `None` until this member is admitted to
+    /// a cluster that has one.
+    #[doc(alias = "cluster_id")]
+    pub fn identity(&self) -> Option<u64> {
+        self.cx.gate.cluster_id().filter(|_| self.is_admitted())
+    }
+
+    /// The initial members, which bootstrapped the cluster. Empty on a member that has not joined yet.
+    #[doc(alias = "initial_members")]
+    pub fn founders(&self) -> Vec<NodeId> {
+        match self.replication() {
+            Some(replication) => replication.directory.initial_members().to_vec(),
+            None => self.state().membership().voters().collect(),
+        }
+    }
+
+    /// The address at which the others reach this member, from its settings or else from the log.
+    pub fn address(&self) -> Option<&str> {
+        let stored = || self.replication()?.directory.stored(self.cx.id);
+        let configured = self.cx.settings.address.as_ref();
+        configured.or_else(stored).map(String::as_str)
+    }
+
+    /// When a peer was last heard from, and how it responds to heartbeats. `None` if no message has come from it.
+    pub fn contact(&self, peer: NodeId) -> Option<&Contact> {
+        self.leadership.contacts.get(peer)
+    }
+
+    /// The size of the entries, requests and packets that the member holds in memory, in bytes. This iterates over entries.
+    pub fn memory(&self) -> usize {
+        self.inbox.bytes() + self.replication().map_or(0, Replication::memory)
+    }
+
+    /// For the simulator: the names of the rare branches, and a bit for each one that this member has taken. Not a stable interface.
+    #[doc(hidden)]
+    pub fn markers(&self) -> (&'static [&'static str], u64) {
+        (markers::NAMES, self.cx.markers.get())
+    }
+
+    /// For the simulator: the last committed entry if it is later than `after`, and the encoded addresses and incarnations as of it.
+    #[doc(hidden)]
+    pub fn committed_record(&self, after: LogIndex) -> Option<(LogIndex, Vec<u8>)> {
+        self.replication()?.committed_record(after)
+    }
+
+    /// Counters and sizes, for a status or for metrics.
+    pub fn stats(&self) -> Stats {
+        Stats {
+            paused: self.is_paused,
+            fit: self.is_fit,
+            waits_for_host: self.leadership.waits_for_host(),
+            elections: self.counters.elections,
+            leader_changes: self.counters.leader_changes,
+            sync_seconds: self.state_writer.syncs,
+            log: self.log.as_ref().map(|log| self.log_status(log)),
+        }
+    }
+
+    fn log_status(&self, log: &WithLog) -> LogStatus {
+        let cx = &self.cx;
+        let has_lost_entries = |id: &NodeId| {
+            cx.gate.is_fenced(*id) || cx.progress(*id).is_some_and(|it| it.lost_entries)
+        };
+        LogStatus {
+            waits_for: log.admission.waits_for(cx, &log.replication.directory),
+            lost: cx
+                .state()
+                .membership()
+                .iter()
+                .filter(has_lost_entries)
+                .collect(),
+            ..log.replication.status(cx)
+        }
+    }
+}
+
+impl fmt::Debug for Member {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Member")
+            .field("id", &self.cx.id)
+            .field("view", self.view())
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,473 @@
+//! [`Member`] itself: the loop that decides what to do next.
+//!
+//! A *turn* lasts from one [`Output::Wait`] to the next. In each step of a turn the member does the most urgent thing that its
+//! [`Phase`] allows. The phases are how it keeps its ordering invariants whichever threads run its jobs: while a vote is not durable,
+//! for example, it sends nothing at all.
+//!
+//! `route.rs` delivers each input to the component that owns it, `actions.rs` carries out the actions of the core, and `inspect.rs`
+//! has the accessors and the invariants.
+
+mod actions;
+mod inspect;
+mod route;
+
+use std::time::Duration;
+
+use raft_core::trace::What;
+use raft_core::{Event, HardState, Leadership, LostReason, Node};
+use rand_core::Rng;
+
+use super::context::{Context, Core};
+use super::error::{Failure, OpenError};
+use super::identity::{Admission, NewCore};
+use super::inbox::Inbox;
+use super::io::{Input, Notice, Output};
+use super::jobs::state_writer::StateWriter;
+use super::jobs::{Done, Finished};
+use super::leadership::LeadershipState;
+use super::packet::{Channel, LinkOrder, Peer};
+use super::random::Random;
+use super::replication::Replication;
+use super::settings::Settings;
+use super::startup::contents::{DiskContents, LogContents, stored};
+use super::status::counters::Counters;
+use super::status::publisher::Publisher;
+use super::status::view::Tenure;
+
+/// Housekeeping has no timers of its own, and relies on a turn at least this often.
+const LONGEST_WAIT: Duration = Duration::from_secs(1);
+
+/// A complete Raft node without I/O. See the [module](super) for the loop that drives it.
+pub struct Member {
+    cx: Context,
+    inbox: Inbox,
+    state_writer: StateWriter,
+    leadership: LeadershipState,
+    counters: Counters,
+    publisher: Publisher,
+    /// `None` if the member only elects a leader.
+    log: Option<Box<WithLog>>,
+    /// Whether the operator has paused the member, and whether its health check passes. It campaigns only if unpaused and fit.
+    is_paused: bool,
+    is_fit: bool,
+    next_tick: Duration,
+    /// Whether anything has happened since the latest [`Replication::serve`].
+    needs_serving: bool,
+    has_stopped: bool,
+}
+
+/// The components that only a member with a log has.
+struct WithLog {
+    replication: Replication,
+    admission: Admission,
+    /// The template for a new log, in case the member starts over as a new disk.
+    empty_log: LogContents,
+}
+
+/// What a member may do at the moment. If several phases apply, the first one counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// It has returned [`Output::Stop`], and does nothing more.
+    Stopped,
+    /// The state file is being written. Nothing else happens, because any output could depend on the new term or vote.
+    Persisting,
+    /// The disk is empty or was given up, and no cluster has admitted it. The member only exchanges handshakes and serves its driver.
+    NotAdmitted,
+    /// The log is being reset to follow a snapshot. The core's actions wait, because they may acknowledge that snapshot.
+    Installing,
+    /// A sync of the log takes too long. The member falls silent, so that another one becomes the leader.
+    Stalled,
+    Running,
+}
+
+impl Phase {
+    /// Whether the member looks at this input now. Other inputs stay in the inbox.
+    fn accepts(self, input: &Input) -> bool {
+        match (self, input) {
+            (Phase::Stopped, _) => false,
+            (Phase::NotAdmitted | Phase::Stalled | Phase::Running, _)
+            | (_, Input::Done(Done(Finished::Failed(_))))
+            | (Phase::Persisting, Input::Done(Done(Finished::Persisted)))
+            | (Phase::Installing, Input::Admin(..) | Input::Done(Done(Finished::Log(_)))) => true,
+            (Phase::Persisting | Phase::Installing, _) => false,
+        }
+    }
+}
+
+/// The result of one step of a turn.
+enum Activity {
+    /// The member has done something, and may have more to do.
+    Busy,
+    /// There is nothing to do for this long, unless an input arrives.
+    Idle(Duration),
+}
+
+fn core_with(
+    settings: &Settings,
+    state: HardState,
+    log: &LogContents,
+    rng: Box<dyn Rng + Send>,
+) -> Result<Core, OpenError> {
+    let log = stored(&log.entries, log.snapshot.as_ref())?.with_commit(log.commit);
+    Ok(Node::restore_with_log(
+        settings.config.clone(),
+        state,
+        log,
+        rng,
+    )?)
+}
+
+impl Member {
+    pub(crate) fn restore(
+        settings: Settings,
+        contents: DiskContents,
+        mut rng: Box<dyn Rng + Send>,
+    ) -> Result<Member, OpenError> {
+        let (id, state) = (settings.config.id(), contents.state);
+        let replication_seed = rng.next_u64();
+        let admission_seed = rng.next_u64();
+        let node = match &contents.log {
+            Some(log) => core_with(&settings, state, log, rng)?,
+            None => Node::without_log(Node::restore(
+                settings.config.clone(),
+                contents.voters,
+                state,
+                settings.last_log,
+                rng,
+            )?),
+        };
+        let mut cx = Context::new(settings, node);
+        cx.trace(|| What::Started {});
+        let state_writer = StateWriter::new(state, contents.last_log);
+        let files = contents
+            .log
+            .zip(contents.disk_identity.zip(contents.record));
+        let log = files.map(|(log, (identity, record))| {
+            Box::new(WithLog {
+                admission: Admission::new(&mut cx, identity, record, &state_writer, admission_seed),
+                empty_log: log.emptied(None),
+                replication: Replication::new(&cx, log, replication_seed),
+            })
+        });
+        let mut member = Member {
+            inbox: Inbox::default(),
+            leadership: LeadershipState::new(&cx.settings),
+            counters: Counters::new(id),
+            publisher: Publisher::new(state),
+            state_writer,
+            log,
+            is_paused: false,
+            is_fit: true,
+            next_tick: Duration::ZERO,
+            needs_serving: true,
+            has_stopped: false,
+            cx,
+        };
+        member.announce_peers();
+        Ok(member)
+    }
+
+    /// Queues an input. It takes effect in the following calls of [`next`](Member::next).
+    pub fn handle(&mut self, input: Input) {
+        if !self.has_stopped && !self.inbox.push(input, self.cx.settings.limits.backlog) {
+            self.cx.count_drop("busy");
+        }
+    }
+
+    /// Whether the member can accept packets on this channel. If not, leave them unread, so that their sender waits.
+    #[doc(alias = "backpressure")]
+    pub fn takes(&self, channel: Channel) -> bool {
+        let has_capacity = self.inbox.bytes() < self.cx.settings.limits.backlog;
+        let keeps_up = |it: &Replication| it.accepts_streams(&self.cx);
+        channel == Channel::Datagram || has_capacity && self.replication().is_none_or(keeps_up)
+    }
+
+    /// The next thing for the driver to do. `now` reads a monotonic clock that also advances while the machine sleeps. It must not
+    /// return a cached time.
+    pub fn next(&mut self, now: impl Fn() -> Duration) -> Output {
+        loop {
+            if let Some(output) = self.cx.outputs.pop_front() {
+                return output;
+            }
+            self.cx.now = now();
+            if let Activity::Idle(wait) = self.step()
+                && self.cx.outputs.is_empty()
+            {
+                self.needs_serving = true;
+                debug_assert!(
+                    self.has_stopped || self.check().is_ok(),
+                    "{:?}",
+                    self.check()
+                );
+                return Output::Wait(wait.min(LONGEST_WAIT));
+            }
+        }
+    }
+
+    fn phase(&self) -> Phase {
+        if self.has_stopped {
+            Phase::Stopped
+        } else if self.state_writer.is_writing() {
+            Phase::Persisting
+        } else if !self.is_admitted() {
+            Phase::NotAdmitted
+        } else if self.replication().is_some_and(Replication::is_installing) {
+            Phase::Installing
+        } else if self.cx.node.is_stalled(self.cx.now) {
+            Phase::Stalled
+        } else {
+            Phase::Running
+        }
+    }
+
+    fn is_admitted(&self) -> bool {
+        let log = self.log.as_ref();
+        log.is_none_or(|log| log.admission.disk_identity().is_admitted())
+    }
+
+    fn replication(&self) -> Option<&Replication> {
+        self.log.as_ref().map(|log| &log.replication)
+    }
+
+    /// Does the most urgent thing that the phase allows.
+    fn step(&mut self) -> Activity {
+        let phase = self.phase();
+        let is_busy = match phase {
+            Phase::Stopped => return Activity::Idle(LONGEST_WAIT),
+            Phase::Persisting => self.serve_input(phase),
+            Phase::NotAdmitted => {
+                self.serve_driver()
+                    || self.serve_admission()
+                    || self.serve_input(phase)
+                    || self.serve_tick(phase)
+            }
+            Phase::Installing => {
+                self.start_log_job();
+                self.serve_driver() || self.serve_input(phase)
+            }
+            Phase::Stalled => {
+                self.start_log_job();
+                self.serve_core() || self.serve_driver() || self.serve_input(phase)
+            }
+            Phase::Running => {
+                self.start_log_job();
+                // Timers come before inputs, so that a flood of packets cannot delay a heartbeat or an election. Replication comes
+                // after them, so that all requests of a turn share one proposal.
+                self.serve_core()
+                    || self.serve_driver()
+                    || self.raise_term()
+                    || self.serve_timer()
+                    || self.serve_admission()
+                    || self.serve_input(phase)
+                    || self.serve_replication()
+            }
+        };
+        match is_busy {
+            true => Activity::Busy,
+            false => Activity::Idle(self.next_deadline(phase).saturating_sub(self.cx.now)),
+        }
+    }
+
+    fn next_deadline(&self, phase: Phase) -> Duration {
+        let handshakes = self.log.as_ref().map(|log| log.admission.due());
+        let deadlines = match phase {
+            Phase::NotAdmitted => [handshakes, None, None, None],
+            Phase::Running => [
+                handshakes,
+                self.cx.node.deadlines().earliest(),
+                self.leadership.deadline(),
+                self.replication().and_then(Replication::deadline),
+            ],
+            // Only an input ends the other phases.
+            _ => return self.cx.now + self.cx.election_timeout(),
+        };
+        let deadlines = deadlines.into_iter().flatten();
+        deadlines.fold(self.next_tick, Duration::min)
+    }
+
+    fn start_log_job(&mut self) {
+        if let Some(log) = &mut self.log {
+            log.replication.start_log_job(&mut self.cx);
+        }
+    }
+
+    // Each of the following steps returns whether it did anything.
+
+    fn serve_core(&mut self) -> bool {
+        let now = self.cx.now;
+        let Some(next) = self.cx.node.next_action(|| now) else {
+            return false;
+        };
+        self.needs_serving = true;
+        self.carry_out(next);
+        true
+    }
+
+    /// Publishes the view and the pending replies. Counts as a step only if it completes a shutdown.
+    fn serve_driver(&mut self) -> bool {
+        self.publish();
+        for (token, reply) in self.leadership.take_replies() {
+            self.cx.notify(Notice::Reply(token, reply));
+        }
+        if self.leadership.has_ended(&self.cx) {
+            self.stop(Ok(()));
+        }
+        self.has_stopped
+    }
+
+    /// Moves to the term that a restored backup requires. This precedes all timers, so that no leader is elected in a term whose
+    /// fencing tokens were already used.
+    fn raise_term(&mut self) -> bool {
+        let log = self.log.as_ref();
+        log.is_some_and(|log| log.replication.raise_term(&mut self.cx))
+    }
+
+    fn serve_timer(&mut self) -> bool {
+        if let Some(event) = self.cx.node.expire(self.cx.now) {
+            self.cx.step(event);
+            return true;
+        }
+        self.serve_tick(Phase::Running) || self.leadership.expire(&mut self.cx)
+    }
+
+    /// Does the periodic work, once in each election timeout.
+    fn serve_tick(&mut self, phase: Phase) -> bool {
+        let cx = &mut self.cx;
+        if cx.now < self.next_tick {
+            return false;
+        }
+        self.next_tick = cx.now + cx.election_timeout();
+        if let Some(log) = &mut self.log {
+            log.admission.wake();
+        }
+        if phase == Phase::Running {
+            self.needs_serving = true;
+            if let Some(log) = &mut self.log {
+                log.replication.tick(cx);
+            }
+            let log = self.log.as_ref();
+            let has_space = |id| log.is_none_or(|log| log.replication.follower_has_space(id));
+            self.leadership.tick(cx, has_space);
+        }
+        true
+    }
+
+    fn serve_admission(&mut self) -> bool {
+        let cx = &mut self.cx;
+        let Some(log) = self.log.as_mut().filter(|log| log.admission.is_due(cx)) else {
+            return false;
+        };
+        log.update_admission();
+        let WithLog {
+            admission,
+            replication,
+            ..
+        } = &mut **log;
+        match admission.serve(cx, &mut self.state_writer, &mut replication.directory) {
+            Ok(None) if cx.leads() && !self.state_writer.is_writing() => replication.heal(
+                cx,
+                &self.leadership,
+                admission.disk_identity(),
+                &admission.rejoin_requests(cx),
+            ),
+            Ok(new) => self.replace_core(new),
+            Err(failure) => self.stop(Err(failure)),
+        }
+        true
+    }
+
+    fn serve_input(&mut self, phase: Phase) -> bool {
+        let Some(input) = self.inbox.take(|input| phase.accepts(input)) else {
+            return false;
+        };
+        self.needs_serving = true;
+        if let Err(failure) = self.route(input, phase) {
+            self.stop(Err(failure));
+        }
+        true
+    }
+
+    fn serve_replication(&mut self) -> bool {
+        let Some(log) = self.log.as_mut().filter(|_| self.needs_serving) else {
+            return false;
+        };
+        self.needs_serving = false;
+        log.replication.serve(&mut self.cx);
+        true
+    }
+
+    /// Starts over with an empty log, after a bootstrap or after the disk was given up.
+    fn replace_core(&mut self, new: Option<NewCore>) {
+        let (Some(NewCore(initial_members)), Some(log)) = (new, &mut self.log) else {
+            return;
+        };
+        let cx = &mut self.cx;
+        let empty = log.empty_log.emptied(initial_members);
+        let rng = Box::new(Random::new(log.admission.random.next()));
+        match core_with(&cx.settings, HardState::first_boot(), &empty, rng) {
+            Ok(node) => cx.node = node,
+            Err(error) => return self.stop(Err(Failure::Log(std::io::Error::other(error)))),
+        }
+        if let Some(Tenure { term, .. }) = self.leadership.tenure {
+            let reason = LostReason::HigherTerm;
+            self.leadership
+                .carry_out(cx, Leadership::Lost { term, reason });
+        }
+        log.replication
+            .start_over(cx, empty, log.admission.random.next());
+        if self.is_paused || !self.is_fit {
+            cx.step(Event::Pause);
+        }
+        self.publisher.start_over(cx, &self.leadership);
+    }
+
+    /// Gives the transport the current addresses of the peers.
+    fn announce_peers(&mut self) {
+        if let Some(log) = &mut self.log {
+            return log.replication.directory.announce(&mut self.cx);
+        }
+        let peers = self.cx.settings.peers.clone().into_iter();
+        let peers = peers.map(|(id, address)| Peer {
+            id,
+            address,
+            is_former: false,
+        });
+        self.cx
+            .outputs
+            .push_back(Output::Link(LinkOrder::Peers(peers.collect())));
+    }
+
+    fn publish(&mut self) {
+        let is_removed = self.replication().is_some_and(Replication::is_removed);
+        self.publisher.follow(
+            &mut self.cx,
+            &self.state_writer,
+            &self.leadership,
+            &mut self.counters,
+            is_removed,
+        );
+    }
+
+    fn stop(&mut self, result: Result<(), Failure>) {
+        self.has_stopped = true;
+        self.publisher.stop(&mut self.cx);
+        if self.is_admitted()
+            && let Some(log) = &mut self.log
+        {
+            log.replication.stop(&mut self.cx);
+        }
+        if result.is_ok() {
+            self.cx.trace(|| What::Stopped {});
+        }
+        self.cx.outputs.push_back(Output::Stop(result));
+    }
+}
+
+impl WithLog {
+    /// Admission compares this member's history with those of its peers, so it needs the current positions before each call.
+    fn update_admission(&mut self) {
+        let replication = &self.replication;
+        self.admission
+            .follow_log(replication.committed(), replication.applied());
+    }
+}

@@ -1,0 +1,244 @@
+//! Delivers each input to the component that owns it. This is the only place that routes packets.
+
+use raft_core::{Action, Event, Message, NodeId, Report};
+use tracing::info;
+
+use super::{Member, Phase};
+use crate::files::StoreError;
+use crate::member::admin::{Admin, Reply, Step, Token};
+use crate::member::context::Context;
+use crate::member::error::Failure;
+use crate::member::io::{Checked, Input, Notice};
+use crate::member::jobs::{Done, Finished};
+use crate::member::leadership::LeadershipState;
+use crate::member::markers::Marker;
+use crate::member::packet::{Channel, LinkEvent, Packet};
+use crate::member::plausibility::accepts_term;
+use crate::member::replication::Replication;
+use crate::member::replication::frames::{Frame, Note};
+
+impl Member {
+    pub(super) fn route(&mut self, input: Input, phase: Phase) -> Result<(), Failure> {
+        let (is_admitted, cx) = (self.is_admitted(), &mut self.cx);
+        match (input, self.log.as_mut().map(|log| &mut log.replication)) {
+            (Input::Packet { from, packet }, _) => self.route_packet(from, packet, phase),
+            (Input::Done(Done(finished)), _) => return self.route_job_result(finished),
+            (Input::Admin(token, admin), _) => self.execute(token, admin),
+            (_, None) => {}
+            // Reads and addresses outlast the wait for admission.
+            (Input::Read(token), Some(replication)) => replication.read(cx, token),
+            (Input::Link { peer, event }, Some(replication)) => {
+                if is_admitted || matches!(event, LinkEvent::Called(_)) {
+                    replication.link_changed(cx, peer, event);
+                }
+            }
+            (Input::Request(_) | Input::Checked(_), _) if !is_admitted => {}
+            (Input::Request(request), Some(replication)) => replication.submit(cx, request, false),
+            (Input::Checked(Checked(request)), Some(replication)) => {
+                replication.submit(cx, request, true);
+            }
+        }
+        Ok(())
+    }
+
+    fn route_packet(&mut self, from: NodeId, packet: Packet, phase: Phase) {
+        let cx = &mut self.cx;
+        let Some(log) = &mut self.log else {
+            if let Packet::Message(message) = packet {
+                self.receive_message(from, message);
+            }
+            return;
+        };
+        // Only handshakes pass between disks that do not know each other.
+        let packet = match packet {
+            Packet::Hello(_) => packet,
+            _ if phase == Phase::NotAdmitted => return cx.count_drop("other_disk"),
+            _ => match cx.gate.admit(from, packet) {
+                Ok(packet) => packet,
+                Err(reason) => return cx.count_drop(reason),
+            },
+        };
+        // A gap would spoil a snapshot transfer. The sender repeats everything else.
+        if phase == Phase::Stalled && packet.channel() != Channel::Bulk {
+            return;
+        }
+        let replication = &mut log.replication;
+        if packet.channel() != Channel::Datagram {
+            replication.health.stream_received(cx, from);
+        }
+        match packet {
+            Packet::Hello(bytes) => {
+                log.update_admission();
+                let (state_writer, directory) =
+                    (&mut self.state_writer, &mut log.replication.directory);
+                let new = log
+                    .admission
+                    .receive(cx, state_writer, directory, from, &bytes);
+                self.replace_core(new);
+            }
+            Packet::Message(message) if log.admission.restart.holds_back(cx, &message) => {
+                cx.mark(Marker::ElectionHeldBack);
+            }
+            Packet::Message(message) => self.receive_message(from, message),
+            // The gate has turned every valid datagram into a message.
+            Packet::Datagram(_) => {}
+            Packet::Frame(parts) => match Frame::from_parts(&parts) {
+                Some(Frame::Entries(message, contents)) => {
+                    replication.receive_entries(cx, from, message, contents);
+                }
+                Some(Frame::Request(request)) => replication.receive_request(cx, from, request),
+                Some(Frame::Note(note)) => {
+                    route_note(cx, replication, &mut self.leadership, from, note);
+                }
+                // Later frames are still in order, and Raft repairs the loss.
+                None => cx.warn_of_drop("stream_malformed", Some(from)),
+            },
+            Packet::BulkBegan(header) => replication
+                .snapshots
+                .receiver
+                .stream_began(cx, from, &header),
+            Packet::Bulk(chunk) => replication
+                .snapshots
+                .receiver
+                .chunk_received(cx, from, chunk),
+            Packet::BulkEnded { complete } => {
+                replication
+                    .snapshots
+                    .receiver
+                    .stream_ended(cx, from, complete);
+            }
+        }
+    }
+
+    fn receive_message(&mut self, from: NodeId, message: Message) {
+        let cx = &mut self.cx;
+        // A node that has no log yet must not vote, because it may be a former voter that has lost its disk.
+        let asks_for_vote = matches!(
+            message,
+            Message::RequestVote(_) | Message::RequestPreVote(_)
+        );
+        if !accepts_term(cx, from, message.term()) || asks_for_vote && cx.is_joining() {
+            return;
+        }
+        let is_drop = |action: &Action| matches!(action, Action::Report(Report::Dropped { .. }));
+        if cx
+            .step(Event::Receive { from, message })
+            .iter()
+            .any(is_drop)
+        {
+            return;
+        }
+        self.leadership.note(from, &message, cx.now);
+        if let Some(log) = &mut self.log {
+            log.replication.message_accepted(cx, from, &message);
+        }
+    }
+
+    fn route_job_result(&mut self, finished: Finished) -> Result<(), Failure> {
+        let (is_admitted, cx) = (self.is_admitted(), &mut self.cx);
+        let state_writer = &mut self.state_writer;
+        match (finished, &mut self.log) {
+            (Finished::Failed(failure), _) => return Err(failure),
+            (Finished::Persisted, _) => state_writer.persisted(cx),
+            (_, None) => {}
+            (Finished::Recorded(written), Some(log)) => log.admission.recorded(cx, written),
+            (Finished::Renewed, Some(log)) => log.admission.job_finished(),
+            // The job belongs to a log that the member has given up.
+            _ if !is_admitted => {}
+            (Finished::Received(_, Err(error @ StoreError::LostVoter(..))), Some(log)) => {
+                let directory = &log.replication.directory;
+                let new = log.admission.lose(cx, state_writer, directory, error);
+                self.replace_core(Some(new));
+            }
+            (finished, Some(log)) => return log.replication.finished(cx, state_writer, finished),
+        }
+        Ok(())
+    }
+
+    fn execute(&mut self, token: Token, admin: Admin) {
+        let (cx, leadership) = (&mut self.cx, &mut self.leadership);
+        match admin {
+            Admin::ChangeMembers(change) => {
+                let step = match &mut self.log {
+                    Some(log) => log.replication.change_members(cx, leadership, &change),
+                    None => Step::Refused("this node has no log".to_owned()),
+                };
+                cx.notify(Notice::Reply(token, Reply::Step(step)));
+            }
+            Admin::Transfer(to) => {
+                let begun = leadership.transfer(cx, to);
+                leadership.reply(token, begun);
+            }
+            Admin::HandOver(to, work) => {
+                let begun = leadership.hand_over(cx, to, work);
+                leadership.reply(token, begun);
+            }
+            Admin::SetPaused(is_paused) => self.set_candidacy(is_paused, self.is_fit),
+            Admin::SetFit(is_fit) => self.set_candidacy(self.is_paused, is_fit),
+            Admin::SetAddresses(peers) => {
+                cx.settings.peers = peers;
+                if let Some(log) = &mut self.log {
+                    log.admission.settings_changed();
+                }
+                self.announce_peers();
+            }
+            Admin::SetLastLog(position) => _ = cx.step(Event::LogTailMoved(position)),
+            Admin::ShutDown(work) => leadership.shut_down(cx, work),
+            Admin::Abort => leadership.end_now(),
+        }
+    }
+
+    /// A member that is paused or unfit votes, but does not campaign.
+    fn set_candidacy(&mut self, paused: bool, fit: bool) {
+        self.is_paused = paused;
+        self.is_fit = fit;
+        info!(event = "held", node = self.cx.id.0, paused, unfit = !fit);
+        self.cx.step(if paused || !fit {
+            Event::Pause
+        } else {
+            Event::Resume
+        });
+    }
+}
+
+fn route_note(
+    cx: &mut Context,
+    replication: &mut Replication,
+    leadership: &mut LeadershipState,
+    from: NodeId,
+    note: Note,
+) {
+    let Replication {
+        links,
+        snapshots,
+        space,
+        directory,
+        ..
+    } = replication;
+    match note {
+        Note::ReadIndex { request } => replication.begin_read_for(cx, from, request),
+        Note::ReadIndexIs { request, index } => replication.reads.responded(cx, request, index),
+
+        Note::NeedSnapshot { at_least } => snapshots.offer(cx, links, space, from, at_least),
+        Note::SnapshotSize { position, bytes } => {
+            snapshots.size_announced(cx, links, from, position, bytes);
+        }
+        Note::HaveSnapshot { position } => snapshots.offered(cx, from, position),
+        Note::SendSnapshot { position, offset } => snapshots.send(cx, from, position, offset),
+        Note::Committed(position) => _ = cx.node.learn_commit(position),
+
+        Note::Full => space.leader_is_full(cx, links, from),
+        Note::HasSpace => space.transfer_leadership(cx, leadership, from),
+        Note::FollowerIsFull => space.peers.follower_is_full(cx, from),
+        Note::CannotCommit(cause) => replication.health.leader_reported(cx, from, cause),
+
+        Note::Change(change) => replication.change_members_for(cx, leadership, from, change, 0),
+        Note::ChangeAt(change, age) => {
+            replication.change_members_for(cx, leadership, from, change, age);
+        }
+        Note::ChangeIs(change, step) => replication.changes.leader_responded(change, step),
+        Note::FindMembers => directory.send_members(cx, links, from),
+        Note::MembersAre(addresses) => directory.hint(addresses),
+        Note::Removed => directory.removed(cx),
+    }
+}
