@@ -99,7 +99,7 @@ fn a_change_continues_when_it_is_repeated_on_another_member() {
         let (code, _, words) = hosts.ask(1, &["add", &fourth, "--timeout=50ms"]);
         assert_eq!(code, Some(124), "{words}");
         assert!(words.contains("timeout: "), "{words}");
-        words.contains("has not answered: start it with --join")
+        words.contains("has not responded: start it with --join")
     });
     let _fourth = join(&hosts, 4, &hosts.address(4));
     let (code, text, words) = hosts.ask(2, &["add", &fourth]);

@@ -1,4 +1,7 @@
-//! The steps of a change of members. The operator repeats the request, so no member remembers an unfinished change.
+//! Adds and removes members at an operator's request.
+//!
+//! A request names its goal, and the operator's tool repeats it until the goal is reached. Each repetition makes the leader take the next
+//! step, so no member has to remember an unfinished change across a crash or an election. A follower forwards the request.
 
 use raft_core::{Change, ChangeRefusal, Event, LogIndex, NodeId};
 
@@ -17,7 +20,7 @@ use crate::member::replication::links::Links;
 use crate::member::space::Space;
 use crate::member::status::stats::MemberStatus;
 
-/// A follower's part: it asks the leader, and keeps the latest answer.
+/// A follower's part: it forwards requests to the leader, and keeps the latest response.
 #[derive(Default)]
 pub(crate) struct Changes(Option<(MemberChange, Step)>);
 
@@ -33,7 +36,7 @@ impl Changes {
         directory: &Directory,
         change: &MemberChange,
     ) -> Step {
-        // Only the leader can tell that no node had a number.
+        // A follower may lag, so only the leader can say that an id was never used.
         if matches!(change, MemberChange::Known(id) if directory.known_ids(cx).contains(id)) {
             return Step::Done;
         }
@@ -42,7 +45,7 @@ impl Changes {
                 "no leader is known: start a majority of the voters, and see raft status",
             );
         };
-        // It must not wait for a link: the operator may have given up by then.
+        // Do not queue the request behind a blocked link: the operator may have given up by the time it arrives.
         if links.request_credit(cx, leader, Channel::Ordered) {
             let note = match cx.gate.cluster_id() {
                 Some(_) => Note::ChangeAt(change.clone(), revision(cx, directory, change)),
@@ -55,7 +58,7 @@ impl Changes {
             MemberChange::Remove(id) => cx.votes(*id).is_none(),
             MemberChange::Known(_) => true,
         };
-        // The answer of the leader comes before the next repetition.
+        // The leader's response to one repetition is returned with the next one.
         match self
             .0
             .take()
@@ -64,7 +67,7 @@ impl Changes {
             Some((_, Step::Done)) if !is_done => waiting("this member has not seen the change yet"),
             Some((_, step)) => step,
             None => waiting(
-                "this member has no answer of the leader yet: if it lags or is full, ask another member",
+                "this member has no response from the leader yet: if it lags or its disk is full, ask another member",
             ),
         }
     }
@@ -81,8 +84,8 @@ fn revision(cx: &Context, directory: &Directory, change: &MemberChange) -> u64 {
         .map_or(0, |incarnation| incarnation.revision())
 }
 
-/// A leader answers a follower that knew the seat at the age `seen`. A number may return, so a request that the network has
-/// held up could otherwise undo a later change.
+/// Handles a request from a follower that knew revision `seen` of the node id. A removed id may be added again, so a request that the
+/// network has delayed could otherwise undo a later change.
 pub(crate) fn respond(
     cx: &mut Context,
     leadership: &mut LeadershipState,
@@ -113,7 +116,7 @@ pub(crate) fn lead(
     change: &MemberChange,
 ) -> Step {
     if cx.node.is_stalled(cx.now) {
-        return waiting("the disk of the leader hangs");
+        return waiting("the leader's disk is stalled");
     }
     let awaits_bootstrap_record =
         cx.gate.cluster_id().is_some() && directory.incarnations(cx).is_none();
@@ -122,9 +125,9 @@ pub(crate) fn lead(
     {
         return refusal(ChangeRefusal::Pending);
     }
-    if let Some(id) = short_list(cx, directory, change) {
+    if let Some(id) = member_with_short_peer_list(cx, directory, change) {
         return Step::Refused(format!(
-            "node {id} runs with --auto, and its peers would be no majority of the members any more, so they could found \
+            "node {id} runs with --auto, and its peers would no longer be a majority of the members, so they could bootstrap \
              a second cluster: list all present and future members there first"
         ));
     }
@@ -136,13 +139,17 @@ pub(crate) fn lead(
         MemberChange::Remove(id) => remove(cx, leadership, directory, space, *id),
         MemberChange::Known(id) if directory.known_ids(cx).contains(id) => Step::Done,
         MemberChange::Known(id) => Step::Refused(format!(
-            "node {id} was never a member: raft members shows their numbers"
+            "node {id} was never a member: raft members shows their ids"
         )),
     }
 }
 
-/// A member that heals, and whose list would name no majority after the change.
-fn short_list(cx: &Context, directory: &Directory, change: &MemberChange) -> Option<NodeId> {
+/// Finds a member with `Start::Auto` whose configured nodes would no longer be a majority after the change.
+fn member_with_short_peer_list(
+    cx: &Context,
+    directory: &Directory,
+    change: &MemberChange,
+) -> Option<NodeId> {
     let before = directory.node_ids(cx);
     let mut after = before.clone();
     match change {
@@ -176,7 +183,7 @@ fn add(
         .saturating_add(1);
     let addresses = directory.addresses(cx);
     let is_stored = directory.stored(id) == Some(address);
-    // A node with the id of another one would vote in its place.
+    // A second node with the id of a member would vote in its name.
     if !is_stored
         && cx.votes(id).is_some()
         && addresses.get(&id).is_some_and(|used| used != address)
@@ -186,7 +193,7 @@ fn add(
              if it does not vote yet"
         ));
     }
-    // Without an identity, nothing tells the new node from the removed one.
+    // Without a cluster id there are no incarnations, so nothing would distinguish the new node from the removed one.
     if directory.incarnations(cx).is_none() && directory.was_removed(cx, id) {
         return Step::Refused(format!(
             "node {id} was removed: choose another id, such as {free_id}"
@@ -203,7 +210,7 @@ fn add(
     match cx.node.raft().check_change(change, None) {
         Err(ChangeRefusal::Behind) if leadership.contacts.get(id).is_none() => {
             return Step::Waiting(format!(
-                "node {id} at {address} has not answered: start it with --join (Start::Join), unless it runs"
+                "node {id} at {address} has not responded: start it with --join (Start::Join) if it is not running"
             ));
         }
         Err(reason) => return refusal(reason),
@@ -252,7 +259,7 @@ fn remove(
         // A leader does not remove itself. Its successor does.
         return match leadership.transfer(cx, None) {
             Ok(_) | Err(TransferError::Refused(_)) => {
-                waiting("the leader hands over before it is removed")
+                waiting("the leader is transferring leadership before it is removed")
             }
             Err(error) => Step::Waiting(error.to_string()),
         };
@@ -265,7 +272,7 @@ fn remove(
         return refusal(ChangeRefusal::NoMajority);
     }
     let addresses = directory.addresses(cx);
-    let told = match removed {
+    let proposed = match removed {
         None if is_voter => directory.propose(
             cx,
             &Update {
@@ -276,7 +283,7 @@ fn remove(
         ),
         incarnation => directory.propose_incarnation(cx, id, incarnation, None),
     };
-    if let Err(reason) = told {
+    if let Err(reason) = proposed {
         return Step::Waiting(reason.to_string());
     }
     start_change(cx, change)
@@ -288,18 +295,21 @@ fn start_change(cx: &mut Context, change: Change) -> Step {
         since: None,
     });
     waiting(match change {
-        Change::AddLearner(_) => "the new member receives the log",
-        Change::Promote(_) | Change::Remove(_) => "a majority stores the change",
+        Change::AddLearner(_) => "the new member is receiving the log",
+        Change::Promote(_) | Change::Remove(_) => "the change is being committed",
     })
 }
 
-/// Most refusals of the core end by themselves, or an operator can end them.
+/// Most refusals of the core are temporary. The caller repeats the request anyway, so these texts do not ask for that.
 fn refusal(reason: ChangeRefusal) -> Step {
     match reason {
         ChangeRefusal::TooManyMembers | ChangeRefusal::LastVoter => {
             Step::Refused(reason.to_string())
         }
-        _ => Step::Waiting(reason.to_string().replace(": try again", "")),
+        ChangeRefusal::TooEarly => waiting("the leader has not committed an entry of its term yet"),
+        ChangeRefusal::Pending => waiting("the previous change is not committed yet"),
+        ChangeRefusal::Behind => waiting("the learner has not caught up with the log yet"),
+        _ => Step::Waiting(reason.to_string()),
     }
 }
 
@@ -307,8 +317,7 @@ fn refusal(reason: ChangeRefusal) -> Step {
 pub(crate) fn members(cx: &Context, directory: &Directory) -> Vec<MemberStatus> {
     let (state, mut addresses) = (cx.state(), directory.addresses(cx));
     let (members, last) = (state.membership(), state.last_log().index);
-    // A follower knows only how far it is itself, once a leader has found an entry of its log to be right. It finds none
-    // if the node has lost its disk.
+    // A follower knows only its own lag, and only once its log has matched the leader's. That never happens if it has lost its disk.
     let verified = state.log().filter(|log| log.verified() > LogIndex(0));
     let own_lag = verified.map(|log| log.leader_commit().0.saturating_sub(log.commit().0));
     let member = |id| MemberStatus {

@@ -1,4 +1,8 @@
-//! A leader gives its cluster an identity, and gives seats to new disks. Each step follows from the log, so any leader goes on.
+//! The leader's part of self-healing: it commits the cluster id, and moves node ids to replacement disks.
+//!
+//! When a replacement disk asks to rejoin and the previous disk is silent, the leader takes three steps. It removes the node id, adds it
+//! again as a learner of the next incarnation, and promotes it. Each step follows from the log and the repeated request, so any later
+//! leader can continue. The waiting times protect only availability: replacing a live disk is safe, because the removal needs a majority.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,16 +17,16 @@ use crate::member::context::Context;
 use crate::member::leadership::contacts::Contacts;
 use crate::member::markers::Marker;
 
-/// How many election timeouts a holder must be silent before it loses its seat.
+/// How many election timeouts the previous disk must be silent before it is removed.
 const SILENT_TIMEOUTS: u32 = 10;
-/// That time doubles when a seat is healed again within this one, so that two living disks do not evict each other for ever.
+/// That wait doubles each time a node id is healed again within this window, so that two live disks do not evict each other for ever.
 const BACKOFF_WINDOW: Duration = Duration::from_secs(3_600);
 
-/// A disk that wants a seat.
+/// A disk that asks for a node id.
 #[derive(Clone, Copy)]
 pub(crate) struct RejoinRequest {
     pub(crate) disk: DiskId,
-    /// Whether it may take the place of another disk.
+    /// Whether it may replace another disk. If not, it only fills a node id that an operator has added.
     pub(crate) heals: bool,
 }
 
@@ -31,10 +35,23 @@ pub(crate) type RejoinRequests = BTreeMap<NodeId, RejoinRequest>;
 #[derive(Default)]
 pub(crate) struct Healer {
     leads_since: Duration,
-    /// When this member last gave each seat to a disk.
+    /// When this leader last assigned each node id to a disk.
     assigned: BTreeMap<NodeId, Duration>,
-    /// When it last took each seat from a disk, and how often in a row.
-    vacated: BTreeMap<NodeId, (Duration, u32)>,
+    /// The node ids whose disk this member has removed within the backoff window.
+    vacated: BTreeMap<NodeId, Evictions>,
+}
+
+#[derive(Default)]
+struct Evictions {
+    latest: Duration,
+    count: u32,
+}
+
+/// An incarnation to write to the log, and the change of membership that follows it.
+struct HealingStep {
+    id: NodeId,
+    incarnation: Incarnation,
+    change: Option<Change>,
 }
 
 impl Healer {
@@ -52,7 +69,7 @@ impl Healer {
         rejoin_requests: &RejoinRequests,
     ) {
         self.vacated
-            .retain(|_, (at, _)| cx.since(*at) < BACKOFF_WINDOW);
+            .retain(|_, it| cx.since(it.latest) < BACKOFF_WINDOW);
         if !directory.is_settled(cx) {
             return;
         }
@@ -63,7 +80,7 @@ impl Healer {
                     .is_some_and(|request| request.heals)
                     && self.is_silent(cx, contacts, id)
             };
-            // Any earlier, members of a release without hellos would be cut off.
+            // The cluster id makes headers mandatory, so it must wait until no member runs 0.1.0, which sends no handshakes.
             if cx
                 .state()
                 .membership()
@@ -74,93 +91,72 @@ impl Healer {
             }
             return;
         };
-        let step = |id: &NodeId| {
-            Some((
-                *id,
-                self.step(
-                    cx,
-                    contacts,
-                    *id,
-                    directory.incarnation(cx, *id)?,
-                    rejoin_requests.get(id).copied(),
-                )?,
-            ))
+        let next_step = |id: &NodeId| {
+            let request = rejoin_requests.get(id).copied();
+            self.next_step(cx, contacts, *id, directory.incarnation(cx, *id)?, request)
         };
         let is_possible = |change| cx.node.raft().check_change(change, None).is_ok();
-        if let Some((id, (incarnation, change))) = incarnations
-            .all
-            .keys()
-            .filter_map(step)
-            .find(|(_, (_, change))| change.is_none_or(is_possible))
-        {
-            self.take_step(cx, directory, id, incarnation, change);
+        let mut steps = incarnations.all.keys().filter_map(next_step);
+        if let Some(step) = steps.find(|step| step.change.is_none_or(is_possible)) {
+            self.take_step(cx, directory, step);
         }
     }
 
-    /// The next record of a seat, and the change of members after it.
-    fn step(
+    fn next_step(
         &self,
         cx: &Context,
         contacts: &Contacts,
         id: NodeId,
-        incarnation: Incarnation,
+        mut incarnation: Incarnation,
         request: Option<RejoinRequest>,
-    ) -> Option<(Incarnation, Option<Change>)> {
-        let healer = request.filter(|request| request.heals);
-        Some(match (cx.votes(id), incarnation.leaving) {
+    ) -> Option<HealingStep> {
+        let replacement = request.filter(|it| it.heals).map(|it| it.disk);
+        let is_healing = incarnation.origin == Origin::Healed;
+        let is_other_disk = replacement.is_some_and(|disk| !incarnation.admits(disk));
+        let change = match (cx.votes(id), incarnation.leaving) {
             (_, Some(Leaving::Removed)) => return None,
-            (_, Some(Leaving::Vacated)) => (
-                incarnation.successor(healer?.disk, Origin::Healed),
-                Some(Change::AddLearner(id)),
-            ),
-            (None, _) if incarnation.origin == Origin::Healed => {
-                (incarnation, Some(Change::AddLearner(id)))
+            (_, Some(Leaving::Vacated)) => {
+                incarnation = incarnation.successor(replacement?, Origin::Healed);
+                Some(Change::AddLearner(id))
             }
-            (Some(false), _) if incarnation.is_unassigned() => (
-                Incarnation {
-                    disk: request?.disk,
-                    ..incarnation
-                },
-                None,
-            ),
-            (Some(_), _)
-                if healer.is_some_and(|request| !incarnation.admits(request.disk))
-                    && self.is_silent(cx, contacts, id) =>
-            {
-                (
-                    Incarnation {
-                        leaving: Some(Leaving::Vacated),
-                        ..incarnation
-                    },
-                    Some(Change::Remove(id)),
-                )
+            // An earlier leader has written the incarnation, but not the addition.
+            (None, _) if is_healing => Some(Change::AddLearner(id)),
+            (Some(false), _) if incarnation.is_unassigned() => {
+                incarnation.disk = request?.disk;
+                None
             }
-            (Some(false), _) if incarnation.origin == Origin::Healed => {
-                (incarnation, Some(Change::Promote(id)))
+            (Some(_), _) if is_other_disk && self.is_silent(cx, contacts, id) => {
+                incarnation.leaving = Some(Leaving::Vacated);
+                Some(Change::Remove(id))
             }
+            (Some(false), _) if is_healing => Some(Change::Promote(id)),
             _ => return None,
+        };
+        Some(HealingStep {
+            id,
+            incarnation,
+            change,
         })
     }
 
-    fn take_step(
-        &mut self,
-        cx: &mut Context,
-        directory: &mut Directory,
-        id: NodeId,
-        incarnation: Incarnation,
-        change: Option<Change>,
-    ) {
+    fn take_step(&mut self, cx: &mut Context, directory: &mut Directory, step: HealingStep) {
+        let HealingStep {
+            id,
+            incarnation,
+            change,
+        } = step;
         if directory
             .propose_incarnation(cx, id, Some(incarnation), None)
             .is_err()
         {
             return;
         }
-        let step = match change {
+        let event = match change {
             Some(Change::Remove(_)) => {
-                let (at, count) = self.vacated.entry(id).or_default();
-                (*at, *count) = (cx.now, *count + 1);
-                cx.mark(match count {
+                let evictions = self.vacated.entry(id).or_default();
+                evictions.latest = cx.now;
+                evictions.count += 1;
+                cx.mark(match evictions.count {
                     1 => Marker::PreviousDiskRemoved,
                     _ => Marker::PreviousDiskRemovedAgain,
                 });
@@ -176,7 +172,7 @@ impl Healer {
             }
         };
         info!(
-            event = step,
+            event,
             node = cx.id.0,
             peer = id.0,
             generation = incarnation.number
@@ -195,13 +191,13 @@ impl Healer {
             .map(|it| it.heard)
             .into_iter()
             .chain(self.assigned.get(&id).copied());
-        let doublings = self.vacated.get(&id).map_or(0, |(_, count)| *count).min(16);
+        let doublings = self.vacated.get(&id).map_or(0, |it| it.count).min(16);
         cx.since(signs.fold(self.leads_since, Duration::max))
             >= cx.election_timeout() * (SILENT_TIMEOUTS << doublings)
     }
 }
 
-/// Writes the roll to the log.
+/// Writes the bootstrap record and the cluster id to the log.
 fn propose_cluster_id(cx: &mut Context, directory: &mut Directory, disk_identity: &DiskIdentity) {
     let (mut bootstrap, members) = (disk_identity.bootstrap.clone(), cx.state().membership());
     members

@@ -1,7 +1,7 @@
-//! The disks that hold the operator's numbers, as the log records them.
+//! Which disk holds each node id, as the log records it.
 //!
-//! A number is a *seat*. A node is a seat with a *generation*. The generation rises only while the seat is no member, so the core
-//! never knows two nodes of one seat at a time, and can call both by that number.
+//! An incarnation is the time during which one disk holds a node id. Its number rises only while the id is not a member. So the core never
+//! deals with two disks of one id at a time, and can call both by that id.
 
 use std::collections::BTreeMap;
 
@@ -14,18 +14,18 @@ use crate::files::disk_identity::{BootstrapRecord, DiskId};
 pub(crate) struct Incarnations {
     pub(crate) cluster_id: u64,
     pub(crate) bootstrap: BootstrapRecord,
-    /// Removed seats stay, because their generations must not repeat.
+    /// The latest incarnation of each node id. Removed ids stay, because their numbers must not repeat.
     pub(crate) all: BTreeMap<NodeId, Incarnation>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Incarnation {
     pub(crate) number: u32,
-    /// The entry that began this generation.
+    /// The entry that began this incarnation.
     pub(crate) since: LogPosition,
     pub(crate) disk: DiskId,
     pub(crate) origin: Origin,
-    /// The entry before a removal tells its reason. That counts only when the seat is no member any more.
+    /// Why the node is being removed. This is written before the removal, and applies only once the id is not a member.
     pub(crate) leaving: Option<Leaving>,
 }
 
@@ -34,13 +34,13 @@ pub(crate) enum Origin {
     Bootstrap,
     /// An operator has added it, and promotes it.
     Added,
-    /// A leader has given it to a claimant, and any leader promotes it.
+    /// A leader has assigned it to a replacement disk, and any leader promotes it.
     Healed,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Leaving {
-    /// The seat stays for another disk.
+    /// The node id is kept for a replacement disk.
     Vacated,
     Removed,
 }
@@ -60,24 +60,24 @@ impl Incarnation {
         Incarnation::new(self.number.saturating_add(1), disk, origin)
     }
 
-    /// It rises each time the seat is removed, or gets another node.
+    /// A number that rises whenever an operator removes the node id, and with each new incarnation.
     pub(crate) fn revision(&self) -> u64 {
         2 * u64::from(self.number) + u64::from(self.leaving == Some(Leaving::Removed))
     }
 
-    /// Whether the claim of this disk was granted.
+    /// Whether the leader has assigned this incarnation to this disk.
     pub(crate) fn admits(&self, disk: DiskId) -> bool {
         self.origin != Origin::Bootstrap && self.disk == disk
     }
 
-    /// Whether the first claimant gets it.
+    /// Whether an operator has added the node id, and the first disk that asks will get it.
     pub(crate) fn is_unassigned(&self) -> bool {
         self.admits(DiskId::NONE)
     }
 }
 
 impl Incarnations {
-    /// The seats of a cluster that gets its identity. After a recovery, the generations go on from `before`.
+    /// The incarnations of a cluster that gets its cluster id. After a recovery, the numbers continue from `before`.
     pub(crate) fn new(
         cluster_id: u64,
         bootstrap: BootstrapRecord,
@@ -92,7 +92,7 @@ impl Incarnations {
             let leaving = match (members.slot_of(*id), rank.disk) {
                 (Some(_), _) => None,
                 (None, DiskId::NONE) => Some(Leaving::Vacated),
-                // A node that was pinned and has left. Its number is handled like any other from before the identity.
+                // This node is in the provisional record, but has left. It is treated like any other that left before the cluster id.
                 (None, _) => continue,
             };
             all.insert(
@@ -122,7 +122,7 @@ impl Incarnations {
         incarnations
     }
 
-    /// A seat, with the reason of its leaving only if it has left these members.
+    /// The incarnation of a node id, with `leaving` set only if the id is not among `members`.
     pub(crate) fn get(&self, id: NodeId, members: &Membership) -> Option<Incarnation> {
         let incarnation = *self.all.get(&id)?;
         Some(Incarnation {

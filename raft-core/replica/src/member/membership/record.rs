@@ -1,4 +1,4 @@
-//! The bytes of the directory, in entries and in snapshots.
+//! The encoding of the [directory](super::directory) in entries and snapshots. It is postcard, so the order of the fields is fixed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,9 +20,9 @@ pub(crate) type Addresses = BTreeMap<NodeId, String>;
 pub(crate) struct Record {
     pub(crate) initial_members: Vec<NodeId>,
     pub(crate) addresses: Addresses,
-    /// The voters that were to be removed before there were seats.
+    /// The voters whose removal began before the cluster had a cluster id.
     pub(crate) removed: BTreeSet<NodeId>,
-    /// `None` until the cluster has an identity.
+    /// `None` until the cluster has a cluster id.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) incarnations: Option<Incarnations>,
 }
@@ -36,7 +36,7 @@ pub(crate) struct Update {
     pub(crate) incarnations: Option<Incarnations>,
 }
 
-/// Reads a value whose last two fields older programs did not write. They are then empty.
+/// Reads a value whose last two fields may be missing, because earlier releases did not write them. They are then empty.
 pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     postcard::from_bytes(&[bytes, &[0, 0]].concat()).ok()
 }
@@ -68,7 +68,7 @@ impl Record {
         record
     }
 
-    /// Whether a former member has no seat any more.
+    /// Whether a node was removed by an operator, as opposed to waiting for a replacement disk.
     pub(crate) fn was_removed(&self, id: NodeId, members: &Membership) -> bool {
         match self.incarnation(id, members) {
             Some(incarnation) => incarnation.leaving == Some(Leaving::Removed),
@@ -80,7 +80,7 @@ impl Record {
         self.removed.contains(&id) || self.initial_members.contains(&id)
     }
 
-    /// A number that has left before there were seats counts as a removed seat.
+    /// A node that left before the cluster had a cluster id counts as incarnation 0, removed.
     pub(crate) fn incarnation(&self, id: NodeId, members: &Membership) -> Option<Incarnation> {
         let incarnations = self.incarnations.as_ref()?;
         let removed = Incarnation {

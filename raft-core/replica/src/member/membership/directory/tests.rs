@@ -21,7 +21,7 @@ fn golden_bytes() {
         *b"\xc1\x01\x01\x03a:1\x01\x02"
     );
     let mut directory = Directory::default();
-    // Older programs wrote no removed ids.
+    // 0.1.0 wrote no removed ids.
     directory.load(b"\x02\x01\x02\x01\x01\x03a:1", None);
     assert_eq!(directory.initial_members(), [NodeId(1), NodeId(2)]);
     assert_eq!(directory.latest().addresses, at("a:1"));
@@ -36,7 +36,7 @@ fn golden_bytes() {
 }
 
 #[test]
-fn a_cut_takes_addresses_back_and_a_snapshot_has_those_of_its_position() {
+fn a_truncation_restores_addresses_and_a_snapshot_has_those_of_its_position() {
     let mut directory = Directory::default();
     let entries = [
         entry_of(&at("old"), None),
