@@ -1,4 +1,4 @@
-//! When each peer was heard, and how it answers this leader's heartbeats.
+//! When each peer last sent a message, and how it responds to this leader's heartbeats.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,19 +7,19 @@ use raft_core::{Membership, Message, NodeId, Round, Term};
 
 use crate::member::status::timings::Timings;
 
-/// The answers of a peer. Times are readings of the host's clock.
+/// The responses of a peer. Times are readings of the driver's clock.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Contact {
     /// When its latest message arrived.
     pub heard: Duration,
-    /// When it last answered a heartbeat of this member.
+    /// When it last acknowledged a heartbeat of this member.
     pub acknowledged: Option<Duration>,
-    /// How long these answers took.
+    /// The round-trip times of these heartbeats.
     pub round_trips: Timings,
-    /// Whether it has told this leader that it would not campaign.
+    /// Whether it has reported to this leader that it would not campaign.
     pub(crate) is_unwilling: bool,
-    /// The latest round whose answer was timed.
+    /// The latest round whose response was timed.
     timed: Option<(Term, Round)>,
 }
 
@@ -39,7 +39,7 @@ impl Contacts {
         self.round = Some((term, round, now));
     }
 
-    /// A leadership begins: answers to an earlier one do not count.
+    /// Called when a leadership begins, because responses to an earlier one are outdated.
     pub(crate) fn forget_responses(&mut self) {
         self.by_id
             .values_mut()
@@ -50,7 +50,7 @@ impl Contacts {
         self.by_id.retain(|id, _| members.slot_of(*id).is_some());
     }
 
-    /// Records a message that the core has accepted. Only the first answer to the latest round is timed.
+    /// Records a message that the core has accepted. Only the first response to the latest round is timed.
     pub(crate) fn note(&mut self, from: NodeId, message: &Message, now: Duration) {
         let contact = self.by_id.entry(from).or_default();
         contact.heard = now;
@@ -77,10 +77,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_first_answer_to_the_latest_heartbeat_is_timed() {
+    fn only_the_first_response_to_the_latest_heartbeat_is_timed() {
         let (mut contacts, at) = (Contacts::default(), Duration::from_millis);
         contacts.round_began(Term(7), Round(3), at(0));
-        // Term, round and success of an answer; its time; how many were timed, and when the last valid answer came.
+        // The term, round, success and time of a response; then how many were timed, and when the last valid one arrived.
         for (term, round, success, time, count, last_ack) in [
             (6, 3, true, 2, 0, None),
             (7, 3, false, 3, 0, None),

@@ -1,5 +1,14 @@
-//! The beginning and the end of a leadership. A hand-over takes time: the host ends its work first, the successor receives the
-//! rest of the log, and a member that stops waits for its successor.
+//! Tracks this member's leadership, and ends it in an orderly way.
+//!
+//! The core transfers leadership in one step, but a driver may run work under its lease, such as the child process of `raft exec`, and two
+//! leaders must never do that work at the same time. So a transfer has up to three stages: the driver stops its work, the successor
+//! receives the rest of the log, and the successor campaigns. A leader that shuts down waits until it has a successor. Each stage has a
+//! deadline.
+//!
+//! The invariant is that a new leader starts its work at once only if its predecessor has confirmed that all earlier work has ended.
+//! Otherwise it waits for the time that [`takeover`] computes.
+//!
+//! [`contacts`] records how peers respond, and [`preferred`] returns leadership to a preferred voter.
 
 pub(super) mod contacts;
 mod preferred;
@@ -15,7 +24,7 @@ use tracing::info;
 use super::admin::{Reply, Token, TransferError, Work};
 use super::context::Context;
 use super::settings::Settings;
-use super::status::names::snake_case;
+use super::status::names::LogName;
 use super::status::view::Tenure;
 use contacts::Contacts;
 use preferred::PreferredLeaders;
@@ -30,15 +39,28 @@ pub(crate) struct LeadershipState {
     pub(crate) tenure: Option<Tenure>,
     pub(crate) lost: Option<(Term, LostReason)>,
     pub(crate) contacts: Contacts,
-    take_back: PreferredLeaders,
-    /// A transfer that waits for the host: the named successor, and the deadline.
-    requested: Option<(Option<NodeId>, Duration)>,
+    preferred: PreferredLeaders,
+    /// A transfer that waits for the driver to stop its work.
+    requested: Option<RequestedTransfer>,
     /// A transfer whose successor first receives the rest of the log, and the requests that wait for it.
     pending: Option<Vec<Token>>,
-    /// They leave after the actions of the core, when the lease has ended.
+    /// Replies are sent after the actions of the core, when the lease has ended.
     replies: Vec<(Token, Reply)>,
-    /// The member stops when the leader of this term has a successor, or at this time.
-    end: Option<(Term, Duration)>,
+    shutdown: Option<Shutdown>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct RequestedTransfer {
+    /// `None` lets the core choose the successor.
+    to: Option<NodeId>,
+    deadline: Duration,
+}
+
+/// The member stops when it knows a leader of a later term than `term`, or at the deadline.
+#[derive(Clone, Copy, Debug)]
+struct Shutdown {
+    term: Term,
+    deadline: Duration,
 }
 
 fn outcome(action: &Action) -> Option<Successor> {
@@ -58,7 +80,7 @@ impl LeadershipState {
             tenure: None,
             lost: None,
             contacts: Contacts::default(),
-            take_back: PreferredLeaders::new(
+            preferred: PreferredLeaders::new(
                 config.id(),
                 &settings.take_back,
                 config.election_timeout(),
@@ -66,14 +88,14 @@ impl LeadershipState {
             requested: None,
             pending: None,
             replies: Vec::new(),
-            end: None,
+            shutdown: None,
         }
     }
 
     /// Records a message that the core has accepted.
     pub(crate) fn note(&mut self, from: NodeId, message: &Message, now: Duration) {
         self.contacts.note(from, message, now);
-        self.take_back.note(from, message, now);
+        self.preferred.note(from, message, now);
     }
 
     pub(crate) fn carry_out(&mut self, cx: &Context, change: Leadership) {
@@ -90,7 +112,7 @@ impl LeadershipState {
                     predecessor_stopped
                 );
                 self.contacts.forget_responses();
-                self.take_back.forget_responses();
+                self.preferred.forget_responses();
                 let may_start = match predecessor_stopped {
                     true => cx.now,
                     false => cx.now + takeover_wait(&cx.settings.config, cx.settings.kill_delay),
@@ -113,7 +135,9 @@ impl LeadershipState {
                 }
             }
             Leadership::Lost { term, reason } => {
-                (self.tenure, self.requested, self.lost) = (None, None, Some((term, reason)));
+                self.tenure = None;
+                self.requested = None;
+                self.lost = Some((term, reason));
                 if reason != LostReason::Transfer {
                     self.end_pending(Err(TransferError::Refused(TransferRefusal::NotLeader)));
                 }
@@ -121,28 +145,28 @@ impl LeadershipState {
                     event = "leadership_lost",
                     node,
                     term = term.0,
-                    reason = snake_case(reason)
+                    reason = reason.log_name()
                 );
             }
         }
     }
 
-    /// A report may tell that the successor has the whole log, or did not get it in time.
+    /// Ends a pending transfer if the core reports that the successor has the whole log, or did not get it in time.
     pub(crate) fn report(&mut self, action: &Action) {
-        // A second request is refused, and the first one goes on.
+        // The refusal of a second request does not end the first one.
         let Some(outcome) = outcome(action).filter(|outcome| *outcome != Err(ALREADY_STARTED))
         else {
             return;
         };
         if self.end_pending(outcome) && outcome.is_err() {
             self.requested = None;
-            if self.end.is_some() {
+            if self.shutdown.is_some() {
                 self.end_now();
             }
         }
     }
 
-    /// Tells the outcome of a pending transfer. False if there is none.
+    /// Replies to the requests that wait for a pending transfer. Returns false if there is none.
     fn end_pending(&mut self, outcome: Successor) -> bool {
         let waiting = self.pending.take();
         self.replies.extend(
@@ -154,7 +178,7 @@ impl LeadershipState {
         waiting.is_some()
     }
 
-    /// Tells the outcome of a transfer, now or when it is known.
+    /// Replies with the outcome of a transfer, now or when it is known.
     pub(crate) fn reply(&mut self, token: Token, begun: Successor) {
         let reply = match (&mut self.pending, begun) {
             (Some(waiting), Ok(to)) => {
@@ -178,7 +202,8 @@ impl LeadershipState {
         self.tenure.is_some() && (self.requested.is_some() || self.pending.is_some())
     }
 
-    /// Hands the leadership over. A host with work is asked to end it first, so a named voter must be likely to take over.
+    /// Starts a leadership transfer. A driver with work is asked to stop it first. That is disruptive, so a named successor is refused
+    /// unless it is likely to take over.
     pub(crate) fn transfer(&mut self, cx: &mut Context, to: Option<NodeId>) -> Successor {
         let successor = cx
             .node
@@ -203,7 +228,10 @@ impl LeadershipState {
         let Some(stop_timeout) = cx.settings.stop_timeout else {
             return self.begin(cx, to, Work::MayRun);
         };
-        self.requested = Some((to, cx.now.saturating_add(stop_timeout)));
+        self.requested = Some(RequestedTransfer {
+            to,
+            deadline: cx.now.saturating_add(stop_timeout),
+        });
         let term = cx.state().current_term().0;
         info!(
             event = "hand_over_asked",
@@ -214,14 +242,14 @@ impl LeadershipState {
         Ok(successor)
     }
 
-    /// Hands the leadership over after the host ended its work, or failed to. After a refusal the host goes on.
+    /// Continues a transfer after the driver has stopped its work, or has failed to. After a refusal the driver resumes it.
     pub(crate) fn hand_over(
         &mut self,
         cx: &mut Context,
         to: Option<NodeId>,
         work: Work,
     ) -> Successor {
-        let named = self.requested.take().and_then(|(to, _)| to);
+        let named = self.requested.take().and_then(|it| it.to);
         self.begin(cx, to.or(named), work)
     }
 
@@ -237,11 +265,9 @@ impl LeadershipState {
         })
     }
 
-    /// Gives up on a host that has not ended its work in time. Returns whether it has done so.
+    /// Continues a transfer whose driver has not stopped its work in time. Returns whether there was one.
     pub(crate) fn expire(&mut self, cx: &mut Context) -> bool {
-        let is_overdue = self
-            .requested
-            .is_some_and(|(_, deadline)| deadline <= cx.now);
+        let is_overdue = self.requested.is_some_and(|it| it.deadline <= cx.now);
         if is_overdue {
             // Nobody waits for the outcome.
             let _ = self.hand_over(cx, None, Work::MayRun);
@@ -249,25 +275,27 @@ impl LeadershipState {
         is_overdue
     }
 
-    /// Gives way to a preferred voter.
+    /// Transfers leadership to a preferred voter if one is ready. Called once per election timeout.
     pub(crate) fn tick(&mut self, cx: &mut Context, has_space: impl Fn(NodeId) -> bool) {
         self.contacts.retain_members(cx.state().membership());
-        if let (Some(term), None, None) =
-            (cx.node.lease().valid_at(cx.now), self.requested, self.end)
-            && let Some(to) = self.take_back.successor(cx.now)
+        if let (Some(term), None, None) = (
+            cx.node.lease().valid_at(cx.now),
+            self.requested,
+            self.shutdown,
+        ) && let Some(to) = self.preferred.successor(cx.now)
             && has_space(to)
         {
             info!(event = "giving_way", node = cx.id.0, to = to.0);
             // After a refusal the next tick tries again.
             if self.transfer(cx, Some(to)).is_ok() {
-                self.take_back.asked(to, term);
+                self.preferred.asked(to, term);
             }
         }
     }
 
-    /// Stops the member, after a hand-over if it leads.
+    /// Stops the member, after a leadership transfer if it leads.
     pub(crate) fn shut_down(&mut self, cx: &mut Context, work: Work) {
-        if self.end.is_some() {
+        if self.shutdown.is_some() {
             return;
         }
         info!(event = "stopping", node = cx.id.0);
@@ -277,28 +305,31 @@ impl LeadershipState {
         }
         // The successor may take this time to receive the log, and again to take over.
         let timeouts = if self.pending.is_some() { 2 } else { 1 };
-        self.end = Some((
-            cx.state().current_term(),
-            cx.now + cx.election_timeout() * timeouts,
-        ));
+        self.shutdown = Some(Shutdown {
+            term: cx.state().current_term(),
+            deadline: cx.now + cx.election_timeout() * timeouts,
+        });
     }
 
     pub(crate) fn end_now(&mut self) {
-        self.end = Some((Term(0), Duration::ZERO));
+        self.shutdown = Some(Shutdown {
+            term: Term(0),
+            deadline: Duration::ZERO,
+        });
     }
 
     pub(crate) fn has_ended(&self, cx: &Context) -> bool {
         let state = cx.state();
-        self.end.is_some_and(|(term, deadline)| {
+        self.shutdown.is_some_and(|Shutdown { term, deadline }| {
             deadline <= cx.now || state.current_term() > term && state.leader().is_some()
         })
     }
 
     pub(crate) fn deadline(&self) -> Option<Duration> {
-        let requested = self.requested.map(|(_, deadline)| deadline);
+        let requested = self.requested.map(|it| it.deadline);
         requested
             .into_iter()
-            .chain(self.end.map(|(_, deadline)| deadline))
+            .chain(self.shutdown.map(|it| it.deadline))
             .min()
     }
 }

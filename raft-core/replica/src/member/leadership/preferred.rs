@@ -1,16 +1,19 @@
-//! Hands the leadership back to preferred voters (`--take-back`).
+//! Returns leadership to a preferred voter (`--take-back`).
+//!
+//! Each transfer interrupts the leader's work, so the voter must first respond steadily, and one that fails to take over has to wait longer
+//! each time.
 
 use std::time::Duration;
 
 use raft_core::{Message, NodeId, Term};
 use tracing::info;
 
-/// How many election timeouts a preferred voter must answer without a break before it gets the leadership.
+/// How many election timeouts a preferred voter must respond without a gap before it gets the leadership.
 const STEADY_TIMEOUTS: u32 = 10;
 /// Upper bound of the back-off for a voter that was handed leadership but did not take it.
 const MAX_BACK_OFF: Duration = Duration::from_secs(3600);
 
-/// Selects the voter to which a leader gives way.
+/// Selects the voter to which a leader transfers leadership.
 #[derive(Debug)]
 pub(crate) struct PreferredLeaders {
     node: NodeId,
@@ -22,12 +25,12 @@ pub(crate) struct PreferredLeaders {
 #[derive(Debug)]
 struct Preferred {
     id: NodeId,
-    /// Since when it answers this leader without a break, and when it answered last.
+    /// Since when it has responded to this leader without a gap, and when it last did.
     steady: Option<(Duration, Duration)>,
     /// The term in which it was asked to take over, until it leads in a later one.
     asked: Option<Term>,
-    /// How often in a row it did not take over. A voter that answers but cannot win would otherwise cost the cluster an
-    /// election every few seconds.
+    /// How often in a row it has failed to take over. Without a back-off, a voter that responds but cannot win would cause an election
+    /// every few seconds.
     failures: u32,
 }
 
@@ -60,7 +63,8 @@ impl PreferredLeaders {
         match message {
             // It leads, so it can win.
             Message::Heartbeat(request) if voter.asked.is_none_or(|asked| request.term > asked) => {
-                (voter.asked, voter.failures) = (None, 0);
+                voter.asked = None;
+                voter.failures = 0;
             }
             Message::HeartbeatResponse(response) => {
                 let is_silent = |last| now.saturating_sub(last) > self.election_timeout;
@@ -74,14 +78,14 @@ impl PreferredLeaders {
         }
     }
 
-    /// A leadership begins: answers to an earlier one do not count.
+    /// Called when a leadership begins, because responses to an earlier one are outdated.
     pub(crate) fn forget_responses(&mut self) {
         self.preferred
             .iter_mut()
             .for_each(|voter| voter.steady = None);
     }
 
-    /// The most preferred voter that has answered steadily for long enough. Call this only while the node leads.
+    /// The most preferred voter that has responded steadily for long enough. Call this only while the node leads.
     pub(crate) fn successor(&mut self, now: Duration) -> Option<NodeId> {
         let (node, timeout) = (self.node.0, self.election_timeout);
         for voter in &mut self.preferred {
@@ -111,7 +115,7 @@ impl PreferredLeaders {
 }
 
 impl Preferred {
-    /// How long this voter must answer without a break. Doubles with each failure in a row.
+    /// How long this voter must respond without a gap. It doubles with each consecutive failure.
     fn steady_time(&self, election_timeout: Duration) -> Duration {
         let time = election_timeout * STEADY_TIMEOUTS;
         let doubled = time.saturating_mul(2_u32.saturating_pow(self.failures));
@@ -129,8 +133,7 @@ mod tests {
     const ME: NodeId = NodeId(1);
     const PREFERRED: NodeId = NodeId(2);
 
-    /// Time passes, and the preferred voter answers a heartbeat every T. Returns how many T it takes to become the
-    /// successor.
+    /// Lets the preferred voter respond once per T. Returns how many T it takes to become the successor.
     fn responses_needed(take_back: &mut PreferredLeaders, now: &mut Duration) -> u32 {
         let response = HeartbeatResponse {
             term: Term(1),
@@ -155,7 +158,7 @@ mod tests {
         assert_eq!(responses_needed(&mut take_back, &mut now), 10);
         for (term, needed) in [(1, 20), (2, 40), (3, 80)] {
             take_back.asked(PREFERRED, Term(term));
-            // The failure is found with the next question for a successor, which forgets the answers.
+            // The next call of `successor` notices the failure, and forgets the responses.
             assert_eq!(take_back.successor(now), None);
             assert_eq!(responses_needed(&mut take_back, &mut now), needed);
         }
@@ -177,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_voter_must_answer_steadily_anew() {
+    fn a_silent_voter_must_respond_steadily_again() {
         let mut now = T;
         let mut take_back = PreferredLeaders::new(ME, &[PREFERRED], T);
         assert_eq!(responses_needed(&mut take_back, &mut now), 10);
@@ -187,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_gives_way_only_to_voters_before_it_and_only_if_enabled() {
+    fn a_leader_transfers_only_to_voters_before_it_and_only_if_enabled() {
         for prefer in [&[ME, PREFERRED][..], &[]] {
             assert!(PreferredLeaders::new(ME, prefer, T).preferred.is_empty());
         }

@@ -1,6 +1,6 @@
 //! How long work may outlive the lease of its leader, and how long a successor waits for it.
 //!
-//! All times count from the moment when the leader began the last round that a majority answered. T is the election
+//! All times count from the moment when the leader began the last round that a majority acknowledged. T is the election
 //! timeout, L the lease, G the kill delay, and d the drift of a clock, up to 1 %.
 //!
 //! By the leader's clock, the lease ends after L and the work after L + G. The clock may be slow, so the work may last for

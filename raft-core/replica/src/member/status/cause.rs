@@ -4,22 +4,22 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The likely reason why a cluster commits nothing, or why a member takes no entries.
+/// The likely reason why a cluster commits nothing, or why a member accepts no entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Cause {
     /// No leader has been known for a while.
     NoLeader,
-    /// Heartbeats arrive, but entries and requests do not.
+    /// Heartbeats arrive, but the streams that carry entries and requests do not work.
     NoStream,
     /// Short datagrams arrive, but long ones do not.
     SmallMtu,
-    /// A disk has no room for more entries.
+    /// A disk has no free space for more entries.
     DiskFull,
-    /// A member lacks entries that it had confirmed.
+    /// A member has lost entries that it had acknowledged.
     EntriesLost,
-    /// Entries wait for another reason, also one that only a later release knows.
+    /// Entries are not committed for another reason, including any that only a later release reports.
     #[serde(other)]
     Stalled,
 }
@@ -29,16 +29,16 @@ impl Cause {
     pub fn remedy(self) -> &'static str {
         match self {
             Cause::NoLeader => {
-                "see that most voters run and reach each other, and that not all are paused; if most have lost their disks, see raft recover"
+                "check that a majority of the voters are running and can reach each other, and that not all are paused; if a majority have lost their disks, see raft recover"
             }
             Cause::NoStream => {
-                "let all UDP pass both ways between the members, also QUIC and packets of 1280 bytes"
+                "allow all UDP in both directions between the members, including QUIC and packets of 1280 bytes"
             }
             Cause::SmallMtu => "raise the MTU between the members to at least 1280",
-            Cause::DiskFull => "free the disk, or delete data",
+            Cause::DiskFull => "free disk space, or delete data",
             Cause::EntriesLost => "start the voters that are down, and replace that member",
             Cause::Stalled => {
-                "look for a slow disk or network, or a member that still receives a snapshot"
+                "look for a slow disk or network, or a member that is still receiving a snapshot"
             }
         }
     }

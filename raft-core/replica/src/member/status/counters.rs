@@ -1,11 +1,11 @@
-//! Logs and counts the reports of the core.
+//! Logs and counts the reports of the core. It makes no decision.
 
 use raft_core::{
     DropReason, MessageKind, NoCampaignReason, NodeId, Report, RoleKind, Term, TransitionReason,
 };
 use tracing::{debug, info, warn};
 
-use super::names::snake_case;
+use super::names::LogName;
 use super::stats::Elections;
 use crate::member::context::Context;
 
@@ -46,10 +46,10 @@ impl Counters {
                 leader,
                 reason,
             } => {
-                // A partitioned node campaigns without end. Only its first attempt is news.
+                // A partitioned node campaigns without end, so only its first attempt is logged at the info level.
                 let is_repeated =
                     self.count_transition(role, reason) && reason == TransitionReason::NoMajority;
-                let (role, reason) = (snake_case(role), snake_case(reason));
+                let (role, reason) = (role.log_name(), reason.log_name());
                 let (term, leader) = (term.0, leader.map(|leader| leader.0));
                 if is_repeated {
                     debug!(event = "transition", node, role, term, leader, reason);
@@ -67,7 +67,7 @@ impl Counters {
                 pre_vote,
                 reason,
             } => {
-                let (candidate, term, reason) = (candidate.0, term.0, snake_case(reason));
+                let (candidate, term, reason) = (candidate.0, term.0, reason.log_name());
                 debug!(
                     event = "vote_refused",
                     node, candidate, term, pre_vote, reason
@@ -78,7 +78,7 @@ impl Counters {
                 // The leader repeats its request many times a second.
                 let refusal = Some((from, term, reason));
                 let is_repeated = std::mem::replace(&mut self.latest_refusal, refusal) == refusal;
-                let (from, reason) = (from.0, snake_case(reason));
+                let (from, reason) = (from.0, reason.log_name());
                 if is_repeated {
                     debug!(event = "timeout_now_refused", node, from, reason);
                 } else {
@@ -86,13 +86,13 @@ impl Counters {
                 }
             }
             Report::NoCampaign { reason } => {
-                debug!(event = "no_campaign", node, reason = snake_case(reason));
+                debug!(event = "no_campaign", node, reason = reason.log_name());
             }
             Report::TransferStarted { to } => {
                 info!(event = "transfer_started", node, to = to.0);
             }
             Report::TransferRefused { reason } => {
-                let reason = snake_case(reason);
+                let reason = reason.log_name();
                 debug!(event = "transfer_refused", node, reason);
             }
             Report::LeaseTooLong { leader } => {
@@ -100,14 +100,14 @@ impl Counters {
                 cx.warn_of_drop("lease_too_long", Some(leader));
             }
             Report::EntriesLost { follower } => {
-                // The leader finds it again with each answer.
+                // The core repeats this report with each response of the follower.
                 let loss = Some((follower, term));
                 if std::mem::replace(&mut self.latest_loss, loss) != loss {
                     let remedy = "its disk is damaged or an old copy: start it with --auto, or replace it (raft replace)";
                     warn!(event = "entries_lost", node, follower = follower.0, remedy);
                 }
             }
-            // The callers hear of it.
+            // The code that made the request handles its refusal.
             Report::ProposalRefused { .. } | Report::ChangeRefused { .. } => {}
             Report::Dropped { from, kind, reason } => self.drop(from, kind, reason, cx),
         }
@@ -124,7 +124,7 @@ impl Counters {
             event = "message_dropped",
             node = self.node.0,
             from = from.0,
-            kind = snake_case(kind),
+            kind = kind.log_name(),
             reason = name
         );
         match reason {

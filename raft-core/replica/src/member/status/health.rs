@@ -1,4 +1,4 @@
-//! Judges whether commands can be committed, and why not. The verdict changes no decision: it is for the status and the log.
+//! Diagnoses whether commands can be committed, and why not. The result is only for the status and the log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,21 +14,21 @@ use crate::member::replication::frames::Note;
 use crate::member::replication::links::Links;
 use crate::member::space::Space;
 
-/// A wait counts after this many election timeouts, and not before this time.
+/// A stall is reported after this many election timeouts, and not before [`MIN_STALL_TIME`].
 const STALL_TIMEOUTS: u32 = 8;
 const MIN_STALL_TIME: Duration = Duration::from_secs(4);
-/// For how many election timeouts the leader's verdict holds. The leader repeats it in each.
+/// For how many election timeouts the leader's diagnosis stays valid. The leader repeats it in each.
 const REPORT_TIMEOUTS: u32 = 3;
 
-/// Waits grow with each tick, not with the clock, so that a process that was suspended raises no alarm.
+/// Durations grow with each tick, not with the clock, so that a process that was suspended raises no alarm.
 #[derive(Default)]
 pub(crate) struct Health {
     /// The peers that the transport cannot serve.
     blocked: BTreeMap<NodeId, Cause>,
-    /// The leader's verdict, and when it came.
+    /// The leader's diagnosis, and when it arrived.
     reported: Option<(Cause, Duration)>,
-    /// The commit index at the latest tick, and for how long it should have risen. That outlasts a leader, because a leader
-    /// that commits nothing soon gives up.
+    /// The commit index at the latest tick, and for how long it has failed to rise. An election does not reset this time, because a leader
+    /// that commits nothing soon steps down.
     commit: LogIndex,
     stalled: Duration,
     leaderless: Duration,
@@ -64,14 +64,20 @@ impl Health {
         }
     }
 
-    /// The work of each election timeout. `takes` tells whether this member reads its streams.
-    pub(crate) fn tick(&mut self, cx: &mut Context, links: &mut Links, space: &Space, takes: bool) {
+    /// Called once per election timeout. `reads_streams` is false while this member applies backpressure.
+    pub(crate) fn tick(
+        &mut self,
+        cx: &mut Context,
+        links: &mut Links,
+        space: &Space,
+        reads_streams: bool,
+    ) {
         let (state, tick, leader) = (cx.state(), cx.election_timeout(), cx.known_leader());
         let peers: Vec<NodeId> = state.membership().peers_of(cx.id).collect();
         self.blocked
             .retain(|id, _| peers.contains(id) || leader == Some(*id));
         let waits = state.last_log().index > state.commit() || !is_term_committed(cx);
-        if !waits || !takes || self.commit != state.commit() || cx.is_joining() {
+        if !waits || !reads_streams || self.commit != state.commit() || cx.is_joining() {
             self.stalled = Duration::ZERO;
         } else if leader.is_some() {
             self.stalled += tick;
@@ -80,7 +86,8 @@ impl Health {
             None if !cx.is_joining() => self.leaderless + tick,
             _ => Duration::ZERO,
         };
-        (self.commit, self.ticked) = (state.commit(), cx.now);
+        self.commit = state.commit();
+        self.ticked = cx.now;
         let diagnosis = self.diagnosis(cx, space);
         self.log(cx, diagnosis);
         for peer in peers {
@@ -106,14 +113,14 @@ impl Health {
             Some(cause) => {
                 warn!(event = "cannot_commit", node = cx.id.0, %cause, remedy = cause.remedy())
             }
-            // An election is no recovery yet.
+            // An election alone does not show that commits work again.
             None if cx.known_leader().is_none() || !is_term_committed(cx) => return,
             None => info!(event = "can_commit", node = cx.id.0),
         }
         self.logged = diagnosis;
     }
 
-    /// Why a member takes no entries.
+    /// Why a member accepts no entries.
     fn trouble(&self, cx: &Context, space: &Space, id: NodeId) -> Option<Cause> {
         if cx.gate.is_fenced(id) || cx.progress(id).is_some_and(|it| it.lost_entries) {
             Some(Cause::EntriesLost)
@@ -158,7 +165,7 @@ impl Health {
         }
     }
 
-    /// Adds the verdicts to a status.
+    /// Adds the diagnoses to a status.
     pub(crate) fn complete(&self, cx: &Context, space: &Space, mut status: LogStatus) -> LogStatus {
         status.cannot_commit = self.diagnosis(cx, space);
         status.term_committed = is_term_committed(cx);

@@ -1,4 +1,4 @@
-//! The view that the host has, and when it gets the next one.
+//! Decides when the driver gets a new [`View`].
 
 use raft_core::{HardState, LogPosition};
 
@@ -28,7 +28,7 @@ impl Publisher {
         &self.view
     }
 
-    /// Publishes any change. The role and the term wait for the state file.
+    /// Publishes any change. A new role or term is held back until the state file has it.
     pub(crate) fn follow(
         &mut self,
         cx: &mut Context,
@@ -47,8 +47,10 @@ impl Publisher {
         };
         let state = cx.state();
         if state_writer.holds(state.hard_state()) {
-            (view.role, view.leader) = (state.role().kind(), cx.known_leader());
-            (view.term, view.voted_for) = (state.current_term(), state.voted_for());
+            view.role = state.role().kind();
+            view.leader = cx.known_leader();
+            view.term = state.current_term();
+            view.voted_for = state.voted_for();
         }
         if view != self.view {
             counters.leader_is(view.term, view.leader);

@@ -1,4 +1,4 @@
-//! The figures of a member.
+//! The statistics of a member.
 
 use raft_core::{LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
@@ -12,9 +12,9 @@ use super::timings::Timings;
 pub struct Stats {
     /// Whether an operator has paused it.
     pub paused: bool,
-    /// Whether its host can do the work of a leader.
+    /// Whether its driver reports that it can do the work of a leader.
     pub fit: bool,
-    /// Whether a hand-over waits for the host to end its work.
+    /// Whether a leadership transfer waits for the driver to stop its work.
     pub waits_for_host: bool,
     /// How its campaigns ended.
     pub elections: Elections,
@@ -22,7 +22,7 @@ pub struct Stats {
     pub leader_changes: u64,
     /// How long the writes of the state file took.
     pub sync_seconds: Timings,
-    /// `None` if it only elects.
+    /// `None` for a member without a log.
     pub log: Option<LogStatus>,
 }
 
@@ -54,19 +54,19 @@ pub struct LogStatus {
     pub snapshot: LogIndex,
     /// The size of the log's files.
     pub bytes: u64,
-    /// Whether the disk has room for more entries. If not, the node takes none.
+    /// Whether the disk has free space for more entries. If not, the node accepts none.
     pub has_room: bool,
     /// How long the writes of the log took.
     pub sync_seconds: Timings,
     /// How many requests this leader has refused.
     pub refused: u64,
-    /// Whether this node was removed from the cluster. It takes no commands.
+    /// Whether this node was removed from the cluster. It then accepts no commands.
     pub removed: bool,
     /// The members of the cluster, this node included.
     pub members: Vec<MemberStatus>,
-    /// Why this node is no full member yet, as a sentence: it founds the cluster, claims its seat or is being replaced.
+    /// Why this node does not vote yet, as a sentence: it is bootstrapping, rejoining or catching up.
     pub waits_for: Option<String>,
-    /// The members that have lost entries which they had confirmed.
+    /// The members that have lost entries which they had acknowledged.
     pub lost: Vec<NodeId>,
     /// Why commands that are given to this node are not committed.
     pub cannot_commit: Option<Cause>,
@@ -75,7 +75,7 @@ pub struct LogStatus {
 }
 
 impl LogStatus {
-    /// Whether the node with this id votes, can commit, and lacks at most 100 entries. A few are always on their way.
+    /// Whether the node with this id votes, can commit, and lags by at most 100 entries. A few are always in flight.
     pub fn is_ready(&self, id: NodeId) -> bool {
         let is_up_to_date = |it: &MemberStatus| {
             it.id == id && it.votes && it.lacks.is_some_and(|lacks| lacks <= 100)
@@ -98,9 +98,10 @@ pub struct MemberStatus {
     pub votes: bool,
     /// Where it listens, if this node knows.
     pub address: Option<String>,
-    /// How many entries it lacks. A leader knows this of all, another node only of itself.
+    /// By how many entries it lags. A leader knows this for all members, and any other node only for itself.
+    #[doc(alias = "lag")]
     pub lacks: Option<u64>,
-    /// Why it takes no entries, as far as this node knows. The others may commit without it.
+    /// Why it accepts no entries, as far as this node knows. The others may commit without it.
     #[serde(default)]
     pub trouble: Option<Cause>,
 }

@@ -1,10 +1,10 @@
-//! The part of a member's state that its host shows to readers and workers.
+//! The part of a member's state that its driver shows to readers and workers.
 
 use std::time::Duration;
 
 use raft_core::{LogIndex, LostReason, NodeId, RoleKind, Term};
 
-/// The role and the lease of a member. All of it is durable. Times are readings of the host's clock.
+/// The role and the lease of a member. All of it is durable. Times are readings of the driver's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct View {
@@ -22,7 +22,7 @@ pub struct View {
     pub lost: Option<(Term, LostReason)>,
     /// The term and the end of the latest lease, which may have passed.
     pub lease: Option<(Term, Duration)>,
-    /// Whether the host should end its work, because the leadership is about to move.
+    /// Whether the driver should stop its work, because a leadership transfer is under way.
     pub handing_over: bool,
     /// Whether this node was removed from its cluster.
     pub removed: bool,
@@ -36,7 +36,7 @@ pub struct View {
 pub struct Tenure {
     /// The term, which is a fencing token.
     pub term: Term,
-    /// Whether the previous leader handed over after all its work had ended.
+    /// Whether the previous leader transferred leadership after all its work had ended.
     pub predecessor_stopped: bool,
     /// Whether a majority has confirmed this leader.
     pub confirmed: bool,
@@ -57,8 +57,8 @@ impl View {
         self.lease_at(now)
     }
 
-    /// The quick way to a linearizable read on a leader: the entry that the state machine must have applied. With `None`, use
-    /// [`Input::Read`](crate::member::Input::Read). Take the latest view after the read has arrived.
+    /// The fast path for a linearizable read on a leader: the entry that the state machine must have applied. With `None`, use
+    /// [`Input::Read`](crate::member::Input::Read). Call this on a view that was taken after the read arrived.
     pub fn read_index(&self, now: Duration) -> Option<LogIndex> {
         let (term, index) = self.committed?;
         (self.lease_at(now)?.0 == term).then_some(index)
