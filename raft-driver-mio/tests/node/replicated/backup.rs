@@ -103,7 +103,7 @@ fn a_failed_backup_keeps_the_old_one_and_a_damaged_one_is_refused() {
     }
     assert!(!new.members[0].state_dir.exists());
     let error = bootstrap(&whole, true).expect_err("it joins");
-    assert!(error.contains("founds a new cluster"), "{error}");
+    assert!(error.contains("can only bootstrap"), "{error}");
     assert_eq!(
         bootstrap(&whole, false)
             .expect("a member")

@@ -1,4 +1,4 @@
-//! The content of a member's disk at a start.
+//! What a start has read from the data directory.
 
 use std::path::PathBuf;
 
@@ -15,10 +15,10 @@ pub(crate) struct DiskContents {
     pub(crate) state: HardState,
     /// An entry that the log had when the state was written.
     pub(crate) last_log: LogPosition,
-    /// The voters of a member that only elects.
+    /// The voters of a member without a log.
     pub(crate) voters: Membership,
     pub(crate) log: Option<LogContents>,
-    /// With the path of the directory, for errors. `None` if the member only elects.
+    /// With the path of the directory, for errors. `None` for a member without a log.
     pub(crate) disk_identity: Option<(DiskIdentity, PathBuf)>,
     pub(crate) record: Option<DiskRecord>,
 }
@@ -35,7 +35,7 @@ pub(crate) struct LogContents {
 }
 
 impl LogContents {
-    /// The same disk and state machine with a new log: that of these founders, or of a node that joins.
+    /// The same disk and state machine with an empty log. It has these initial members, or none if the node joins.
     pub(crate) fn emptied(&self, initial_members: Option<Membership>) -> LogContents {
         LogContents {
             entries: Outline::new(initial_members),
@@ -50,7 +50,7 @@ impl LogContents {
     }
 }
 
-/// The questions about a request that need the type of the state machine.
+/// The checks of a request that need the type of the state machine.
 #[derive(Clone, Copy)]
 pub(crate) struct RequestChecks {
     pub(crate) can_read: fn(&[u8]) -> bool,

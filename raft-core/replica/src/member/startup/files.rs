@@ -1,4 +1,4 @@
-//! The files of a member during its start: first they are only read, then they are repaired.
+//! The files of a member during its start. They are only read until [`Opening::accept`] creates or repairs them.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use tracing::warn;
 use super::log_files::UnopenedLog;
 use super::mode::{StartMode, lost_state, read_state_file};
 use super::read_log::ReadLog;
+use super::refusal::Refusal;
 use crate::files::disk_identity::DiskIdentity;
 use crate::files::disk_record::{self, DiskRecord};
 use crate::files::segments::{self, SegmentFiles};
@@ -23,8 +24,7 @@ use crate::member::jobs::disk::Disk;
 use crate::member::settings::{Settings, Start};
 use crate::storage::WriteImage;
 
-/// Files that were read, and not changed. So a start that is refused, by the member or by its host, leaves them to the program that
-/// wrote them.
+/// Files that were read but not changed. So if the member or its driver refuses the start, the release that wrote them can still use them.
 #[must_use = "accept the files before the member runs"]
 pub struct Opening {
     settings: Settings,
@@ -32,9 +32,9 @@ pub struct Opening {
     pub(crate) state: StateFile,
     pub(crate) mode: StartMode,
     log: Option<UnopenedLog>,
-    /// A founding state that the directory lacks.
-    pub(crate) founding: Option<(WriteImage, CheckImage)>,
-    /// A disk record that the directory lacks.
+    /// The initial state, if it has yet to be stored.
+    pub(crate) initial_state: Option<(WriteImage, CheckImage)>,
+    /// The disk record, if it has yet to be stored.
     pub(crate) new_record: Option<DiskRecord>,
 }
 
@@ -51,10 +51,6 @@ pub(crate) fn voters(settings: &Settings) -> Result<Membership, OpenError> {
     Ok(Membership::new(&voters)?)
 }
 
-pub(crate) fn cannot_bootstrap(error: io::Error) -> OpenError {
-    OpenError::Settings(format!("this state cannot found a cluster: {error}"))
-}
-
 impl Opening {
     pub(crate) fn without_log(
         settings: &Settings,
@@ -63,7 +59,7 @@ impl Opening {
         let open = match settings.start {
             Start::Found | Start::Join => StateFile::create,
             Start::Restart => StateFile::open,
-Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot heal: use replicate, or leave Settings::auto out".to_owned())),
+            Start::Auto => return Err(Refusal::AutoWithoutLog.into()),
             Start::ReplaceVoters => StateFile::replace_voters,
         };
         let state = open(
@@ -76,7 +72,7 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
             state,
             log: None,
             mode: StartMode::Restart,
-            founding: None,
+            initial_state: None,
             new_record: None,
         })
     }
@@ -86,14 +82,10 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
         dir: Arc<dyn Dir>,
         rng: &mut dyn Rng,
     ) -> Result<(Opening, Outline<Bytes>), OpenError> {
-        let (seed, (state, mode)) = (
-            rng.next_u64(),
-            read_state_file(settings, &dir, rng.next_u64())?,
-        );
-        let (files, folder) = (
-            || SegmentFiles::new(Arc::clone(&dir), seed),
-            dir.path(segments::FOLDER),
-        );
+        let seed = rng.next_u64();
+        let (state, mode) = read_state_file(settings, &dir, rng.next_u64())?;
+        let files = || SegmentFiles::new(Arc::clone(&dir), seed);
+        let folder = dir.path(segments::FOLDER);
         let new = |initial_members: Option<Membership>| {
             (
                 Outline::new(initial_members.clone()),
@@ -129,7 +121,7 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
                 state,
                 log,
                 mode,
-                founding: None,
+                initial_state: None,
                 new_record: None,
             },
             entries,
@@ -148,7 +140,7 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
             dir,
             mode: StartMode::Lost,
             log: None,
-            founding: None,
+            initial_state: None,
             new_record: None,
         })
     }
@@ -170,7 +162,7 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
         Ok(record)
     }
 
-    /// Checks that the log, which ends with this entry, has all that it had when the state was written.
+    /// Checks that the log, which ends with this entry, is at least as long as when the state file was written.
     pub(crate) fn check_end(&self, last: LogPosition) -> Result<(), StoreError> {
         match last < self.state.last_log {
             true => Err(StoreError::OldLog(
@@ -187,7 +179,7 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
     ///
     /// # Errors
     ///
-    /// The disk fails, or the founding state cannot be stored.
+    /// The disk fails, or the initial state cannot be stored.
     pub fn accept(mut self) -> Result<Disk, OpenError> {
         // After a crash, the same start must work again: a first start needs its state before its log, and a migration needs the
         // old state until there is a log.
@@ -233,7 +225,7 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
 
     fn store_initial_state(&mut self) -> Result<(), OpenError> {
         let Some(Err(error)) = self
-            .founding
+            .initial_state
             .take()
             .map(|(image, check)| founding::write(&*self.dir, image, check))
         else {
@@ -246,22 +238,18 @@ Start::Auto => return Err(OpenError::Settings("auto: a node without a log cannot
             return Ok(());
         }
         Err(match error.kind() {
-            io::ErrorKind::InvalidData => cannot_bootstrap(error),
+            io::ErrorKind::InvalidData => Refusal::InitialState(error).into(),
             _ => StoreError::Io(self.dir.path(founding::NAME), "write", error).into(),
         })
     }
 }
 
-/// The voters of a cluster that only elected until now. They found the log. `None` if the node has had a log.
+/// The voters of a cluster that has run without a log. They become the initial members of its log. `None` if the node has had a log.
 fn former_voters(settings: &Settings, state: &StateFile) -> Result<Option<Membership>, OpenError> {
     match state.voters.as_deref() {
         Some([]) => Ok(None),
         Some(stored) => Ok(Some(Membership::new(stored)?)),
-        None if settings.peers.is_empty() != settings.alone => Err(OpenError::Settings(
-            "peer: the state is of a release that stored no voters: start the node once with all other voters as --peer \
-             (Settings::peers), or with --alone (Settings::alone) if there are none"
-                .to_owned(),
-        )),
+        None if settings.peers.is_empty() != settings.alone => Err(Refusal::UnknownVoters.into()),
         None => voters(settings).map(Some),
     }
 }

@@ -11,7 +11,7 @@ use crate::log::DiskLog;
 use crate::member::settings::Settings;
 
 pub(crate) enum UnopenedLog {
-    /// With the founders, unless the node joins.
+    /// With the initial members, unless the node joins.
     New(SegmentFiles, Option<Membership>),
     Read(Box<ReadLog>),
 }

@@ -1,4 +1,21 @@
-//! Makes the parts of a member from its directory.
+//! Opens a data directory, and builds the parts of a member from it.
+//!
+//! A start may find an empty directory, the remains of a crash, files of an earlier release, damage, or the files of another node. Guessing
+//! wrong can lose data, and so can a start that fails halfway through a repair. So there are two phases:
+//!
+//! - [`open`] only reads. [`mode`] decides what kind of start this is, and the log, the snapshots and the state machine are checked against
+//!   each other. If the files are unusable, a member with [`Start::Auto`] starts as a [lost disk](super::identity), and any other one is
+//!   refused.
+//! - [`Opening::accept`] then creates, migrates and repairs files.
+//!
+//! These invariants hold:
+//!
+//! - A refused start changes no file.
+//! - Everything that the member has read is synced before it acts on it. A killed process or a copy may have left it only in the page
+//!   cache.
+//! - After a crash at any point of a start, the same command works again.
+//!
+//! [`recover`] is the offline tool for a cluster that has lost its majority.
 
 pub(super) mod contents;
 pub(super) mod files;
@@ -6,6 +23,7 @@ pub(super) mod log_files;
 mod mode;
 mod read_log;
 pub(super) mod recover;
+mod refusal;
 
 use std::io::Read;
 use std::sync::Arc;
@@ -26,13 +44,14 @@ use crate::files::{Dir, StoreError, founding, log_end, segments};
 use crate::log::Outline;
 use crate::{Caller, Replica, StateMachine, Storage};
 use contents::{DiskContents, LogContents, RequestChecks};
-use files::{Opening, cannot_bootstrap, voters};
+use files::{Opening, voters};
 use mode::{StartMode, check_status};
+use refusal::Refusal;
 
-/// After this many election timeouts without an answer, a caller repeats its requests.
+/// A caller repeats its requests after this many election timeouts without a result.
 const RETRY_TIMEOUTS: u32 = 4;
 
-/// The parts of a member, for a host that spreads them over threads. [`Inline`](super::Inline) connects them on one thread.
+/// The parts of a member, for a driver that spreads them over threads. [`Inline`](super::Inline) connects them on one thread.
 #[non_exhaustive]
 pub struct Parts<S: StateMachine> {
     /// Makes every decision.
@@ -41,12 +60,12 @@ pub struct Parts<S: StateMachine> {
     pub files: Opening,
     /// Holds the state.
     pub machine: Machine<S>,
-    /// Takes the commands of this host.
+    /// Accepts the commands of this process.
     pub caller: Caller<S>,
 }
 
-/// Reads the files of a member that keeps `state`. Only a founder's first start uses the value: later ones go on with the stored
-/// state. `rng` must differ with each start.
+/// Reads the files of a member that replicates `state`. The value is used only when the member bootstraps a cluster: later starts continue
+/// with the stored state. `rng` must differ with each start.
 ///
 /// # Errors
 ///
@@ -61,12 +80,13 @@ pub fn open<S: Storage>(
     open_with_backup(settings, dir, state, None, rng, now)
 }
 
-/// As [`open`]. With a `backup`, which is an [image](Replica::image) of another cluster, its state replaces `state` and founds this
-/// cluster. All founders need the same backup. It comes with the time since 1970, [from which terms go on](crate::term_after_loss).
+/// As [`open`], but bootstraps the cluster from a `backup`, which is an [image](Replica::image) of another cluster, instead of from
+/// `state`. All initial members need the same backup. It comes with the time since 1970, from which the [first
+/// term](crate::term_after_loss) is derived.
 ///
 /// # Errors
 ///
-/// As for [`open`]. A backup is refused unless the member may found a cluster.
+/// As for [`open`]. A backup is refused unless the member may bootstrap a cluster.
 pub fn open_with_backup<S: Storage>(
     settings: Settings,
     dir: Arc<dyn Dir>,
@@ -101,7 +121,7 @@ pub fn open_with_backup<S: Storage>(
     let free = dir
         .free()
         .map_err(StoreError::io("measure", &dir.path("")))?;
-    // A new log may lie beside the record of an earlier one.
+    // The file `log-end` may be left over from an earlier log.
     let commit = log_end::read(&*dir)?
         .map(|(_, commit)| commit)
         .filter(|it| entries.position(it.index) == Some(*it));
@@ -120,7 +140,7 @@ pub fn open_with_backup<S: Storage>(
         settings,
         DiskContents {
             record: Some(record),
-            ..found(&files, Membership::new(&[])?, Some(log))
+            ..disk_contents(&files, Membership::new(&[])?, Some(log))
         },
         rng,
     )?;
@@ -128,8 +148,7 @@ pub fn open_with_backup<S: Storage>(
         && member.settings().peers.keys().all(|peer| *peer == id)
         && member.state().membership().peers_of(id).next().is_some()
     {
-        return Err(OpenError::Settings("auto: this node lists no peers, so it would found a second cluster if it lost its disk: name the other members \
-             with --peer (Settings::peers)".to_owned()));
+        return Err(Refusal::AutoWithoutPeers.into());
     }
     Ok(Parts {
         member,
@@ -158,7 +177,7 @@ fn read_or_heal<S: Storage>(
     // A member that heals would ignore the backup.
     let may_heal = settings.start == Start::Auto && backup.is_none();
     match read(settings, dir, machine, backup, rng) {
-        // Something else in the place of a file is a mistake of the setup.
+        // A folder or a device in the place of a file is a mistake in the setup, not damage.
         Err(OpenError::Store(error))
             if may_heal && error.is_lost() && !matches!(error, StoreError::NotAFile(..)) =>
         {
@@ -187,13 +206,10 @@ fn read<S: Storage>(
     check_status(settings, &**dir, &files.state)?;
     let bootstraps = files.mode.may_bootstrap();
     if backup.is_some() && !bootstraps {
-        let error = "a backup founds a new cluster: join or restart without it";
-        return Err(OpenError::Settings(error.to_owned()));
+        return Err(Refusal::BackupWithoutBootstrap.into());
     }
     if backup.is_some() && machine.replica.has_begun() {
-        let error = "the state machine's files hold the data of an earlier cluster, which the backup would replace: \
-            move them away, and restore again";
-        return Err(OpenError::Settings(error.to_owned()));
+        return Err(Refusal::BackupOverData.into());
     }
     if files.mode == StartMode::Empty && machine.replica.has_begun() {
         // A state machine on disk has outlived the directory.
@@ -225,7 +241,7 @@ fn read<S: Storage>(
     let replica = &mut machine.replica;
     // A node that joins will get a snapshot.
     let replays_all = snapshot.is_none() && !entries.is_joining() && !replica.has_begun();
-    // A founder that waits for the others keeps the state of its first start, which may be from a backup.
+    // A node that restarts before the bootstrap keeps the state of its first start, which may be from a backup.
     let waits = files.mode == StartMode::Empty && backup.is_none();
     if (waits || !bootstraps && replays_all)
         && let Some(image) = founding::read(&**dir)?
@@ -238,8 +254,8 @@ fn read<S: Storage>(
         };
         let image = initialized
             .and_then(|()| replica.image())
-            .map_err(cannot_bootstrap)?;
-        files.founding = Some((image, |image| Replica::<S>::check_image(image)));
+            .map_err(Refusal::InitialState)?;
+        files.initial_state = Some((image, |image| Replica::<S>::check_image(image)));
     }
     Ok(Stored {
         files,
@@ -268,7 +284,7 @@ fn check_owner<S: Storage>(
     }
 }
 
-/// Reads the state file of a member that only elects. Its voters are this member and [`Settings::peers`].
+/// Reads the state file of a member without a log, which only elects. Its voters are this member and [`Settings::peers`].
 ///
 /// # Errors
 ///
@@ -279,11 +295,11 @@ pub fn open_without_log(
     rng: Box<dyn Rng + Send>,
 ) -> Result<(Member, Opening), OpenError> {
     let files = Opening::without_log(&settings, dir)?;
-    let found = found(&files, voters(&settings)?, None);
-    Ok((Member::restore(settings, found, rng)?, files))
+    let contents = disk_contents(&files, voters(&settings)?, None);
+    Ok((Member::restore(settings, contents, rng)?, files))
 }
 
-fn found(files: &Opening, voters: Membership, log: Option<LogContents>) -> DiskContents {
+fn disk_contents(files: &Opening, voters: Membership, log: Option<LogContents>) -> DiskContents {
     DiskContents {
         state: files.state.state(),
         last_log: files.state.last_log,

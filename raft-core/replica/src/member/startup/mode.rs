@@ -1,4 +1,4 @@
-//! Which kind of start the settings and the state file ask for.
+//! Decides which kind of start the settings and the state file call for.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::member::settings::{Settings, Start};
 pub(crate) enum StartMode {
     Bootstrap,
     Join,
-    /// The peers decide whether the member founds or joins.
+    /// The directory is empty, and the handshakes of the peers decide whether the member bootstraps or joins.
     Empty,
     Restart,
     /// The files stay untouched until a cluster has admitted the member as a new disk.
@@ -28,7 +28,7 @@ impl StartMode {
     }
 }
 
-/// The log names the members.
+/// The identity for the state file. It has no voters, because the log names the members.
 pub(crate) fn identity(settings: &Settings) -> Result<Identity, OpenError> {
     Ok(Identity::new(
         &settings.cluster,
@@ -76,7 +76,7 @@ pub(crate) fn read_state_file(
             (state, first)
         }
         (Ok(state), Start::Found) => return Err(StoreError::Exists(state.path()).into()),
-        // A node that only elected is a founder of the log.
+        // A node that has run without a log is an initial member of the log, and cannot join.
         (Ok(state), Start::Join) if state.voters.as_deref() != Some(&[]) => {
             return Err(StoreError::Exists(state.path()).into());
         }
@@ -84,7 +84,7 @@ pub(crate) fn read_state_file(
             .disk_identity()
             .filter(|it| it.status == DiskStatus::Empty)
         {
-            // Only a founder that was outbid has a log, which is empty.
+            // An empty disk has a log only if it was outranked after a bootstrap. That log has no entries.
             Some(blank) if start == Start::Auto && (!has_log || blank.rank.attempt > 0) => {
                 (state, StartMode::Empty)
             }
@@ -112,7 +112,7 @@ fn has_never_run(state: &StateFile) -> bool {
             .is_none_or(|it| it.cluster_id.is_none() && it.status != DiskStatus::Lost)
 }
 
-/// Refuses a directory that was marked while its member ran.
+/// Refuses a directory that an earlier process has marked as unusable.
 pub(crate) fn check_status(
     settings: &Settings,
     dir: &dyn Dir,
@@ -122,7 +122,7 @@ pub(crate) fn check_status(
         Some(DiskStatus::Lost) => Err(StoreError::Unfit(
             dir.path(""),
             settings.config.id(),
-            "the cluster has found it empty, outdated or replaced",
+            "an earlier start has found that it is an old copy, that it is empty, or that another disk has replaced it",
         )),
         Some(DiskStatus::Retired) => Err(StoreError::Retired(dir.path(""))),
         Some(DiskStatus::Diverged) => Err(StoreError::Diverged(dir.path(""))),
@@ -130,7 +130,8 @@ pub(crate) fn check_status(
     }
 }
 
-/// The state of a member whose files are unusable. It keeps the identity of its cluster, if that is readable.
+/// The state file for a member whose files are unusable. It keeps the cluster id if that is readable, so that the member joins no other
+/// cluster.
 pub(crate) fn lost_state(
     settings: &Settings,
     dir: &Arc<dyn Dir>,

@@ -17,7 +17,7 @@ use crate::member::membership::record::is_addresses;
 pub(crate) struct ReadLog(DiskLog<SegmentFiles>, Repairs);
 
 impl ReadLog {
-    /// The outline has only the member's own commands. Those of the state machine are read again when they are committed.
+    /// The outline keeps only the entries with addresses. Commands are read again when they are committed.
     pub(crate) fn read(
         dir: &Arc<dyn Dir>,
         files: SegmentFiles,

@@ -1,4 +1,7 @@
-//! How a cluster goes on that has lost its majority for good.
+//! Restarts a cluster that has lost its majority for good, from one surviving member.
+//!
+//! Recovery appends the changes that make the survivor the only voter, without the consent of a majority. So it also draws a new cluster id
+//! and raises the term: former members may still be running, and must never be mixed with the new cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +15,7 @@ use rand_core::Rng;
 
 use super::contents::stored;
 use super::files::Opening;
+use super::refusal::Refusal;
 use crate::files::disk_record::{self, DiskRecord};
 use crate::files::snapshots::Snapshots;
 use crate::files::{Dir, StateFile, StoreError, segments};
@@ -28,15 +32,17 @@ pub struct Survivor {
     pub cluster: String,
     /// The member.
     pub id: NodeId,
-    /// The last entry of its log. Later entries of the others are lost. Of several survivors, choose the largest position.
+    /// The last entry of its log. Later entries on other members are lost. Of several survivors, choose the one with the highest position.
     pub last: LogPosition,
     /// The other members. They will be removed.
     pub others: Vec<NodeId>,
 }
 
 /// Makes a stopped member the only voter of its cluster, and [raises its term](crate::term_after_loss) by `unix`, the time since 1970.
-/// Returns whether `confirm` agreed; if not, nothing has changed. The cluster gets a new identity: former members stop when they hear of it, and empty ones that heal
-/// take their places.
+/// Returns whether `confirm` agreed; if not, nothing has changed.
+///
+/// The cluster gets a new cluster id. Former members stop when they learn of it, and empty nodes with [`Start::Auto`] rejoin under their
+/// node ids.
 ///
 /// # Errors
 ///
@@ -62,9 +68,7 @@ pub fn recover(
         .map(|newest| snapshots.header(*newest))
         .transpose()?;
     if newest.as_ref().is_some_and(|it| it.is_placeholder()) {
-        let error = "the node has deleted its outdated state to make room for a snapshot that has not arrived: choose another \
-            survivor, or restore a backup";
-        return Err(OpenError::Settings(error.to_owned()));
+        return Err(Refusal::SurvivorWithoutState.into());
     }
     let (raft, actions) = Raft::restore_with_log(
         settings.config,
@@ -74,8 +78,7 @@ pub fn recover(
     )?;
     let (members, last) = (raft.state().membership(), raft.state().last_log());
     if members.iter().next().is_none() {
-        let error = "the node has not received the log of its cluster yet: choose another survivor";
-        return Err(OpenError::Settings(error.to_owned()));
+        return Err(Refusal::SurvivorWithoutLog.into());
     }
     if !confirm(&Survivor {
         cluster,
@@ -100,7 +103,7 @@ pub fn recover(
         ));
     }
     remove_damaged_record(&*dir)?;
-    // Before the log, which must not get ahead of it.
+    // The term is stored first, because the log must never have a later term than the state file.
     state.persist(&raised)?;
     let failed = StoreError::io("write", &folder);
     if actions

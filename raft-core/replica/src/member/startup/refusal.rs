@@ -1,0 +1,44 @@
+//! The ways in which the settings of a start can contradict the data directory.
+
+use std::io;
+
+use crate::member::error::OpenError;
+
+/// Callers see these as the text of [`OpenError::Settings`].
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Refusal {
+    #[error("auto: a node without a log cannot heal: use replicate, or leave Settings::auto out")]
+    AutoWithoutLog,
+    #[error(
+        "auto: this node lists no peers, so it would bootstrap a second cluster if it lost its disk: name the other members with \
+         --peer (Settings::peers)"
+    )]
+    AutoWithoutPeers,
+    #[error(
+        "peer: the state file was written by a release that stored no voters: start the node once with all other voters as --peer \
+         (Settings::peers), or with --alone (Settings::alone) if there are none"
+    )]
+    UnknownVoters,
+    #[error("this state cannot bootstrap a cluster: {0}")]
+    InitialState(io::Error),
+    #[error("a backup can only bootstrap a new cluster: join or restart without it")]
+    BackupWithoutBootstrap,
+    #[error(
+        "the state machine's files hold the data of an earlier cluster, which the backup would replace: move them away, and restore \
+         again"
+    )]
+    BackupOverData,
+    #[error(
+        "the node has deleted its outdated state to free space for a snapshot that has not arrived: choose another survivor, or \
+         restore a backup"
+    )]
+    SurvivorWithoutState,
+    #[error("the node has not received the log of its cluster yet: choose another survivor")]
+    SurvivorWithoutLog,
+}
+
+impl From<Refusal> for OpenError {
+    fn from(refusal: Refusal) -> OpenError {
+        OpenError::Settings(refusal.to_string())
+    }
+}
