@@ -121,7 +121,7 @@ fn transfer_to_stopped_node(
         process.signal(Signal::STOP);
         let (code, _, words) = hosts.ask(first, &arguments);
         // A new cluster writes its own entries, so the stopped node may lag.
-        if !words.contains("is not heard") && !words.contains("can take over now") {
+        if !words.contains("is not responding") && !words.contains("can take over now") {
             return (code, words);
         }
         process.signal(Signal::CONT);
@@ -263,7 +263,7 @@ fn a_transfer_to_a_paused_node_is_refused_and_changes_nothing() {
     let (code, _, words) = hosts.ask(first, &transfer);
     assert_eq!(code, Some(1), "{words}");
     assert!(
-        words.contains(&format!("node {to} is not heard")),
+        words.contains(&format!("node {to} is not responding")),
         "{words}"
     );
     let after = status();

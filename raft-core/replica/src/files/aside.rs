@@ -1,4 +1,4 @@
-//! Moves the files of a lost member to a numbered folder in `aside/`. None is deleted.
+//! Moves files that a member must not use any more to `aside/`. None is deleted, because an operator may still need their data.
 
 use std::io::{self, ErrorKind};
 
@@ -6,6 +6,7 @@ use super::dir::{Dir, Reader, Writer};
 use super::{disk_record, founding, log_end, segments, snapshots, state_file};
 
 const ASIDE: &str = "aside";
+const DAMAGED: &str = "aside/damaged";
 const FOLDERS: [&str; 2] = [segments::FOLDER, snapshots::FOLDER];
 
 /// The files of the log and of the snapshots.
@@ -27,7 +28,8 @@ pub(crate) fn was_used(dir: &dyn Dir) -> io::Result<bool> {
     Ok(!data(dir)?.is_empty() || !dir.list(ASIDE)?.is_empty())
 }
 
-/// Returns the folder, unless there was nothing to move. A member that `may_bootstrap` keeps its founding state.
+/// Moves the files of a lost disk to a numbered folder, and returns it unless there was nothing to move. A member that `may_bootstrap`
+/// keeps its initial state.
 ///
 /// The state file is only copied, so that the directory never looks new. That copy comes last, and completes the folder.
 pub(crate) fn set_aside(dir: &dyn Dir, may_bootstrap: bool) -> io::Result<Option<String>> {
@@ -52,7 +54,7 @@ pub(crate) fn set_aside(dir: &dyn Dir, may_bootstrap: bool) -> io::Result<Option
     let sync = || all().chain([""]).try_for_each(|folder| dir.sync(folder));
     all().try_for_each(|folder| dir.create_folder(folder))?;
     sync()?;
-    // Without the record of its end, a log that is too short would open again after a crash.
+    // `log-end` moves last. Without it, a partly moved log would pass as complete after a crash.
     for is_end in [false, true] {
         for name in names.iter().filter(|it| (*it == log_end::NAME) == is_end) {
             dir.rename(name, &format!("{target}/{name}"))?;
@@ -84,4 +86,21 @@ fn choose_folder(dir: &dyn Dir, names: &[String]) -> io::Result<String> {
     };
     let resumes = is_free(state_file::NAME) && names.iter().all(|name| is_free(name));
     Ok(format!("{ASIDE}/{}", u64::from(last) + u64::from(!resumes)))
+}
+
+/// Moves one damaged file, such as `log/0000000001` to `aside/damaged/log.0000000001.1`. The last number counts files of the same name.
+pub(super) fn set_aside_damaged(dir: &dyn Dir, name: &str) -> io::Result<()> {
+    for (around, folder) in [("", ASIDE), (ASIDE, DAMAGED)] {
+        dir.create_folder(folder)?;
+        dir.sync(around)?;
+    }
+    let (folder, file) = name.rsplit_once('/').unwrap_or(("", name));
+    let (taken, mut count) = (dir.list(DAMAGED)?, 1);
+    while taken.contains(&format!("{folder}.{file}.{count}")) {
+        count += 1;
+    }
+    dir.rename(name, &format!("{DAMAGED}/{folder}.{file}.{count}"))?;
+    [DAMAGED, folder]
+        .into_iter()
+        .try_for_each(|it| dir.sync(it))
 }

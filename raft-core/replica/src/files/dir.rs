@@ -1,4 +1,4 @@
-//! Plain file calls.
+//! The file calls that a driver supplies, and buffered readers and writers on top of them.
 
 use std::fmt::Debug;
 use std::io::{self, ErrorKind, Read, Write};
@@ -29,7 +29,7 @@ pub trait Dir: Debug + Send + Sync {
     fn create_folder(&self, folder: &str) -> io::Result<()>;
     /// Brings the names in a folder to stable storage.
     fn sync(&self, folder: &str) -> io::Result<()>;
-    /// How many more bytes the disk takes. `u64::MAX` if it does not tell.
+    /// The free space in bytes, or `u64::MAX` if it is unknown.
     fn free(&self) -> io::Result<u64>;
 }
 
@@ -41,11 +41,11 @@ pub trait File: Debug + Send + Sync {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
     /// The length in bytes.
     fn length(&self) -> io::Result<u64>;
-    /// Cuts off the end.
+    /// Truncates the file to this length.
     fn truncate(&self, length: u64) -> io::Result<()>;
     /// Brings the content and the length to stable storage.
     fn sync(&self) -> io::Result<()>;
-    /// Makes the next read come from the disk. After a failed sync, a cache shows bytes that the disk never took.
+    /// Makes the next read come from the disk. After a failed sync, the cache can hold bytes that never reached the disk.
     fn drop_cache(&self) -> io::Result<()>;
 }
 
@@ -71,7 +71,7 @@ pub(super) fn read_part(file: Box<dyn File>, offset: u64, limit: u64) -> io::Res
     Ok(bytes)
 }
 
-/// Whether the error means that there is no room, which may pass.
+/// Whether the error means that the disk is full, which may be temporary.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -86,7 +86,7 @@ pub(super) struct Writer {
     pub(super) length: u64,
     synced: u64,
     floor: Option<(Arc<dyn Dir>, u64)>,
-    /// The length up to which the disk had ample room.
+    /// The length up to which the file may grow before the free space is measured again.
     allowed: u64,
     /// The first error. An encoder may hide it in an error of its own.
     pub(super) error: Option<io::Error>,

@@ -1,4 +1,4 @@
-//! The file `disk`, which ties a data directory to its state machine and records how far each disk has been.
+//! The file `disk`, which ties a data directory to its state machine, and holds the evidence of old copies and lost writes.
 //!
 //! It holds `raftdsk1`, a [`DiskRecord`] in postcard, and the CRC-32 of both, little-endian. It is replaced atomically. It is not a
 //! part of the state file because it changes every second under load, and the member must not wait for that.

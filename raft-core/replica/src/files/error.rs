@@ -5,8 +5,8 @@ use std::{fmt, io};
 
 use raft_core::{LogPosition, NodeId, Term};
 
-/// The highest term that durable state may have. Messages have lower terms. No cluster lives to see it, so a higher term
-/// comes from damage.
+/// The highest term that durable state may have. Messages have lower terms. No cluster can reach it through elections, so a higher term
+/// shows damage.
 pub const MAX_TERM: Term = Term(u64::MAX / 2);
 
 /// The longest name of a cluster in a state file, in bytes.
@@ -18,20 +18,20 @@ pub(super) const MAX_CLUSTER: usize = 255;
 pub enum StoreError {
     /// A system call failed: its purpose, and the system's reason.
     #[error(
-        "cannot {1} {0}: {2}; see that the disk has room and this user can write there, or choose another \
+        "cannot {1} {0}: {2}; check that the disk has free space and that this user can write there, or choose another \
          directory"
     )]
     Io(PathBuf, &'static str, #[source] io::Error),
     /// There is no state.
     #[error(
-        "{0}: there is no state; a node that ever ran must not start with --init. A new one founds its cluster \
+        "{0}: there is no state; a node that has run before must not start with --init. A new node bootstraps its cluster \
          with --init (Settings::first_start, Start::Found), or joins a running one with --join (Settings::join, Start::Join). If the state \
          was lost, {REPLACE}"
     )]
     Absent(PathBuf),
-    /// There is state already, so no new state is made.
+    /// There is state already, so none is created.
     #[error(
-        "{0}: there is state already, which is left as it is; leave out --init (Settings::first_start, Start::Found) and --join \
+        "{0}: there is state already, and it was not changed; leave out --init (Settings::first_start, Start::Found) and --join \
          (Settings::join, Start::Join), or choose another directory"
     )]
     Exists(PathBuf),
@@ -41,17 +41,17 @@ pub enum StoreError {
          and repeat it; if not, {REPLACE}"
     )]
     NoLog(PathBuf),
-    /// The state or the lock is no regular file, but this.
+    /// The state file or the lock file is not a regular file, but this.
     #[error(
-        "{0}: this is {1}, not a regular file; put the file back that belongs here. A missing lock file is made \
-         anew: just remove this one. If the state was lost, {REPLACE}"
+        "{0}: this is {1}, not a regular file; put the original file back. If this is the lock file, remove \
+         it, and the node creates a new one. If the state was lost, {REPLACE}"
     )]
     NotAFile(PathBuf, &'static str),
     /// Another process holds the lock.
     #[error("{0}: another process holds the lock; stop it, or choose another directory")]
     Locked(PathBuf),
-    /// The state file ends too early.
-    #[error("{0}: the state ends too early; {REPLACE}")]
+    /// The state file is truncated.
+    #[error("{0}: the state file is truncated; {REPLACE}")]
     Truncated(PathBuf),
     /// The state file is damaged, for this reason, or is another kind of file.
     #[error("{0}: the state is damaged: {1}; {REPLACE}")]
@@ -59,35 +59,35 @@ pub enum StoreError {
     /// The log is damaged at this byte of the file, for this reason.
     #[error("{0}: the log is damaged at byte {1}: {2}; {REPLACE}")]
     LogDamaged(PathBuf, u64, &'static str),
-    /// The log ends with the first entry, and the node has confirmed the second one: the log is an old copy.
+    /// The log ends with the first entry, but the node has acknowledged the second one, so the log is an old copy.
     #[error("{0}: the log ends at entry {found}, but this node had entry {had}, so the log is an old copy; {REPLACE}",
         found = .1.index, had = .2.index)]
     OldLog(PathBuf, LogPosition, LogPosition),
     /// A snapshot is missing or damaged, for this reason.
     #[error("{0}: the snapshot is missing or damaged: {1}; {REPLACE}")]
     SnapshotDamaged(PathBuf, String),
-    /// The node joins with the id of a voter. The voter's entries and votes may be what a majority rests on.
+    /// The node joins with the id of a voter. A majority may depend on that voter's entries and votes.
     #[error("{0}: node {1} is a voter of this cluster, and has lost its state; {REPLACE}")]
     LostVoter(PathBuf, NodeId),
     /// The directory of this node must not vote again, for this reason.
-    #[error("{0}: node {1} cannot go on with this directory: {2}; {REPLACE}")]
+    #[error("{0}: node {1} cannot continue with this directory: {2}; {remedy}", remedy = unfit_remedy(.2))]
     Unfit(PathBuf, NodeId, &'static str),
     /// The cluster was recovered on another host.
     #[error(
-        "{0}: the cluster was recovered without this node, whose files may hold writes that the cluster lacks; move the \
+        "{0}: the cluster was recovered without this node, whose files may hold writes that the cluster does not have; move the \
              directory away, and start the node with an empty one"
     )]
     Retired(PathBuf),
     /// The cluster has replaced entries that this node has committed, because another node ran from an old copy of its directory.
     #[error(
-        "{0}: the cluster has lost writes that it had acknowledged, and this directory may hold the only copy; to go on with \
-         these writes, stop all nodes and run raft recover here; to go on without them, move the directory away, and start the \
+        "{0}: the cluster has lost writes that it had acknowledged, and this directory may hold the only copy; to continue with \
+         these writes, stop all nodes and run raft recover here; to continue without them, move the directory away, and start the \
          node with an empty one"
     )]
     Diverged(PathBuf),
-    /// The state file has this version, which this program does not know.
+    /// The state file has this version, which this release does not support.
     #[error(
-        "{0}: the state has version {1}, which this program does not read; use the program that wrote it, or a \
+        "{0}: the state has version {1}, which this release cannot read; use the release that wrote it, or a \
          newer one"
     )]
     Version(PathBuf, u32),
@@ -134,9 +134,21 @@ impl StoreError {
 }
 
 /// The remedy for lost state.
-const REPLACE: &str = "a node with a log takes its place again with --auto (Settings::auto, Start::Auto); \
-    otherwise replace it by a node with a new id (Settings::join here; on another member, Handle::change_members adds \
+const REPLACE: &str = "a node with a log can rejoin under its id with --auto (Settings::auto, Start::Auto); \
+    otherwise replace it with a node that has a new id (Settings::join here; on another member, Handle::change_members adds \
     the new node and removes the old one)";
+
+/// The reason in [`StoreError::Unfit`] for the directory of a member that an operator has removed and added again.
+pub(crate) const ADDED_AGAIN: &str = "it dates from before the node was removed and added again";
+
+fn unfit_remedy(reason: &str) -> &'static str {
+    match reason {
+        ADDED_AGAIN => {
+            "move the directory away, and start the node with an empty one and --join (Settings::join, Start::Join)"
+        }
+        _ => REPLACE,
+    }
+}
 
 fn list(nodes: &[NodeId]) -> String {
     let nodes: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
@@ -144,7 +156,7 @@ fn list(nodes: &[NodeId]) -> String {
 }
 
 impl StoreError {
-    /// Whether the state is missing or damaged, so that the node cannot go on with it.
+    /// Whether the state is missing or damaged, so that the node cannot continue with it.
     pub fn is_lost(&self) -> bool {
         matches!(
             self,
@@ -170,7 +182,7 @@ fn other_voters(found: &[NodeId], expected: &[NodeId]) -> String {
     format!(
         "the voters of this cluster are the nodes {}, not {}; correct Settings::peers. To change the voters, stop the \
          nodes on all hosts first. Then start each node whose list changes once with the new list and \
-         Settings::replace_voters. With two lists at a time there can be two leaders",
+         Settings::replace_voters. Two different lists at the same time can elect two leaders",
         list(found),
         list(expected)
     )

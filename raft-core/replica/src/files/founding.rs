@@ -1,4 +1,4 @@
-//! The file with the founding state. Until the first snapshot, each start applies the log to that state.
+//! The file `founding`, which holds the initial state of the cluster. Until the first snapshot, each start applies the log to that state.
 
 use std::io::{self, BufReader, BufWriter, ErrorKind, Read};
 

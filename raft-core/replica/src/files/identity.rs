@@ -1,4 +1,4 @@
-//! Which node this is.
+//! The cluster name and node id that a state file must have.
 
 use raft_core::{Membership, NodeId};
 

@@ -1,7 +1,8 @@
-//! The file that tells how long the log is at least. Without it, half a log would pass for a torn write.
+//! The file `log-end`, a lower bound for the length of the log. Without it, a log that has lost its second half would pass for one with a
+//! torn last write.
 //!
-//! It holds the number of a segment (8), a length of that segment (8), the term (8) and the index (8) of a committed entry, and their
-//! CRC-32 (4), little-endian. It is written in place, which needs no room. A missing or torn file tells nothing.
+//! It holds the number of a segment (8 bytes), a length of that segment (8), the term (8) and the index (8) of a committed entry, and their
+//! CRC-32 (4), little-endian. It is overwritten in place, which needs no free space. A missing or torn file is ignored.
 
 use std::io::{self, ErrorKind};
 
@@ -51,7 +52,7 @@ pub(super) fn reset(dir: &dyn Dir) -> io::Result<()> {
 }
 
 impl LogEnd {
-    /// The log is on stable storage up to here. On a full disk an earlier end may stay, which is true too.
+    /// Records that the log is on stable storage up to here. On a full disk an earlier end may remain, which is still a lower bound.
     pub(super) fn record(
         &mut self,
         dir: &dyn Dir,

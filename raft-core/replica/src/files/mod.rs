@@ -1,19 +1,22 @@
-//! The state directory of a member: which files it holds, and in which order they are written and synced.
+//! The data directory of a member: which files it holds, and in which order they are written and synced.
+//!
+//! A process can be killed, or lose power, between any two file calls. So a file gets its final name only after its content is synced, and
+//! the member relies on it only after that name is synced too. The log is appended in place, and has its own [recovery](crate::log). Every
+//! file has checksums, and a damaged one is moved aside instead of deleted.
 //!
 //! | name | content |
 //! |---|---|
-//! | `state` | the term, the vote, and the identities of the disk and its cluster ([`StateFile`]) |
-//! | `disk` | the disk id that the state machine's progress names, and how far this disk and those of its peers have been |
-//! | `founding` | the state with which the cluster began |
+//! | `state` | the term, the vote, the disk id and the cluster id ([`StateFile`]) |
+//! | `disk` | the disk id that the state machine's progress names, and the counters and term starts that reveal old copies and lost writes |
+//! | `founding` | the initial state of the cluster |
 //! | `log/` | the segments of the [log](crate::log) |
 //! | `log-end` | how long the log is at least, and how far it is committed |
 //! | `snapshots/` | a file for each snapshot |
 //! | `aside/` | files that were damaged or replaced. No member reads or deletes them |
 //!
-//! The host supplies the file calls as a [`Dir`]. The crate `raft-files` has those of Unix.
+//! The driver supplies the file calls as a [`Dir`]. The crate `raft-files` implements it for Unix.
 
 pub(crate) mod aside;
-mod damaged;
 mod dir;
 pub(crate) mod disk_identity;
 pub(crate) mod disk_record;
@@ -36,3 +39,4 @@ pub use identity::Identity;
 pub use state_file::StateFile;
 
 pub(crate) use dir::is_full;
+pub(crate) use error::ADDED_AGAIN;

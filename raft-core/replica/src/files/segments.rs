@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use raft_core::LogPosition;
 
-use super::damaged::set_aside;
+use super::aside::set_aside_damaged;
 use super::dir::{Dir, File, is_full, read_part};
 use super::error::StoreError;
 use super::log_end::{self, LogEnd};
@@ -15,8 +15,8 @@ pub(crate) const FOLDER: &str = "log";
 const TEMPORARY: &str = "log/new.tmp";
 /// How many zeros are written at once. A frame waits for them.
 const MAX_ZEROS: u64 = 512 << 10;
-/// For a longer frame, to write its place twice costs more than to let the file grow.
-const MAX_SHORT: u64 = 32 << 10;
+/// For a longer frame, writing zeros first costs more than letting the file grow.
+const MAX_SHORT_FRAME: u64 = 32 << 10;
 /// How many removed files stay open after a deletion.
 const MAX_REMOVED: usize = 48;
 
@@ -57,12 +57,14 @@ impl Written {
             }
             return Err(error);
         }
-        // The cache has the bytes, and the disk may not. To try again would hide this, so it must not look like a full disk.
+        // After a failed sync the cache has the bytes, but the disk may not. A retry would hide this, so the error must not look like a
+        // full disk.
         self.file.sync().map_err(io::Error::other)
     }
 
     fn truncate(&mut self, length: u64) -> io::Result<()> {
-        (self.end, self.zeros) = (length, 0);
+        self.end = length;
+        self.zeros = 0;
         self.file.truncate(length)?;
         self.file.sync()
     }
@@ -83,7 +85,7 @@ pub(crate) fn explain(dir: &dyn Dir, error: OpenError) -> StoreError {
     }
 }
 
-/// A removal is repeated if its sync has found no room.
+/// A removal is repeated if its sync has failed on a full disk, so the file may be gone already.
 fn unless_gone(error: io::Error) -> io::Result<()> {
     match error.kind() {
         io::ErrorKind::NotFound => Ok(()),
@@ -125,7 +127,7 @@ impl SegmentFiles {
         self.end.record(&*self.dir, end, commit)
     }
 
-    /// Gives the room of the zeros back.
+    /// Frees the space of the zeros.
     pub(crate) fn trim(&mut self) -> io::Result<()> {
         match self.file.as_mut().filter(|written| written.zeros > 0) {
             Some(written) => written.truncate(written.end).map_err(io::Error::other),
@@ -133,7 +135,7 @@ impl SegmentFiles {
         }
     }
 
-    /// The free space. A disk that fills up needs the room of the zeros for votes and snapshots.
+    /// Measures the free space. On a disk that fills up, it first frees the zeros, because votes and snapshots need that space.
     pub(crate) fn measure(&mut self) -> io::Result<u64> {
         let free = self.dir.free()?;
         if free >= self.limit || self.zeros() == 0 {
@@ -143,7 +145,7 @@ impl SegmentFiles {
         self.dir.free()
     }
 
-    /// An open file takes writes even after somebody has deleted it, and they would be gone at the next start.
+    /// Checks that the log still exists. An open file accepts writes even after it was deleted, and they would be gone at the next start.
     pub(crate) fn check_present(&mut self) -> io::Result<()> {
         let newest = self.newest;
         // A folder that cannot be listed, as when the process is out of descriptors, proves nothing.
@@ -179,15 +181,16 @@ impl SegmentFiles {
         let count = MAX_ZEROS
             .min(self.limit / 8)
             .min(self.limit.saturating_sub(offset + zeros));
-        let pays = zeros < length && length <= MAX_SHORT.min(count / 2) && number >= self.newest;
+        let is_worthwhile =
+            zeros < length && length <= MAX_SHORT_FRAME.min(count / 2) && number >= self.newest;
         // The reserve of a disk that fills up is for entries.
-        if !pays || self.dir.free()? / 2 < self.limit {
+        if !is_worthwhile || self.dir.free()? / 2 < self.limit {
             return Ok(());
         }
         let written = self.open(number, offset)?;
         match written.write(offset + zeros, &vec![0; count as usize]) {
             Ok(()) => written.zeros += count,
-            // A quota may still have room for the frame.
+            // A quota may still allow the frame itself.
             Err(error) if is_full(&error) => {}
             Err(error) => return Err(error),
         }
@@ -224,7 +227,8 @@ impl Files for SegmentFiles {
         file.write_at(0, content)?;
         file.sync()?;
         self.dir.rename(TEMPORARY, &name(number))?;
-        (self.file, self.newest) = (None, number);
+        self.file = None;
+        self.newest = number;
         self.dir.sync(FOLDER)
     }
 
@@ -233,7 +237,8 @@ impl Files for SegmentFiles {
         self.zero_ahead(number, offset, length)?;
         let written = self.open(number, offset)?;
         written.write(offset, bytes)?;
-        (written.end, written.zeros) = (offset + length, written.zeros.saturating_sub(length));
+        written.end = offset + length;
+        written.zeros = written.zeros.saturating_sub(length);
         Ok(())
     }
 
@@ -242,7 +247,7 @@ impl Files for SegmentFiles {
     }
 
     fn remove(&mut self, number: u64) -> io::Result<()> {
-        // The sync of the folder may need the room.
+        // An open file keeps its blocks, so keep it open only if the sync of the folder cannot need them.
         if self.removed.len() < MAX_REMOVED && self.limit > 0 && self.dir.free()? / 2 > self.limit {
             self.removed.extend(self.dir.open(&name(number)));
         }
@@ -251,7 +256,7 @@ impl Files for SegmentFiles {
     }
 
     fn set_aside(&mut self, number: u64) -> io::Result<()> {
-        set_aside(&*self.dir, &name(number))
+        set_aside_damaged(&*self.dir, &name(number))
             .or_else(|error| unless_gone(error).and_then(|()| self.dir.sync(FOLDER)))
     }
 

@@ -1,4 +1,4 @@
-//! Snapshots on the disk: one file each, which gets its name when it is whole and was checked.
+//! Snapshots on disk. Each is one file, which gets its final name only when it is complete and was checked.
 
 use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Write};
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use raft_core::{LogIndex, LogPosition, Membership, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
-use super::damaged::set_aside;
+use super::aside::set_aside_damaged;
 use super::dir::{Dir, Reader, Writer, read_part};
 use super::error::StoreError;
 use crate::image::{check_image, checked_length};
@@ -18,10 +18,10 @@ const PLACEHOLDER: &[u8; 8] = b"raftgap1";
 /// The longest header. It has at most 64 members and their addresses.
 const MAX_HEADER: u32 = 1 << 20;
 /// The suffixes of a snapshot that is being written, and of one that is being received.
-const WRITTEN: &str = ".tmp";
-const RECEIVED: &str = ".part";
+const WRITING_SUFFIX: &str = ".tmp";
+const RECEIVING_SUFFIX: &str = ".part";
 
-/// Tells whether the state machine can restore an image.
+/// Checks that the state machine can restore an image.
 pub(crate) type CheckImage = fn(&mut dyn Read) -> io::Result<()>;
 
 /// The folder of a member's snapshots.
@@ -35,7 +35,7 @@ pub(crate) struct Snapshot {
     pub(crate) position: LogPosition,
     /// The members as of this entry.
     pub(crate) members: Membership,
-    /// The founders, addresses and removed ids as of this entry.
+    /// The initial members, addresses and incarnations as of this entry.
     pub(crate) directory: Vec<u8>,
     /// The length of the file.
     #[serde(skip)]
@@ -104,7 +104,7 @@ impl Snapshots {
         check: CheckImage,
         floor: u64,
     ) -> io::Result<Snapshot> {
-        let temporary = name(snapshot.position, WRITTEN);
+        let temporary = name(snapshot.position, WRITING_SUFFIX);
         let write = || {
             let mut file = BufWriter::with_capacity(
                 1 << 16,
@@ -117,7 +117,7 @@ impl Snapshots {
             file.write_all(&header)?;
             image(&mut file).map_err(|error| file.get_mut().error.take().unwrap_or(error))?;
             let file = file.into_inner().map_err(io::IntoInnerError::into_error)?;
-            // Before the file gets its name: the next start would rest on it.
+            // Check before the file gets its name, because the next start would depend on it.
             check(&mut self.open(&temporary).map_err(io::Error::other)?.1)?;
             self.complete(&file, &temporary, snapshot.position)?;
             snapshot.length = file.length;
@@ -126,10 +126,10 @@ impl Snapshots {
         write().inspect_err(|_| drop(self.0.remove(&temporary)))
     }
 
-    /// Begins to receive a snapshot, or goes on after the sound part of an earlier attempt. Other attempts are removed.
+    /// Begins to receive a snapshot, or resumes after the valid part of an earlier attempt. Attempts at other snapshots are removed.
     pub(crate) fn receive(&self, position: LogPosition, floor: u64) -> io::Result<Incoming> {
         self.remove_received(Some(position))?;
-        let name = name(position, RECEIVED);
+        let name = name(position, RECEIVING_SUFFIX);
         let writer = match self.resume(&name) {
             Ok(writer) => writer,
             Err(_) => Writer::new(self.0.create(&name)?, 0),
@@ -154,10 +154,10 @@ impl Snapshots {
     /// Removes half-received files.
     pub(crate) fn remove_received(&self, except: Option<LogPosition>) -> io::Result<()> {
         let mut others = self
-            .positions(RECEIVED)?
+            .positions(RECEIVING_SUFFIX)?
             .into_iter()
             .filter(|it| Some(*it) != except);
-        others.try_for_each(|other| self.0.remove(&name(other, RECEIVED)))
+        others.try_for_each(|other| self.0.remove(&name(other, RECEIVING_SUFFIX)))
     }
 
     /// Removes the snapshots before `newest`, except those in use. The `damaged` ones are set aside.
@@ -171,7 +171,7 @@ impl Snapshots {
         for position in damaged.iter().copied().filter(is_old) {
             self.set_aside_if_damaged(position)?;
         }
-        for suffix in ["", RECEIVED] {
+        for suffix in ["", RECEIVING_SUFFIX] {
             for position in self.positions(suffix)?.into_iter().filter(is_old) {
                 self.0.remove(&name(position, suffix))?;
             }
@@ -179,10 +179,12 @@ impl Snapshots {
         Ok(())
     }
 
-    /// Call this when another snapshot takes its place.
+    /// Call this when another snapshot replaces it.
     fn set_aside_if_damaged(&self, position: LogPosition) -> io::Result<()> {
         match self.check(position) {
-            Err(StoreError::SnapshotDamaged(..)) => set_aside(&*self.0, &name(position, "")),
+            Err(StoreError::SnapshotDamaged(..)) => {
+                set_aside_damaged(&*self.0, &name(position, ""))
+            }
             _ => Ok(()),
         }
     }
@@ -227,7 +229,7 @@ impl Snapshots {
         }
         self.0.rename(from, &name(position, ""))?;
         self.0.sync(FOLDER).inspect_err(|_| {
-            // The member does not know this file, which would take the room of its next snapshot.
+            // The member does not know of this file, which would use up the space for its next snapshot.
             if is_new {
                 let _ = self.0.remove(&name(position, ""));
             }
@@ -306,22 +308,22 @@ impl Incoming {
         self.writer.write_all(bytes)
     }
 
-    /// Checks the whole file, and makes it a snapshot. After an error the file is removed, and the transfer begins anew.
-    /// `joining` is this node if it has no log yet.
+    /// Checks the whole file, and makes it a snapshot. After an error the file is removed, and the transfer starts over. `joining` is this
+    /// node if it has no log yet.
     pub(crate) fn finish(self, joining: Option<NodeId>) -> Result<Snapshot, StoreError> {
-        let name = name(self.position, RECEIVED);
+        let name = name(self.position, RECEIVING_SUFFIX);
         let path = self.snapshots.0.path(&name);
         let finish = || {
             let snapshot = self.snapshots.check_file(&name)?;
-            let is_sound =
+            let is_valid =
                 !snapshot.is_placeholder() && snapshot.members.since() <= self.position.index;
-            if snapshot.position != self.position || !is_sound {
+            if snapshot.position != self.position || !is_valid {
                 return Err(StoreError::SnapshotDamaged(
                     path,
                     "it has another position".to_owned(),
                 ));
             }
-            // Before the file counts as a snapshot: a restart would make the node vote.
+            // Refuse before the file becomes a snapshot, because a restart would then make the node vote.
             if let Some(id) = snapshot.members.voters().find(|id| Some(*id) == joining) {
                 return Err(StoreError::LostVoter(self.snapshots.0.path(""), id));
             }

@@ -56,7 +56,8 @@ impl StateFile {
     }
 
     pub(crate) fn set_disk_identity(&mut self, disk_identity: DiskIdentity) {
-        (self.disk_identity, self.has_changed) = (Some(disk_identity), true);
+        self.disk_identity = Some(disk_identity);
+        self.has_changed = true;
     }
 
     /// The state of a node that never ran.

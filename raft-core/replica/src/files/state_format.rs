@@ -63,19 +63,8 @@ pub(super) fn encode(
     let mut file = Vec::with_capacity(1024);
     file.extend_from_slice(MAGIC);
     file.extend_from_slice(&version.to_le_bytes());
-    let length = PREFIX
-        + 2
-        + cluster.len()
-        + 8
-        + 8
-        + 9
-        + 12
-        + 2
-        + 8 * voters.len()
-        + 16
-        + disk_identity.len()
-        + CHECKSUM;
-    file.extend_from_slice(&(length as u32).to_le_bytes());
+    // The length is filled in below.
+    file.extend_from_slice(&[0; 4]);
     file.extend_from_slice(&(cluster.len() as u16).to_le_bytes());
     file.extend_from_slice(cluster.as_bytes());
     file.extend_from_slice(&id.0.to_le_bytes());
@@ -92,6 +81,8 @@ pub(super) fn encode(
     file.extend_from_slice(&last_log.term.0.to_le_bytes());
     file.extend_from_slice(&last_log.index.0.to_le_bytes());
     file.extend_from_slice(&disk_identity);
+    let length = (file.len() + CHECKSUM) as u32;
+    file[PREFIX - 4..PREFIX].copy_from_slice(&length.to_le_bytes());
     let checksum = crc32fast::hash(&file);
     file.extend_from_slice(&checksum.to_le_bytes());
     file
@@ -198,7 +189,8 @@ fn read_fields<'a>(fields: &mut Fields<'a>, version: u32) -> Option<(&'a [u8], N
     let mut disk_identity = None;
     if version >= 4 {
         let (read, rest) = postcard::take_from_bytes(fields.0).ok()?;
-        (disk_identity, fields.0) = (Some(read), rest);
+        disk_identity = Some(read);
+        fields.0 = rest;
     }
     let state = HardState {
         current_term,

@@ -1,4 +1,4 @@
-//! The requests of operators and hosts, and their replies.
+//! The requests of operators and drivers, and their replies.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,32 +6,32 @@ use std::fmt;
 use raft_core::{LogPosition, NodeId, TransferRefusal};
 use serde::{Deserialize, Serialize};
 
-/// The host's number for a read or a request. The reply repeats it.
+/// The driver's number for a read or a request. The reply repeats it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Token(pub u64);
 
-/// A request of an operator or of the host.
+/// A request of an operator or of the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Admin {
-    /// Take the next step of a change of members. The reply is [`Reply::Step`].
+    /// Take the next step of a membership change. The reply is [`Reply::Step`].
     ChangeMembers(MemberChange),
-    /// Hand the leadership to this voter, or to the best one. A host with a [stop timeout](super::Settings::stop_timeout) is
-    /// [asked](super::View::handing_over) to end its work first. The reply is [`Reply::Transfer`].
+    /// Transfer leadership to this voter, or to the most suitable one. A driver with a [stop timeout](super::Settings::stop_timeout) is
+    /// [asked](super::View::handing_over) to stop its work first. The reply is [`Reply::Transfer`].
     Transfer(Option<NodeId>),
-    /// The same, after the host has ended its work or has tried to.
+    /// Continue that transfer, after the driver has stopped its work or has tried to.
     HandOver(Option<NodeId>, Work),
-    /// Whether an operator lets this member vote without campaigning.
+    /// Pause or resume this member. A paused member votes, but does not campaign.
     SetPaused(bool),
-    /// Whether the host can do the work of a leader. If not, the member does not campaign.
+    /// Whether the driver can do the work of a leader. If not, the member does not campaign.
     SetFit(bool),
     /// Replace [`Settings::peers`](super::Settings::peers).
     SetAddresses(BTreeMap<NodeId, String>),
     /// Replace [`Settings::last_log`](super::Settings::last_log).
     SetLastLog(LogPosition),
-    /// Stop, after a hand-over if this member leads.
+    /// Stop, after a leadership transfer if this member leads.
     ShutDown(Work),
-    /// Stop without a hand-over.
+    /// Stop without a leadership transfer.
     Abort,
 }
 
@@ -39,7 +39,7 @@ pub enum Admin {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Reply {
-    /// How far a change of members is.
+    /// The progress of a membership change.
     Step(Step),
     /// This successor receives the rest of the log first. [`Reply::Transfer`] follows.
     TransferPending(NodeId),
@@ -47,35 +47,35 @@ pub enum Reply {
     Transfer(Result<NodeId, TransferError>),
 }
 
-/// A change of the members, named by its result. Whoever wants it repeats it until it is [done](Step::Done).
+/// A membership change, named by its goal. Repeat the request until it is [done](Step::Done).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MemberChange {
-    /// This node votes. It listens at this address.
+    /// Make this node a voter. It listens at this address.
     Add(NodeId, String),
-    /// This node is no member.
+    /// Remove this node.
     Remove(NodeId),
-    /// This node is or was a member. Changes nothing: ask it before you remove a node, to find a wrong number.
+    /// Check that this node is or was a member. This changes nothing: use it before a removal, to catch a mistyped id.
     Known(NodeId),
 }
 
-/// How far a change of members is.
+/// The progress of a membership change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Step {
-    /// The members are as they should be, on the disks of a majority.
+    /// The change is complete, and stored on a majority.
     Done,
-    /// It goes on. The text tells what it waits for.
+    /// The change is in progress. The text says what it waits for.
     Waiting(String),
-    /// It is not possible. The text tells why.
+    /// The change is not possible. The text says why.
     Refused(String),
 }
 
-/// Whether the work that a host did under its node's leadership has ended. A successor relies on it.
+/// Whether the work that a driver did under its node's leadership has ended. The successor relies on this.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Work {
-    /// Work may still run, here or in a program that asked for the lease. The successor waits for the
-    /// [kill delay](super::Settings::kill_delay), as after a crash.
+    /// Work may still be running, here or in another process that asked for the lease. The successor waits for the [kill
+    /// delay](super::Settings::kill_delay), as after a crash.
     #[default]
     MayRun,
     /// All work has ended. The successor starts its own at once.
@@ -90,12 +90,14 @@ pub enum TransferError {
     #[error("{0}")]
     Refused(TransferRefusal),
     /// The named voter was silent for an election timeout.
-    #[error("node {0} is not heard: see that it runs and can be reached, or name another")]
+    #[error(
+        "node {0} is not responding: check that it is running and reachable, or name another voter"
+    )]
     Silent(NodeId),
     /// The named voter would not campaign.
     #[error(
-        "node {0} would not campaign, being paused, unfit or a witness: run raft resume there if it is paused, or name \
-         another"
+        "node {0} would not campaign, because it is paused, unfit or a witness: resume it if it is paused, or name another \
+         voter"
     )]
     WouldNotCampaign(NodeId),
     /// The node has stopped.

@@ -11,10 +11,10 @@ use crate::files::StoreError;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// The founders are not possible.
+    /// The initial members are not a valid membership.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The settings do not fit the files. The text names the remedy.
+    /// The settings contradict the files. The text names the remedy.
     #[error("{0}")]
     Settings(String),
     /// The files cannot be used.
@@ -44,7 +44,7 @@ pub enum Failure {
     /// The state machine could not be loaded or saved.
     #[error("the state cannot be saved: {0}")]
     State(io::Error),
-    /// The node has joined under the id of a voter whose files are lost, or entries were damaged before it applied them.
+    /// The data directory must not be used any more: for example, it is an old copy, its log is damaged, or the cluster has replaced it.
     #[error(transparent)]
     Lost(StoreError),
     /// A committed entry cannot be applied.

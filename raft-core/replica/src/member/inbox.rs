@@ -1,4 +1,4 @@
-//! The inputs that a member has not looked at yet.
+//! The inputs that a member has not processed yet. Input from the network is bounded, so that a flood cannot exhaust the memory.
 
 use std::collections::VecDeque;
 
@@ -12,49 +12,65 @@ const MAX_DATAGRAMS: usize = 1024;
 #[derive(Debug, Default)]
 pub(crate) struct Inbox {
     inputs: VecDeque<Input>,
+    load: Load,
+}
+
+/// How much of the inbox's limits some inputs use.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Load {
     datagrams: usize,
-    /// The size of the frames, pieces and requests.
+    /// The size of the frames, snapshot pieces and requests.
     bytes: usize,
 }
 
-/// How much an input adds to the count of datagrams, and to the bytes. The host's own inputs add nothing.
-fn weight(input: &Input) -> (usize, usize) {
-    match input {
-        Input::Packet { packet, .. } if packet.channel() != Channel::Datagram => {
-            (0, packet.size().max(1))
+impl Load {
+    /// Finished jobs, reads and admin requests count as nothing, so they are never dropped.
+    fn of(input: &Input) -> Load {
+        let (datagrams, bytes) = match input {
+            Input::Packet { packet, .. } if packet.channel() != Channel::Datagram => {
+                (0, packet.size().max(1))
+            }
+            Input::Packet { .. }
+            | Input::Link {
+                event: LinkEvent::Receiving | LinkEvent::Blocked(Some(_)) | LinkEvent::Called(_),
+                ..
+            } => (1, 0),
+            Input::Request(request) | Input::Checked(Checked(request)) => (0, request.len().max(1)),
+            _ => (0, 0),
+        };
+        Load { datagrams, bytes }
+    }
+
+    fn plus(self, other: Load) -> Load {
+        Load {
+            datagrams: self.datagrams + other.datagrams,
+            bytes: self.bytes + other.bytes,
         }
-        Input::Packet { .. }
-        | Input::Link {
-            event: LinkEvent::Receiving | LinkEvent::Blocked(Some(_)) | LinkEvent::Called(_),
-            ..
-        } => (1, 0),
-        Input::Request(request) | Input::Checked(Checked(request)) => (0, request.len().max(1)),
-        _ => (0, 0),
     }
 }
 
 impl Inbox {
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes
+        self.load.bytes
     }
 
     pub(crate) fn check(&self) -> Result<(), Violation> {
-        let add = |sum: (usize, usize), it: (usize, usize)| (sum.0 + it.0, sum.1 + it.1);
+        let loads = self.inputs.iter().map(Load::of);
         ensure(
             self.inputs.len() > MAX_RECOUNTED
-                || self.inputs.iter().map(weight).fold((0, 0), add) == (self.datagrams, self.bytes),
+                || loads.fold(Load::default(), Load::plus) == self.load,
             "the counters of the inbox match its inputs",
         )
     }
 
-    /// False if the input was dropped for lack of room. Its sender repeats it.
+    /// Returns false if the input was dropped because the inbox is full. Its sender repeats it.
     pub(crate) fn push(&mut self, input: Input, limit: usize) -> bool {
-        let (datagrams, bytes) = weight(&input);
-        if self.datagrams + datagrams > MAX_DATAGRAMS || bytes > 0 && self.bytes >= limit {
+        let load = Load::of(&input);
+        let total = self.load.plus(load);
+        if total.datagrams > MAX_DATAGRAMS || load.bytes > 0 && self.load.bytes >= limit {
             return false;
         }
-        self.datagrams += datagrams;
-        self.bytes += bytes;
+        self.load = total;
         self.inputs.push_back(input);
         true
     }
@@ -64,9 +80,9 @@ impl Inbox {
         let input = self
             .inputs
             .remove(self.inputs.iter().position(is_wanted)?)?;
-        let (datagrams, bytes) = weight(&input);
-        self.datagrams -= datagrams;
-        self.bytes -= bytes;
+        let load = Load::of(&input);
+        self.load.datagrams -= load.datagrams;
+        self.load.bytes -= load.bytes;
         Some(input)
     }
 }

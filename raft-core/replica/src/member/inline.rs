@@ -20,7 +20,7 @@ use crate::files::Dir;
 use crate::numbered::Numbered;
 use crate::{Caller, CommandError, Prepared, Refusal, StateMachine, Storage, Ticket};
 
-/// A member with its files, its state machine and its caller. The host moves packets and time.
+/// A member with its files, its state machine and its caller. The driver only moves packets and supplies the time.
 ///
 /// Each job runs at once, so a long one delays heartbeats. [Split off](Inline::split_off) [`Lane::Image`] for a large state, and
 /// [`Lane::Log`] for a slow disk.
@@ -29,17 +29,24 @@ pub struct Inline<S: StateMachine> {
     disk: Disk,
     machine: Machine<S>,
     caller: Caller<S>,
-    /// The lanes whose jobs go to the host.
+    /// The lanes whose jobs go to the driver.
     deferred: BTreeSet<Lane>,
-    /// The commands without an answer, and those whose answer the host has not taken.
+    /// The commands without a result, and the results that the driver has not collected.
     waiting: Numbered<()>,
-    answers: Numbered<Result<S::Answer, CommandError>>,
+    results: Numbered<Result<S::Answer, CommandError>>,
     reads: PendingReads,
     /// The latest read that `next_read` has returned.
     returned: Token,
-    /// The unfinished change of members, and when its next step is due.
-    change: Option<(Token, MemberChange, Duration)>,
-    end: Option<Refusal>,
+    change: Option<PendingChange>,
+    stop_reason: Option<Refusal>,
+}
+
+/// An unfinished membership change.
+struct PendingChange {
+    token: Token,
+    change: MemberChange,
+    /// When to request its next step.
+    due: Duration,
 }
 
 impl<S: Storage> Inline<S> {
@@ -79,11 +86,11 @@ impl<S: Storage> Inline<S> {
             caller,
             deferred: BTreeSet::new(),
             waiting: Numbered::new(),
-            answers: Numbered::new(),
+            results: Numbered::new(),
             reads,
             returned: Token(0),
             change: None,
-            end: None,
+            stop_reason: None,
         })
     }
 
@@ -92,21 +99,21 @@ impl<S: Storage> Inline<S> {
         self.deferred.insert(lane);
     }
 
-    /// The same for another thread, which runs them on the returned disk. Give each result back as [`Input::Done`]. The jobs of
-    /// [`Lane::Apply`] cannot leave: use the [`Parts`] for that.
+    /// As [`defer`](Inline::defer), for another thread that runs the jobs on the returned disk. Give each result back as [`Input::Done`].
+    /// The jobs of [`Lane::Apply`] cannot move to another thread this way: use the [`Parts`] for that.
     #[must_use]
     pub fn split_off(&mut self, lane: Lane) -> Disk {
         self.defer(lane);
         self.disk.split_off(lane)
     }
 
-    /// Takes a packet, news of a link, a finished job or an operator's request.
+    /// Accepts a packet, an event of the transport, a finished job or an operator's request.
     pub fn handle(&mut self, input: Input) {
         self.member.handle(input);
     }
 
-    /// As [`Member::next`], without the duties that the parts serve among themselves. At [`Output::Wait`] and [`Output::Stop`], look
-    /// for [answers](Inline::next_answer) and [reads](Inline::read).
+    /// As [`Member::next`], without the outputs that the parts handle among themselves. At [`Output::Wait`] and [`Output::Stop`], check for
+    /// [results](Inline::next_answer) and [reads](Inline::read).
     pub fn next(&mut self, now: impl Fn() -> Duration) -> Output {
         loop {
             match self.member.next(&now) {
@@ -115,10 +122,12 @@ impl<S: Storage> Inline<S> {
                     self.reads.set_read_index(token, index)
                 }
                 Output::Notice(Notice::Caller(News::Removed)) => self.stop(Refusal::Removed),
-                Output::Notice(Notice::Caller(news)) => news.pass_to(&mut self.caller, now()),
+                Output::Notice(Notice::Caller(notification)) => {
+                    notification.pass_to(&mut self.caller, now())
+                }
                 Output::Notice(Notice::Reply(token, Reply::Step(step))) => {
                     self.change
-                        .take_if(|(own, ..)| *own == token && !matches!(step, Step::Waiting(_)));
+                        .take_if(|it| it.token == token && !matches!(step, Step::Waiting(_)));
                     return Output::Notice(Notice::Reply(token, Reply::Step(step)));
                 }
                 Output::Wait(time) => match Input::from_caller(&mut self.caller, now()) {
@@ -138,8 +147,8 @@ impl<S: Storage> Inline<S> {
         }
     }
 
-    /// Runs a job of a [deferred](Inline::defer) lane. Returns the outcomes of the entries that it has applied, for a host whose
-    /// clients have [sessions](crate::Session) of their own.
+    /// Runs a job of a [deferred](Inline::defer) lane. Returns the outcomes of the entries that it has applied, for a driver whose clients
+    /// have [sessions](crate::Session) of their own.
     pub fn run(&mut self, job: Job) -> Vec<crate::Outcome<S::Answer>> {
         if job.lane() != Lane::Apply {
             self.member.handle(Input::Done(self.disk.run(job)));
@@ -151,14 +160,14 @@ impl<S: Storage> Inline<S> {
             if self.waiting.remove(ticket.0).is_some()
                 && let Some(answer) = self.caller.answer(ticket)
             {
-                self.answers.insert(ticket.0, answer);
+                self.results.insert(ticket.0, answer);
             }
         }
         self.reads.set_applied(self.machine.applied());
         outcomes.list
     }
 
-    /// Runs a command once on all members. It is repeated without a time limit until it has an [answer](Inline::next_answer).
+    /// Applies a command exactly once on all members. It is retried without a time limit until it has a [result](Inline::next_answer).
     ///
     /// # Errors
     ///
@@ -167,7 +176,7 @@ impl<S: Storage> Inline<S> {
         self.submit(Prepared::new(command)?, now)
     }
 
-    /// The same for a command that is prepared.
+    /// As [`propose`](Inline::propose), for a command that is already serialized.
     ///
     /// # Errors
     ///
@@ -181,25 +190,25 @@ impl<S: Storage> Inline<S> {
             .inspect(|ticket| self.waiting.insert(ticket.0, ()))
     }
 
-    /// Takes the next answer that has arrived.
+    /// Takes the next result that has arrived.
     pub fn next_answer(&mut self) -> Option<(Ticket, Result<S::Answer, CommandError>)> {
-        let ticket = Ticket(self.answers.first()?);
+        let ticket = Ticket(self.results.first()?);
         Some((ticket, self.take_answer(ticket)?))
     }
 
-    /// Takes the answer to this command, if it has arrived.
+    /// Takes the result of this command, if it has arrived.
     pub fn take_answer(&mut self, ticket: Ticket) -> Option<Result<S::Answer, CommandError>> {
-        self.answers.remove(ticket.0)
+        self.results.remove(ticket.0)
     }
 
-    /// Ends the wait for a command, which is not repeated any more.
+    /// Stops waiting for a command, and stops retrying it.
     ///
     /// # Errors
     ///
-    /// Whether the command may have run, unless its answer has arrived.
+    /// Whether the command may have run, unless its result has arrived.
     pub fn abandon(&mut self, ticket: Ticket) -> Result<S::Answer, CommandError> {
         self.waiting.remove(ticket.0);
-        self.answers
+        self.results
             .remove(ticket.0)
             .unwrap_or_else(|| self.caller.abandon(ticket))
     }
@@ -219,12 +228,12 @@ impl<S: Storage> Inline<S> {
         self.reads.is_latest(self.member.view(), now)
     }
 
-    /// The state, once it includes every command that was answered before the read began. The error tells that it never will.
+    /// The state, once it includes every command that was acknowledged before the read began. An error means that it never will.
     pub fn read(&self, token: Token) -> Option<Result<&S, Refusal>> {
         if self.reads.is_ready(token) {
             Some(self.machine.state())
         } else {
-            self.end.map(Err)
+            self.stop_reason.map(Err)
         }
     }
 
@@ -238,15 +247,19 @@ impl<S: Storage> Inline<S> {
         Some((next, self.read(next)?))
     }
 
-    /// Adds or removes a member. A step is taken at each heartbeat, and has a [`Reply::Step`] with this token, until the change is done
-    /// or refused. Another call ends these attempts: give it another token. To remove this member, ask another one.
+    /// Adds or removes a member. Each heartbeat interval takes a step and produces a [`Reply::Step`] with this token, until the change is
+    /// done or refused. A further call replaces this one, and needs another token. To remove this member, ask another one.
     pub fn change_members(&mut self, token: Token, change: MemberChange) {
-        self.change = Some((token, change, Duration::ZERO));
+        self.change = Some(PendingChange {
+            token,
+            change,
+            due: Duration::ZERO,
+        });
     }
 
-    /// Asks for the next step of the change, or returns how long none is due.
+    /// Requests the next step of the change, or returns the time until it is due.
     fn continue_change(&mut self, now: &dyn Fn() -> Duration) -> Option<Duration> {
-        let Some((token, change, due)) = &mut self.change else {
+        let Some(PendingChange { token, change, due }) = &mut self.change else {
             return Some(Duration::MAX);
         };
         let now = now();
@@ -269,7 +282,7 @@ impl<S: Storage> Inline<S> {
         self.machine.image()
     }
 
-    /// The member, for its view and its figures.
+    /// The member, for its view and its statistics.
     pub fn member(&self) -> &Member {
         &self.member
     }
@@ -280,10 +293,11 @@ impl<S: Storage> Inline<S> {
     }
 
     fn stop(&mut self, reason: Refusal) {
-        (self.end, self.change) = (Some(reason), None);
+        self.stop_reason = Some(reason);
+        self.change = None;
         self.caller.stop(reason);
         for (number, ()) in std::mem::replace(&mut self.waiting, Numbered::new()).iter() {
-            self.answers
+            self.results
                 .insert(number, self.caller.give_up(Ticket(number)));
         }
     }

@@ -1,6 +1,7 @@
-//! What holds whenever a member waits. Each part checks its own fields, and [`Member::check`](super::Member::check) calls them all.
+//! Checks what must hold whenever a member waits. Each part checks its own fields, and [`Member::check`](super::Member::check) calls them
+//! all.
 
-/// A broken invariant of a member. It is always a bug of this crate, not of a host or a peer.
+/// A broken invariant of a member. It is always a bug in this crate, not in a driver or a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the member has broken an invariant: {0}")]
 pub struct Violation(&'static str);

@@ -24,26 +24,26 @@ pub enum Input {
         /// The packet.
         packet: Packet,
     },
-    /// News of the transport.
+    /// An event of the transport.
     Link {
         /// The other end.
         peer: NodeId,
-        /// The news.
+        /// The event.
         event: LinkEvent,
     },
     /// A job has ended, or failed.
     Done(Done),
     /// A request of a [`Caller`], to propose or to forward. The caller repeats a lost one.
     Request(Bytes),
-    /// The same from [`Input::from_caller`].
+    /// A request from [`Input::from_caller`].
     Checked(Checked),
     /// A linearizable read begins. Tokens must ascend. The reply is [`Notice::Read`].
     Read(Token),
-    /// A request of an operator or of the host.
+    /// A request of an operator or of the driver.
     Admin(Token, Admin),
 }
 
-/// A request whose commands this program has read back already.
+/// A request whose commands this process has already shown to be readable.
 #[derive(Debug)]
 pub struct Checked(pub(crate) Bytes);
 
@@ -58,7 +58,7 @@ impl Input {
     }
 }
 
-/// A duty of the host. Carry them out in order.
+/// Something that the driver must do. Carry outputs out in order.
 #[derive(Debug)]
 #[must_use = "carry out every output, in order"]
 pub enum Output {
@@ -75,7 +75,7 @@ pub enum Output {
     Run(Job),
     /// Show this view to all readers and workers, before the next output.
     Publish(View),
-    /// Pass on a reply or other news.
+    /// Pass on a reply or a notification.
     Notice(Notice),
     /// Wait for an input, but no longer than this.
     Wait(Duration),
@@ -83,7 +83,7 @@ pub enum Output {
     Stop(Result<(), Failure>),
 }
 
-/// A reply, or other news. A host may ignore kinds that it does not know.
+/// A reply or a notification. A driver may ignore kinds that it does not handle.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Notice {
@@ -91,7 +91,7 @@ pub enum Notice {
     Read(Token, LogIndex),
     /// The reply to a request.
     Reply(Token, Reply),
-    /// News for the [`Caller`].
+    /// A notification for the [`Caller`].
     Caller(News),
     /// A packet was dropped.
     Dropped {
@@ -106,7 +106,7 @@ pub enum Notice {
     Trace(Box<(What, Option<State>)>),
 }
 
-/// News for the [`Caller`] of a member.
+/// A notification for the [`Caller`] of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum News {
@@ -116,14 +116,14 @@ pub enum News {
     Repeat,
     /// The disk of this member or of the leader is full.
     Full,
-    /// This node is no member any more.
+    /// This node was removed from the cluster.
     Removed,
     /// This member leads, and the state's [alarm](StateMachine::alarm) is due at this time of the cluster.
     Alarm(Duration),
 }
 
 impl News {
-    /// Tells the caller. Send its [requests](Caller::request) afterwards.
+    /// Passes the notification to the caller. Send its [requests](Caller::request) afterwards.
     pub fn pass_to<S: StateMachine>(self, caller: &mut Caller<S>, now: Duration) {
         match self {
             News::Tick => {}

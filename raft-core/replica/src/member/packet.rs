@@ -8,7 +8,7 @@ use super::status::cause::Cause;
 /// How a packet travels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Channel {
-    /// Votes, heartbeats, answers and hellos. They may be lost, repeated or reordered, but must not wait behind the other channels.
+    /// Votes, heartbeats, responses and handshakes. They may be lost, repeated or reordered, but must not wait behind the other channels.
     Datagram,
     /// Entries and requests, in order, until the link [breaks](LinkEvent::Broken).
     Ordered,
@@ -22,11 +22,12 @@ pub enum Channel {
 pub enum Packet {
     /// A message of the core without entries.
     Message(Message),
-    /// Such a message with a stamp, in at most [`MAX_DATAGRAM`](Packet::MAX_DATAGRAM) bytes.
+    /// Such a message with a header that names the cluster, in at most [`MAX_DATAGRAM`](Packet::MAX_DATAGRAM) bytes.
     Datagram(Bytes),
-    /// A member introduces itself, in at most [`MAX_HELLO`](Packet::MAX_HELLO) bytes and usually in under 100.
+    /// A handshake, in at most [`MAX_HELLO`](Packet::MAX_HELLO) bytes and usually in under 400.
+    #[doc(alias = "handshake")]
     Hello(Bytes),
-    /// A frame, as parts in a row, so that large entries are not copied. It may arrive as one part.
+    /// A frame, in consecutive parts so that large entries are not copied. It may arrive as one part.
     Frame(Vec<Bytes>),
     /// A transfer with this header begins, and replaces an unfinished one.
     BulkBegan(Bytes),
@@ -45,7 +46,7 @@ impl Packet {
     /// The longest content of a [`Packet::Hello`], in bytes.
     pub const MAX_HELLO: usize = 4 << 10;
 
-    /// The message of the core in this packet, for a host that observes.
+    /// The message of the core in this packet, for a driver that traces or inspects traffic.
     pub fn message(&self) -> Option<Message> {
         match self {
             Packet::Message(message) => Some(*message),
@@ -65,7 +66,7 @@ impl Packet {
         }
     }
 
-    /// The room that the packet takes in its channel, in bytes.
+    /// How much send credit the packet uses, in bytes.
     pub fn size(&self) -> usize {
         match self {
             Packet::Message(_) => wire::MAX_LEN,
@@ -124,10 +125,10 @@ impl Packet {
 pub enum LinkOrder {
     /// These are all peers from now on.
     Peers(Vec<Peer>),
-    /// Connect to the peer if necessary, and report [`LinkEvent::Room`] once, as soon as the channel has some. The member
-    /// repeats this each election timeout.
+    /// Connect to the peer if necessary, and report [`LinkEvent::Room`] once, as soon as the channel has send credit. The member repeats
+    /// this each election timeout.
     Connect(NodeId, Channel),
-    /// The packets that wait for this peer are of no use any more. A transport may drop them with their connection.
+    /// The queued packets for this peer are obsolete. A transport may drop them with their connection.
     Reset(NodeId),
 }
 
@@ -139,15 +140,17 @@ pub struct Peer {
     pub id: NodeId,
     /// Its address.
     pub address: String,
-    /// Whether it was removed. Its address may belong to another node by now, so it should call first.
+    /// Whether it was removed. Its address may belong to another node by now, so wait for it to connect.
     pub is_former: bool,
 }
 
-/// News of the transport about a peer.
+/// An event of the transport that concerns one peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LinkEvent {
-    /// The answer to [`LinkOrder::Connect`]: the member may send this many bytes, and one packet more, before it asks again.
+    /// The send credit that [`LinkOrder::Connect`] asked for: the member may send this many bytes, and one packet more, before it asks
+    /// again.
+    #[doc(alias = "credit")]
     Room(Channel, usize),
     /// The connection to the peer has ended, and packets may be lost.
     Broken,
@@ -157,6 +160,6 @@ pub enum LinkEvent {
     /// The peer's datagrams arrive, but the other channels do not work, for this reason. `None` ends that state. The event is
     /// optional, and serves only the [status](super::LogStatus::cannot_commit).
     Blocked(Option<Cause>),
-    /// A node that is none of the peers has called. With an address, it has proved that it belongs to the cluster.
+    /// A node that is not one of the peers has sent a packet. With an address, it has proved that it belongs to the cluster.
     Called(Option<String>),
 }

@@ -1,7 +1,7 @@
 //! Limits for the numbers in packets.
 //!
-//! A transport proves who sent a packet, not that the sender's memory is sound. A member stores any higher term that it hears and
-//! passes it on, so without these limits one flipped bit would give every member a state file that it refuses at the next start.
+//! A transport proves who sent a packet, not that the sender's memory is sound. A member stores any higher term that it receives and passes
+//! it on, so without these limits one flipped bit would give every member a state file that it refuses at the next start.
 
 use raft_core::{LogIndex, LogPosition, NodeId, Term};
 
@@ -10,16 +10,16 @@ use crate::files::MAX_TERM;
 
 /// The highest term that a member accepts whatever its own is. It lies above every term that a recovery or a restore can ask for, and
 /// so far below [`MAX_TERM`] that elections cannot close the gap.
-const HIGHEST_LEAP: Term = Term(MAX_TERM.0 / 3 * 2);
+const HIGHEST_PLAUSIBLE_TERM: Term = Term(MAX_TERM.0 / 3 * 2);
 /// Beyond that term, which only a cluster that an earlier release has corrupted can have, a peer may be this many elections ahead.
 const MAX_ELECTIONS: u64 = 1 << 20;
-/// The highest index of a snapshot. The log must be able to go on after it.
+/// The highest index of a snapshot. The log must be able to grow after it.
 const HIGHEST_INDEX: LogIndex = LogIndex(u64::MAX / 2);
 
 /// Whether a message with this term may reach the core. If not, its drop is counted.
 pub(crate) fn accepts_term(cx: &mut Context, from: NodeId, term: Term) -> bool {
     let near = cx.state().current_term().0.saturating_add(MAX_ELECTIONS);
-    let is_plausible = term < MAX_TERM && term <= HIGHEST_LEAP.max(Term(near));
+    let is_plausible = term < MAX_TERM && term <= HIGHEST_PLAUSIBLE_TERM.max(Term(near));
     if !is_plausible {
         cx.warn_of_drop("implausible_term", Some(from));
     }

@@ -1,4 +1,4 @@
-//! Numbers for a member that starts over while it runs. The host's generator belongs to its first core.
+//! Random numbers for new disk ids and for replacement cores. The driver's generator has moved into the first core.
 
 use std::convert::Infallible;
 

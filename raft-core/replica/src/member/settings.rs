@@ -15,23 +15,23 @@ pub struct Settings {
     pub cluster: String,
     /// The id and the timing.
     pub config: Config,
-    /// Whether this is the first start.
+    /// Whether the member bootstraps, joins or restarts.
     pub start: Start,
-    /// Where the others reach this member, if it knows. An address is any text that the host's transport understands.
+    /// Where the others reach this member, if that is known. An address is any text that the driver's transport understands.
     pub address: Option<String>,
-    /// The addresses of other members. They count before those in the log. At the founding, these are the other voters.
+    /// The addresses of other members. They override those in the log. At bootstrap, these are the other initial members.
     pub peers: BTreeMap<NodeId, String>,
     /// Checks the address of a member that is to be added. The error is a text for the operator.
     pub check_address: fn(&str) -> Result<(), String>,
-    /// Whether a member without peers may get a log as the whole cluster, if its state file names no voters.
+    /// Whether a member without peers may become a cluster of one, if its state file is too old to name the voters.
     pub alone: bool,
-    /// A leader hands over to a voter that comes before it in this list, once that voter answers steadily.
+    /// A leader transfers leadership to a voter that comes before it in this list, once that voter responds steadily.
     pub take_back: Vec<NodeId>,
-    /// How long the host may take to end its work before a requested hand-over. `None`: it has no work to end.
+    /// How long the driver may take to stop its work before a requested leadership transfer. `None` if it has no work to stop.
     pub stop_timeout: Option<Duration>,
     /// How long work may still run after the end of a lease. All members need the same.
     pub kill_delay: Duration,
-    /// For a member that only elects: the last entry of the host's own log.
+    /// For a member without a log: the last entry of the application's own log.
     pub last_log: LogPosition,
     /// Whether each event and action of the core becomes a [`Notice::Trace`](super::Notice::Trace).
     pub trace: bool,
@@ -39,21 +39,22 @@ pub struct Settings {
     pub limits: Limits,
 }
 
-/// How a member begins.
+/// How a member starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Start {
-    /// Every start of a member with a log. The member restarts from its files. Without any, it founds a cluster if all
-    /// [peers](Settings::peers) are new too. If its files are missing, damaged or outdated, it takes its place in the running cluster
-    /// as a new disk. The peers and this member must be a majority of the members.
+    /// Suits every start of a member with a log. The member restarts from its files. Without any, it bootstraps a cluster if all
+    /// [peers](Settings::peers) are empty too. If its files are missing, damaged or outdated, it rejoins the running cluster as a
+    /// replacement disk. The peers and this member must be a majority of the members.
     Auto,
-    /// The very first start of a founder. Never use it for a member that has lost its files.
+    /// The very first start of an initial member, which bootstraps the cluster. Never use it for a member that has lost its files.
+    #[doc(alias = "bootstrap")]
     Found,
     /// A start of a member that will be, or was, [added](super::MemberChange::Add) to a running cluster.
     Join,
     /// Any later start.
     Restart,
-    /// A later start of a member that only elects, with other voters. All members must have stopped.
+    /// A later start of a member without a log, with other voters. All members must have stopped.
     ReplaceVoters,
 }
 

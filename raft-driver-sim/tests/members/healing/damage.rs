@@ -6,7 +6,7 @@ use raft_driver_sim::{Random, Stream};
 
 use super::*;
 
-fn spoil(hosts: &mut Hosts, node: NodeId, name: &str) {
+fn corrupt(hosts: &mut Hosts, node: NodeId, name: &str) {
     hosts.crash(node, Crash::PowerCut);
     let file = hosts.disk(node).open(name).unwrap();
     // A log gets over damage to its first frame, which holds only names.
@@ -18,7 +18,7 @@ fn spoil(hosts: &mut Hosts, node: NodeId, name: &str) {
 
 #[test]
 fn the_disk_id_goes_with_the_vote() {
-    let mut hosts = founded(3, Start::Auto);
+    let mut hosts = bootstrapped(3, Start::Auto);
     let disk = member(&hosts, C).disk();
     hosts.crash(C, Crash::Kill);
     hosts.disk(C).remove("state").unwrap();
@@ -29,10 +29,10 @@ fn the_disk_id_goes_with_the_vote() {
 }
 
 #[test]
-fn damage_on_every_host_founds_nothing_and_changes_no_file() {
-    let mut hosts = founded(3, Start::Auto);
+fn damage_on_every_host_causes_no_bootstrap_and_changes_no_file() {
+    let mut hosts = bootstrapped(3, Start::Auto);
     for (node, name) in [(A, "state"), (B, "log/0000000001"), (C, "founding")] {
-        spoil(&mut hosts, node, name);
+        corrupt(&mut hosts, node, name);
     }
     let before = [A, B, C].map(|node| contents(hosts.disk(node), ""));
     [A, B, C].into_iter().for_each(|node| hosts.start(node));
@@ -44,8 +44,8 @@ fn damage_on_every_host_founds_nothing_and_changes_no_file() {
 #[test]
 fn damaged_files_are_kept_whole_through_a_power_cut_at_any_call() {
     for calls in 0..32 {
-        let mut hosts = founded(3, Start::Auto);
-        spoil(&mut hosts, C, "log/0000000001");
+        let mut hosts = bootstrapped(3, Start::Auto);
+        corrupt(&mut hosts, C, "log/0000000001");
         let before = contents(hosts.disk(C), "");
         hosts.start(C);
         hosts.crash_at(C, Moment::InJob(Lane::Log, calls), Crash::TornPowerCut);
@@ -64,10 +64,10 @@ fn damaged_files_are_kept_whole_through_a_power_cut_at_any_call() {
 
 #[test]
 fn a_damaged_disk_joins_no_other_cluster() {
-    let mut hosts = founded(3, Start::Auto);
+    let mut hosts = bootstrapped(3, Start::Auto);
     hosts.waive(Promise::OneLeader);
     hosts.waive(Promise::EqualStates);
-    spoil(&mut hosts, C, "log/0000000001");
+    corrupt(&mut hosts, C, "log/0000000001");
     let [_, _, damaged] = [A, B, C].map(|node| wipe(&mut hosts, node, Start::Auto));
     assert_eq!(write(&mut hosts, A), 1);
     hosts.swap_disk(C, damaged);
@@ -79,7 +79,7 @@ fn a_damaged_disk_joins_no_other_cluster() {
 #[test]
 fn an_old_copy_is_marked_while_the_third_host_is_down() {
     for start in [Start::Restart, Start::Auto] {
-        let mut hosts = founded(3, Start::Auto);
+        let mut hosts = bootstrapped(3, Start::Auto);
         let copy = contents(hosts.disk(C), "");
         hosts.crash(B, Crash::Kill);
         write(&mut hosts, A);
@@ -113,8 +113,8 @@ fn an_old_copy_is_marked_while_the_third_host_is_down() {
 }
 
 #[test]
-fn after_a_recovery_old_hosts_stop_for_good_and_empty_ones_take_their_places() {
-    let mut hosts = founded(3, Start::Auto);
+fn after_a_recovery_former_members_stop_for_good_and_empty_ones_rejoin() {
+    let mut hosts = bootstrapped(3, Start::Auto);
     hosts.waive(Promise::OneLeader);
     hosts.waive(Promise::EqualStates);
     hosts.partition(&[C]);
@@ -152,7 +152,7 @@ fn after_a_recovery_old_hosts_stop_for_good_and_empty_ones_take_their_places() {
 
 #[test]
 fn a_member_stops_when_its_log_is_deleted_under_it() {
-    let mut hosts = founded(3, Start::Auto);
+    let mut hosts = bootstrapped(3, Start::Auto);
     hosts.excuse(C);
     hosts.disk(C).remove("log/0000000001").unwrap();
     stops(&mut hosts, C, "were deleted");
@@ -161,8 +161,8 @@ fn a_member_stops_when_its_log_is_deleted_under_it() {
 }
 
 #[test]
-fn the_log_of_another_founding_is_refused() {
-    let mut hosts = founded(3, Start::Auto);
+fn the_log_of_another_cluster_is_refused() {
+    let mut hosts = bootstrapped(3, Start::Auto);
     hosts.waive(Promise::OneLeader);
     hosts.waive(Promise::EqualStates);
     let [_, _, foreign] = [A, B, C].map(|node| wipe(&mut hosts, node, Start::Auto));

@@ -1,9 +1,9 @@
-//! Founding and healing: for each rule, the run that breaks without it.
+//! Bootstrap and self-healing: for each rule, the run that breaks without it.
 
+mod bootstrap;
 mod damage;
-mod founding;
 mod old_copies;
-mod seats;
+mod replacements;
 
 use std::time::Duration;
 
@@ -24,11 +24,13 @@ const TWIN: NodeId = NodeId(5);
 
 type Hosts = Cluster<'static, Ledger>;
 
-/// Founders that have started, and have not heard each other yet.
-fn started(founders: usize, start: Start) -> Hosts {
+/// Initial members that have started, and have not exchanged a packet yet.
+fn started(voters: usize, start: Start) -> Hosts {
     let mut setup = Setup::default();
-    (setup.founders, setup.spares, setup.twins, setup.heals) =
-        (founders, 5 - founders, 1, start == Start::Auto);
+    setup.founders = voters;
+    setup.spares = 5 - voters;
+    setup.twins = 1;
+    setup.heals = start == Start::Auto;
     setup.options = Options {
         heartbeat_interval: T / 4,
         ..setup.options
@@ -38,8 +40,8 @@ fn started(founders: usize, start: Start) -> Hosts {
 }
 
 /// A cluster with one write, which `A` leads.
-fn founded(founders: usize, start: Start) -> Hosts {
-    let mut hosts = started(founders, start);
+fn bootstrapped(voters: usize, start: Start) -> Hosts {
+    let mut hosts = started(voters, start);
     let_a_lead(&mut hosts);
     hosts
 }
@@ -79,10 +81,10 @@ fn member(hosts: &Hosts, node: NodeId) -> &Member {
     hosts.member(node).unwrap().member()
 }
 
-/// Whether a seat votes in the log of a node. `None` if it is no member there.
-fn votes(hosts: &Hosts, node: NodeId, seat: NodeId) -> Option<bool> {
+/// Whether `id` is a voter in the log of `node`. `None` if it is not a member there.
+fn votes(hosts: &Hosts, node: NodeId, id: NodeId) -> Option<bool> {
     let members = member(hosts, node).state().membership();
-    members.slot_of(seat).map(|slot| members.is_voter(slot))
+    members.slot_of(id).map(|slot| members.is_voter(slot))
 }
 
 fn waits_for(hosts: &Hosts, node: NodeId) -> String {

@@ -27,7 +27,7 @@ fn put_back(hosts: &mut Hosts, node: NodeId, copy: &Files) {
 
 /// All nodes are down, and `C` is back at a copy. Only `A` still has the third write. `B` has seen `C` since the copy if `b_knows`.
 fn with_one_copy_of_a_write(b_knows: bool) -> Hosts {
-    let mut hosts = founded(3, Start::Auto);
+    let mut hosts = bootstrapped(3, Start::Auto);
     write(&mut hosts, A);
     pass(&mut hosts, 12);
     let copy = copy_of(&hosts, C);
@@ -80,7 +80,7 @@ fn a_restarted_voter_waits_for_the_handshakes_but_not_for_ever() {
             .all(|it| hosts.view(*it).unwrap().term <= term)
     );
 
-    let mut hosts = founded(3, Start::Auto);
+    let mut hosts = bootstrapped(3, Start::Auto);
     hosts.crash(A, Crash::Kill);
     [B, C]
         .into_iter()
@@ -92,7 +92,7 @@ fn a_restarted_voter_waits_for_the_handshakes_but_not_for_ever() {
 
 #[test]
 fn an_old_copy_is_noticed_after_it_has_counted_past_the_value_that_a_peer_remembers() {
-    let mut hosts = founded(5, Start::Auto);
+    let mut hosts = bootstrapped(5, Start::Auto);
     pass(&mut hosts, 12);
     let (copy, disk) = (copy_of(&hosts, E), member(&hosts, E).disk());
     // Only `D` sees how `E` goes on.
@@ -118,7 +118,7 @@ fn an_old_copy_is_noticed_after_it_has_counted_past_the_value_that_a_peer_rememb
 
 #[test]
 fn a_crash_at_any_point_of_a_counter_update_is_no_old_copy() {
-    let mut hosts = founded(3, Start::Auto);
+    let mut hosts = bootstrapped(3, Start::Auto);
     let disk = member(&hosts, C).disk();
     for crash in [Crash::Kill, Crash::PowerCut, Crash::TornPowerCut] {
         for calls in 0..7 {
@@ -156,7 +156,7 @@ fn a_refused_disk_can_be_recovered() {
 
 #[test]
 fn a_damaged_counter_refuses_the_start_but_not_a_recovery() {
-    let mut hosts = founded(1, Start::Found);
+    let mut hosts = bootstrapped(1, Start::Found);
     hosts.crash(A, Crash::Kill);
     hosts.disk(A).flip_bit("disk").unwrap();
     hosts.start(A);
@@ -173,7 +173,7 @@ fn a_damaged_counter_refuses_the_start_but_not_a_recovery() {
 #[test]
 fn a_member_whose_committed_entries_were_replaced_stops_and_keeps_its_files() {
     // With few new entries only handshakes show the conflict. Without handshakes only the leader's entries do.
-    for (writes, drops_hellos) in [(0, false), (8, false), (8, true)] {
+    for (writes, drops_handshakes) in [(0, false), (8, false), (8, true)] {
         let mut hosts = with_one_copy_of_a_write(false);
         hosts.waive(Promise::EqualStates);
         hosts.excuse(A);
@@ -181,7 +181,7 @@ fn a_member_whose_committed_entries_were_replaced_stops_and_keeps_its_files() {
         pass(&mut hosts, 8);
         (0..writes).for_each(|_| _ = write(&mut hosts, B));
         let log = contents(hosts.disk(A), "log/");
-        hosts.set_drops_hellos(A, drops_hellos);
+        hosts.set_drops_hellos(A, drops_handshakes);
         hosts.start(A);
         stops(&mut hosts, A, "may hold the only copy");
         hosts.start(A);
@@ -220,7 +220,7 @@ fn returns_and_keeps_its_files(hosts: &mut Hosts, node: NodeId) {
 
 /// `A` has won a term with the vote of `C`, has committed a write and is down. `B` leads the same term with an old copy of `C`.
 fn with_two_leaders_of_one_term() -> Hosts {
-    let mut hosts = founded(3, Start::Auto);
+    let mut hosts = bootstrapped(3, Start::Auto);
     pass(&mut hosts, 12);
     let copy = copy_of(&hosts, C);
     hosts.crash(B, Crash::PowerCut);
@@ -289,7 +289,7 @@ fn lost_writes_are_reported_after_the_cluster_has_compacted_past_them() {
 
 #[test]
 fn lost_writes_are_reported_if_entries_of_an_earlier_term_have_replaced_them() {
-    let mut hosts = founded(3, Start::Auto);
+    let mut hosts = bootstrapped(3, Start::Auto);
     pass(&mut hosts, 12);
     let copy = copy_of(&hosts, C);
     // `A` is left with entries that nobody else has.
@@ -322,7 +322,7 @@ fn lost_writes_are_reported_if_entries_of_an_earlier_term_have_replaced_them() {
 
 #[test]
 fn a_follower_asks_for_the_handshake_that_a_snapshot_waits_for() {
-    let mut hosts = founded(3, Start::Auto);
+    let mut hosts = bootstrapped(3, Start::Auto);
     // The latest handshake that `C` has from the leader is older than its commit index.
     hosts.set_drops_hellos(A, true);
     write(&mut hosts, C);

@@ -1,4 +1,4 @@
-//! The files of a lost member move aside.
+//! The files of a lost disk are moved aside.
 
 use super::with_folder;
 use crate::files::Dir;

@@ -17,7 +17,7 @@ pub(crate) struct Content {
     names: [BTreeMap<String, usize>; 2],
     files: Vec<Cached>,
     /// A write takes only this many bytes, and fails.
-    pub(crate) room: Option<usize>,
+    pub(crate) free_space: Option<usize>,
     pub(crate) sync_fails: bool,
     /// The process is killed at this sync, counted from now: it fails, and so do all later ones.
     pub(crate) syncs_left: Option<usize>,
@@ -166,7 +166,10 @@ impl Dir for Memory {
     }
 
     fn free(&self) -> io::Result<u64> {
-        Ok(self.content().room.map_or(u64::MAX, |room| room as u64))
+        Ok(self
+            .content()
+            .free_space
+            .map_or(u64::MAX, |free_space| free_space as u64))
     }
 }
 
@@ -183,7 +186,7 @@ impl File for (Memory, usize) {
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut content = self.0.content();
-        let taken = content.room.unwrap_or(usize::MAX).min(bytes.len());
+        let taken = content.free_space.unwrap_or(usize::MAX).min(bytes.len());
         let file = &mut content.files[self.1];
         let (begin, end) = (offset as usize, offset as usize + taken);
         assert!(begin <= file.cache.len(), "no file has a hole");

@@ -1,6 +1,6 @@
 //! The files of a member.
 //!
-//! These runs of events have lost data in other programs. `replica` stands for the tests of `raft_replica::log`, `exec` and `node` for those
+//! These failures have lost data in other systems. `replica` stands for the tests of `raft_replica::log`, and `exec` and `node` for those
 //! of raft-driver-mio.
 //!
 //! | trap | test |
@@ -14,7 +14,7 @@
 //! | Replaced entries come back behind a snapshot | replica, `overwritten_entries_do_not_reappear_after_a_snapshot` |
 //! | The log rests on a snapshot that has no directory entry | exec, `the_name_of_a_snapshot_is_synced_before_the_node_hears_of_it`; `a_log_without_its_snapshot_is_refused` |
 //! | The log is cut exactly where a segment ends | replica, `a_log_is_cut_at_the_end_of_a_segment` |
-//! | The node goes on after a failed write | `nothing_is_written_after_an_error`, `a_full_disk_leaves_no_half_frame` |
+//! | The node continues after a failed write | `nothing_is_written_after_an_error`, `a_full_disk_leaves_no_half_frame` |
 //! | `sync_file_range` is taken for a sync | exec, `the_log_is_synced_after_each_write` |
 //! | A large snapshot holds up the heartbeats | node, `nothing_waits_for_a_snapshot_that_takes_long` |
 //! | The log is an old copy | `a_log_that_ends_too_early_is_refused` |

@@ -64,7 +64,7 @@ fn what_a_killed_process_wrote_is_synced_before_it_is_read() {
 #[test]
 fn a_full_disk_leaves_no_half_frame() {
     let (memory, mut files) = one_empty_segment();
-    memory.content().room = Some(2);
+    memory.content().free_space = Some(2);
     assert!(is_full(&files.append(1, 0, b"entry").unwrap_err()));
     assert_eq!(memory.files()[&name(1)], b"");
 }
@@ -110,7 +110,7 @@ fn batch(log: &mut MemoryLog<Bytes>, after: u64, term: u64, count: u32, size: us
 }
 
 #[test]
-fn a_torn_write_is_cut_off_and_the_log_goes_on() {
+fn a_torn_write_is_truncated_and_the_log_continues() {
     let (memory, mut disk, mut log) = create();
     disk.write(&mut batch(&mut log, 0, 1, 2, 1)).unwrap();
     let kept = log.clone();
@@ -174,16 +174,16 @@ fn short_frames_replace_zeros_and_long_ones_are_written_once() {
         files.append(1, offset, &vec![1; bytes]).unwrap();
         assert_eq!(length(1), expected);
     }
-    // Neither a segment that has ended nor a disk with little room holds zeros.
+    // Neither a finished segment nor a disk with little free space holds zeros.
     files.create(2, b"").unwrap();
     files.append(1, 1_610, b"end").unwrap();
-    memory.content().room = Some(15_000);
+    memory.content().free_space = Some(15_000);
     files.append(2, 0, b"entry").unwrap();
     assert_eq!((length(1), length(2)), (1_613, 5));
 }
 
 #[test]
-fn a_frame_that_replaces_zeros_may_lack_any_sectors() {
+fn a_frame_that_replaces_zeros_may_lose_any_sectors() {
     let (memory, mut disk, mut log) = create();
     disk.files_mut().zero_up_to(64_000);
     disk.write(&mut batch(&mut log, 0, 1, 2, 1)).unwrap();
@@ -199,13 +199,13 @@ fn a_frame_that_replaces_zeros_may_lack_any_sectors() {
 }
 
 #[test]
-fn a_record_of_the_end_that_is_torn_or_finds_no_room_shows_no_other_end() {
-    for room in 0..=36 {
+fn a_torn_or_failed_write_of_log_end_shows_no_other_end() {
+    for free_space in 0..=36 {
         let (memory, mut files) = one_empty_segment();
         files.record_end((1, 900), at(3, 4)).unwrap();
-        memory.content().room = Some(room);
+        memory.content().free_space = Some(free_space);
         files.record_end((2, 50), at(3, 4)).unwrap();
-        let expected = match room {
+        let expected = match free_space {
             0 => Some(((1, 900), at(3, 4))),
             36 => Some(((2, 50), at(3, 4))),
             _ => None,

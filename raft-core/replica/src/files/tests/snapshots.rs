@@ -68,7 +68,7 @@ fn the_newest_whole_snapshot_counts() {
 
 /// Half a snapshot would fill the disk further, and an unreadable one would block the next start.
 #[test]
-fn a_snapshot_that_finds_no_room_or_does_not_read_back_leaves_nothing() {
+fn a_snapshot_that_does_not_fit_or_does_not_read_back_leaves_nothing() {
     let (memory, snapshots) = folder();
     let unreadable = snapshots.write(
         header(9),
@@ -77,7 +77,7 @@ fn a_snapshot_that_finds_no_room_or_does_not_read_back_leaves_nothing() {
         0,
     );
     assert_eq!(unreadable.unwrap_err().kind(), io::ErrorKind::InvalidData);
-    memory.content().room = Some(1_000);
+    memory.content().free_space = Some(1_000);
     let too_large = snapshots.write(header(10), image("text"), |_| Ok(()), 990);
     assert_eq!(too_large.unwrap_err().kind(), io::ErrorKind::StorageFull);
     assert!(memory.dir().list(FOLDER).unwrap().is_empty());
@@ -132,7 +132,7 @@ fn a_mixture_of_two_snapshots_is_thrown_away() {
 
 /// As a snapshot, the file would make the node vote after a restart, without the entries that it had confirmed.
 #[test]
-fn a_voter_that_joins_anew_gets_no_snapshot() {
+fn a_voter_that_joins_again_gets_no_snapshot() {
     let (file, (_, receiver)) = (write(&folder().1, 9, "text"), folder());
     for (joining, is_refused) in [(1, true), (99, false)] {
         let finished = receive(&receiver, &file, Some(NodeId(joining)));
@@ -198,7 +198,7 @@ fn golden_header() {
 
 /// The system may store a name at any time. An empty file under this name would block the next start.
 #[test]
-fn the_founding_state_is_durable_before_it_has_its_name() {
+fn the_initial_state_is_durable_before_it_has_its_name() {
     let memory = Memory::default();
     crate::files::founding::write(&*memory.dir(), image("text"), |_| Ok(())).unwrap();
     memory.dir().sync("").unwrap();
@@ -208,7 +208,7 @@ fn the_founding_state_is_durable_before_it_has_its_name() {
 #[test]
 fn a_full_disk_is_named_although_the_encoder_has_met_it() {
     let (memory, snapshots) = folder();
-    memory.content().room = Some(1_000);
+    memory.content().free_space = Some(1_000);
     let written = snapshots.write(header(9), image(&"text".repeat(50_000)), |_| Ok(()), 0);
     assert_eq!(written.unwrap_err().kind(), io::ErrorKind::StorageFull);
 }

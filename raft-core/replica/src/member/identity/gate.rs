@@ -1,6 +1,6 @@
-//! Stamps outgoing packets, and lets only those of the right cluster and the right disks reach the core.
+//! Adds a [`Header`] to outgoing packets, and lets only packets of the right cluster and the right disks reach the core.
 //!
-//! `docs/healing.md` in raft-core argues why the core is safe behind these rules.
+//! The core knows peers only by node id. The gate ensures that, for the core, each id means exactly the incarnation in this member's log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,27 +15,29 @@ use crate::member::packet::Packet;
 /// Up to this size, a copy of a frame is cheaper than a further part.
 const MAX_COPIED: usize = 1 << 10;
 
-/// The default lets all packets pass unstamped, for a member that only elects.
+/// The default passes all packets without a header, for a member without a log.
 #[derive(Debug, Default)]
 pub(crate) struct Gate {
     cluster_id: Option<u64>,
-    /// The present tag is the last. The others are those of fewer pins, which peers may still use.
+    /// The cluster ids that incoming headers may have. The current one is last. The others belong to earlier provisional bootstrap records,
+    /// which peers may still use.
     accepted_ids: Vec<u64>,
     incarnation: u32,
     since: LogPosition,
-    /// Without an identity: the peers that use stamps, and those whose pins differ. All others may run a release without hellos.
+    /// Until there is a cluster id: the peers whose disk is known, which therefore use headers. All others may run 0.1.0, which has none.
     known_disks: BTreeSet<NodeId>,
+    /// The peers whose bootstrap record contradicts this member's.
     foreign_peers: BTreeSet<NodeId>,
     peers: BTreeMap<NodeId, PeerIncarnations>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct PeerIncarnations {
-    /// The node that the core means by this number.
+    /// The incarnation in this member's log, which the core means by this node id.
     logged: u32,
-    /// All earlier nodes have left for good.
+    /// The highest incarnation that is known. All earlier ones have left for good.
     newest: u32,
-    /// The node that has lost entries.
+    /// The incarnation that has lost acknowledged entries.
     fenced: Option<u32>,
     /// The incarnation whose latest handshake has shown an older disk than before.
     suspected: Option<u32>,
@@ -43,7 +45,8 @@ struct PeerIncarnations {
 
 impl Gate {
     pub(crate) fn follow_identity(&mut self, own: NodeId, disk_identity: &DiskIdentity) {
-        (self.cluster_id, self.incarnation) = (disk_identity.cluster_id, disk_identity.incarnation);
+        self.cluster_id = disk_identity.cluster_id;
+        self.incarnation = disk_identity.incarnation;
         self.since = disk_identity.since;
         self.accepted_ids.push(disk_identity.effective_cluster_id());
         self.accepted_ids.dedup();
@@ -64,7 +67,7 @@ impl Gate {
         }
     }
 
-    /// Earlier nodes of this seat have left for good.
+    /// Drops all further packets from earlier incarnations of this node id.
     pub(crate) fn expect(&mut self, id: NodeId, incarnation: u32) {
         let peer = self.peers.entry(id).or_default();
         peer.newest = peer.newest.max(incarnation);
@@ -77,7 +80,7 @@ impl Gate {
         };
     }
 
-    /// Stops hearing a node that has lost entries. A release without hellos could not be told.
+    /// Drops all further packets from a node that has lost entries. A node of 0.1.0 is exempt, because it could not be informed.
     pub(crate) fn fence(&mut self, id: NodeId) {
         if self.uses_headers(id) {
             let peer = self.peers.entry(id).or_default();
@@ -85,7 +88,7 @@ impl Gate {
         }
     }
 
-    /// The generation of a seat's latest node, if that has lost entries.
+    /// The latest incarnation of a node id, if that has lost entries.
     pub(crate) fn fenced(&self, id: NodeId) -> Option<u32> {
         let peer = self.peer(id);
         peer.fenced.filter(|fenced| *fenced == peer.newest)
@@ -116,7 +119,7 @@ impl Gate {
         self.since
     }
 
-    /// Whether the log means the latest node of this seat.
+    /// Whether the log has the latest incarnation of this node id.
     pub(crate) fn is_current(&self, id: NodeId) -> bool {
         let peer = self.peer(id);
         peer.logged == peer.newest
@@ -157,7 +160,7 @@ impl Gate {
         }
     }
 
-    /// The packet without its stamp, or the name of the counter for its drop.
+    /// Returns the packet without its header, or the reason under which its drop is counted.
     pub(crate) fn admit(
         &mut self,
         from: NodeId,
@@ -165,7 +168,7 @@ impl Gate {
     ) -> Result<Packet, &'static str> {
         let uses_headers = self.uses_headers(from);
         let first = match &mut packet {
-            // Pieces count only after their header.
+            // The receiver of a snapshot ignores pieces unless their `BulkBegan` has passed.
             Packet::Bulk(_) | Packet::BulkEnded { .. } | Packet::Hello(_) => return Ok(packet),
             Packet::Message(_) => None,
             Packet::Datagram(bytes) => Some(bytes),
@@ -187,7 +190,7 @@ impl Gate {
             _ => return Err("other_identity"),
         };
         let peer = self.peers.entry(from).or_default();
-        // A node runs only after its generation was committed.
+        // A disk sends packets only after its incarnation is committed, so the previous one has left.
         peer.newest = peer.newest.max(header.from);
         if header.from < peer.newest
             || header.to != self.incarnation
@@ -198,7 +201,7 @@ impl Gate {
         }
         match packet {
             Packet::Datagram(bytes) => match wire::decode(&bytes) {
-                // A member that lags follows a healed leader, but must not count its vote as that of its predecessor.
+                // A member that lags follows a replacement that leads, but must not count its responses as those of the previous disk.
                 Ok(message) if message.kind().is_request() || header.from == peer.logged => {
                     Ok(Packet::Message(message))
                 }
@@ -253,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_lags_never_mixes_up_the_disks_of_a_seat() {
+    fn a_member_that_lags_never_mixes_up_the_disks_of_a_node_id() {
         let (mut stale, mut old, mut new) = (node(1, 7, 0), node(2, 7, 0), node(2, 7, 1));
         assert!(passes(&old, &mut stale, VOTE) && !passes(&stale, &mut new, REQUEST));
         assert!(passes(&new, &mut stale, REQUEST) && !passes(&new, &mut stale, VOTE));
@@ -262,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_own_identity_passes() {
+    fn only_packets_of_the_own_cluster_pass() {
         let mut own = node(1, 7, 0);
         for (sender, is_heard) in [
             (node(2, 7, 0).1, true),

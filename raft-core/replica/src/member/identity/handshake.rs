@@ -1,4 +1,6 @@
-//! The only packet that passes between disks without a common identity.
+//! The packet in which members introduce themselves. It is the only one that passes between disks without a common cluster id.
+//!
+//! The format is postcard, so the order of the fields is fixed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,30 +15,30 @@ use crate::member::membership::incarnations::Incarnation;
 use crate::member::packet::Packet;
 use crate::member::settings::{Settings, Start};
 
-/// All of it is durable at the sender. Later releases may append fields to its [`History`].
+/// Everything in a handshake is durable at the sender. Later releases may append fields to its [`History`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Handshake {
     pub(crate) disk_identity: DiskIdentity,
-    /// The seats in the sender's settings, if it heals.
+    /// The sender and the peers in its settings, if it runs with `Start::Auto`.
     pub(crate) configured_ids: Option<BTreeSet<NodeId>>,
-    /// Whether the sender wants its seat.
+    /// Whether the sender asks the leader to assign its node id to its disk.
     pub(crate) asks_to_join: bool,
     pub(crate) wants_response: bool,
     /// The receiver's disk, as proof that its packets reach the sender.
     pub(crate) echo: DiskId,
-    /// The leader, with its address for a claimant.
+    /// The leader, with its address if the receiver asks to join.
     pub(crate) leader: Option<(NodeId, Option<String>)>,
-    /// The receiver's seat, as the sender's log has committed it.
+    /// The incarnation of the receiver's node id that the sender has committed.
     pub(crate) incarnation: Option<Incarnation>,
-    /// The generation of the receiver's seat that has lost entries.
+    /// The incarnation of the receiver's node id that has lost acknowledged entries.
     pub(crate) fenced: Option<u32>,
     /// `None` from 0.1.1, which ignores it.
     #[serde(skip)]
     pub(crate) history: Option<History>,
 }
 
-/// How far both ends have been. It follows the other fields, and the CRC-32 of the whole handshake follows it: a flipped bit must not
-/// make a member give up its disk.
+/// The evidence for detecting old copies and lost writes. It follows the other fields, and is followed by the CRC-32 of the whole
+/// handshake, because a flipped bit must not make a member give up its disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct History {
     pub(crate) counter: Counter,
@@ -52,7 +54,7 @@ pub(crate) struct History {
     pub(crate) term_starts: Vec<TermStart>,
 }
 
-/// The counter of a running member's disk.
+/// The [counter](super::rollback) of an admitted member's disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Counter {
     pub(crate) now: Sighting,
@@ -60,7 +62,7 @@ pub(crate) struct Counter {
     pub(crate) started_at: u64,
 }
 
-/// The latest hello of each peer, and when it came.
+/// The latest handshake of each peer, and when it arrived.
 pub(crate) type Handshakes = BTreeMap<NodeId, (Handshake, Duration)>;
 
 impl Handshake {
@@ -96,12 +98,12 @@ impl Handshake {
             }
             handshake.history = Some(postcard::from_bytes(rest).ok()?);
         }
-        (bytes.len() <= Packet::MAX_HELLO && handshake.disk_identity.rank.disk != DiskId::NONE)
+        (bytes.len() <= Packet::MAX_HELLO && handshake.disk_identity.disk_id() != DiskId::NONE)
             .then_some(handshake)
     }
 }
 
-/// The seats with which a member would found a cluster if it were blank. `None` unless it heals.
+/// The node ids with which a member would bootstrap a cluster if it were empty. `None` without `Start::Auto`.
 pub(crate) fn configured_ids(settings: &Settings) -> Option<BTreeSet<NodeId>> {
     (settings.start == Start::Auto).then(|| {
         settings
@@ -113,7 +115,7 @@ pub(crate) fn configured_ids(settings: &Settings) -> Option<BTreeSet<NodeId>> {
     })
 }
 
-/// With a shorter list, a wiped minority could found a second cluster.
+/// Whether the configured nodes are a majority of the members. If not, they could bootstrap a second cluster after losing their disks.
 pub(crate) fn is_majority(configured_ids: &BTreeSet<NodeId>, members: &BTreeSet<NodeId>) -> bool {
     2 * configured_ids.intersection(members).count() > members.len()
 }

@@ -1,12 +1,12 @@
-//! The first bytes of a packet, which name its cluster and the nodes at both ends.
+//! The first bytes of every packet except a handshake. They name the cluster and the incarnations of both ends.
 
-/// No frame without a stamp begins with this byte.
+/// No frame without a header begins with this byte.
 const MARK: u8 = 0xf5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
     pub(crate) cluster_id: u64,
-    /// The generations of the sender and of the receiver.
+    /// The incarnations of the sender and of the receiver.
     pub(crate) from: u32,
     pub(crate) to: u32,
 }
@@ -14,7 +14,7 @@ pub(crate) struct Header {
 impl Header {
     pub(crate) const LENGTH: usize = 17;
 
-    /// The stamp, followed by `content`.
+    /// The encoded header, followed by `content`.
     pub(crate) fn before(self, content: &[u8]) -> Vec<u8> {
         [
             &[MARK][..],

@@ -1,5 +1,7 @@
-//! The wait of a restarted voter. Its disk may be an old copy, and any peer may be the only one that knows it. So it takes part in no
-//! election until it has heard all other voters. The wait is bounded, because a voter may be down for good.
+//! Keeps a restarted voter out of elections until it has a handshake from every other voter.
+//!
+//! Its disk may be an old copy, and any peer may be the only one that can show this. The wait is bounded, because a voter may be down for
+//! good.
 
 use std::time::Duration;
 
@@ -11,7 +13,7 @@ use crate::member::context::Context;
 const MAX_WAIT_TIMEOUTS: u32 = 2;
 
 pub(crate) enum RestartWait {
-    /// The member has not seen the clock yet.
+    /// The member has not read the clock yet.
     NotStarted,
     Waiting {
         until: Duration,

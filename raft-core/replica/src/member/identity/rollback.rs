@@ -1,5 +1,5 @@
 //! Detects a data directory that was restored from an old copy. It has the right disk id, but has forgotten entries and votes, so it
-//! could elect a leader that lacks acknowledged writes.
+//! could elect a leader that is missing acknowledged writes.
 //!
 //! Each disk has a counter that rises after its log, term or vote has changed. A member announces a value only when it is synced, and
 //! its peers store the highest one. So no crash can take a disk below a value that a peer has seen: only an old copy can.
@@ -17,7 +17,7 @@ use crate::member::jobs::Task;
 /// The disk record is written at most this often.
 const RECORD_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What a member has promised its peers: its term, its vote and the end of its log.
+/// What a member must not forget: its term, its vote and the end of its log.
 pub(crate) type PersistedState = (HardState, LogPosition);
 
 pub(super) struct Rollback {
@@ -27,7 +27,7 @@ pub(super) struct Rollback {
     process: u64,
     /// The counter when this process started.
     started_at: u64,
-    /// The promises that the wanted counter covers.
+    /// The state that the wanted counter covers.
     counted: PersistedState,
     writer: Writer,
 }
@@ -133,7 +133,7 @@ impl Rollback {
         None
     }
 
-    /// Takes the result of a write. Returns whether there is a new counter to announce.
+    /// Handles the result of a write. Returns whether there is a new counter to announce.
     pub(super) fn recorded(&mut self, cx: &Context, written: Option<DiskRecord>) -> bool {
         self.writer = Writer::Idle {
             not_before: cx.now + RECORD_INTERVAL,

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use raft_core::{LogPosition, Membership, NodeId};
 
 use super::handshake::{Handshake, Handshakes};
+use crate::files::ADDED_AGAIN;
 use crate::files::disk_identity::{BootstrapRecord, DiskId, DiskIdentity, DiskStatus};
-use crate::member::membership::incarnations::{Incarnations, Leaving};
+use crate::member::membership::incarnations::{Incarnations, Leaving, Origin};
 
 /// The size limit of a provisional bootstrap record. Members that leave before there is a cluster id stay in it.
 const MAX_PROVISIONAL_DISKS: usize = 2 * Membership::MAX_MEMBERS;
@@ -55,6 +56,7 @@ pub(super) enum Decision {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unfit {
     Replaced,
+    AddedAgain,
     Wiped,
     EntriesLost,
     CounterWentBack,
@@ -65,6 +67,7 @@ impl Unfit {
     pub(super) fn reason(self) -> &'static str {
         match self {
             Unfit::Replaced => "another disk has replaced it",
+            Unfit::AddedAgain => ADDED_AGAIN,
             Unfit::Wiped => "it is empty, and the cluster knows another disk under its id",
             Unfit::EntriesLost => {
                 "entries that it has acknowledged are missing, so it is an old copy"
@@ -213,7 +216,7 @@ impl LocalNode<'_> {
     }
 
     /// Follows a peer that has already bootstrapped with this disk. This member may have missed the last handshake of a disk that is gone.
-    /// It trusts only the disk in its own record, because two disks with the sender's node id could otherwise each gather a majority.
+    /// It trusts only the disk in its own record, because two disks with the sender's node id could otherwise each win a majority.
     fn finished_bootstrap(&self, from: NodeId, theirs: &DiskIdentity) -> Option<DiskIdentity> {
         let is_trusted = self.disk_identity.bootstrap.disk(from) == Some(theirs.disk_id());
         self.as_initial_disk(theirs).filter(|_| is_trusted)
@@ -279,6 +282,9 @@ impl LocalNode<'_> {
         match committed.leaving {
             Some(Leaving::Removed) => Some(Decision::Removed),
             None if committed.number == own => None,
+            None if committed.origin == Origin::Added => {
+                Some(Decision::GiveUpDisk(Unfit::AddedAgain))
+            }
             _ => Some(Decision::GiveUpDisk(Unfit::Replaced)),
         }
     }

@@ -1,4 +1,4 @@
-//! The rules of founding alone, with twins, and with hellos that are lost, late and repeated.
+//! The bootstrap rules in isolation, with two disks for one node id, and with handshakes that are lost, late and repeated.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,9 +18,9 @@ struct Disk {
 struct Bootstrap {
     configured_ids: BTreeSet<NodeId>,
     disks: Vec<Disk>,
-    /// Every hello so far.
+    /// Every handshake so far.
     sent: Vec<(NodeId, Handshake)>,
-    /// The seats that have ever run with each identity.
+    /// The node ids that have ever run with each cluster id.
     bootstrapped: BTreeMap<u64, BTreeSet<NodeId>>,
     random: Random,
 }
@@ -60,7 +60,8 @@ impl Disk {
         match decision {
             Some(Decision::Save(disk_identity)) => self.disk_identity = disk_identity,
             Some(Decision::CreateLog(disk_identity)) => {
-                (self.disk_identity, self.outranked) = (disk_identity, None)
+                self.disk_identity = disk_identity;
+                self.outranked = None;
             }
             Some(Decision::Outranked { attempt }) => {
                 self.outranked = self.outranked.max(Some(attempt))
@@ -120,7 +121,7 @@ impl Bootstrap {
         }
     }
 
-    /// The last disk takes part only after a drawn time.
+    /// Delivers random handshakes. The last disk starts at a random step.
     fn shuffle(&mut self, steps: u64) {
         let (late, first) = (self.random.next() % steps, self.sent.pop().unwrap());
         for step in 0..steps {
@@ -131,7 +132,7 @@ impl Bootstrap {
         }
     }
 
-    /// All disks hear each other's latest hellos, and those that were outbid start over.
+    /// All disks receive each other's latest handshakes, and those that were outranked start over.
     fn settle(&mut self) {
         for to in (0..6).flat_map(|_| 0..3) {
             let disk = &mut self.disks[to];

@@ -1,4 +1,7 @@
 //! Runs the jobs on a member's state machine.
+//!
+//! The state machine is the user's code, so it may fail or panic. After that no further job runs, and a state that may be half changed is
+//! never shown to a reader.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -88,14 +91,15 @@ impl<S: Storage> Machine<S> {
             && let Err(failure) = self.guarded(|it| it.replica.save().map_err(Failure::State))
         {
             let error = io::Error::other(failure.to_string());
-            (self.health, self.is_intact) = (Health::Failing(failure), false);
+            self.health = Health::Failing(failure);
+            self.is_intact = false;
             return Err(error);
         }
         self.replica.check_saved()?;
         self.replica.image()
     }
 
-    /// The last entry that readers may rely on. They wait for the first request, at which the founders compare their states.
+    /// The last entry that readers may rely on. It is 0 until the first request, at which the initial members compare their states.
     pub fn applied(&self) -> LogIndex {
         if self.replica.has_begun() {
             self.through
@@ -143,7 +147,7 @@ impl<S: Storage> Machine<S> {
         })
     }
 
-    /// Tells the caller the outcomes of a job, after the member has its [`Done`]. Returns the tickets that now have an answer.
+    /// Passes the outcomes of a job to the caller, after the member has its [`Done`]. Returns the tickets that now have a result.
     pub fn tell(&self, caller: &mut Caller<S>, outcomes: &Outcomes<S::Answer>) -> Vec<Ticket> {
         let tickets = match outcomes.is_reloaded {
             true => caller.reload(&self.replica),
@@ -222,8 +226,8 @@ impl<S: Storage> Machine<S> {
         })
     }
 
-    /// The state belongs to this data directory from now on. A node that joins must load the cluster's state, whatever it holds: its
-    /// own may come from another cluster, and still have the higher position.
+    /// Ties the state to this data directory. A node that joins must load the cluster's state whatever it holds, because its own may come
+    /// from another cluster and still have the higher position.
     pub(crate) fn bind(&mut self, record: &DiskRecord) {
         if record.awaits_state && self.replica.disk() != Some(record.disk.0) {
             self.replica.disown();
@@ -232,7 +236,7 @@ impl<S: Storage> Machine<S> {
         self.replica.set_disk(Some(record.disk.0));
     }
 
-    /// Loads a snapshot, unless a state machine on disk is further.
+    /// Loads a snapshot, unless a state machine on disk is already past it.
     pub(crate) fn load(&mut self, snapshot: &Snapshot) -> io::Result<()> {
         if !self.replica.has_begun() || self.replica.applied() < snapshot.position {
             self.replica.restore(
@@ -241,7 +245,8 @@ impl<S: Storage> Machine<S> {
                     .map_err(io::Error::other)?,
             )?;
         }
-        (self.through, self.members) = (snapshot.position.index, snapshot.members.iter().collect());
+        self.through = snapshot.position.index;
+        self.members = snapshot.members.iter().collect();
         Ok(())
     }
 
@@ -268,14 +273,14 @@ impl<S: Storage> Machine<S> {
             Outcome::Upgraded { version } => info!(event = "version_raised", node, version),
             Outcome::FoundersDiffer { member } => {
                 let remedy =
-                    "replace the member with the wrong founding state by a node that joins";
+                    "replace the member that has the wrong initial state with a node that joins";
                 error!(event = "founders_differ", node, peer = member.0, remedy);
             }
             _ => {}
         }
     }
 
-    /// Keeps the command that made the state machine panic in a file.
+    /// If the state machine has panicked, saves the command in a file for debugging.
     fn refuse(&mut self, error: ApplyError) -> Failure {
         if let ApplyError::Panicked { at, command, .. } = &error {
             self.is_intact = false;

@@ -1,4 +1,6 @@
-//! The writes of the state file.
+//! Schedules the writes of the state file, which holds the term, the vote and the disk's identity.
+//!
+//! The member does nothing else while a write is in progress, so no packet or view can reveal state that a crash would take back.
 
 use std::time::Duration;
 
@@ -14,10 +16,20 @@ pub(crate) struct StateWriter {
     state: HardState,
     /// An entry that the log has on disk. At a start, a log that ends earlier counts as an old copy.
     last_log: LogPosition,
-    /// When the unfinished write began. The member does nothing else meanwhile.
-    began: Option<Duration>,
-    is_for_core: bool,
+    write: Option<Write>,
     pub(crate) syncs: Timings,
+}
+
+/// A write in progress.
+struct Write {
+    began: Duration,
+    purpose: Purpose,
+}
+
+#[derive(PartialEq)]
+enum Purpose {
+    HardState,
+    DiskIdentity,
 }
 
 impl StateWriter {
@@ -25,14 +37,13 @@ impl StateWriter {
         StateWriter {
             state,
             last_log,
-            began: None,
-            is_for_core: false,
+            write: None,
             syncs: Timings::default(),
         }
     }
 
     pub(crate) fn is_writing(&self) -> bool {
-        self.began.is_some()
+        self.write.is_some()
     }
 
     /// The term, the vote and the end of the log.
@@ -45,12 +56,19 @@ impl StateWriter {
     }
 
     pub(crate) fn persist(&mut self, cx: &mut Context, state: HardState) {
-        (self.state, self.began, self.is_for_core) = (state, Some(cx.now), true);
+        self.state = state;
+        self.write = Some(Write {
+            began: cx.now,
+            purpose: Purpose::HardState,
+        });
         cx.run(Task::Persist(state, self.last_log, None));
     }
 
     pub(crate) fn save(&mut self, cx: &mut Context, disk_identity: &DiskIdentity) {
-        (self.began, self.is_for_core) = (Some(cx.now), false);
+        self.write = Some(Write {
+            began: cx.now,
+            purpose: Purpose::DiskIdentity,
+        });
         cx.run(Task::Persist(
             self.state,
             self.last_log,
@@ -59,9 +77,9 @@ impl StateWriter {
     }
 
     pub(crate) fn persisted(&mut self, cx: &mut Context) {
-        if let Some(began) = self.began.take() {
+        if let Some(Write { began, purpose }) = self.write.take() {
             self.syncs.add(cx.since(began));
-            if self.is_for_core {
+            if purpose == Purpose::HardState {
                 cx.trace(|| What::Synced {});
             }
         }
@@ -72,7 +90,8 @@ impl StateWriter {
         self.last_log = last;
     }
 
-    /// Call this before the log on disk gets this end: another leader may replace entries by fewer, or by older ones.
+    /// Call this before the log on disk is truncated to this end. A leader may replace entries with fewer or older ones, and the next start
+    /// must not mistake the result for an old copy.
     pub(crate) fn log_may_end(&mut self, cx: &mut Context, last: LogPosition) {
         if last < self.last_log {
             self.last_log = last;

@@ -1,4 +1,4 @@
-//! In a busy cluster, work that no client waits for gathers, but only for a pause.
+//! In a busy cluster, work that no client waits for is batched, but only for one batch delay.
 
 use super::*;
 
@@ -30,7 +30,7 @@ fn pause(hosts: &mut Hosts, id: u64) {
 }
 
 fn busy() -> Hosts {
-    let mut hosts = Hosts::found(&[1, 2, 3]);
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     settle(&mut hosts);
     assert!(is_written_at_once(&mut hosts, 1));
     // After a quiet time nothing waits.
@@ -96,7 +96,7 @@ fn an_urgent_job_follows_after_a_pause_or_for_a_reader() {
 
 #[test]
 fn members_write_their_snapshots_at_different_entries() {
-    let mut hosts = Hosts::found(&[1, 2, 3]);
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     hosts.compact(1);
     let [first, second, third] = [1, 2, 3].map(|id| hosts.log(id).snapshot.0);
     assert!(first > second && second > third && third >= first * 3 / 4);

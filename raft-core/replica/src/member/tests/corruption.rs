@@ -38,12 +38,12 @@ fn assert_all_restart(hosts: &mut Hosts) {
 
 #[test]
 fn a_term_that_no_cluster_can_reach_is_dropped_on_every_path() {
-    let mut hosts = Hosts::found(&[1, 2, 3]);
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     hosts.pass(8 * T);
-    let tag = hosts.member(2).identity().unwrap();
-    let stamped = |bytes: Vec<u8>| {
+    let cluster_id = hosts.member(2).identity().unwrap();
+    let with_header = |bytes: Vec<u8>| {
         Header {
-            cluster_id: tag,
+            cluster_id,
             from: 0,
             to: 0,
         }
@@ -53,8 +53,8 @@ fn a_term_that_no_cluster_can_reach_is_dropped_on_every_path() {
     let terms = [u64::MAX, 1 << 63 | 1, MAX_TERM.0, MAX_TERM.0 - 1].map(Term);
     for term in terms {
         let packets = [
-            Packet::Datagram(stamped(heartbeat(term))),
-            Packet::Frame(vec![stamped(frame(term))]),
+            Packet::Datagram(with_header(heartbeat(term))),
+            Packet::Frame(vec![with_header(frame(term))]),
         ];
         for packet in packets {
             hosts.deliver(NodeId(1), NodeId(2), packet);
@@ -85,13 +85,13 @@ fn a_snapshot_with_an_impossible_position_is_not_received() {
         (1 << 63, 900, false),
         (1, u64::MAX, false),
     ] {
-        let mut hosts = Hosts::found(&[1, 2, 3]);
+        let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
         hosts.pass(8 * T);
-        let tag = hosts.member(2).identity().unwrap();
+        let cluster_id = hosts.member(2).identity().unwrap();
         // `Note::HaveSnapshot`.
         let note = postcard::to_extend(&(2u8, 3u8, term, index), Vec::new()).unwrap();
         let frame = Header {
-            cluster_id: tag,
+            cluster_id,
             from: 0,
             to: 0,
         }
@@ -105,7 +105,7 @@ fn a_snapshot_with_an_impossible_position_is_not_received() {
 
 #[test]
 fn a_flipped_bit_in_a_handshake_makes_no_member_give_up_its_disk() {
-    let mut hosts = Hosts::found(&[1, 2, 3]);
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     hosts.pass(8 * T);
     let latest = hosts.host(1).outputs.iter().rev().find_map(|it| match it {
         Output::Send {

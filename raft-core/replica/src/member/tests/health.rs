@@ -14,7 +14,7 @@ fn block(hosts: &mut Hosts, id: u64, peer: u64, cause: Option<Cause>) {
 
 #[test]
 fn an_idle_leader_tells_its_followers_when_most_streams_are_blocked() {
-    let (mut hosts, cause) = (Hosts::found(&[1, 2, 3, 4, 5]), Some(Cause::SmallMtu));
+    let (mut hosts, cause) = (Hosts::bootstrap(&[1, 2, 3, 4, 5]), Some(Cause::SmallMtu));
     block(&mut hosts, 1, 4, cause);
     block(&mut hosts, 1, 5, cause);
     block(&mut hosts, 5, 1, cause);
@@ -28,7 +28,7 @@ fn an_idle_leader_tells_its_followers_when_most_streams_are_blocked() {
 
 #[test]
 fn a_stall_shows_without_help_of_the_transport_while_leaders_come_and_go() {
-    let mut hosts = Hosts::found(&[1, 2, 3]);
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     hosts.without_streams.extend([1, 2, 3]);
     hosts.propose(1, "waits");
     hosts.pass(20 * T);
@@ -43,9 +43,9 @@ fn a_stall_shows_without_help_of_the_transport_while_leaders_come_and_go() {
 
 #[test]
 fn full_disks_count_for_their_members_and_for_all_when_they_are_the_majority() {
-    let mut hosts = Hosts::found(&[1, 2, 3]);
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     for (id, verdict) in [(3, None), (2, Some(Cause::DiskFull))] {
-        hosts.host(id).memory.content().room = Some(0);
+        hosts.host(id).memory.content().free_space = Some(0);
         hosts.until(|hosts| all_say(hosts, &[id], Some(Cause::DiskFull)));
         hosts.pass(2 * T);
         assert!(all_say(&hosts, &[1], verdict));
@@ -54,7 +54,7 @@ fn full_disks_count_for_their_members_and_for_all_when_they_are_the_majority() {
 
 #[test]
 fn a_leader_that_needs_a_member_with_an_old_disk_says_so() {
-    let mut hosts = Hosts::found(&[1, 2, 3]);
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     let old = Memory::with(hosts.host(3).memory.durable());
     hosts.write(1, "forgotten");
     hosts.pass(T);
@@ -68,7 +68,7 @@ fn a_leader_that_needs_a_member_with_an_old_disk_says_so() {
 
 #[test]
 fn a_lonely_member_and_a_hanging_disk_are_named() {
-    let mut hosts = Hosts::found(&[1, 2, 3]);
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     hosts.host(2).held = Some(Lane::Log);
     hosts.write(1, "hangs");
     hosts.cut.insert(3);
@@ -79,7 +79,7 @@ fn a_lonely_member_and_a_hanging_disk_are_named() {
 
 #[test]
 fn load_a_suspension_and_an_election_raise_no_alarm() {
-    let mut hosts = Hosts::found(&[1, 2, 3]);
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     for step in 0..1200 {
         match step {
             600 => hosts.now += 20 * T,

@@ -30,7 +30,7 @@ fn is_aside(hosts: &mut Hosts) -> bool {
 #[test]
 fn half_a_log_is_no_torn_write_after_a_stop_or_a_second() {
     for (stops, writes) in [(true, false), (false, false), (false, true)] {
-        let mut hosts = Hosts::found(&[1]);
+        let mut hosts = Hosts::bootstrap(&[1]);
         hosts.pass(3 * T);
         let older = hosts.host(1).memory.durable()[FIRST].clone();
         hosts.write(1, "second");
@@ -57,7 +57,7 @@ fn half_a_log_is_no_torn_write_after_a_stop_or_a_second() {
 
 #[test]
 fn neither_a_running_member_nor_a_start_holds_the_log_in_memory() {
-    let mut hosts = Hosts::found(&[1]);
+    let mut hosts = Hosts::bootstrap(&[1]);
     hosts.host(1).held = Some(Lane::Image);
     (0..60).for_each(|_| hosts.write(1, &"x".repeat(1_000)));
     assert!(hosts.member(1).memory() < 4_000);
@@ -82,7 +82,7 @@ fn neither_a_running_member_nor_a_start_holds_the_log_in_memory() {
 #[test]
 fn damage_that_the_snapshot_covers_stops_neither_a_start_nor_a_recovery() {
     for recovers in [false, true] {
-        let mut hosts = Hosts::found(&[1]);
+        let mut hosts = Hosts::bootstrap(&[1]);
         // The tail keeps the first segment.
         hosts.write(1, &"x".repeat(4_000));
         hosts.write(1, "later");
@@ -105,7 +105,7 @@ fn damage_that_the_snapshot_covers_stops_neither_a_start_nor_a_recovery() {
 
 #[test]
 fn a_follower_gets_a_snapshot_in_place_of_damaged_entries() {
-    let mut hosts = Hosts::found(&[1, 2, 3]);
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     hosts.cut.insert(3);
     (0..3).for_each(|_| hosts.write(1, &"x".repeat(800)));
     damage(&hosts.host(1).memory, FIRST);
@@ -116,7 +116,7 @@ fn a_follower_gets_a_snapshot_in_place_of_damaged_entries() {
 
 #[test]
 fn damage_to_entries_that_wait_for_the_state_machine_stops_the_member() {
-    let mut hosts = Hosts::found(&[1]);
+    let mut hosts = Hosts::bootstrap(&[1]);
     let memory = hosts.host(1).memory.clone();
     hosts.start(memory.clone(), settings(1, &[1], Start::Restart));
     damage(&memory, FIRST);

@@ -34,7 +34,8 @@ fn settings(id: u64, voters: &[u64], start: Start) -> Settings {
         .filter(|peer| **peer != id)
         .map(|peer| (NodeId(*peer), peer.to_string()))
         .collect();
-    (settings.limits.log, settings.limits.packet) = (4_000, 500);
+    settings.limits.log = 4_000;
+    settings.limits.packet = 500;
     settings
 }
 
@@ -63,19 +64,19 @@ struct Hosts {
     cut: BTreeSet<u64>,
     /// Only datagrams reach these hosts.
     without_streams: BTreeSet<u64>,
-    /// No entry with a request reaches these hosts, as if they had no room for it.
+    /// No entry with a request reaches these hosts, as if their disks were full.
     without_entries: BTreeSet<u64>,
-    /// As among members of a release without hellos, the cluster then gets no identity.
-    drops_hellos: bool,
+    /// As among members of 0.1.0, the cluster then gets no cluster id.
+    drops_handshakes: bool,
 }
 
 impl Hosts {
     /// A cluster that node 1 leads.
-    fn found(voters: &[u64]) -> Hosts {
-        Hosts::found_on(Hosts::default(), voters)
+    fn bootstrap(voters: &[u64]) -> Hosts {
+        Hosts::bootstrap_on(Hosts::default(), voters)
     }
 
-    fn found_on(mut hosts: Hosts, voters: &[u64]) -> Hosts {
+    fn bootstrap_on(mut hosts: Hosts, voters: &[u64]) -> Hosts {
         for id in voters {
             hosts.start(Memory::default(), settings(*id, voters, Start::Found));
             hosts.ask(*id, Admin::SetPaused(*id != 1));
@@ -148,7 +149,7 @@ impl Hosts {
                 .host(id)
                 .member
                 .next_answer()
-                .is_some_and(|(_, answer)| answer.is_ok())
+                .is_some_and(|(_, result)| result.is_ok())
         });
     }
 
@@ -196,7 +197,7 @@ impl Hosts {
 
     fn serve(&mut self, id: u64) {
         loop {
-            let (now, drops_hellos, host) = (self.now, self.drops_hellos, self.host(id));
+            let (now, drops_handshakes, host) = (self.now, self.drops_handshakes, self.host(id));
             host.jobs
                 .extract_if(.., |job| Some(job.lane()) != host.held)
                 .for_each(|job| _ = host.member.run(job));
@@ -205,7 +206,7 @@ impl Hosts {
                 Output::Send {
                     packet: Packet::Hello(_),
                     ..
-                } if drops_hellos => {}
+                } if drops_handshakes => {}
                 Output::Run(job) => host.jobs.push(job),
                 Output::Stop(end) => host.end = Some(end),
                 Output::Link(LinkOrder::Peers(peers)) => host.peers = peers,
@@ -263,7 +264,7 @@ impl Hosts {
 
     /// Three members, of which member 3 is cut off and needs a snapshot.
     fn with_one_far_behind() -> Hosts {
-        let mut hosts = Hosts::found(&[1, 2, 3]);
+        let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
         hosts.cut.insert(3);
         hosts.pass(5 * T);
         hosts.compact(1);

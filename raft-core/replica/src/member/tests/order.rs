@@ -1,4 +1,4 @@
-//! The member waits for its jobs, whatever the host's threads do.
+//! The member waits for its jobs, however the driver's threads are scheduled.
 
 use raft_core::{AppendResult, Message};
 
@@ -6,7 +6,7 @@ use super::*;
 
 #[test]
 fn nothing_is_sent_or_shown_before_the_vote_is_durable() {
-    let mut hosts = Hosts::found(&[1, 2, 3]);
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     let term = hosts.member(3).view().term;
     hosts.host(3).held = Some(Lane::State);
     hosts.ask(1, Admin::Transfer(Some(NodeId(2))));
@@ -25,9 +25,9 @@ fn nothing_is_sent_or_shown_before_the_vote_is_durable() {
 }
 
 #[test]
-fn no_command_is_answered_before_its_sync() {
+fn no_command_is_acknowledged_before_its_sync() {
     for held in [1, 2] {
-        let mut hosts = Hosts::found(&[1, 2]);
+        let mut hosts = Hosts::bootstrap(&[1, 2]);
         hosts.host(held).held = Some(Lane::Log);
         hosts.propose(1, "second");
         hosts.pass(T);
@@ -53,7 +53,7 @@ fn a_snapshot_is_not_acknowledged_before_the_log_begins_after_it() {
 
 #[test]
 fn no_entry_is_deleted_before_its_snapshot_and_a_late_snapshot_replaces_no_newer_one() {
-    let mut hosts = Hosts::found(&[1, 2, 3]);
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     hosts.host(3).held = Some(Lane::Image);
     hosts.compact(1);
     hosts.cut.insert(3);
@@ -74,7 +74,7 @@ fn no_entry_is_deleted_before_its_snapshot_and_a_late_snapshot_replaces_no_newer
 
 #[test]
 fn a_commit_and_the_end_of_a_lease_are_published_before_a_peer_hears_of_them() {
-    let mut hosts = Hosts::found(&[1, 2]);
+    let mut hosts = Hosts::bootstrap(&[1, 2]);
     hosts.propose(1, "second");
     hosts.pass(STEP);
     hosts.host(1).outputs.clear();
@@ -109,7 +109,7 @@ fn a_commit_and_the_end_of_a_lease_are_published_before_a_peer_hears_of_them() {
 
 #[test]
 fn a_leader_that_has_slept_through_its_lease_reads_the_newer_state() {
-    let mut hosts = Hosts::found(&[1, 2, 3]);
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     let mut sleeper = hosts.all.remove(&1).unwrap();
     hosts.write(2, "second");
     let read = sleeper.member.begin_read(hosts.now);
@@ -119,13 +119,13 @@ fn a_leader_that_has_slept_through_its_lease_reads_the_newer_state() {
 }
 
 #[test]
-fn a_follower_does_not_answer_a_later_read_with_an_earlier_index() {
-    let mut hosts = Hosts::found(&[1, 2, 3]);
+fn a_follower_does_not_serve_a_later_read_with_an_earlier_index() {
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     let now = hosts.now;
     hosts.host(3).held = Some(Lane::Apply);
     let early = hosts.host(3).member.begin_read(now);
     hosts.pass(STEP);
-    // The answer is delayed until a write has completed and another read has begun.
+    // The response is delayed until a write has completed and another read has begun.
     hosts.cut.insert(3);
     hosts.host(1).outputs.clear();
     hosts.serve(1);
@@ -170,26 +170,27 @@ fn packets_that_wait_take_limited_memory() {
     assert_eq!(member.member().memory(), Limits::default().backlog);
 }
 
-/// A node that ended would lose its state machine, and could not even start again before there is room.
+/// A node that exited would lose its state machine, and could not restart until there is free space.
 #[test]
-fn a_full_disk_delays_a_write_and_ends_nothing() {
-    let mut hosts = Hosts::found(&[1]);
-    let write_without_room = |hosts: &mut Hosts, text| {
+fn a_full_disk_delays_a_write_and_does_not_stop_the_member() {
+    let mut hosts = Hosts::bootstrap(&[1]);
+    let write_on_full_disk = |hosts: &mut Hosts, text| {
         hosts.host(1).held = Some(Lane::Log);
         hosts.propose(1, text);
         hosts.pass(STEP);
-        (hosts.host(1).held, hosts.host(1).memory.content().room) = (None, Some(0));
+        hosts.host(1).held = None;
+        hosts.host(1).memory.content().free_space = Some(0);
         hosts.until(|hosts| !hosts.log(1).has_room);
         assert!(hosts.host(1).member.next_answer().is_none());
     };
-    write_without_room(&mut hosts, "second");
-    hosts.host(1).memory.content().room = None;
+    write_on_full_disk(&mut hosts, "second");
+    hosts.host(1).memory.content().free_space = None;
     hosts.until(|hosts| hosts.host(1).member.next_answer().is_some());
     hosts.pass(6 * T);
     assert!(hosts.log(1).has_room);
 
     // A member can also stop while its disk is full. The write was not acknowledged.
-    write_without_room(&mut hosts, "third");
+    write_on_full_disk(&mut hosts, "third");
     hosts.ask(1, Admin::Abort);
     hosts.until(|hosts| matches!(hosts.host(1).end, Some(Ok(()))));
     let memory = Memory::with(hosts.host(1).memory.durable());
@@ -201,14 +202,15 @@ fn a_full_disk_delays_a_write_and_ends_nothing() {
 /// Half a frame may be on the disk. Another one after it could not be read.
 #[test]
 fn nothing_is_written_after_an_error() {
-    let mut hosts = Hosts::found(&[1]);
+    let mut hosts = Hosts::bootstrap(&[1]);
     hosts.host(1).held = Some(Lane::Log);
     hosts.propose(1, "second");
     hosts.pass(STEP);
     let host = hosts.host(1);
     host.memory.content().sync_fails = true;
     host.member.run(host.jobs.remove(0));
-    (host.held, host.memory.content().sync_fails) = (None, false);
+    host.held = None;
+    host.memory.content().sync_fails = false;
     let files = host.memory.files();
     hosts.pass(T);
     assert!(matches!(hosts.host(1).end, Some(Err(Failure::Log(_)))));

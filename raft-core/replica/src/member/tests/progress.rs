@@ -13,7 +13,7 @@ fn add_fourth(hosts: &mut Hosts) {
 
 #[test]
 fn a_majority_elects_although_one_has_never_heard_of_the_other() {
-    let mut hosts = Hosts::found(&[1, 2, 3]);
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     hosts.cut = [3].into();
     add_fourth(&mut hosts);
     hosts.change(2, &MemberChange::Remove(NodeId(1)));
@@ -24,7 +24,7 @@ fn a_majority_elects_although_one_has_never_heard_of_the_other() {
 
 #[test]
 fn a_removed_member_learns_it_from_any_member_that_has_forgotten_its_address() {
-    let mut hosts = Hosts::found(&[1, 2, 3]);
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     hosts.cut = [3].into();
     hosts.change(1, &MemberChange::Remove(NodeId(3)));
     add_fourth(&mut hosts);
@@ -37,12 +37,12 @@ fn a_removed_member_learns_it_from_any_member_that_has_forgotten_its_address() {
 /// The leader's snapshot is older than the promotion. With it, the node would vote without the entries that it had acknowledged.
 #[test]
 fn an_added_voter_that_was_wiped_cannot_join_under_its_id() {
-    for (changes_leader, drops_hellos) in
+    for (changes_leader, drops_handshakes) in
         [(false, false), (true, false), (false, true), (true, true)]
     {
-        let mut hosts = Hosts::found_on(
+        let mut hosts = Hosts::bootstrap_on(
             Hosts {
-                drops_hellos,
+                drops_handshakes,
                 ..Hosts::default()
             },
             &[1, 2, 3],
@@ -56,7 +56,7 @@ fn an_added_voter_that_was_wiped_cannot_join_under_its_id() {
         hosts.start(Memory::default(), settings(4, &[1, 2], Start::Join));
         hosts.until(|hosts| hosts.host(4).end.is_some());
         let error = hosts.host(4).end.take().unwrap().unwrap_err().to_string();
-        let reason = if drops_hellos {
+        let reason = if drops_handshakes {
             "has lost its state"
         } else {
             "knows another disk under its id"
@@ -126,7 +126,7 @@ fn a_slow_follower_gets_old_entries_from_the_disk_up_to_a_limit() {
 
 #[test]
 fn a_leader_replaces_its_name_by_another_name_but_not_by_an_ip() {
-    let mut hosts = Hosts::found(&[1]);
+    let mut hosts = Hosts::bootstrap(&[1]);
     for (set, stored) in [("10.0.0.1:7400", "1"), ("b:1", "b:1"), ("[::1]:1", "b:1")] {
         let memory = hosts.all.remove(&1).unwrap().memory;
         let mut settings = settings(1, &[1], Start::Restart);
@@ -138,38 +138,38 @@ fn a_leader_replaces_its_name_by_another_name_but_not_by_an_ip() {
 }
 
 #[test]
-fn a_follower_that_gets_nothing_but_snapshots_opens_a_session_and_answers() {
-    let mut hosts = Hosts::found(&[1, 2, 3]);
+fn a_follower_that_gets_nothing_but_snapshots_opens_a_session_and_returns_results() {
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     hosts.without_entries.insert(3);
     let memory = hosts.all.remove(&3).unwrap().memory;
     hosts.start(memory, settings(3, &[1, 2, 3], Start::Restart));
     hosts.propose(3, "late");
-    let is_answered = (0..20).any(|_| {
+    let has_result = (0..20).any(|_| {
         hosts.compact(1);
         hosts.pass(T);
-        let answer = hosts.host(3).member.next_answer();
-        answer.is_some_and(|(_, answer)| answer.is_ok())
+        let result = hosts.host(3).member.next_answer();
+        result.is_some_and(|(_, result)| result.is_ok())
     });
-    assert!(is_answered);
+    assert!(has_result);
     assert_eq!(hosts.text(3).matches("late").count(), 1);
 }
 
 #[test]
-fn the_members_forget_the_answers_of_an_idle_caller_and_of_a_dead_one() {
-    let mut hosts = Hosts::found(&[1, 2, 3]);
-    let holds_answers = |hosts: &Hosts, member| {
+fn the_members_forget_the_results_of_an_idle_caller_and_of_a_dead_one() {
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
+    let holds_results = |hosts: &Hosts, member| {
         let agreed = hosts.all[&1].member.machine().replica().agreed();
         let latest = crate::SessionId(raft_core::LogIndex(u64::MAX));
         !agreed.predecessors(NodeId(member), latest).is_empty()
     };
     for (member, restarts) in [(2, false), (3, true)] {
         hosts.write(member, "large");
-        assert!(holds_answers(&hosts, member));
+        assert!(holds_results(&hosts, member));
         if restarts {
             let memory = hosts.all.remove(&member).unwrap().memory;
             hosts.start(memory, settings(member, &[1, 2, 3], Start::Restart));
         }
-        hosts.until(|hosts| !holds_answers(hosts, member));
+        hosts.until(|hosts| !holds_results(hosts, member));
         hosts.write(member, "more");
     }
     hosts.pass(10 * T);

@@ -68,7 +68,7 @@ fn a_refused_directory_stays_unchanged() {
     assert!(refusal(&old, upgraded(&[1, 2, 3], Start::Found)).contains("there is state already"));
     assert!(refusal(&old, upgraded(&[1, 2, 3], Start::Join)).contains("there is state already"));
 
-    let mut hosts = Hosts::found(&[1]);
+    let mut hosts = Hosts::bootstrap(&[1]);
     hosts.compact(1);
     let mut files = hosts.host(1).memory.files();
     files
@@ -111,7 +111,7 @@ fn a_start_makes_all_that_it_finds_or_creates_durable() {
         open_in(&memory, settings(1, &[1, 2], start), Duration::ZERO).unwrap();
         assert_eq!(memory.durable(), memory.files());
     }
-    let mut hosts = Hosts::found(&[1]);
+    let mut hosts = Hosts::bootstrap(&[1]);
     // Some tools leave an empty folder out.
     let mut early = hosts.host(1).memory.files();
     early.remove("snapshots").unwrap();
@@ -140,7 +140,7 @@ fn a_start_makes_all_that_it_finds_or_creates_durable() {
 /// Entries that this node has confirmed are missing in an old copy.
 #[test]
 fn a_log_that_ends_too_early_is_refused() {
-    let mut hosts = Hosts::found(&[1, 2]);
+    let mut hosts = Hosts::bootstrap(&[1, 2]);
     let (mut old, last) = (hosts.host(1).memory.files(), hosts.log(1).last);
     hosts.write(1, "second");
     hosts.ask(1, Admin::Transfer(None));
@@ -189,7 +189,7 @@ fn the_state_file_is_written_before_the_log_gets_an_earlier_end() {
 /// An older release named a snapshot before it found it unreadable, and then kept the log.
 #[test]
 fn an_unreadable_snapshot_blocks_no_start_while_the_log_has_its_entries() {
-    let mut hosts = Hosts::found(&[1]);
+    let mut hosts = Hosts::bootstrap(&[1]);
     let (state, memory) = (
         hosts.member(1).state().clone(),
         hosts.host(1).memory.clone(),
@@ -212,8 +212,8 @@ fn an_unreadable_snapshot_blocks_no_start_while_the_log_has_its_entries() {
 }
 
 #[test]
-fn founders_that_restart_before_the_founding_keep_their_backup() {
-    let (mut backup, mut old) = (Vec::new(), Hosts::found(&[1]));
+fn initial_members_that_restart_before_the_bootstrap_keep_their_backup() {
+    let (mut backup, mut old) = (Vec::new(), Hosts::bootstrap(&[1]));
     let image = old.host(1).member.machine().replica().image().unwrap();
     image(&mut backup).unwrap();
     let mut hosts = Hosts::default();

@@ -1,4 +1,4 @@
-//! A new disk takes the place of a lost one.
+//! A replacement disk takes over the node id of a lost one.
 
 use super::*;
 
@@ -10,7 +10,7 @@ fn route_all(hosts: &mut Hosts, machine: NodeId) {
 
 #[test]
 fn each_disk_is_wiped_as_soon_as_the_one_before_is_ready() {
-    let mut hosts = founded(3, Start::Auto);
+    let mut hosts = bootstrapped(3, Start::Auto);
     let identity = member(&hosts, A).identity();
     for node in [A, B, C] {
         wipe(&mut hosts, node, Start::Auto);
@@ -22,7 +22,7 @@ fn each_disk_is_wiped_as_soon_as_the_one_before_is_ready() {
 
 #[test]
 fn a_member_that_missed_two_healings_cannot_win_and_follows_a_healed_leader() {
-    let mut hosts = founded(5, Start::Auto);
+    let mut hosts = bootstrapped(5, Start::Auto);
     hosts.crash(E, Crash::Kill);
     for node in [C, D] {
         wipe(&mut hosts, node, Start::Auto);
@@ -36,8 +36,8 @@ fn a_member_that_missed_two_healings_cannot_win_and_follows_a_healed_leader() {
 }
 
 #[test]
-fn a_disk_gets_no_generation_that_another_leader_could_give_again() {
-    let mut hosts = founded(3, Start::Auto);
+fn a_disk_gets_no_incarnation_that_another_leader_could_give_again() {
+    let mut hosts = bootstrapped(3, Start::Auto);
     wipe(&mut hosts, C, Start::Auto);
     until(&mut hosts, 15, |it| votes(it, A, C) == Some(false));
     hosts.set_stalled(B, Lane::Log, true);
@@ -50,7 +50,7 @@ fn a_disk_gets_no_generation_that_another_leader_could_give_again() {
 #[test]
 fn a_second_wipe_or_a_new_leader_at_any_step_ends_with_three_voters() {
     for (steps, wipes) in (1..=3).flat_map(|steps| [(steps, false), (steps, true)]) {
-        let mut hosts = founded(3, Start::Auto);
+        let mut hosts = bootstrapped(3, Start::Auto);
         wipe(&mut hosts, C, Start::Auto);
         for step in &[None, Some(false), Some(true)][..steps] {
             until(&mut hosts, 15, |it| votes(it, B, C) == *step);
@@ -66,7 +66,7 @@ fn a_second_wipe_or_a_new_leader_at_any_step_ends_with_three_voters() {
 
 #[test]
 fn a_disk_votes_before_it_knows_of_its_promotion() {
-    let mut hosts = founded(3, Start::Auto);
+    let mut hosts = bootstrapped(3, Start::Auto);
     wipe(&mut hosts, C, Start::Auto);
     until(&mut hosts, 15, |it| votes(it, A, C) == Some(false));
     until(&mut hosts, 5, |it| votes(it, A, C) == Some(true));
@@ -79,8 +79,8 @@ fn a_disk_votes_before_it_knows_of_its_promotion() {
 }
 
 #[test]
-fn a_twin_takes_nothing_while_the_holder_answers_or_has_the_address() {
-    let mut hosts = founded(3, Start::Auto);
+fn a_second_disk_is_not_admitted_while_the_first_responds_or_has_the_address() {
+    let mut hosts = bootstrapped(3, Start::Auto);
     let disk = member(&hosts, C).disk();
     hosts.make_twin(TWIN, C);
     hosts.start(TWIN);
@@ -99,8 +99,8 @@ fn a_twin_takes_nothing_while_the_holder_answers_or_has_the_address() {
 }
 
 #[test]
-fn twins_evict_each_other_ever_more_slowly() {
-    let mut hosts = founded(3, Start::Auto);
+fn two_disks_with_one_node_id_evict_each_other_ever_more_slowly() {
+    let mut hosts = bootstrapped(3, Start::Auto);
     hosts.make_twin(TWIN, C);
     hosts.start(TWIN);
     for (machine, silence) in [(TWIN, 10), (C, 20), (TWIN, 40)] {
@@ -113,10 +113,10 @@ fn twins_evict_each_other_ever_more_slowly() {
 }
 
 #[test]
-fn a_removed_host_does_not_add_itself_but_its_number_may_return() {
+fn a_removed_host_does_not_add_itself_but_its_id_may_be_added_again() {
     for start in [Start::Auto, Start::Join] {
-        let mut hosts = founded(3, Start::Auto);
-        // The leader keeps a snapshot from before the seat was ever a member.
+        let mut hosts = bootstrapped(3, Start::Auto);
+        // The leader keeps a snapshot from before `D` was ever a member.
         hosts.start(E);
         hosts
             .change_members(A, &MemberChange::Add(E, address(E)), 10 * T)
@@ -139,8 +139,20 @@ fn a_removed_host_does_not_add_itself_but_its_number_may_return() {
 }
 
 #[test]
-fn nothing_heals_or_founds_without_a_majority_of_the_old_voters() {
-    let mut hosts = founded(3, Start::Auto);
+fn a_removed_member_that_is_added_again_is_told_to_empty_its_directory() {
+    let mut hosts = bootstrapped(5, Start::Auto);
+    hosts.excuse(E);
+    hosts
+        .change_members(A, &MemberChange::Remove(E), 10 * T)
+        .unwrap();
+    until(&mut hosts, 10, |it| it.view(E).unwrap().removed);
+    hosts.admin(A, Admin::ChangeMembers(MemberChange::Add(E, address(E))));
+    stops(&mut hosts, E, "added again; move the directory away");
+}
+
+#[test]
+fn nothing_heals_or_bootstraps_without_a_majority_of_the_old_voters() {
+    let mut hosts = bootstrapped(3, Start::Auto);
     wipe(&mut hosts, B, Start::Auto);
     wipe(&mut hosts, C, Start::Auto);
     pass(&mut hosts, 30);
@@ -151,7 +163,7 @@ fn nothing_heals_or_founds_without_a_majority_of_the_old_voters() {
 #[test]
 fn a_request_that_the_network_holds_up_undoes_no_later_change() {
     let (add, remove) = (MemberChange::Add(E, address(E)), MemberChange::Remove(E));
-    let mut hosts = founded(5, Start::Auto);
+    let mut hosts = bootstrapped(5, Start::Auto);
     for (late, next) in [(&add, &remove), (&remove, &add)] {
         hosts.change_members(B, late, 10 * T).unwrap();
         hosts.set_cut(B, A, true);
@@ -168,8 +180,8 @@ fn a_request_that_the_network_holds_up_undoes_no_later_change() {
 }
 
 #[test]
-fn a_removal_waits_while_it_would_leave_no_majority_with_room() {
-    let mut hosts = founded(3, Start::Auto);
+fn a_removal_waits_while_it_would_leave_no_majority_with_free_space() {
+    let mut hosts = bootstrapped(3, Start::Auto);
     hosts.disk(B).fill(1_000);
     pass(&mut hosts, 6);
     hosts.admin(A, Admin::ChangeMembers(MemberChange::Remove(C)));

@@ -1,9 +1,9 @@
-//! A cluster gets one identity: at its founding, or when its last member is upgraded.
+//! A cluster gets exactly one cluster id: at its bootstrap, or when its last member is upgraded.
 
 use super::*;
 
 #[test]
-fn founding_waits_until_all_have_synced_the_roll() {
+fn the_bootstrap_waits_until_all_have_synced_its_record() {
     let mut hosts = started(3, Start::Auto);
     until(&mut hosts, 1, |it| it.counts(C).requests > 0);
     hosts.set_stalled(C, Lane::State, true);
@@ -16,7 +16,7 @@ fn founding_waits_until_all_have_synced_the_roll() {
 }
 
 #[test]
-fn a_wipe_or_a_power_cut_at_any_moment_of_a_founding_blocks_nothing() {
+fn a_wipe_or_a_power_cut_at_any_moment_of_a_bootstrap_blocks_nothing() {
     for turns in (0..90).step_by(3) {
         let mut hosts = started(3, Start::Auto);
         let end = hosts.now() + T;
@@ -30,7 +30,7 @@ fn a_wipe_or_a_power_cut_at_any_moment_of_a_founding_blocks_nothing() {
 
 #[test]
 fn a_cluster_of_one_grows_only_when_its_list_has_grown() {
-    let mut hosts = founded(1, Start::Auto);
+    let mut hosts = bootstrapped(1, Start::Auto);
     let add = MemberChange::Add(B, address(B));
     hosts.start(B);
     assert!(
@@ -48,8 +48,8 @@ fn a_cluster_of_one_grows_only_when_its_list_has_grown() {
 }
 
 #[test]
-fn two_foundings_never_mix() {
-    let mut hosts = founded(3, Start::Found);
+fn separately_bootstrapped_clusters_never_mix() {
+    let mut hosts = bootstrapped(3, Start::Found);
     hosts.waive(Promise::OneLeader);
     hosts.waive(Promise::EqualStates);
     hosts.crash(A, Crash::Kill);
@@ -93,7 +93,7 @@ fn members_without_a_cluster_id_ignore_each_other_if_they_know_different_disks()
 
 #[test]
 fn a_wiped_and_a_lagging_voter_erase_nothing() {
-    // Beside a member without hellos there is no identity, and only the pins protect.
+    // Beside a member that sends no handshakes there is no cluster id, and only the provisional bootstrap record protects.
     for is_mixed in [false, true] {
         let mut hosts = started(3, Start::Found);
         hosts.set_drops_hellos(A, is_mixed);
@@ -115,7 +115,7 @@ fn a_wiped_and_a_lagging_voter_erase_nothing() {
 
 #[test]
 fn only_auto_heals_and_only_init_cannot_be_repeated() {
-    let mut hosts = founded(3, Start::Found);
+    let mut hosts = bootstrapped(3, Start::Found);
     hosts.excuse(C);
     restart(&mut hosts, C, Start::Found);
     stops(&mut hosts, C, "there is state already");
@@ -123,7 +123,7 @@ fn only_auto_heals_and_only_init_cannot_be_repeated() {
     assert_eq!(write(&mut hosts, C), 2);
     wipe(&mut hosts, C, Start::Restart);
     stops(&mut hosts, C, "there is no state");
-    for reason in ["it is empty", "has found it empty"] {
+    for reason in ["it is empty", "an earlier start has found"] {
         restart(&mut hosts, C, Start::Join);
         stops(&mut hosts, C, reason);
     }
@@ -161,7 +161,7 @@ fn an_upgrade_cuts_nobody_off_and_then_heals() {
 }
 
 #[test]
-fn a_late_founder_enters_with_its_own_disk() {
+fn a_late_initial_member_enters_with_its_own_disk() {
     let mut hosts = started(3, Start::Found);
     hosts.wipe(C);
     let_a_lead(&mut hosts);
