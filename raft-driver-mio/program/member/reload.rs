@@ -82,8 +82,8 @@ pub(super) fn warn_if_members_differ(node: &Handle, peers: &[Peer]) {
                  again"
             }
             _ => {
-                "correct --peer, which only supplies addresses: raft members shows the membership, and raft add, remove and replace \
-                 change it. Members that are rejoining with --auto need no action"
+                "none while members rejoin with --auto, as they do after raft recover. Otherwise change the membership with raft add, \
+                 remove or replace, or correct --peer, which only supplies addresses (see raft members)"
             }
         };
         warn!(
