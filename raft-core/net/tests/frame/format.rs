@@ -8,7 +8,8 @@ use raft_net::{Keyring, MAX_DATAGRAM, Opened, TimingDigest, Transport};
 use raft_replica::files::Identity;
 
 use super::nodes::{
-    A, AnyMessage, B, CLUSTER, identity, keyring, members, messages, pair, sealed, timing, unsealed,
+    A, AnyMessage, B, CLUSTER, encrypted, identity, keyring, members, messages, pair, plaintext,
+    timing,
 };
 
 const HEARTBEAT: usize = 2;
@@ -34,7 +35,7 @@ fn counting(keys: Option<Keyring>) -> Transport {
     )
 }
 
-/// These bytes are published. A change of them needs a new version.
+/// This format is released. Changing it requires a new frame version.
 #[test]
 fn golden_bytes() {
     let heartbeat = messages(7, 9, 300)[HEARTBEAT].1;
@@ -99,17 +100,17 @@ fn the_timing_digest_covers_exactly_the_shared_settings() {
 #[test]
 fn sizes_of_datagrams() {
     let sizes = |term, index, round| {
-        let (mut sealed, mut unsealed) = (sealed(A, 1), unsealed(A, 1));
+        let (mut encrypted, mut plaintext) = (encrypted(A, 1), plaintext(A, 1));
         let mut sizes = vec![(
             "empty",
-            sealed.seal(B, None).len(),
-            unsealed.seal(B, None).len(),
+            encrypted.seal(B, None).len(),
+            plaintext.seal(B, None).len(),
         )];
         for (name, message) in messages(term, index, round) {
             sizes.push((
                 name,
-                sealed.seal(B, Some(&message)).len(),
-                unsealed.seal(B, Some(&message)).len(),
+                encrypted.seal(B, Some(&message)).len(),
+                plaintext.seal(B, Some(&message)).len(),
             ));
         }
         sizes
@@ -128,7 +129,7 @@ fn sizes_of_datagrams() {
             ("TimeoutNow", 79, 43),
         ]
     );
-    // Two years of heartbeats every 50 ms, ten thousand elections, a thousand million entries.
+    // Two years of heartbeats every 50 ms, ten thousand elections, a billion entries.
     let old = sizes(10_000, 1_000_000_000, 1_261_440_000);
     assert_eq!(
         old,
@@ -185,12 +186,12 @@ fn the_second_key_opens_datagrams_too() {
     assert_eq!(b.open(&datagram), Opened::Message { from: A, message });
 }
 
-/// A sealed frame must not show its message, and must differ from other frames of the same message.
+/// An encrypted frame must not reveal its message, and must differ from other frames of the same message.
 #[test]
-fn a_sealed_frame_hides_what_it_says() {
+fn an_encrypted_frame_hides_its_message() {
     for (name, message) in messages(7_000_000_000, 9_000_000_000, 300) {
-        let (mut plain, _) = pair(unsealed);
-        let (mut secret, _) = pair(sealed);
+        let (mut plain, _) = pair(plaintext);
+        let (mut secret, _) = pair(encrypted);
         let mut bytes = [0; raft_core::wire::MAX_LEN];
         let said = raft_core::wire::encode(&message, &mut bytes);
         let shows = |datagram: &[u8]| datagram.windows(said.len()).any(|bytes| bytes == said);
@@ -205,8 +206,8 @@ fn a_sealed_frame_hides_what_it_says() {
 }
 
 quickcheck! {
-    fn a_sealed_message_opens(messages: Vec<AnyMessage>, with_key: bool) -> bool {
-        let (mut a, mut b) = pair(if with_key { sealed } else { unsealed });
+    fn every_message_survives_a_round_trip(messages: Vec<AnyMessage>, with_key: bool) -> bool {
+        let (mut a, mut b) = pair(if with_key { encrypted } else { plaintext });
         messages.iter().all(|AnyMessage(message)| {
             let datagram = a.seal(B, Some(message)).to_vec();
             b.open(&datagram) == Opened::Message { from: A, message: *message }

@@ -4,7 +4,7 @@ use quickcheck::{Arbitrary, Gen, TestResult, quickcheck};
 use raft_core::{Message, Term, TimeoutNow};
 use raft_net::{DropReason, Opened, Transport};
 
-use super::nodes::{A, B, acquaint, greet, pair, sealed, unsealed};
+use super::nodes::{A, B, encrypted, exchange_challenges, pair, plaintext, send_challenge};
 
 const MESSAGE: Message = Message::TimeoutNow(TimeoutNow {
     term: Term(3),
@@ -16,18 +16,22 @@ fn is_message(opened: Opened<'_>) -> bool {
 }
 
 #[test]
-fn a_message_is_heard_once_its_sender_has_learnt_the_challenge_from_an_answer() {
-    let (mut a, mut b) = (sealed(A, 1), sealed(B, 2));
+fn a_message_is_accepted_once_its_sender_has_learned_the_challenge() {
+    let (mut a, mut b) = (encrypted(A, 1), encrypted(B, 2));
     let first = a.seal(B, Some(&MESSAGE)).to_vec();
-    let Opened::Stale { from: A, answer } = b.open(&first) else {
+    let Opened::Stale {
+        from: A,
+        answer: response,
+    } = b.open(&first)
+    else {
         panic!()
     };
-    let answer = answer.to_vec();
-    assert!(answer.len() <= first.len());
-    assert_eq!(a.open(&answer), Opened::Empty { from: B });
+    let response = response.to_vec();
+    assert!(response.len() <= first.len());
+    assert_eq!(a.open(&response), Opened::Empty { from: B });
     let second = a.seal(B, Some(&MESSAGE)).to_vec();
     assert!(is_message(b.open(&second)));
-    // The response is heard, and so is all later traffic.
+    // The response is accepted, and so is all later traffic.
     for _ in 0..3 {
         let response = b.seal(A, Some(&MESSAGE)).to_vec();
         assert!(is_message(a.open(&response)));
@@ -36,11 +40,11 @@ fn a_message_is_heard_once_its_sender_has_learnt_the_challenge_from_an_answer() 
     }
 }
 
-/// The sender sealed all of these before it could learn the new challenge that its first frame caused.
+/// The sender encrypts all of these before it can learn the new challenge that its first frame triggers.
 #[test]
-fn the_whole_first_burst_of_a_run_is_heard() {
-    let (mut a, mut b) = (sealed(A, 1), sealed(B, 2));
-    greet(&mut a, &mut b, B);
+fn the_whole_first_burst_after_a_start_is_accepted() {
+    let (mut a, mut b) = (encrypted(A, 1), encrypted(B, 2));
+    send_challenge(&mut a, &mut b, B);
     let burst: Vec<_> = (0..3).map(|_| a.seal(B, Some(&MESSAGE)).to_vec()).collect();
     for datagram in &burst {
         assert!(is_message(b.open(datagram)));
@@ -50,7 +54,7 @@ fn the_whole_first_burst_of_a_run_is_heard() {
 /// A leader and a follower that exchange one datagram each way between two renewals never lose one.
 #[test]
 fn renewals_lose_no_datagram_while_both_nodes_send() {
-    let (mut a, mut b) = pair(sealed);
+    let (mut a, mut b) = pair(encrypted);
     for turn in 0..20 {
         let request = a.seal(B, Some(&MESSAGE)).to_vec();
         assert!(is_message(b.open(&request)));
@@ -63,15 +67,15 @@ fn renewals_lose_no_datagram_while_both_nodes_send() {
     }
 }
 
-/// A node that installs a snapshot forgets members that are newer, and finds them again.
+/// A node that installs a snapshot forgets the members that were added after it, until it receives those entries.
 #[test]
-fn a_peer_that_was_removed_and_added_again_is_heard() {
+fn a_peer_that_was_removed_and_added_again_is_accepted() {
     for seed in 0..100 {
-        let (mut a, mut b) = (sealed(A, 1), sealed(B, seed));
-        acquaint(&mut a, &mut b);
+        let (mut a, mut b) = (encrypted(A, 1), encrypted(B, seed));
+        exchange_challenges(&mut a, &mut b);
         b.set_peers(&[]);
         b.set_peers(&[A]);
-        greet(&mut a, &mut b, B);
+        send_challenge(&mut a, &mut b, B);
         let message = a.seal(B, Some(&MESSAGE)).to_vec();
         assert!(is_message(b.open(&message)), "seed {seed}");
     }
@@ -79,7 +83,7 @@ fn a_peer_that_was_removed_and_added_again_is_heard() {
 
 #[test]
 fn two_renewals_make_recordings_stale() {
-    for make in [sealed, unsealed] {
+    for make in [encrypted, plaintext] {
         let (mut a, mut b) = pair(make);
         let recording = a.seal(B, Some(&MESSAGE)).to_vec();
         assert!(is_message(b.open(&recording)));
@@ -92,14 +96,14 @@ fn two_renewals_make_recordings_stale() {
 
 #[test]
 fn a_restart_of_the_receiver_makes_recordings_stale() {
-    let (mut a, _) = pair(sealed);
+    let (mut a, _) = pair(encrypted);
     let recording = a.seal(B, Some(&MESSAGE)).to_vec();
-    let mut restarted = sealed(B, 3);
+    let mut restarted = encrypted(B, 3);
     assert!(matches!(
         restarted.open(&recording),
         Opened::Stale { from: A, .. }
     ));
-    acquaint(&mut a, &mut restarted);
+    exchange_challenges(&mut a, &mut restarted);
     assert!(matches!(
         restarted.open(&recording),
         Opened::Stale { from: A, .. }
@@ -108,47 +112,47 @@ fn a_restart_of_the_receiver_makes_recordings_stale() {
 
 #[test]
 fn a_restart_of_the_sender_makes_recordings_stale() {
-    let (mut a, mut b) = pair(sealed);
+    let (mut a, mut b) = pair(encrypted);
     let recording = a.seal(B, Some(&MESSAGE)).to_vec();
-    let mut restarted = sealed(A, 3);
-    acquaint(&mut restarted, &mut b);
+    let mut restarted = encrypted(A, 3);
+    exchange_challenges(&mut restarted, &mut b);
     assert!(matches!(b.open(&recording), Opened::Stale { from: A, .. }));
-    // The replay does not harm the new run either.
+    // The replay does not harm the restarted sender either.
     let next = restarted.seal(B, Some(&MESSAGE)).to_vec();
     assert!(is_message(b.open(&next)));
 }
 
-/// The receiver never got this recording, and never heard its sender.
+/// The receiver never got this datagram, or any other from the same process.
 #[test]
-fn recordings_of_an_unheard_run_are_stale_after_the_next_run() {
-    let (mut a, mut b) = (sealed(A, 1), sealed(B, 2));
-    greet(&mut a, &mut b, B);
+fn undelivered_recordings_are_stale_after_a_restart_of_the_sender() {
+    let (mut a, mut b) = (encrypted(A, 1), encrypted(B, 2));
+    send_challenge(&mut a, &mut b, B);
     let recording = a.seal(B, Some(&MESSAGE)).to_vec();
-    let mut restarted = sealed(A, 3);
-    acquaint(&mut restarted, &mut b);
+    let mut restarted = encrypted(A, 3);
+    exchange_challenges(&mut restarted, &mut b);
     assert!(matches!(b.open(&recording), Opened::Stale { from: A, .. }));
     let next = restarted.seal(B, Some(&MESSAGE)).to_vec();
     assert!(is_message(b.open(&next)));
 }
 
-/// Both runs of A get the datagrams of B, as behind one address.
+/// Both processes of A get the datagrams of B, as behind one address.
 #[test]
-fn two_living_runs_are_reported_and_the_later_one_is_heard() {
-    let (mut a, mut b) = pair(sealed);
-    let mut clone = sealed(A, 3);
-    acquaint(&mut clone, &mut b);
-    greet(&mut a, &mut b, B);
+fn a_clone_is_reported_and_the_later_process_is_accepted() {
+    let (mut a, mut b) = pair(encrypted);
+    let mut clone = encrypted(A, 3);
+    exchange_challenges(&mut clone, &mut b);
+    send_challenge(&mut a, &mut b, B);
     let old = a.seal(B, Some(&MESSAGE)).to_vec();
     let new = clone.seal(B, Some(&MESSAGE)).to_vec();
     for _ in 0..3 {
         assert_eq!(b.open(&old), Opened::Dropped(DropReason::ClonedId));
         assert!(is_message(b.open(&new)));
     }
-    // After the clone stops, the other node is heard again without a restart.
+    // After the clone stops, the original is accepted again without a restart.
     for _ in 0..3 {
         b.renew_challenge();
     }
-    greet(&mut a, &mut b, B);
+    send_challenge(&mut a, &mut b, B);
     let old = a.seal(B, Some(&MESSAGE)).to_vec();
     assert!(is_message(b.open(&old)));
 }
@@ -179,7 +183,7 @@ impl Arbitrary for Step {
 struct Recording {
     to: usize,
     bytes: Vec<u8>,
-    /// The state of the receiver when the frame was sealed.
+    /// The state of the receiver when the frame was sent.
     run: u64,
     renewals: u64,
 }
@@ -195,7 +199,7 @@ struct World {
 impl World {
     fn new() -> World {
         World {
-            nodes: [unsealed(A, 0), unsealed(B, 1)],
+            nodes: [plaintext(A, 0), plaintext(B, 1)],
             runs: [0, 0],
             renewals: [0, 0],
             recordings: Vec::new(),
@@ -219,7 +223,7 @@ impl World {
     fn restart(&mut self, node: usize) {
         self.runs[node] += 1;
         let seed = 2 * self.runs[node] + node as u64;
-        self.nodes[node] = unsealed([A, B][node], seed);
+        self.nodes[node] = plaintext([A, B][node], seed);
     }
 
     fn renew(&mut self, node: usize) {
@@ -227,28 +231,34 @@ impl World {
         self.nodes[node].renew_challenge();
     }
 
-    /// Delivers a recording and the answers that follow.
+    /// Delivers a recording and the responses that follow.
     fn deliver(&mut self, index: usize) -> Result<(), String> {
         let recording = &self.recordings[index];
         let (mut to, mut bytes) = (recording.to, recording.bytes.clone());
         let old = recording.run != self.runs[to] || self.renewals[to] >= recording.renewals + 2;
-        for answers in 0.. {
-            let answer = match self.nodes[to].open(&bytes) {
-                Opened::Message { .. } | Opened::Empty { .. } if answers > 0 || !old => {
+        for responses in 0.. {
+            let response = match self.nodes[to].open(&bytes) {
+                Opened::Message { .. } | Opened::Empty { .. } if responses > 0 || !old => {
                     return Ok(());
                 }
-                Opened::Stale { answer, .. } => answer.to_vec(),
-                other => return Err(format!("{other:?}, old: {old}, answer {answers}")),
+                Opened::Stale {
+                    answer: response, ..
+                } => response.to_vec(),
+                other => return Err(format!("{other:?}, old: {old}, response {responses}")),
             };
-            if answer.len() > bytes.len() {
-                return Err(format!("{} answered {}", answer.len(), bytes.len()));
+            if response.len() > bytes.len() {
+                return Err(format!(
+                    "{} was the response to {}",
+                    response.len(),
+                    bytes.len()
+                ));
             }
-            if answers == 2 {
-                return Err("answers without end".to_owned());
+            if responses == 2 {
+                return Err("responses without end".to_owned());
             }
             to = 1 - to;
-            bytes = answer.clone();
-            self.record(to, answer);
+            bytes = response.clone();
+            self.record(to, response);
         }
         Ok(())
     }
@@ -268,16 +278,16 @@ impl World {
 }
 
 quickcheck! {
-    /// No recording from before a restart of its receiver or from before two renewals is heard. No answer is longer
-    /// than its cause, answers end, and no history shuts a node out.
-    fn whoever_records_and_replays(steps: Vec<Step>) -> TestResult {
+    /// No recording from before a restart of its receiver or from before two renewals is accepted. No response is longer
+    /// than its cause, every exchange of responses ends, and no history locks a node out.
+    fn no_replay_is_accepted_late_amplified_or_locks_out_a_peer(steps: Vec<Step>) -> TestResult {
         let mut world = World::new();
         for (index, step) in steps.iter().enumerate() {
             if let Err(error) = world.step(step) {
                 return TestResult::error(format!("step {index}: {error}"));
             }
         }
-        // A new message is heard after at most three answers: both nodes learn the other's challenge, and one more is
+        // A new message is accepted after at most three responses: both nodes learn the other's challenge, and one more is
         // needed after a restart.
         for _ in 0..2 {
             for node in [0, 1] {

@@ -49,13 +49,13 @@ pub(crate) fn random(mut seed: u64) -> impl FnMut(&mut [u8]) + Send + 'static {
     }
 }
 
-/// Node `id`, one of 1 to 3, with a key. `seed` selects the run.
-pub(crate) fn sealed(id: NodeId, seed: u64) -> Transport {
+/// Node `id`, one of 1 to 3, with a key. Another `seed` stands for a restarted process.
+pub(crate) fn encrypted(id: NodeId, seed: u64) -> Transport {
     transport(id, seed, Some(keyring(&[(1, 7)])))
 }
 
 /// The same without a key.
-pub(crate) fn unsealed(id: NodeId, seed: u64) -> Transport {
+pub(crate) fn plaintext(id: NodeId, seed: u64) -> Transport {
     transport(id, seed, None)
 }
 
@@ -65,28 +65,31 @@ pub(crate) fn transport(id: NodeId, seed: u64, keys: Option<Keyring>) -> Transpo
 }
 
 /// Exchanges empty frames until A and B know each other's challenge.
-pub(crate) fn acquaint(a: &mut Transport, b: &mut Transport) {
+pub(crate) fn exchange_challenges(a: &mut Transport, b: &mut Transport) {
     for _ in 0..2 {
-        greet(a, b, B);
-        greet(b, a, A);
+        send_challenge(a, b, B);
+        send_challenge(b, a, A);
     }
 }
 
-/// Delivers an empty frame from `from` to `to`, and the answers that follow.
-pub(crate) fn greet(from: &mut Transport, to: &mut Transport, id: NodeId) {
-    let hello = from.seal(id, None).to_vec();
-    let Opened::Stale { answer, .. } = to.open(&hello) else {
+/// Delivers an empty frame from `from` to `to`, and the responses that follow.
+pub(crate) fn send_challenge(from: &mut Transport, to: &mut Transport, id: NodeId) {
+    let frame = from.seal(id, None).to_vec();
+    let Opened::Stale {
+        answer: response, ..
+    } = to.open(&frame)
+    else {
         return;
     };
-    let answer = answer.to_vec();
-    assert!(answer.len() <= hello.len());
-    assert!(matches!(from.open(&answer), Opened::Empty { .. }));
+    let response = response.to_vec();
+    assert!(response.len() <= frame.len());
+    assert!(matches!(from.open(&response), Opened::Empty { .. }));
 }
 
 /// Two nodes that know each other's challenge.
 pub(crate) fn pair(make: impl Fn(NodeId, u64) -> Transport) -> (Transport, Transport) {
     let (mut a, mut b) = (make(A, 1), make(B, 2));
-    acquaint(&mut a, &mut b);
+    exchange_challenges(&mut a, &mut b);
     (a, b)
 }
 

@@ -6,8 +6,8 @@ use raft_net::{DropReason, MAX_DATAGRAM, Opened, Transport};
 use raft_replica::files::{Identity, MAX_TERM};
 
 use super::nodes::{
-    A, AnyMessage, B, CLUSTER, VOTERS, acquaint, keyring, members, messages, pair, random, sealed,
-    timing, transport, unsealed,
+    A, AnyMessage, B, CLUSTER, VOTERS, encrypted, exchange_challenges, keyring, members, messages,
+    pair, plaintext, random, timing, transport,
 };
 
 fn vote(term: Term) -> Message {
@@ -17,7 +17,7 @@ fn vote(term: Term) -> Message {
     })
 }
 
-/// The reason why node B, with these keys, drops a datagram that `sender` sealed for it.
+/// The reason why node B, with these keys, drops a datagram from `sender`.
 fn dropped(mut sender: Transport, mut receiver: Transport) -> DropReason {
     let datagram = sender.seal(B, Some(&vote(Term(1)))).to_vec();
     match receiver.open(&datagram) {
@@ -27,12 +27,18 @@ fn dropped(mut sender: Transport, mut receiver: Transport) -> DropReason {
 }
 
 #[test]
-fn sealed_and_unsealed_nodes_do_not_hear_each_other() {
-    assert_eq!(dropped(unsealed(A, 1), sealed(B, 2)), DropReason::Unsealed);
-    assert_eq!(dropped(sealed(A, 1), unsealed(B, 2)), DropReason::Sealed);
+fn nodes_with_and_without_a_key_drop_each_others_datagrams() {
+    assert_eq!(
+        dropped(plaintext(A, 1), encrypted(B, 2)),
+        DropReason::Unsealed
+    );
+    assert_eq!(
+        dropped(encrypted(A, 1), plaintext(B, 2)),
+        DropReason::Sealed
+    );
 
     // The same after a change of keys.
-    let (mut a, mut b) = pair(sealed);
+    let (mut a, mut b) = pair(encrypted);
     b.replace_keys(None);
     let datagram = a.seal(B, None).to_vec();
     assert_eq!(b.open(&datagram), Opened::Dropped(DropReason::Sealed));
@@ -63,7 +69,7 @@ fn datagrams_of_other_clusters_nodes_keys_and_timings_are_counted_by_reason() {
             dropped(node(CLUSTER, A, &VOTERS, other), receiver()),
             DropReason::OtherTiming
         );
-        // The sender lacks a voter, or has one too many.
+        // The sender has a different set of voters.
         for voters in [
             &[A, B][..],
             &[A, B, NodeId(4)],
@@ -93,11 +99,11 @@ fn datagrams_of_other_clusters_nodes_keys_and_timings_are_counted_by_reason() {
     );
 }
 
-/// A node that joins does not know who founded the cluster. It must hear the members, and they must hear it.
+/// A joining node has no digest of the initial members to send or compare. It must still be able to communicate.
 #[test]
-fn a_node_that_knows_no_founders_is_heard_and_hears() {
+fn a_joining_node_need_not_know_the_initial_members() {
     let member = || {
-        let mut member = sealed(A, 1);
+        let mut member = encrypted(A, 1);
         member.set_peers(&[B, NodeId(4)]);
         member
     };
@@ -121,10 +127,10 @@ fn a_node_that_knows_no_founders_is_heard_and_hears() {
     ));
 }
 
-/// A change of members must not cost an exchange of challenges with all others: votes are lost until it is done.
+/// Votes would be dropped until a new exchange of challenges had completed.
 #[test]
-fn peers_that_stay_need_not_get_to_know_each_other_again() {
-    let (mut a, mut b) = pair(sealed);
+fn a_membership_change_keeps_the_challenges_of_the_remaining_peers() {
+    let (mut a, mut b) = pair(encrypted);
     a.set_peers(&[NodeId(4), B]);
     let message = vote(Term(1));
     let datagram = a.seal(B, Some(&message)).to_vec();
@@ -155,7 +161,7 @@ fn the_name_of_the_cluster_is_authenticated() {
 
 #[test]
 fn a_datagram_sent_back_to_its_sender_is_dropped() {
-    for make in [sealed, unsealed] {
+    for make in [encrypted, plaintext] {
         let (mut a, mut b) = pair(make);
         let datagram = a.seal(B, Some(&vote(Term(1)))).to_vec();
         assert_eq!(a.open(&datagram), Opened::Dropped(DropReason::OtherNode));
@@ -165,7 +171,7 @@ fn a_datagram_sent_back_to_its_sender_is_dropped() {
 
 #[test]
 fn an_implausible_term_is_dropped() {
-    let (mut a, mut b) = pair(sealed);
+    let (mut a, mut b) = pair(encrypted);
     let datagram = a.seal(B, Some(&vote(Term(MAX_TERM.0 - 1)))).to_vec();
     assert!(matches!(b.open(&datagram), Opened::Message { .. }));
     for (_, message) in messages(MAX_TERM.0, 0, 0) {
@@ -179,7 +185,7 @@ fn an_implausible_term_is_dropped() {
 
 #[test]
 fn a_frame_of_another_version_is_dropped() {
-    let (mut a, mut b) = pair(sealed);
+    let (mut a, mut b) = pair(encrypted);
     let mut datagram = a.seal(B, None).to_vec();
     for first in 0..=u8::MAX {
         datagram[0] = first;
@@ -194,7 +200,7 @@ fn a_frame_of_another_version_is_dropped() {
 
 #[test]
 fn a_datagram_of_any_other_length_is_dropped() {
-    for make in [sealed, unsealed] {
+    for make in [encrypted, plaintext] {
         let (mut a, mut b) = pair(make);
         let datagram = a.seal(B, Some(&vote(Term(1)))).to_vec();
         for length in 0..datagram.len() {
@@ -214,7 +220,7 @@ fn a_datagram_of_any_other_length_is_dropped() {
 /// The length is checked before the decryption.
 #[test]
 fn a_datagram_of_more_than_1200_bytes_is_not_decrypted() {
-    let (mut a, mut b) = pair(sealed);
+    let (mut a, mut b) = pair(encrypted);
     let mut datagram = a.seal(B, Some(&vote(Term(1)))).to_vec();
     datagram.resize(MAX_DATAGRAM, 0);
     assert_eq!(b.open(&datagram), Opened::Dropped(DropReason::Unauthentic));
@@ -222,9 +228,9 @@ fn a_datagram_of_more_than_1200_bytes_is_not_decrypted() {
     assert_eq!(b.open(&datagram), Opened::Dropped(DropReason::Malformed));
 }
 
-/// An unsealed frame from A to B with any content and a valid checksum.
-fn unsealed_frame_around(inner: &[u8]) -> Vec<u8> {
-    let empty = unsealed(A, 1).seal(B, None).to_vec();
+/// A plaintext frame from A to B with any content and a valid checksum.
+fn plaintext_frame_around(inner: &[u8]) -> Vec<u8> {
+    let empty = plaintext(A, 1).seal(B, None).to_vec();
     let header = &empty[..8];
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&(CLUSTER.len() as u64).to_le_bytes());
@@ -234,23 +240,23 @@ fn unsealed_frame_around(inner: &[u8]) -> Vec<u8> {
     [header, inner, &hasher.finalize().to_le_bytes()].concat()
 }
 
-/// The content of an unsealed frame, between header and checksum.
+/// The content of a plaintext frame, between header and checksum.
 fn inner(datagram: &[u8]) -> Vec<u8> {
     datagram[8..datagram.len() - 4].to_vec()
 }
 
 #[test]
 fn bytes_after_the_message_are_refused_though_the_checksum_holds() {
-    let (mut a, mut b) = pair(unsealed);
+    let (mut a, mut b) = pair(plaintext);
     let whole = inner(a.seal(B, Some(&vote(Term(1)))));
     let mut longer = whole.clone();
     longer.push(0);
     assert_eq!(
-        b.open(&unsealed_frame_around(&longer)),
+        b.open(&plaintext_frame_around(&longer)),
         Opened::Dropped(DropReason::Malformed)
     );
     assert!(matches!(
-        b.open(&unsealed_frame_around(&whole)),
+        b.open(&plaintext_frame_around(&whole)),
         Opened::Message { .. }
     ));
 }
@@ -258,7 +264,7 @@ fn bytes_after_the_message_are_refused_though_the_checksum_holds() {
 quickcheck! {
     /// Every bit of a datagram matters.
     fn a_datagram_with_one_bit_flipped_is_dropped(message: AnyMessage, with_key: bool) -> bool {
-        let (mut a, mut b) = pair(if with_key { sealed } else { unsealed });
+        let (mut a, mut b) = pair(if with_key { encrypted } else { plaintext });
         let datagram = a.seal(B, Some(&message.0)).to_vec();
         (0..datagram.len() * 8).all(|bit| {
             let mut flipped = datagram.clone();
@@ -268,7 +274,7 @@ quickcheck! {
     }
 
     fn any_bytes_are_dropped(bytes: Vec<u8>, with_key: bool) -> bool {
-        let (mut a, mut b) = pair(if with_key { sealed } else { unsealed });
+        let (mut a, mut b) = pair(if with_key { encrypted } else { plaintext });
         // With and without one of our headers.
         let header = a.seal(B, None).split_at(8).0.to_vec();
         matches!(b.open(&bytes), Opened::Dropped(_))
@@ -277,13 +283,13 @@ quickcheck! {
 
     /// Anybody can compute the checksum. Any content behind it must leave the node working.
     fn any_bytes_behind_a_valid_checksum_do_no_harm(bytes: Vec<u8>, keep: u8, tail: Vec<u8>) -> bool {
-        let (mut a, mut b) = pair(unsealed);
+        let (mut a, mut b) = pair(plaintext);
         let mut spliced = inner(a.seal(B, None));
         spliced.truncate(usize::from(keep) % (spliced.len() + 1));
         spliced.extend(tail);
-        b.open(&unsealed_frame_around(&bytes));
-        b.open(&unsealed_frame_around(&spliced));
-        acquaint(&mut a, &mut b);
+        b.open(&plaintext_frame_around(&bytes));
+        b.open(&plaintext_frame_around(&spliced));
+        exchange_challenges(&mut a, &mut b);
         let datagram = a.seal(B, Some(&vote(Term(1)))).to_vec();
         matches!(b.open(&datagram), Opened::Message { .. })
     }
