@@ -9,17 +9,17 @@ use std::path::Path;
 use std::time::Duration;
 
 use raft_driver_mio::raft_core::{Config, LogIndex, NodeId, Term};
-use raft_driver_mio::raft_replica::Replica;
 use raft_driver_mio::raft_replica::member::{
     Admin, Inline, Input, Output, Packet, Settings, Start, Token,
 };
+use raft_driver_mio::raft_replica::{CommandError, Refusal, Replica};
 use raft_driver_mio::replicate;
 use raft_files::StateDir;
 
 use super::pages::Pages;
 use super::{V0_1_1, copy};
 use crate::common::cluster::{Cluster, when_free};
-use crate::common::directory;
+use crate::common::{directory, wait_until};
 
 fn copy_member(id: u64, to: &Path) {
     copy(&V0_1_1.file(&format!("storage/{id}")), to);
@@ -66,7 +66,14 @@ fn saved_states_and_a_placeholder_snapshot_open_whole() {
         });
         assert_eq!(read, Ok(commands), "member {}", member.id());
         let command = ("new".to_owned(), String::new());
-        assert_eq!(member.propose(command), Ok(commands + 1));
+        // The member with the placeholder counts as full, and refuses commands for up to a second after its snapshot has arrived.
+        let full = Err(CommandError::Refused(Refusal::Full));
+        let mut result = full.clone();
+        wait_until("the command is accepted", || {
+            result = member.propose(command.clone());
+            result != full
+        });
+        assert_eq!(result, Ok(commands + 1));
     }
 }
 
