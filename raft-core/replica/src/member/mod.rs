@@ -1,19 +1,21 @@
-//! A whole member of a cluster, without I/O: forwarding, retries, reads, snapshots, changes of members, full disks and hand-overs.
+//! A complete Raft node without I/O: request forwarding, reads, snapshots, membership changes, self-healing and full disks.
 //!
-//! | part | duty |
+//! Use this module to run a node in your own runtime. Start with [`Inline`], which runs the other four parts on the calling thread.
+//!
+//! | part | purpose |
 //! |---|---|
-//! | [`Member`] | makes every decision. It sees commands as bytes |
-//! | [`Disk`] | runs jobs on the files of a [`Dir`](crate::files::Dir) |
-//! | [`Machine`] | runs jobs on the state machine |
-//! | [`Caller`](crate::Caller) | numbers the commands of this host, and repeats them until they are answered |
-//! | [`Inline`] | these four on one thread. Begin here |
+//! | [`Member`] | Makes every decision. It treats commands as opaque bytes. |
+//! | [`Disk`] | Runs jobs on the files of a [`Dir`](crate::files::Dir). |
+//! | [`Machine`] | Runs jobs on the state machine. |
+//! | [`Caller`](crate::Caller) | Numbers the commands of local clients, and retries them until they have a result. |
 //!
-//! A host gives each [`Input`] to `handle`, and then calls `next` until it returns [`Output::Wait`]. There is one rule:
+//! The code that performs the I/O is called the driver, or *host*. It passes each [`Input`] to [`Member::handle`], and then calls
+//! [`Member::next`] until that returns [`Output::Wait`]. It must follow one rule:
 //!
-//! > Carry out the outputs in order. Run the jobs of a lane in order, and give each [`Done`] back.
+//! > Carry out the outputs in order. Run the jobs of each [`Lane`] in order, and return each [`Done`] to the member.
 //!
-//! The member does all the waiting: it sends no vote before the state file has it, and deletes no entry before its snapshot is
-//! durable. So it is safe whichever threads run the lanes, and however long they take. It logs through `tracing`.
+//! The member does all the waiting. For example, it sends no vote before the vote is durable, and deletes no entry before a snapshot
+//! covers it. So it is safe whichever threads run the lanes, and however long they take. It logs through `tracing`.
 
 mod admin;
 mod context;
