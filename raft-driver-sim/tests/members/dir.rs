@@ -1,4 +1,4 @@
-//! The simulated disk keeps no more than a real one promises.
+//! The simulated disk keeps no more than a real one guarantees.
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
@@ -66,7 +66,7 @@ fn after_a_failed_sync_only_the_cache_has_the_bytes() -> io::Result<()> {
 }
 
 #[test]
-fn a_removed_file_takes_room_while_it_is_open() -> io::Result<()> {
+fn a_removed_file_takes_space_while_it_is_open() -> io::Result<()> {
     let dir = disk(0)?;
     dir.set_capacity(5);
     let file = dir.open("file")?;

@@ -103,14 +103,14 @@ fn one_full_follower_stops_no_write_and_returns_after_a_deletion() -> Result {
 }
 
 #[test]
-fn a_majority_of_full_followers_takes_a_deletion() -> Result {
+fn a_majority_of_full_followers_accepts_a_deletion() -> Result {
     let (mut cluster, leader) = with_small_disks(2)?;
     assert!(overfill(&mut cluster, leader)?);
     a_deletion_frees_all_disks(&mut cluster, leader)
 }
 
 #[test]
-fn a_leader_whose_disk_hangs_while_it_makes_room_is_replaced() -> Result {
+fn a_leader_whose_disk_hangs_while_it_frees_space_is_replaced() -> Result {
     let (mut cluster, leader) = with_small_disks(3)?;
     cluster.set_stalled(leader, Lane::Image, true);
     while cluster.call(leader, &Write::put(0, VALUE), SECOND)?.is_ok() {}
@@ -151,7 +151,8 @@ fn a_removal_is_not_done_before_the_leader_has_synced_it() -> Result {
 #[test]
 fn no_failed_call_leaves_a_snapshot_that_fills_the_disk() -> Result {
     let mut setup = setup();
-    (setup.founders, setup.limits.log) = (1, 1_000);
+    setup.founders = 1;
+    setup.limits.log = 1_000;
     let node = NodeId(0);
     for calls in 0..5 {
         let mut cluster = Ledger::cluster(&setup, 0)?;
@@ -167,7 +168,7 @@ fn no_failed_call_leaves_a_snapshot_that_fills_the_disk() -> Result {
 }
 
 #[test]
-fn a_follower_with_little_room_replaces_a_leader_without_any() -> Result {
+fn a_follower_with_little_space_replaces_a_leader_without_any() -> Result {
     let (mut cluster, leader) = with_small_disks(0)?;
     for node in cluster.node_ids() {
         cluster.disk(node).set_capacity(if node == leader {
@@ -182,7 +183,7 @@ fn a_follower_with_little_room_replaces_a_leader_without_any() -> Result {
 }
 
 #[test]
-fn a_follower_without_room_for_the_old_snapshot_gets_a_new_one_after_a_deletion() -> Result {
+fn a_follower_without_space_for_the_old_snapshot_gets_a_new_one_after_a_deletion() -> Result {
     let (mut cluster, leader) = with_small_disks(0)?;
     let follower = NodeId((leader.0 + 1) % 3);
     cluster.disk(follower).set_capacity(SEGMENT / 2);
@@ -196,7 +197,7 @@ fn a_follower_without_room_for_the_old_snapshot_gets_a_new_one_after_a_deletion(
 }
 
 #[test]
-fn a_leader_without_room_for_a_large_command_gives_way() -> Result {
+fn a_leader_without_space_for_a_large_command_transfers_leadership() -> Result {
     let (mut cluster, leader) = with_small_disks(0)?;
     cluster.disk(leader).set_capacity(DISK);
     cluster.run_for(2 * SECOND)?;
@@ -210,7 +211,7 @@ fn a_leader_without_room_for_a_large_command_gives_way() -> Result {
 }
 
 #[test]
-fn a_deletion_uses_the_room_that_another_program_has_left() -> Result {
+fn a_deletion_uses_the_space_that_another_program_has_left() -> Result {
     let (mut cluster, leader) = with_small_disks(0)?;
     cluster.call(leader, &Write::put(0, 4 * VALUE), WITHIN)??;
     cluster
@@ -225,8 +226,11 @@ fn a_deletion_uses_the_room_that_another_program_has_left() -> Result {
 /// A follower with a disk of this size returns, after so many writes of a state of 128 KiB. Also returns the leader and that follower.
 fn after_absence(capacity: u64, missed: u64) -> Result<(Cluster<'static, Ledger>, NodeId, NodeId)> {
     let mut setup = Setup::default();
-    (setup.limits.log, setup.limits.packet, setup.bandwidth) = (32 << 10, 8 << 10, 1 << 30);
-    (setup.jobs, setup.window) = (SECOND / 20..=SECOND / 20, 1 << 20);
+    setup.limits.log = 32 << 10;
+    setup.limits.packet = 8 << 10;
+    setup.bandwidth = 1 << 30;
+    setup.jobs = SECOND / 20..=SECOND / 20;
+    setup.window = 1 << 20;
     let mut cluster = Ledger::cluster(&setup, 1)?;
     let leader = cluster.elect(10 * SECOND)?;
     let small = NodeId((leader.0 + 1) % 3);
@@ -241,7 +245,7 @@ fn after_absence(capacity: u64, missed: u64) -> Result<(Cluster<'static, Ledger>
 }
 
 #[test]
-fn a_follower_that_catches_up_keeps_room_for_its_snapshot() -> Result {
+fn a_follower_that_catches_up_keeps_space_for_its_snapshot() -> Result {
     for missed in [80, 100, 120] {
         let (mut cluster, leader, small) = after_absence(330 << 10, missed)?;
         // The leader restarts, and can commit nothing new without this follower.
@@ -255,7 +259,7 @@ fn a_follower_that_catches_up_keeps_room_for_its_snapshot() -> Result {
 }
 
 #[test]
-fn a_follower_without_room_for_a_snapshot_soon_tries_a_newer_one() -> Result {
+fn a_follower_without_space_for_a_snapshot_soon_tries_a_newer_one() -> Result {
     for seconds in [17, 20, 23] {
         let (mut cluster, leader, small) = after_absence(100 << 10, 200)?;
         cluster.run_for(seconds * SECOND)?;
@@ -431,7 +435,7 @@ fn a_slow_sender_does_not_lengthen_the_pause_after_a_damaged_snapshot() -> Resul
 }
 
 #[test]
-fn a_follower_fetches_its_snapshot_as_soon_as_it_has_room() -> Result {
+fn a_follower_downloads_its_snapshot_as_soon_as_it_has_space() -> Result {
     for seconds in [17, 21] {
         let (mut cluster, _, small) = after_absence(100 << 10, 200)?;
         cluster.run_for(seconds * SECOND)?;
@@ -482,7 +486,7 @@ fn a_new_leader_learns_of_the_commit_for_which_a_follower_has_deleted_its_state(
 }
 
 #[test]
-fn a_follower_without_room_for_its_own_snapshot_catches_up_when_the_others_go_on() -> Result {
+fn a_follower_without_space_for_its_own_snapshot_catches_up_when_the_others_continue() -> Result {
     let (mut cluster, [leader, small, other]) = with_full_follower()?;
     let capacity = 4 * LEFT as u64 + SEGMENT;
     cluster.disk(small).set_capacity(u64::MAX);
@@ -500,10 +504,11 @@ fn a_follower_without_room_for_its_own_snapshot_catches_up_when_the_others_go_on
     a_deletion_frees_all_disks(&mut cluster, leader)
 }
 
-/// A full follower lacks many entries, and the leader has died. Returns that leader, that follower and the other.
-fn with_crawling_follower() -> Result<(Cluster<'static, Ledger>, [NodeId; 3])> {
+/// A full follower lags by many entries, and the leader has died. Returns that leader, that follower and the other.
+fn with_lagging_follower() -> Result<(Cluster<'static, Ledger>, [NodeId; 3])> {
     let mut setup = setup();
-    (setup.limits.log, setup.limits.packet) = (SEGMENT, VALUE);
+    setup.limits.log = SEGMENT;
+    setup.limits.packet = VALUE;
     let mut cluster = Ledger::cluster(&setup, 1)?;
     let leader = cluster.elect(WITHIN)?;
     let small = NodeId((leader.0 + 1) % 3);
@@ -527,14 +532,14 @@ fn with_crawling_follower() -> Result<(Cluster<'static, Ledger>, [NodeId; 3])> {
 
 #[test]
 fn a_full_follower_that_the_cluster_needs_writes_no_snapshot_for_each_entry() -> Result {
-    let (mut cluster, [_, small, _]) = with_crawling_follower()?;
+    let (mut cluster, [_, small, _]) = with_lagging_follower()?;
     assert_eq!(cluster.read(small, WITHIN)?.count(), 155);
     Ok(())
 }
 
 #[test]
-fn a_snapshot_that_entries_have_overtaken_gives_its_room_back() -> Result {
-    let (mut cluster, [former, small, next]) = with_crawling_follower()?;
+fn a_snapshot_that_entries_have_overtaken_gives_its_space_back() -> Result {
+    let (mut cluster, [former, small, next]) = with_lagging_follower()?;
     // The first snapshot replaces entries that the leader has deleted.
     let outdated = cluster.disk(small).files("snapshots/").remove(0);
     cluster.run_until(WITHIN, |it| !it.disk(small).files("").contains(&outdated))?;

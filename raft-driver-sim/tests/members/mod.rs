@@ -1,4 +1,4 @@
-//! Whole members keep their promises under random faults.
+//! Complete members keep their invariants under random faults.
 
 mod database;
 mod dir;
@@ -23,7 +23,7 @@ fn run(seeds: impl IntoIterator<Item = u64>) -> Totals {
 }
 
 #[test]
-fn random_clusters_keep_all_promises() {
+fn random_clusters_keep_all_invariants() {
     let totals = run(1..=8);
     // The faults have effects.
     assert!(

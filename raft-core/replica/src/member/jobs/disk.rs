@@ -105,10 +105,10 @@ impl Disk {
                 }
             }
             Renew::CreateLog(new, record) => {
-                let ((settings, founders), seed) = (*new, record.disk.0);
+                let ((settings, initial_members), seed) = (*new, record.disk.0);
                 record.write(&**dir)?;
                 self.log = Some(
-                    UnopenedLog::New(SegmentFiles::new(Arc::clone(dir), seed), founders)
+                    UnopenedLog::New(SegmentFiles::new(Arc::clone(dir), seed), initial_members)
                         .open(&**dir, &settings)?,
                 );
             }
@@ -221,7 +221,7 @@ impl Disk {
     fn transfer(&mut self, attempt: u64, task: TransferTask) -> Finished {
         let failed =
             |error| StoreError::Io(self.snapshots.0.path(snapshots::FOLDER), "write", error);
-        let fetched = match (task, self.incoming.take()) {
+        let result = match (task, self.incoming.take()) {
             (
                 TransferTask::Read {
                     position,
@@ -273,10 +273,10 @@ impl Disk {
                 return Finished::Nothing;
             }
         };
-        if fetched.is_err() {
+        if result.is_err() {
             // Half a snapshot would keep a full disk full.
             let _ = self.snapshots.remove_received(None);
         }
-        Finished::Received(attempt, fetched)
+        Finished::Received(attempt, result)
     }
 }

@@ -52,7 +52,7 @@ pub(crate) enum Note {
     MembersAre(BTreeMap<NodeId, String>),
     /// The response to [`Note::Full`] of a follower that could take over.
     HasSpace,
-    /// [`Note::Change`] in a cluster with an identity, with the [age](crate::member::membership::incarnations::Seat::age) of the seat in the sender's log.
+    /// [`Note::Change`] in a cluster that has a cluster id, with the age of the node's incarnation in the sender's log.
     ChangeAt(MemberChange, u64),
     /// The size of an offered snapshot. Only a follower that has sent [`Note::FollowerIsFull`] gets it, so no older release does.
     SnapshotSize { position: LogPosition, bytes: u64 },

@@ -1,7 +1,7 @@
-//! Decides when a linearizable read may look at the state machine.
+//! Decides when a linearizable read may run on the state machine.
 //!
 //! A read is stale if it misses a command that was acknowledged before it began. So it needs a read index that was determined after it
-//! began, and the state machine must have applied that index. Every host uses this one rule, so the simulator checks it for all of them.
+//! began, and the state machine must have applied that index. Every driver uses this one rule, so the simulator checks it for all of them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::member::admin::Token;
 use crate::member::io::Input;
 use crate::member::status::view::View;
 
-/// The linearizable reads of one member, for a host that runs the [`Parts`](crate::member::Parts) itself. [`Inline`](crate::member::Inline) has its own.
+/// The linearizable reads of one member, for a driver that runs the [`Parts`](crate::member::Parts) itself. [`Inline`](crate::member::Inline) has its own.
 ///
 /// A read index that is valid for one read is also valid for all earlier ones. So reads become ready in the order in which they began,
 /// and an abandoned read takes no memory.
