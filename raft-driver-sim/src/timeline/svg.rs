@@ -362,7 +362,7 @@ impl Drawing<'_> {
             let width = 24.0 + (text.len() as f64 + 1.5) * LETTER_WIDTH;
             if x + width > WIDTH {
                 x = 8.0;
-                y = y + 18.0;
+                y += 18.0;
             }
             if classes == "c" {
                 self.cross(x + 9.0, y - 4.0, 8.0);
