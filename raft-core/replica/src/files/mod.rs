@@ -7,7 +7,7 @@
 //! | name | content |
 //! |---|---|
 //! | `state` | the term, the vote, the disk id and the cluster id ([`StateFile`]) |
-//! | `disk` | the disk id that the state machine's progress names, and the counters and term starts that reveal old copies and lost writes |
+//! | `disk` | the disk id that the state machine's progress names, and the evidence of old copies and lost writes |
 //! | `founding` | the initial state of the cluster |
 //! | `log/` | the segments of the [log](crate::log) |
 //! | `log-end` | how long the log is at least, and how far it is committed |

@@ -35,7 +35,8 @@ impl fmt::Display for Reason {
         match self {
             Reason::ForeignPeer(id) => write!(f, "node {id} belongs to a separately bootstrapped cluster: {CHOOSE_CLUSTER}"),
             Reason::CatchingUp => f.write_str("this node is receiving the log, and will vote when it has caught up"),
-            Reason::Rejoining => f.write_str("this node has asked to rejoin, and will be admitted when its previous disk has been silent for long enough"),
+            Reason::Rejoining => f.write_str("this node has asked to rejoin, and will be admitted when its previous disk has been silent \
+                 for long enough"),
             Reason::NotAMember(id) => write!(f, "the cluster has no member {id}: add it with raft add"),
             Reason::NoClusterId => f.write_str(
                 "self-healing begins when all members have run this release: upgrade and start them, or remove those that are \
@@ -46,7 +47,8 @@ impl fmt::Display for Reason {
                  raft recover. If the cluster has never run, empty the damaged directories",
             ),
             Reason::OtherPeerList(id) => write!(f, "node {id} lists other members: give all initial members the same list"),
-            Reason::SilentPeer(id) => write!(f, "node {id} has not responded, and a new cluster needs all listed nodes: start it with --auto"),
+            Reason::SilentPeer(id) => write!(f, "node {id} has not responded, and a new cluster needs all listed nodes: \
+                 start it with --auto"),
             Reason::Bootstrapping => f.write_str("the listed nodes are bootstrapping the cluster"),
         }
     }

@@ -29,7 +29,8 @@ impl Cause {
     pub fn remedy(self) -> &'static str {
         match self {
             Cause::NoLeader => {
-                "check that a majority of the voters are running and can reach each other, and that not all are paused; if a majority have lost their disks, see raft recover"
+                "check that a majority of the voters are running and can reach each other, and that not all are paused; if a \
+                 majority have lost their disks, see raft recover"
             }
             Cause::NoStream => {
                 "allow all UDP in both directions between the members, including QUIC and packets of 1280 bytes"
