@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use raft_driver_sim::{Random, Stream};
-use raft_replica::Prepared;
 use raft_replica::member::recover;
 
 use super::*;
@@ -294,15 +293,17 @@ fn lost_writes_are_reported_if_entries_of_an_earlier_term_have_replaced_them() {
     let copy = copy_of(&hosts, C);
     // `A` is left with entries that nobody else has.
     hosts.partition(&[A]);
-    for _ in 0..8 {
-        let command = Prepared::new(&Write::put(0, 10)).unwrap().in_any_order();
-        let now = hosts.local_time(A);
-        hosts.member_mut(A).unwrap().submit(command, now).unwrap();
-        hosts.run_for(T / 20).unwrap();
+    for _ in 0..16 {
+        let ticket = hosts.propose(A, &Write::put(0, 10)).unwrap();
+        hosts.run_for(T / 40).unwrap();
+        hosts.member_mut(A).unwrap().abandon(ticket).unwrap_err();
     }
     let last = member(&hosts, A).state().last_log();
     hosts.crash(A, Crash::PowerCut);
     hosts.admin(C, Admin::SetPaused(true));
+    // `B` commits the write in its second term.
+    pass(&mut hosts, 8);
+    restart(&mut hosts, B, Start::Auto);
     assert_eq!(write(&mut hosts, B), 2);
     pass(&mut hosts, 6);
     assert!(member(&hosts, B).state().last_log().index <= last.index);
@@ -312,10 +313,12 @@ fn lost_writes_are_reported_if_entries_of_an_earlier_term_have_replaced_them() {
     hosts.waive(Promise::OneLeader);
     hosts.heal(A);
     [A, C].into_iter().for_each(|node| hosts.start(node));
-    // The term of `B` is over before the next request.
+    // That term passes without a request here, so no checksum reveals the difference.
     pass(&mut hosts, 8);
-    hosts.admin(A, Admin::Transfer(Some(C)));
-    pass(&mut hosts, 4);
+    for (leader, successor) in [(A, C), (C, A)] {
+        hosts.admin(leader, Admin::Transfer(Some(successor)));
+        pass(&mut hosts, 4);
+    }
     [A, C].into_iter().for_each(|it| compact(&mut hosts, it));
     returns_and_keeps_its_files(&mut hosts, B);
 }
