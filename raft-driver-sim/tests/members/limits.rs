@@ -79,6 +79,30 @@ fn the_log_does_not_fill_disks_that_hold_the_state() -> Result {
 }
 
 #[test]
+fn followers_accept_what_a_leader_with_an_equal_disk_of_the_documented_size_has_accepted() -> Result
+{
+    const RESERVE: u64 = 64_000;
+    let (keys, value) = (25, RESERVE / 16);
+    let mut setup = setup();
+    setup.limits.log = RESERVE;
+    setup.jobs = SECOND / 500..=SECOND / 100;
+    let mut cluster = Ledger::cluster(&setup, 3)?;
+    let leader = cluster.elect(WITHIN)?;
+    // The margin is for the keys and the client sessions in a snapshot.
+    let state = keys * value + 2_200;
+    for node in cluster.node_ids() {
+        cluster.disk(node).set_capacity(2 * state + RESERVE);
+    }
+    cluster.run_for(2 * SECOND)?;
+    // An entry that the followers drop is resent only with the next heartbeat.
+    let limit = setup.options.heartbeat_interval * 3 / 4;
+    for number in 0..4 * keys {
+        cluster.call(leader, &Write::put(number % keys, value as usize), limit)??;
+    }
+    Ok(())
+}
+
+#[test]
 fn members_with_full_disks_restart_serve_reads_and_take_a_deletion() -> Result {
     let (mut cluster, leader) = with_small_disks(3)?;
     assert!(overfill(&mut cluster, leader)?);

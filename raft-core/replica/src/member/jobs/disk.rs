@@ -246,6 +246,7 @@ impl Disk {
             (TransferTask::Close { delete }, _) => {
                 if delete {
                     let _ = self.snapshots.remove_received(None);
+                    return Finished::DownloadDeleted;
                 }
                 return Finished::Nothing;
             }

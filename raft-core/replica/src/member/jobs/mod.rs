@@ -201,6 +201,7 @@ pub(crate) enum Finished {
     SnapshotRead(u64, io::Result<Bytes>),
     SnapshotVerified(LogPosition, Result<(), StoreError>),
     Pruned,
+    DownloadDeleted,
     Received(u64, Result<Received, StoreError>),
 }
 

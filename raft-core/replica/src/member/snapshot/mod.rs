@@ -30,7 +30,7 @@ use super::replication::frames::Note;
 use super::replication::links::Links;
 use super::replication::log::Log;
 use super::space::Space;
-use super::space::policy::{Cleanup, Level, Usage};
+use super::space::policy::{Cleanup, Level, Role, Usage};
 use crate::files::StoreError;
 use crate::files::snapshots::Snapshot;
 use compaction::Compaction;
@@ -164,6 +164,7 @@ impl Snapshots {
 
     /// The core asks for a snapshot only if the leader has deleted the entries. This covers the followers that cannot use them.
     pub(crate) fn tick(&mut self, cx: &mut Context, links: &mut Links, space: &Space) {
+        self.receiver.expire(cx);
         let mut at_least = cx.state().last_log();
         let cannot_compact = space.is_full() && self.compaction.has_failed();
         let is_too_slow = self.early_snapshots >= MAX_EARLY_SNAPSHOTS;
@@ -202,6 +203,10 @@ impl Snapshots {
                     cx.step(Event::SnapshotReceived { position, members });
                 }
             }
+            Finished::DownloadDeleted => {
+                self.receiver.deleted();
+                log.measure_again();
+            }
             Finished::Pruned => {
                 self.pruning.finished();
                 log.measure_again();
@@ -228,7 +233,10 @@ impl Snapshots {
 
     /// Whether no job changes the snapshot files, so that the free space is known.
     fn is_settled(&self, log: &Log) -> bool {
-        !self.compaction.is_writing() && !self.pruning.is_running() && log.is_measured()
+        !self.compaction.is_writing()
+            && !self.pruning.is_running()
+            && !self.receiver.is_deleting()
+            && log.is_measured()
     }
 
     /// Starts to delete the snapshots that nobody uses. Call this before [`usage`](Self::usage).
@@ -300,7 +308,7 @@ impl Snapshots {
             return self.receiver.begin(cx, offer);
         };
         let usage = space.usage();
-        let is_tight = log.free() < size.saturating_add(usage.reserve.deletions());
+        let is_tight = log.free() < size.saturating_add(usage.reserve.deletions(Role::Leader));
         if is_tight
             && self.has_state()
             && is_beyond_log(cx, offer.position)

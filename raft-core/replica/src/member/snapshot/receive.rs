@@ -92,14 +92,16 @@ enum Stage {
     Verifying,
 }
 
-/// The file of an incomplete download. It allows the next attempt to resume, but takes space.
-#[derive(Default, PartialEq)]
+/// The file of an incomplete download. It allows the next attempt to resume, but takes space. It passes through these
+/// states in order.
+#[derive(Default, PartialEq, PartialOrd)]
 enum PartialFile {
     /// An open file keeps its space even after it is deleted.
     Open,
     /// It may exist, also from before a restart.
     #[default]
     Closed,
+    Deleting,
     Deleted,
 }
 
@@ -157,6 +159,17 @@ impl Receiver {
             cx.mark(Marker::DownloadOutdated);
             self.abandon();
         }
+        self.expire(cx);
+        if cx.is_joining() {
+            at_least = at_least.max(self.join_position).max(cx.gate.since());
+        }
+        if self.may_begin(cx) {
+            links.send_note(cx, from, Note::NeedSnapshot { at_least });
+        }
+    }
+
+    /// Ends a download whose sender has fallen silent. It would otherwise hold up entries for ever.
+    pub(super) fn expire(&mut self, cx: &Context) {
         let patience = cx.election_timeout() * (SILENCE_LIMIT << self.timeouts);
         if let State::Downloading(download) = &self.state
             && matches!(download.stage, Stage::Requested(_) | Stage::Receiving)
@@ -166,12 +179,6 @@ impl Receiver {
             cx.mark(Marker::DownloadTimedOut);
             self.state = READY;
             self.timeouts = MAX_DOUBLINGS.min(self.timeouts + 1);
-        }
-        if cx.is_joining() {
-            at_least = at_least.max(self.join_position).max(cx.gate.since());
-        }
-        if self.may_begin(cx) {
-            links.send_note(cx, from, Note::NeedSnapshot { at_least });
         }
     }
 
@@ -198,16 +205,26 @@ impl Receiver {
             self.abandon();
         }
         let next = match is_disk_full {
-            true => PartialFile::Deleted,
+            true => PartialFile::Deleting,
             false => PartialFile::Closed,
         };
         let is_unused = !matches!(self.state, State::Downloading(_));
-        if is_unused && self.file != next && self.file != PartialFile::Deleted {
+        if is_unused && self.file < next {
             self.file = next;
             let close = TransferTask::Close {
                 delete: is_disk_full,
             };
             cx.run(Task::Transfer(self.attempt, close));
+        }
+    }
+
+    pub(super) fn is_deleting(&self) -> bool {
+        self.file == PartialFile::Deleting
+    }
+
+    pub(super) fn deleted(&mut self) {
+        if self.is_deleting() {
+            self.file = PartialFile::Deleted;
         }
     }
 

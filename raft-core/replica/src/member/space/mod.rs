@@ -8,7 +8,7 @@
 //! |---|---|---|---|
 //! | `Normal` | | accepts requests | accepts entries |
 //! | `Compact` | headroom under R/2, plus the growth since the last snapshot | takes a snapshot early, and deletes all entries before it | the same |
-//! | `Throttle` | headroom under R/4 | lets requests wait for that snapshot | drops entries until then; the leader sends them again |
+//! | `Throttle` | headroom under R/4 | lets requests wait for that snapshot | under R/8, drops entries until then; the leader sends them again |
 //! | `Full` | the disk cannot hold two snapshots and R, or something did not fit | has clients refuse all but deletions; transfers leadership | tells the leader; without headroom, stores only what the cluster needs it for |
 //!
 //! The invariant is that a deletion can always be committed while a majority has R/32 free, and that R/64 stays free for votes.
@@ -31,7 +31,7 @@ use super::replication::frames::Note;
 use super::replication::links::Links;
 use super::replication::log::Log;
 use peers::{FULL_NOTE_LIFETIME, Peers};
-use policy::{Decision, Level, Usage};
+use policy::{Decision, Level, Role, Usage};
 
 /// How often a follower that drops entries still lets the leader learn where its log ends. Each time, the leader resends entries.
 const PROGRESS_REPORT_INTERVAL: Duration = Duration::from_secs(4);
@@ -109,7 +109,7 @@ impl Space {
         bytes: u64,
         is_deletion: impl Fn() -> bool,
     ) -> Verdict {
-        let verdict = match self.usage.decide(batched + bytes) {
+        let verdict = match self.usage.decide(Role::Leader, batched + bytes) {
             // A full follower would have to store this entry before any later deletion could be committed.
             _ if self.peers.is_majority_full() && !is_deletion() => {
                 cx.mark(Marker::MajorityIsFull);
@@ -156,7 +156,7 @@ impl Space {
         if bytes == 0 || message.compacted {
             return true;
         }
-        let decision = measured.decide(bytes);
+        let decision = measured.decide(Role::Follower, bytes);
         if decision == Decision::Accept {
             self.usage.waiting = 0;
             self.blocked_commit = None;
@@ -191,10 +191,9 @@ impl Space {
 
     /// The leader has announced that it cannot commit writes. A follower that could offers to take over.
     pub(crate) fn leader_is_full(&mut self, cx: &mut Context, links: &mut Links, leader: NodeId) {
-        // With less headroom it would soon be full too. That is only better than a leader that stays full.
-        let has_plenty = self.usage.headroom(0) >= self.usage.reserve.whole();
+        // Without plenty of space it would soon be full too. That is only better than a leader that stays full.
         let has_lasted = self.peers.leader_is_full(cx);
-        if !self.is_full() && (has_plenty || has_lasted) {
+        if !self.is_full() && (self.usage.has_plenty() || has_lasted) {
             links.send_note(cx, leader, Note::HasSpace);
         }
     }

@@ -14,7 +14,7 @@ use crate::member::replication::links::Links;
 
 const FULL_NOTE_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) const FULL_NOTE_LIFETIME: Duration = Duration::from_secs(2);
-/// In election timeouts: how long a full leader waits between two transfers, and how long a follower with little headroom waits
+/// In election timeouts: how long a full leader waits between two transfers, and how long a follower with little space waits
 /// before it offers to take over.
 const TRANSFER_DELAY: u32 = 3;
 

@@ -16,19 +16,32 @@ impl Reserve {
     }
 
     /// With less headroom, new entries wait for that compaction.
-    fn throttle(self) -> u64 {
-        self.0 / 4
+    fn throttle(self, role: Role) -> u64 {
+        match role {
+            Role::Leader => self.0 / 4,
+            Role::Follower => self.0 / 8,
+        }
     }
 
-    /// Stays free for deletions, which must be logged before they can free anything.
-    pub(crate) fn deletions(self) -> u64 {
-        self.0 / 32
+    /// Deletions may use the reserve down to this. The rest is for a new leader's first entry, without which it cannot serve reads.
+    pub(crate) fn deletions(self, role: Role) -> u64 {
+        match role {
+            Role::Leader => self.0 / 32,
+            Role::Follower => self.0 / 48,
+        }
     }
 
     /// Stays free for the state file. Neither the log nor a snapshot may use it, because a member that cannot store a vote must stop.
     pub(crate) fn votes(self) -> u64 {
         self.0 / 64
     }
+}
+
+/// Who decides about an entry. A follower's thresholds are lower, so that it can store whatever a leader with an equal disk has accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    Leader,
+    Follower,
 }
 
 /// How scarce free space is.
@@ -103,12 +116,12 @@ impl Usage {
     /// A state that does not fit twice makes the disk full only after the cleanup, and from then on until it fits.
     pub(crate) fn level(&self, previous: Level) -> Level {
         let (reserve, headroom) = (self.reserve, self.headroom(self.waiting));
-        let state_fits = self.capacity.saturating_sub(2 * self.snapshot) >= reserve.whole();
+        let state_fits = self.spare() >= reserve.whole();
         let is_certain = self.cleanup != Cleanup::Pending || previous == Level::Full;
         let cannot_compact = self.cleanup == Cleanup::Failed && headroom < reserve.compact();
         if self.has_overflowed || cannot_compact || !state_fits && is_certain {
             Level::Full
-        } else if headroom < reserve.throttle() {
+        } else if headroom < reserve.throttle(Role::Leader) {
             Level::Throttle
         } else if headroom < reserve.compact() + self.growth || !state_fits {
             Level::Compact
@@ -117,21 +130,21 @@ impl Usage {
         }
     }
 
-    /// Decides about new entries of this size. Leaders and followers use the same rule.
-    pub(crate) fn decide(&self, bytes: u64) -> Decision {
+    /// Decides about new entries of this size.
+    pub(crate) fn decide(&self, role: Role, bytes: u64) -> Decision {
         let reserve = self.reserve;
         let will_free_space = match self.cleanup {
             Cleanup::Pending => true,
             Cleanup::Done => self.growth + self.unsynced > 0,
             Cleanup::Failed => false,
         };
-        // Large entries must leave the space for a deletion that comes after them.
-        let is_small = bytes <= reserve.deletions() - reserve.votes();
-        let must_stay_free = match is_small {
-            true => reserve.votes(),
-            false => reserve.deletions(),
+        // A follower cannot tell deletions from other entries. So large entries must leave space for a deletion after them.
+        let may_be_write = role == Role::Follower && bytes > reserve.votes();
+        let must_stay_free = match may_be_write {
+            true => 2 * reserve.deletions(Role::Leader),
+            false => reserve.deletions(role),
         };
-        if self.headroom(bytes) >= reserve.throttle() {
+        if self.headroom(bytes) >= reserve.throttle(role) {
             Decision::Accept
         } else if will_free_space {
             Decision::Wait
@@ -140,6 +153,16 @@ impl Usage {
         } else {
             Decision::Reject
         }
+    }
+
+    /// Whether the state is far enough from filling the disk that this member could lead for a while.
+    pub(crate) fn has_plenty(&self) -> bool {
+        self.spare() >= self.reserve.whole() + self.reserve.compact()
+    }
+
+    /// The space beside two copies of the state.
+    fn spare(&self) -> u64 {
+        self.capacity.saturating_sub(2 * self.snapshot)
     }
 
     /// Whether the member could work with a snapshot of this size if it deleted its own files.
@@ -153,6 +176,7 @@ mod tests {
     use super::Cleanup::{Done, Failed, Pending};
     use super::Decision::{Accept, AcceptIfEssential, Reject, Wait};
     use super::Level::{Compact, Full, Normal, Throttle};
+    use super::Role::{Follower, Leader};
     use super::*;
 
     /// A disk of 1,000 bytes with a reserve of 128.
@@ -198,21 +222,28 @@ mod tests {
 
     #[test]
     fn an_entry_is_accepted_waits_or_uses_the_reserve() {
-        // The snapshot, the growth, the cleanup, the size of the entry and the decision.
-        for (snapshot, growth, cleanup, bytes, decision) in [
-            (400, 0, Done, 56, Accept),
-            (400, 0, Done, 57, AcceptIfEssential),
-            (400, 0, Pending, 57, Wait),
-            (400, 1, Done, 57, Wait),
-            (400, 1, Failed, 57, AcceptIfEssential),
-            (900, 0, Done, 96, AcceptIfEssential),
-            (900, 0, Done, 97, Reject),
-            // A small deletion fits after the largest entry.
-            (996, 0, Done, 2, AcceptIfEssential),
-            (996, 0, Done, 3, Reject),
+        // The role, the snapshot, the growth, the cleanup, the size of the entry and the decision.
+        for (role, snapshot, growth, cleanup, bytes, decision) in [
+            (Leader, 400, 0, Done, 56, Accept),
+            (Leader, 400, 0, Done, 57, AcceptIfEssential),
+            (Leader, 400, 0, Pending, 57, Wait),
+            (Leader, 400, 1, Done, 57, Wait),
+            (Leader, 400, 1, Failed, 57, AcceptIfEssential),
+            (Leader, 900, 0, Done, 96, AcceptIfEssential),
+            (Leader, 900, 0, Done, 97, Reject),
+            (Follower, 400, 0, Done, 61, Accept),
+            (Follower, 400, 0, Done, 62, AcceptIfEssential),
+            (Follower, 900, 0, Done, 92, AcceptIfEssential),
+            (Follower, 900, 0, Done, 93, Reject),
+            (Follower, 996, 0, Done, 2, AcceptIfEssential),
+            (Follower, 997, 0, Done, 2, Reject),
         ] {
             let usage = usage(snapshot, growth, growth, cleanup);
-            assert_eq!(usage.decide(bytes), decision, "{bytes} bytes, {usage:?}");
+            assert_eq!(
+                usage.decide(role, bytes),
+                decision,
+                "{role:?}, {bytes} bytes, {usage:?}"
+            );
         }
     }
 }
