@@ -68,7 +68,7 @@ fn saved_states_and_a_placeholder_snapshot_open_whole() {
         let command = ("new".to_owned(), String::new());
         // The member with the placeholder counts as full, and refuses commands for up to a second after its snapshot has arrived.
         let full = Err(CommandError::Refused(Refusal::Full));
-        let mut result = full.clone();
+        let mut result = full;
         wait_until("the command is accepted", || {
             result = member.propose(command.clone());
             result != full
