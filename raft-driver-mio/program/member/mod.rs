@@ -162,15 +162,17 @@ fn replacement_steps(settings: &Settings) -> String {
         Listen::Address(address) if !address.ip().is_unspecified() => quoted(&address.to_string()),
         _ => "HOST:PORT".to_owned(),
     };
+    let state_dir = quoted(&settings.state_dir.to_string_lossy());
     format!(
-        "run `raft replace {old} {new}={address}` on another host, with that host's --state-dir, and start this one with --id {new}, \
-         --join and an empty --state-dir. If {new} is taken, that command suggests another id"
+        "run `raft replace {old} {new}={address} --state-dir {state_dir}` on another host (with its own --state-dir, if that differs), \
+         and start this one with --id {new}, --join and an empty --state-dir. If {new} is taken, that command suggests another id"
     )
 }
 
-/// Quotes an address as one shell word.
+/// Quotes an address or a path as one shell word that cannot be mistaken for an option.
 fn quoted(text: &str) -> String {
-    shlex::try_quote(text).unwrap_or(text.into()).into_owned()
+    let here = if text.starts_with('-') { "./" } else { "" };
+    format!("{here}{}", shlex::try_quote(text).unwrap_or(text.into()))
 }
 
 /// How long the child of `raft exec` may take to die from SIGKILL after the lease is lost. Fails if `grace` leaves too little of
