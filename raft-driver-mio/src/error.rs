@@ -94,10 +94,10 @@ pub enum NodeError {
     #[error("the state cannot be written: {0}")]
     Persist(StoreError),
     /// The log could not be read or written. The node can restart from what is on disk.
-    #[error("the log cannot be written: {0}")]
+    #[error("the log cannot be read or written: {0}")]
     Log(io::Error),
     /// A snapshot or the state machine's own storage failed, or its thread did.
-    #[error("the state cannot be saved: {0}")]
+    #[error("the state cannot be loaded or saved: {0}")]
     State(io::Error),
     /// A committed entry cannot be applied.
     #[error("{0}")]

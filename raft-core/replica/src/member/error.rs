@@ -38,11 +38,11 @@ pub enum Failure {
     /// The term and the vote could not be written.
     #[error("the state cannot be written: {0}")]
     Persist(StoreError),
-    /// The log could not be written.
-    #[error("the log cannot be written: {0}")]
+    /// The log could not be read or written.
+    #[error("the log cannot be read or written: {0}")]
     Log(io::Error),
     /// The state machine could not be loaded or saved.
-    #[error("the state cannot be saved: {0}")]
+    #[error("the state cannot be loaded or saved: {0}")]
     State(io::Error),
     /// The data directory must not be used any more: for example, it is an old copy, its log is damaged, or the cluster has replaced it.
     #[error(transparent)]
