@@ -52,8 +52,10 @@ pub struct Settings {
     pub join: bool,
     /// The log size in bytes that triggers a snapshot, which replaces the start of the log.
     ///
-    /// The effective limit is at least twice the size of the latest snapshot, or 1 GiB if that is less. Members start up to a quarter
-    /// earlier, so that they do not all write snapshots at once. The log also keeps `max_log` bytes of the disk free, up to 64 MiB.
+    /// The default is 32 MiB. If twice the size of the latest snapshot, capped at 1 GiB, is more than this, that is the limit instead.
+    /// Members start up to a quarter earlier, so that they do not all write snapshots at once.
+    ///
+    /// This value, capped at 64 MiB, is also the reserve: the disk space that a node needs beside two snapshots.
     #[cfg(feature = "replication")]
     pub max_log: u64,
     /// Whether the node has a log. If so, the log determines the membership.

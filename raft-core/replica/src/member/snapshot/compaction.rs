@@ -162,8 +162,8 @@ impl Compaction {
         self.state_size.peak = self.state_size.peak.max(size);
     }
 
-    /// Notices that the state has shrunk by a quarter. A smaller snapshot is then worth writing if it frees a segment or more, or if a
-    /// full follower may have no space for the current one.
+    /// Notices that the state has shrunk by a quarter. A smaller snapshot is then worth writing if the snapshot and the log take more
+    /// than two segments, or if a full follower may have no space for the current one.
     pub(super) fn watch_state_size(&mut self, cx: &Context, space: &Space) {
         let (usage, size) = (space.usage(), &mut self.state_size);
         let frees_files = usage.snapshot + usage.log > 2 * usage.reserve.whole();

@@ -1,4 +1,4 @@
-//! Snapshots: they bound the size of the log, and bring followers up to date whose entries the leader has deleted.
+//! Snapshots: they bound the size of the log, and catch up a follower that needs entries which the leader has deleted.
 //!
 //! | module | decides |
 //! |---|---|
@@ -11,7 +11,8 @@
 //!
 //! - No entry is deleted before a snapshot that covers it is durable.
 //! - A received snapshot is verified and durable before the core hears of it.
-//! - A member gives up its state only for a snapshot that lies beyond its log, and does not lead until it has one again.
+//! - A follower deletes its own files to make space for the leader's snapshot only if that snapshot ends after its last entry. It cannot
+//!   lead until it has installed one.
 
 pub(super) mod compaction;
 mod pruning;

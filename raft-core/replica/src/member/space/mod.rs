@@ -7,11 +7,12 @@
 //! | [`Level`] | when | a leader | a follower |
 //! |---|---|---|---|
 //! | `Normal` | | accepts requests | accepts entries |
-//! | `Compact` | headroom under R/2, plus the growth since the last snapshot | takes a snapshot early, and deletes all entries before it | the same |
+//! | `Compact` | headroom under the sum of R/2 and the entries since the last snapshot | takes a snapshot early, and deletes all entries before it | the same |
 //! | `Throttle` | headroom under R/4 | lets requests wait for that snapshot | under R/8, drops entries until then; the leader sends them again |
-//! | `Full` | the disk cannot hold two snapshots and R, or something did not fit | has clients refuse all but deletions; transfers leadership | tells the leader; without headroom, stores only what the cluster needs it for |
+//! | `Full` | the disk cannot hold two snapshots and R, a write did not fit, or a snapshot failed with headroom under R/2 | has clients refuse all but deletions; transfers leadership | tells the leader; without headroom, stores only entries that the cluster cannot otherwise commit |
 //!
-//! The invariant is that a deletion can always be committed while a majority has R/32 free, and that R/64 stays free for votes.
+//! A *deletion* is a command that [shrinks](crate::StateMachine::shrinks) the state. The invariant is that a small deletion can be
+//! committed as long as it leaves R/32 free on a majority, and that R/64 stays free for votes.
 //!
 //! [`policy`] computes the level and the decision about each entry from sizes alone. This file measures those sizes and acts on the
 //! result, and [`peers`] tracks which other members are full. The document `disk-space.md` describes the same for operators.
