@@ -87,7 +87,8 @@
 //! - A timer may fire late or twice, but never early. Drop the [`Deadlines`] together with the node.
 //! - All initial members must start with the same member list ([`Membership::new`]). The core cannot verify this.
 //! - A node that has lost its state or its log must rejoin with a new [`NodeId`], because it may have forgotten a vote. Use
-//!   [`HardState::first_boot`] only for a first start that an operator has requested.
+//!   [`HardState::first_boot`] only for a first start that an operator has requested. (`raft-replica` lets a node keep its id: see
+//!   `docs/healing.md`.)
 //! - Give the random generator a fresh seed on every node and at every restart. `make_rng` in the `rand` crate does this.
 //!
 //! For the log:

@@ -15,12 +15,14 @@
 //! - The log holds an *incarnation* for each node id, which rises whenever that id moves to a new disk.
 //!
 //! Members exchange these facts in [handshakes](handshake). Every other packet has a [header] with the cluster id and the incarnations of
-//! both ends, and the [gate] drops it if they do not match.
+//! both ends, and the [gate] drops it if it comes from another cluster or a replaced disk, or is addressed to another incarnation.
 //!
-//! A node that is not admitted runs no core, and only sends handshakes. If all configured nodes are empty, they bootstrap. Otherwise
-//! its handshakes ask to rejoin. The [leader](super::membership::healer) then removes the node id from the membership, commits its next
-//! incarnation, adds it as a learner, and promotes it when it has caught up. To Raft this is an ordinary removal followed by an ordinary
-//! addition, so it needs a majority of the previous voters, and that majority holds every committed entry.
+//! A disk is *admitted* once the bootstrap record or a committed incarnation names it. Until then, its member takes no part in Raft, and
+//! only sends handshakes. If all configured nodes are empty, they bootstrap. Otherwise its handshakes ask to rejoin.
+//!
+//! The [leader](super::membership::healer) then removes the node id from the membership, commits its next incarnation, adds it as a
+//! learner, and promotes it when it has caught up. To Raft this is an ordinary removal followed by an ordinary addition, so it needs a
+//! majority of the previous voters, and that majority holds every committed entry.
 //!
 //! # The invariants
 //!
@@ -32,8 +34,8 @@
 //! 4. A member counts votes and acknowledgements only from the incarnation in its own log. So a member that lags cannot take the
 //!    replacement's vote for that of the previous disk.
 //! 5. A replacement installs no snapshot from before its incarnation, in which it would find itself as a voter.
-//! 6. The previous disk never receives the committed entry that ended its incarnation. Its log is therefore too short to win any term in
-//!    which the replacement can campaign.
+//! 6. The previous disk never receives the entry that raises the incarnation, and that entry is committed before the replacement can
+//!    campaign. From then on, the previous disk's log is too short to win an election.
 //! 7. A member never deletes the files of a refused directory, and never heals one that may hold the only copy of acknowledged writes.
 //!
 //! An old copy has the right disk id, so these rules do not stop it. [`rollback`] and [`restart`] detect most old copies, and
