@@ -120,9 +120,11 @@
 //! The data directory holds the node's state, a lock and the optional [`control`] socket. It belongs to one node permanently. A node that
 //! has lost its directory may have forgotten a vote, so it must either rejoin with [`Settings::auto`] or get a new id.
 //!
-//! Datagrams are sent only to the configured addresses, and are encrypted and authenticated with the shared key ([`Transport`]). A node
-//! without a key must listen on loopback, unless [`Settings::insecure`] is set. All nodes need the same timing and the same initial
-//! voters. Datagrams from a node that disagrees are dropped, and counted in [`Status::dropped`].
+//! Datagrams are sent only to addresses that are configured, recorded in the log or announced by a peer. They are encrypted and
+//! authenticated with the shared key ([`Transport`]). A node without a key must listen on loopback, unless [`Settings::insecure`] is set.
+//!
+//! All nodes need the same timing and the same initial voters. Datagrams from a node that disagrees are dropped, and counted in
+//! [`Status::dropped`].
 //!
 //! # Cargo features
 //!

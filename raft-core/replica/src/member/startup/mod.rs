@@ -4,8 +4,8 @@
 //! wrong can lose data, and so can a start that fails halfway through a repair. So there are two phases:
 //!
 //! - [`open`] only reads. [`mode`] decides what kind of start this is, and the log, the snapshots and the state machine are checked against
-//!   each other. If the files are unusable, a member with [`Start::Auto`] starts as a [lost disk](super::identity), and any other one is
-//!   refused.
+//!   each other. If the files are unusable, a member with [`Start::Auto`] asks to [rejoin as a new disk](super::identity). Any other
+//!   start is refused.
 //! - [`Opening::accept`] then creates, migrates and repairs files.
 //!
 //! These invariants hold:

@@ -1,7 +1,8 @@
 //! What a member reports to its driver and to operators.
 //!
-//! There are two kinds of report. The [`view`] holds the role and the lease, and readers and workers act on it. So the [`publisher`] shows
-//! a term or a vote only when it is durable, and shows the end of a lease before any peer can learn of it.
+//! There are two kinds of report. The [`view`] holds the role and the lease, and the application relies on it to decide whether it
+//! may act as the leader. So the [`publisher`] shows a term or a vote only when it is durable, and shows the end of a lease before any peer
+//! can learn of it.
 //!
 //! Everything else is for people: [`stats`], the log events in [`counters`], and the diagnosis in [`health`]. No decision of the member
 //! depends on these. Their names appear in logs, metrics and JSON, and are stable.

@@ -1,8 +1,8 @@
 //! [`Member`] itself: the loop that decides what to do next.
 //!
 //! A *turn* lasts from one [`Output::Wait`] to the next. In each step of a turn the member does the most urgent thing that its
-//! [`Phase`] allows. The phases are how it keeps its ordering invariants whichever threads run its jobs: while a vote is not durable,
-//! for example, it sends nothing at all.
+//! [`Phase`] allows. The phases enforce the order that safety needs, whichever threads run the jobs. For example, the member sends nothing
+//! while a vote is being written.
 //!
 //! `route.rs` delivers each input to the component that owns it, `actions.rs` carries out the actions of the core, and `inspect.rs`
 //! has the accessors and the invariants.
