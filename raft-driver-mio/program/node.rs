@@ -58,13 +58,13 @@ Exit status:
   2   invalid command line
   78  invalid configuration, hook or data directory; restarting does not help
 
-Example, bootstrapping the first of three hosts:
+Example, on the first of three hosts:
   raft node --cluster billing --id 1 --listen 10.0.0.1:7400 \\
     --peer 2=10.0.0.2:7400 --peer 3=host3.example:7400 \\
-    --state-dir /var/lib/raft --key-file /etc/raft/key --init
+    --state-dir /var/lib/raft --key-file /etc/raft/key --auto
 
 The same with a file that all hosts share (see raft check-config):
-  raft node --config /etc/raft/cluster.toml --init")]
+  raft node --config /etc/raft/cluster.toml --auto")]
 pub(crate) struct Args {
     #[command(flatten)]
     options: Options,

@@ -99,10 +99,10 @@ Exit status:
   With --once: the status of CMD, 128+N if signal N killed it, or 75 if CMD was
   stopped because leadership was lost or transferred
 
-Example, bootstrapping the first of three hosts:
+Example, on the first of three hosts:
   raft exec --cluster billing --id 1 --listen 10.0.0.1:7400 \\
     --peer 2=10.0.0.2:7400 --peer 3=10.0.0.3:7400 \\
-    --state-dir /var/lib/raft --key-file /etc/raft/key --init \\
+    --state-dir /var/lib/raft --key-file /etc/raft/key --auto \\
     -- /usr/bin/billingd --foreground")]
 pub(crate) struct Args {
     #[command(flatten)]

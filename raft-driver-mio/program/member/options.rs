@@ -54,7 +54,7 @@ pub(crate) struct Options {
     #[arg(long, env = "RAFT_AUTO")]
     auto: bool,
     /// Bootstrap the cluster with the nodes in --peer, as an alternative to --auto. Use it only for this node's very first start: a node
-    /// that has lost its data needs a new --id
+    /// that has lost its data must rejoin with --auto, or with --join and a new --id
     #[arg(long)]
     init: bool,
     /// Join a running cluster instead of bootstrapping one. List its members with --peer, and run raft add on one of them. The option is
@@ -70,8 +70,8 @@ pub(crate) struct Options {
     /// Minimum time without a heartbeat before nodes elect a new leader. Must be at least 3 heartbeats, and the same on all nodes
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, env = "RAFT_ELECTION_TIMEOUT", default_value = "500ms")]
     election_timeout: Duration,
-    /// How long a leader's work may take to stop after its lease expires. Must be the same on all nodes. Up to a fifth of
-    /// --election-timeout costs nothing. Beyond that, each new leader waits for the difference, except after a leadership transfer
+    /// How long a leader's work may take to stop after its lease expires. Must be the same on all nodes. Up to 18 % of
+    /// --election-timeout delays nothing. Beyond that, each new leader waits for the difference, except after a leadership transfer
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, env = "RAFT_KILL_DELAY", default_value = "0s")]
     kill_delay: Duration,
     /// Preferred leaders, most preferred first. Must be the same on all nodes. An elected leader remains leader when a preferred node
