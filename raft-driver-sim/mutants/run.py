@@ -105,13 +105,16 @@ def test(layer, bug=None, build_only=False):
     env = dict(os.environ, CARGO_TARGET_DIR=str(BUILD))
     if bug:
         env["RAFT_BUG"] = bug
-    try:
-        done = subprocess.run(command, cwd=SOURCE, env=env, capture_output=True, text=True, timeout=None if build_only else 300)
-    except subprocess.TimeoutExpired:
-        return False
-    if build_only and done.returncode != 0:
-        fail(f"the changed core does not build:\n{done.stderr[-3000:]}")
-    return done.returncode == 0
+    if build_only:
+        done = subprocess.run(command, cwd=SOURCE, env=env, capture_output=True, text=True)
+        if done.returncode != 0:
+            fail(f"the changed core does not build:\n{done.stderr[-3000:]}")
+        return True
+    # One failed test is enough, so the rest of the layer does not run.
+    with subprocess.Popen(["timeout", "300", *command], cwd=SOURCE, env=env, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as tests:
+        if any(line.endswith("... FAILED\n") for line in tests.stdout):
+            tests.terminate()
+    return tests.returncode == 0
 
 
 def main(arguments):
