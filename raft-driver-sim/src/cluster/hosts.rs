@@ -313,7 +313,10 @@ impl<'a> Hosts<'a> {
                 return self.fail(Promise::Runs, format!("node {node} never waits"));
             }
             let output = process.next(now);
-            self.hosts[index].disk = process.member().disk().unwrap_or_default();
+            // A member stores each new disk id. The outputs before that job still belong to the previous disk.
+            if matches!(&output, Output::Run(job) if job.lane() == Lane::State) {
+                self.hosts[index].disk = process.member().disk().unwrap_or_default();
+            }
             self.check_agreement(node, process.member(), &output);
             match output {
                 Output::Send { to, packet } => self.send(node, to, packet),
