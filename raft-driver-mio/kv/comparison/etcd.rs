@@ -29,7 +29,7 @@ pub(crate) struct Client {
     operation: Operation,
     value: Vec<u8>,
     next_stream: u32,
-    /// The answers that have not ended, by their streams.
+    /// The responses that have not ended, by their streams.
     bodies: BTreeMap<u32, Vec<u8>>,
 }
 
@@ -57,7 +57,7 @@ impl Client {
     fn greet(&self, headers: &mut Vec<u8>, output: &mut Vec<u8>) {
         output.extend(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
         frame(SETTINGS, 0, 0, &[], output);
-        // Room for all answers of a turn. The server's own window is always larger than a batch.
+        // Space for all responses of a turn. The server's own window is always larger than a batch.
         frame(WINDOW_UPDATE, 0, 0, &(1_u32 << 30).to_be_bytes(), output);
         let path = match self.operation {
             Operation::Set => "/etcdserverpb.KV/Put",

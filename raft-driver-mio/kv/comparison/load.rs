@@ -1,4 +1,4 @@
-//! The clients: one thread, and a connection for each. A client sends its next batch when the last one is answered.
+//! The clients: one thread, and a connection for each. A client sends its next batch when the last one has its responses.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::SocketAddr;
@@ -29,7 +29,7 @@ pub(crate) trait Protocol {
 
     fn end_batch(&mut self, _batch: usize, _output: &mut Vec<u8>) {}
 
-    /// Removes whole answers from `input` and counts them. A refusal or a wrong value is an error.
+    /// Removes whole responses from `input` and counts them. A refusal or a wrong value is an error.
     fn answers(&mut self, input: &mut Vec<u8>, output: &mut Vec<u8>) -> Result<usize>;
 }
 
@@ -39,7 +39,7 @@ pub(crate) enum Until {
     Elapsed(Duration),
 }
 
-/// The answers, how many came in a second, and the wait for each batch.
+/// The responses, how many came in a second, and the wait for each batch.
 pub(crate) struct Measured {
     pub(crate) count: usize,
     pub(crate) rate: f64,
@@ -85,7 +85,7 @@ impl Load {
                 .register(&mut client.socket, Token(index), Interest::READABLE)?;
             clients.push(client);
         }
-        // A first answer on each connection keeps the handshakes out of the measurement.
+        // A first response on each connection keeps the handshakes out of the measurement.
         self.drive(&mut poll, &mut clients, Until::Elapsed(Duration::ZERO))?;
         self.drive(&mut poll, &mut clients, until)
     }
@@ -174,7 +174,7 @@ impl<P: Protocol> Connection<P> {
         Ok(())
     }
 
-    /// Returns whether the last answer of the batch has come. All its answers fit into `buffer`.
+    /// Returns whether the last response of the batch has come. All its responses fit into `buffer`.
     fn receive(&mut self, buffer: &mut [u8]) -> Result<bool> {
         match self.socket.read(buffer) {
             Ok(0) => return Err("the server has closed a connection".into()),

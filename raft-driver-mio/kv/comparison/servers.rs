@@ -141,7 +141,7 @@ impl Servers {
         }
     }
 
-    /// Kills a member of the store and starts it again. Returns the time until it answers a read.
+    /// Kills a member of the store and starts it again. Returns the time until it serves a read.
     pub(crate) fn restart(&mut self, id: u8) -> Result<Duration> {
         let (began, place) = (Instant::now(), usize::from(id) - 1);
         self.processes[place].kill()?;

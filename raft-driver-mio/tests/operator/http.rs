@@ -28,7 +28,7 @@ fn connect(http_address: &str) -> TcpStream {
     stream
 }
 
-/// Sends `bytes` and returns the whole answer.
+/// Sends `bytes` and returns the whole response.
 fn converse(http_address: &str, bytes: &[u8]) -> String {
     let mut stream = connect(http_address);
     // The server may close before it has read everything.

@@ -275,7 +275,7 @@ pub(crate) async fn rate(in_flight: u64) -> crate::Result<f64> {
     Ok(rate)
 }
 
-/// Returns the number of its answers.
+/// Returns the number of its responses.
 async fn client(leader: Raft<Types, Sum>, began: Instant) -> u64 {
     let mut answered = 0;
     while began.elapsed() < TURN {

@@ -83,7 +83,7 @@ fn a_snapshot_that_does_not_fit_or_does_not_read_back_leaves_nothing() {
     assert!(memory.dir().list(FOLDER).unwrap().is_empty());
 }
 
-/// A node that started without the snapshot would answer from an empty state.
+/// A node that started without the snapshot would respond from an empty state.
 #[test]
 fn a_log_without_its_snapshot_is_refused() {
     let (_, snapshots) = folder();

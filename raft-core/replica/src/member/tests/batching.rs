@@ -2,7 +2,7 @@
 
 use super::*;
 
-const PAUSE: Duration = Duration::from_millis(5);
+const BATCH_DELAY: Duration = Duration::from_millis(5);
 
 /// Serves all hosts while no time passes.
 fn settle(hosts: &mut Hosts) {
@@ -23,9 +23,9 @@ fn pause(hosts: &mut Hosts, id: u64) {
     let now = hosts.now;
     assert!(matches!(
         hosts.host(id).member.next(|| now),
-        Output::Wait(PAUSE)
+        Output::Wait(BATCH_DELAY)
     ));
-    hosts.now += PAUSE;
+    hosts.now += BATCH_DELAY;
     settle(hosts);
 }
 
