@@ -356,7 +356,8 @@ impl<S: Storage> Replica<S> {
     ///
     /// # Errors
     ///
-    /// Any error from reading `image` or from the state machine's storage. The replica is then unchanged.
+    /// Any error from reading `image` or from the state machine's storage. If only the final save fails, the replica has the
+    /// new state, but not durably. Otherwise it is unchanged.
     /// [`checked_length`](crate::checked_length) shows whether and where the image is corrupt.
     pub fn restore(&mut self, image: impl Read) -> io::Result<()> {
         let mut chunks = ChunkReader::new(image)?;
