@@ -12,9 +12,9 @@
 //! | `Full` | the disk cannot hold two snapshots and R, a write did not fit, or a snapshot failed with headroom under R/2 | has clients refuse all but deletions; transfers leadership | tells the leader; without headroom, stores only entries that the cluster cannot otherwise commit |
 //!
 //! A *deletion* is a command that [shrinks](crate::StateMachine::shrinks) the state. The invariant is that a small deletion can be
-//! committed as long as it leaves R/32 free on a majority, and that R/64 stays free for votes.
+//! committed as long as it leaves R/32 free on a majority, and that some space stays free for votes.
 //!
-//! [`policy`] computes the level and the decision about each entry from sizes alone. This file measures those sizes and acts on the
+//! [`policy`] computes the level and the decision about each entry from sizes alone. The snapshot module measures them, this file acts on the
 //! result, and [`peers`] tracks which other members are full. The document `disk-space.md` describes the same for operators.
 
 pub(super) mod peers;
