@@ -30,6 +30,7 @@ struct Volume {
     spare: Option<u64>,
     /// How many calls have modified or synced something.
     calls: u64,
+    syncs: u64,
     failing_call: Option<u64>,
     /// The process is dead from this call on, so later calls have no effect.
     fatal_call: Option<u64>,
@@ -168,6 +169,7 @@ impl SimDir {
             capacity: u64::MAX,
             spare: None,
             calls: 0,
+            syncs: 0,
             failing_call: None,
             fatal_call: None,
             has_injected_error: false,
@@ -303,6 +305,10 @@ impl SimDir {
         volume.calls
     }
 
+    pub(super) fn syncs(&self) -> u64 {
+        self.volume().syncs
+    }
+
     /// How many calls have modified or synced something.
     pub(super) fn calls(&self) -> u64 {
         self.volume().calls
@@ -360,6 +366,7 @@ impl Dir for SimDir {
 
     fn sync(&self, folder: &str) -> io::Result<()> {
         let volume = &mut *self.volume();
+        volume.syncs += 1;
         volume.begin_call()?;
         // Syncing a move between folders also makes the earlier changes to both of its names durable.
         let mut due: Vec<Renaming> = Vec::new();
@@ -437,6 +444,7 @@ impl File for Handle {
 
     fn sync(&self) -> io::Result<()> {
         let mut volume = self.0.volume();
+        volume.syncs += 1;
         let result = volume.begin_call();
         match result {
             Ok(()) => volume.content(self.1).sync(),

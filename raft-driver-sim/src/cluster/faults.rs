@@ -8,7 +8,7 @@ use raft_replica::member::Lane;
 
 use super::dir::SimDir;
 use super::failure::Promise;
-use super::host::{Crash, LANES, Moment};
+use super::host::{CpuQuota, Crash, LANES, Moment};
 use super::hosts::Hosts;
 use crate::settings::Conditions;
 use crate::world::{ClockRate, Observation, ObservedFault};
@@ -124,6 +124,17 @@ impl Hosts<'_> {
         self.host_mut(node).durations[lane as usize] = time;
     }
 
+    /// Makes each sync of a node's disk take this long, until [`heal`](Self::heal) is called. A job may make several.
+    pub fn set_sync_time(&mut self, node: NodeId, time: RangeInclusive<Duration>) {
+        self.host_mut(node).sync_time = Some(time);
+    }
+
+    /// Starves a process, as a container's CPU quota does: until [`heal`](Self::heal) is called, it runs only for `quota` in each `period`.
+    pub fn throttle(&mut self, node: NodeId, quota: Duration, period: Duration) {
+        let quota = quota.max(Duration::from_nanos(1));
+        self.host_mut(node).cpu_quota = (quota < period).then_some(CpuQuota { quota, period });
+    }
+
     /// Cuts or restores a link in one direction.
     pub fn set_cut(&mut self, from: NodeId, to: NodeId, is_cut: bool) {
         let (a, b) = (from.0 as usize, to.0 as usize);
@@ -175,6 +186,8 @@ impl Hosts<'_> {
         host.scheduled_crash = None;
         host.stalled = Default::default();
         host.durations = durations;
+        host.sync_time = None;
+        host.cpu_quota = None;
         host.dir.end_faults();
         for peer in self.node_ids() {
             self.set_cut(node, peer, false);

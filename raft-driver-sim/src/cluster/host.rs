@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use raft_core::NodeId;
-use raft_replica::member::{Input, Job, Lane, LinkEvent, Packet, Settings, View};
+use raft_replica::member::{Done, Input, Job, Lane, LinkEvent, Packet, Settings, View};
 
 use super::dir::SimDir;
 use crate::random::{Random, Stream};
@@ -81,6 +81,20 @@ impl Counts {
     }
 }
 
+/// An item in the queue of a lane.
+pub(super) enum LaneItem {
+    Job(Job),
+    /// The result of a job whose slow syncs have not returned yet.
+    Result(Done),
+}
+
+/// A CPU quota. Like a throttled container, the process runs only in the first part of each period.
+#[derive(Clone, Copy)]
+pub(super) struct CpuQuota {
+    pub(super) quota: Duration,
+    pub(super) period: Duration,
+}
+
 pub(super) struct Host {
     pub(super) settings: Settings,
     pub(super) dir: SimDir,
@@ -103,7 +117,10 @@ pub(super) struct Host {
     pub(super) wake: Time,
     pub(super) stalled: [bool; LANES.len()],
     pub(super) durations: [RangeInclusive<Duration>; LANES.len()],
-    jobs: [VecDeque<Job>; LANES.len()],
+    /// The time that each sync adds to a job.
+    pub(super) sync_time: Option<RangeInclusive<Duration>>,
+    pub(super) cpu_quota: Option<CpuQuota>,
+    jobs: [VecDeque<LaneItem>; LANES.len()],
     /// When the first job of each lane ends.
     ends: [Time; LANES.len()],
     random: Random,
@@ -132,6 +149,8 @@ impl Host {
             wake: NEVER,
             stalled: [false; LANES.len()],
             durations: LANES.map(|_| jobs.clone()),
+            sync_time: None,
+            cpu_quota: None,
             jobs: Default::default(),
             ends: [NEVER; LANES.len()],
             random,
@@ -154,7 +173,7 @@ impl Host {
     }
 
     /// When the next job finishes or the member's timer fires.
-    pub(super) fn due(&self) -> Time {
+    pub(super) fn due(&self, now: Time) -> Time {
         if !self.runs() {
             return NEVER;
         }
@@ -164,12 +183,26 @@ impl Host {
                 due = self.ends[lane];
             }
         }
-        due
+        match self.cpu_quota {
+            Some(_) => self.scheduled_at(due.max(now)),
+            None => due,
+        }
+    }
+
+    /// The first moment from `time` on at which the CPU quota lets the process run.
+    pub(super) fn scheduled_at(&self, time: Time) -> Time {
+        let Some(CpuQuota { quota, period }) = self.cpu_quota.filter(|_| time != NEVER) else {
+            return time;
+        };
+        match time.as_nanos() % nanos(period) {
+            elapsed if elapsed < nanos(quota) => time,
+            elapsed => time + Duration::from_nanos(nanos(period) - elapsed),
+        }
     }
 
     pub(super) fn push_job(&mut self, job: Job, now: Time) {
         let lane = job.lane() as usize;
-        self.jobs[lane].push_back(job);
+        self.jobs[lane].push_back(LaneItem::Job(job));
         if self.jobs[lane].len() == 1 {
             self.begin_job(lane, now);
         }
@@ -183,14 +216,34 @@ impl Host {
         self.ends[lane] = now + Duration::from_nanos(duration);
     }
 
-    /// Removes a job whose duration has elapsed. The caller runs it, so all its effects happen at this instant.
-    pub(super) fn pop_job(&mut self, now: Time) -> Option<Job> {
+    /// Removes an item whose time has elapsed. The caller runs a job, so all its effects happen at this instant.
+    pub(super) fn pop_job(&mut self, now: Time) -> Option<LaneItem> {
         let lane = (0..LANES.len()).find(|it| self.ends[*it] <= now && !self.stalled[*it])?;
         self.ends[lane] = NEVER;
         if self.jobs[lane].len() > 1 {
             self.begin_job(lane, now);
         }
         self.jobs[lane].pop_front()
+    }
+
+    /// Blocks a lane for the time of the syncs that its latest job has made. Returns the result if they take no time.
+    pub(super) fn wait_for_syncs(
+        &mut self,
+        lane: Lane,
+        done: Done,
+        syncs: u64,
+        now: Time,
+    ) -> Option<Done> {
+        let Some(range) = self.sync_time.as_ref().filter(|_| syncs > 0) else {
+            return Some(done);
+        };
+        let times = (0..syncs).map(|_| {
+            self.random
+                .between(nanos(*range.start()), nanos(*range.end()))
+        });
+        self.ends[lane as usize] = now + Duration::from_nanos(times.sum());
+        self.jobs[lane as usize].push_front(LaneItem::Result(done));
+        None
     }
 
     pub(super) fn has_finished(&self) -> bool {

@@ -6,14 +6,13 @@ use std::collections::BTreeMap;
 use raft_core::trace::What;
 use raft_core::{ConfigError, LogIndex, Membership, NodeId, Term};
 use raft_replica::member::{
-    Input, Job, Lane, LinkOrder, Member, Notice, Output, Packet, Reply, Settings, Start, Token,
-    View,
+    Input, Lane, LinkOrder, Member, Notice, Output, Packet, Reply, Settings, Start, Token, View,
 };
 
 use super::agreement::Agreement;
 use super::dir::SimDir;
 use super::failure::{Failure, Promise};
-use super::host::{Counts, Crash, Host, Moment, NEVER};
+use super::host::{Counts, Crash, Host, LaneItem, Moment, NEVER};
 use super::names::Names;
 use super::packets::Packets;
 use super::safety::Safety;
@@ -190,18 +189,21 @@ impl<'a> Hosts<'a> {
     }
 
     /// Advances time until a node needs a turn. Returns the node, and the job to run first if one has finished.
-    pub(super) fn next_turn(&mut self, until: Time) -> Option<(NodeId, Option<Job>)> {
+    pub(super) fn next_turn(&mut self, until: Time) -> Option<(NodeId, Option<LaneItem>)> {
         loop {
             while self.wires.woken != 0 {
                 let node = NodeId(self.wires.woken.trailing_zeros().into());
                 self.wires.woken &= self.wires.woken - 1;
-                if self.host(node).runs() {
+                let (host, now) = (&mut self.hosts[node.0 as usize], self.wires.now);
+                if host.scheduled_at(now) > now {
+                    host.wake = host.wake.min(now);
+                } else if host.runs() {
                     return Some((node, None));
                 }
             }
             let (mut due, mut first) = (self.transport.due().unwrap_or(NEVER), None);
             for (id, host) in (0..).zip(&self.hosts) {
-                let time = host.due();
+                let time = host.due(self.now());
                 if time < due {
                     due = time;
                     first = Some(NodeId(id));

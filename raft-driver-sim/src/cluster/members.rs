@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use raft_core::{ConfigError, NodeId};
 use raft_replica::member::{
-    Admin, Inline, Input, Lane, Member, MemberChange, Output, Reply, Step, Token,
+    Admin, Disk, Inline, Input, Job, Lane, Member, MemberChange, Output, Reply, Step, Token,
 };
 use raft_replica::{CommandError, Outcome, Refusal, Replica, Storage, Ticket};
 
 use super::failure::{Failure, Promise};
-use super::host::LANES;
+use super::host::{LANES, LaneItem};
 use super::hosts::{Hosts, Process};
 use super::setup::Setup;
 use crate::time::Time;
@@ -27,6 +27,8 @@ type Digest<'a, S> = Box<dyn FnMut(&Replica<S>) -> Result<u64, String> + 'a>;
 pub struct Cluster<'a, S: Storage> {
     hosts: Hosts<'a>,
     members: Vec<Option<Inline<S>>>,
+    /// The files of each member's lanes.
+    disks: Vec<Option<[Disk; LANES.len()]>>,
     open: Box<dyn FnMut(NodeId) -> S + 'a>,
     digest: Digest<'a, S>,
     outcomes: Vec<Outcome<S::Answer>>,
@@ -83,6 +85,7 @@ impl<'a, S: Storage> Cluster<'a, S> {
         let mut cluster = Cluster {
             hosts: Hosts::new(setup, seed, observer)?,
             members: (0..setup.nodes()).map(|_| None).collect(),
+            disks: (0..setup.nodes()).map(|_| None).collect(),
             open: Box::new(open),
             digest: Box::new(|replica| Ok(hash(&image_of(replica)?))),
             outcomes: Vec::new(),
@@ -106,6 +109,7 @@ impl<'a, S: Storage> Cluster<'a, S> {
         // Drop dead processes first. They must not hold files open, and this disk may have been moved from another machine.
         for id in self.node_ids().filter(|id| self.hosts.view(*id).is_none()) {
             self.members[id.0 as usize] = None;
+            self.disks[id.0 as usize] = None;
         }
         let (random, now) = (self.hosts.begin_start(node), self.local_time(node));
         let (settings, dir) = (
@@ -125,7 +129,7 @@ impl<'a, S: Storage> Cluster<'a, S> {
         });
         match opened.filter(|_| survives) {
             Some(Ok(mut member)) => {
-                LANES.into_iter().for_each(|lane| member.defer(lane));
+                self.disks[node.0 as usize] = Some(LANES.map(|lane| member.split_off(lane)));
                 self.hosts.started(node, member.member());
                 let replica = member.machine().replica();
                 if replica.has_begun() {
@@ -155,28 +159,68 @@ impl<'a, S: Storage> Cluster<'a, S> {
     /// Runs the next member's turn, and returns its node id. Returns `None` when the time has reached `until`.
     pub fn step(&mut self, until: Time) -> Result<Option<NodeId>, Failure> {
         self.outcomes.clear();
-        let (node, mut job) = self
-            .hosts
-            .next_turn(until)
-            .map_or((None, None), |(node, job)| (Some(node), job));
-        self.last_lane = job.as_ref().map(|job| job.lane());
-        if let Some(node) = node
-            && let Some(member) = &mut self.members[node.0 as usize]
-        {
-            let lane = self.last_lane;
-            let before = comparable_at(member.machine().replica());
-            let mut run =
-                || self.outcomes = job.take().map(|job| member.run(job)).unwrap_or_default();
-            if lane.is_none() || self.hosts.survives(node, lane, &mut run) {
-                let replica = member.machine().replica();
-                if comparable_at(replica).is_some_and(|position| Some(position) != before) {
-                    self.hosts
-                        .compare(replica.applied().index, (self.digest)(replica), false);
+        self.last_lane = None;
+        let turn = self.hosts.next_turn(until);
+        let node = turn.as_ref().map(|(node, _)| *node);
+        if let Some((node, item)) = turn {
+            let survives = match item {
+                Some(LaneItem::Job(job)) if job.lane() == Lane::Apply => self.apply(node, job),
+                Some(LaneItem::Job(job)) => self.run_on_disk(node, job),
+                Some(LaneItem::Result(done)) => {
+                    self.process(node).handle(Input::Done(done));
+                    true
                 }
+                None => true,
+            };
+            if let Some(member) = self.members[node.0 as usize].as_mut().filter(|_| survives) {
                 self.hosts.turn(node, member);
             }
         }
         self.hosts.failure.take().map_or(Ok(node), Err)
+    }
+
+    fn process(&mut self, node: NodeId) -> &mut Inline<S> {
+        self.members[node.0 as usize]
+            .as_mut()
+            .expect("only a running member has jobs")
+    }
+
+    /// Runs a job of the state machine, and compares the new state. Returns whether the process survived.
+    fn apply(&mut self, node: NodeId, job: Job) -> bool {
+        self.last_lane = Some(Lane::Apply);
+        let member = self.members[node.0 as usize]
+            .as_mut()
+            .expect("only a running member has jobs");
+        let (before, mut job) = (comparable_at(member.machine().replica()), Some(job));
+        let mut run = || self.outcomes = job.take().map(|job| member.run(job)).unwrap_or_default();
+        let survives = self.hosts.survives(node, self.last_lane, &mut run);
+        let replica = member.machine().replica();
+        if survives && comparable_at(replica).is_some_and(|position| Some(position) != before) {
+            self.hosts
+                .compare(replica.applied().index, (self.digest)(replica), false);
+        }
+        survives
+    }
+
+    /// Runs a job on the files. Returns whether the process survived.
+    fn run_on_disk(&mut self, node: NodeId, job: Job) -> bool {
+        let (lane, syncs_before, now) = (job.lane(), self.disk(node).syncs(), self.now());
+        self.last_lane = Some(lane);
+        let disks = self.disks[node.0 as usize]
+            .as_mut()
+            .expect("only a running member has jobs");
+        let (mut job, mut done) = (Some(job), None);
+        let mut run = || done = job.take().map(|job| disks[lane as usize].run(job));
+        if !self.hosts.survives(node, Some(lane), &mut run) {
+            return false;
+        }
+        let syncs = self.disk(node).syncs() - syncs_before;
+        if let Some(done) =
+            done.and_then(|done| self.host_mut(node).wait_for_syncs(lane, done, syncs, now))
+        {
+            self.process(node).handle(Input::Done(done));
+        }
+        true
     }
 
     /// The outcomes of the entries that the latest step has applied.
