@@ -2,7 +2,7 @@
 //!
 //! No wakeup may be lost: a command that is queued after the node last checked its queue must prevent or interrupt its sleep.
 
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::mpsc::{Sender, SyncSender};
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -69,6 +69,8 @@ impl Wakeup {
 pub(crate) struct Requests {
     commands: Sender<Command>,
     pub(crate) wakeup: Arc<Wakeup>,
+    /// Whether a shutdown was requested. The node's thread may be slow to notice, and no command must be accepted meanwhile.
+    pub(crate) is_stopping: Arc<AtomicBool>,
 }
 
 impl Requests {
@@ -78,7 +80,11 @@ impl Requests {
             state: AWAKE.into(),
             node: OnceLock::new(),
         });
-        Requests { commands, wakeup }
+        Requests {
+            commands,
+            wakeup,
+            is_stopping: Arc::default(),
+        }
     }
 
     pub(crate) fn send(&self, command: Command) -> Result<(), Stopped> {

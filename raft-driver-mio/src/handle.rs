@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 
@@ -300,14 +301,22 @@ impl Handle {
     /// Stops the node gracefully. Use [`join`](Handle::join) to wait until it has stopped.
     ///
     /// A leader gives up its lease immediately and transfers leadership; `work` determines whether the successor may start its own work
-    /// without delay. The node then waits at most one election timeout for the successor to be elected. A follower, or a leader without a
-    /// possible successor, stops immediately.
+    /// without delay. The node then waits at most one election timeout for the successor to be elected.
+    ///
+    /// A node with a state machine rejects new commands with [`Stopped`](raft_replica::Refusal::Stopped), so they can be retried on another
+    /// member. It waits up to ten election timeouts for the results of the commands that it has already accepted. A leader without a
+    /// possible successor keeps its lease until then.
     pub fn shutdown(&self, work: Work) {
+        self.inner
+            .requests
+            .is_stopping
+            .store(true, Ordering::SeqCst);
         // A node that has stopped needs no command.
         let _ = self.send(Admin::ShutDown(work).into());
     }
 
-    /// Stops the node as a crash would, without transferring leadership.
+    /// Stops the node as a crash would, without transferring leadership or finishing commands. The state machine completes the entry that
+    /// it is applying and saves its state, and leaves later entries to the next start.
     pub fn abort(&self) {
         let _ = self.send(Admin::Abort.into());
     }

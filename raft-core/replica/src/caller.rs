@@ -68,6 +68,17 @@ pub struct Caller<S: StateMachine> {
     predecessors: Option<Vec<SessionId>>,
     /// Set once the caller has stopped: the reason with which it rejects all commands.
     stop_reason: Option<Refusal>,
+    intake: Intake,
+}
+
+/// The stages of an orderly stop.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Intake {
+    Open,
+    /// New commands are rejected, and the member waits for the results of the earlier ones.
+    Draining,
+    /// The member has been told that it need not wait any longer.
+    Drained,
 }
 
 #[derive(Clone, Copy)]
@@ -108,24 +119,32 @@ impl<S: StateMachine> Caller<S> {
             has_cached_results: false,
             predecessors: None,
             stop_reason: None,
+            intake: Intake::Open,
         }
     }
 
     /// Whether less than 16 MiB of commands are pending. Otherwise, apply backpressure: submit a command only if its client blocks on the
     /// result, and [`withdraw`](Caller::withdraw) it if that client goes away.
     pub fn has_room(&self) -> bool {
-        self.stop_reason.is_some() || self.session.waiting_bytes() < MAX_PENDING_BYTES
+        self.refusal().is_some() || self.session.waiting_bytes() < MAX_PENDING_BYTES
+    }
+
+    /// Why no further command is accepted.
+    fn refusal(&self) -> Option<Refusal> {
+        let is_closed = self.intake != Intake::Open;
+        self.stop_reason.or(is_closed.then_some(Refusal::Stopped))
     }
 
     /// Queues a command, and returns the ticket for its result.
     ///
     /// # Errors
     ///
-    /// [`Refusal::TooLarge`], [`Refusal::Full`], or the reason that was passed to [`stop`](Caller::stop).
+    /// [`Refusal::TooLarge`], [`Refusal::Full`], [`Refusal::Stopped`] during an orderly stop, or the reason that was passed to
+    /// [`stop`](Caller::stop).
     pub fn submit(&mut self, command: Prepared<S>, now: Duration) -> Result<Ticket, Refusal> {
         let size = command.size();
         let limit = MAX_COMMAND;
-        match self.stop_reason {
+        match self.refusal() {
             Some(refusal) => return Err(refusal),
             None if now < self.full_until && !command.shrinks => return Err(Refusal::Full),
             None if size > limit => return Err(Refusal::TooLarge { size, limit }),
@@ -344,6 +363,24 @@ impl<S: StateMachine> Caller<S> {
     pub fn disk_is_full(&mut self, now: Duration) {
         self.full_until = now + FULL_DISK_BACKOFF;
         self.release_results();
+    }
+
+    /// Begins an orderly stop: rejects new commands, and keeps retrying the pending ones.
+    pub(crate) fn drain(&mut self) {
+        if self.intake == Intake::Open {
+            self.intake = Intake::Draining;
+        }
+    }
+
+    /// Returns true once, when an orderly stop has no command left to wait for. A command that needs a newer version does not count: it
+    /// was never sent, and the upgrade may take days.
+    pub(crate) fn finish_drain(&mut self) -> bool {
+        let has_finished = self.intake == Intake::Draining
+            && (self.stop_reason.is_some() || !self.session.expects_results());
+        if has_finished {
+            self.intake = Intake::Drained;
+        }
+        has_finished
     }
 
     /// Rejects all further commands with this reason. From then on, [`answer`](Caller::answer) returns a result for every ticket.

@@ -44,7 +44,7 @@ pub enum Refusal {
     /// The disk of this member or of the leader is full.
     #[error("the disk of this member or of the leader is full: free it")]
     Full,
-    /// This member has stopped.
+    /// This member has stopped, or is stopping. Use another one.
     #[error("this member has stopped")]
     Stopped,
     /// This node has been removed from the cluster.

@@ -98,6 +98,12 @@ impl<S: StateMachine> Session<S> {
         self.waiting.first().map(Ticket)
     }
 
+    /// Whether a pending command can get its result without a version upgrade.
+    pub(crate) fn expects_results(&self) -> bool {
+        let mut waiting = self.waiting.iter();
+        waiting.any(|(_, waiting)| waiting.command.needs <= self.version)
+    }
+
     /// The total size of the pending commands, in bytes. The driver should limit it.
     pub fn waiting_bytes(&self) -> usize {
         self.bytes

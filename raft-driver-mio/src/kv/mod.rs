@@ -29,7 +29,8 @@ pub const CONNECTIONS: usize = 10_000;
 /// File descriptors reserved for the log and the network.
 const RESERVED_FILES: u64 = 200;
 
-/// A running server. It stops when it is dropped, or when its member stops.
+/// A running server. It stops when it is dropped, or when its member stops. It first replies to the requests that it has received, which
+/// takes at most a second.
 #[derive(Debug)]
 #[must_use = "the server stops when it is dropped"]
 pub struct Server {

@@ -111,7 +111,7 @@ impl Sockets {
         let (mut events, started) = (Events::with_capacity(1024), Instant::now());
         let (mut wait, mut next_refresh, mut has_stopped) = (Duration::ZERO, started, false);
         info!(event = "kv_ready", node = self.member.store.id().0, listen = %self.address);
-        while !has_stopped && !self.signal.is_stopping.load(Ordering::SeqCst) {
+        while !self.service.has_shut_down() {
             match self.poll.poll(&mut events, Some(wait)) {
                 Err(error) if error.kind() != ErrorKind::Interrupted => {
                     return warn!(event = "kv_failed", %error);
@@ -123,7 +123,7 @@ impl Sockets {
                 // before the flag was cleared.
                 apply();
                 self.signal.is_woken.store(false, Ordering::SeqCst);
-                has_stopped = !apply();
+                has_stopped |= !apply();
             }
             let mut may_accept = next_refresh <= Instant::now();
             if may_accept {
@@ -144,8 +144,12 @@ impl Sockets {
                     }
                 }
             }
-            // Check before the turn, so that the final turn can notify the clients.
-            has_stopped |= self.member.has_stopped();
+            has_stopped |=
+                self.member.has_stopped() || self.signal.is_stopping.load(Ordering::SeqCst);
+            if has_stopped {
+                self.service.shut_down(started.elapsed());
+                may_accept = false;
+            }
             let unix = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
             wait = self
                 .service

@@ -89,6 +89,9 @@ impl<S: StateMachine> Calls<S> {
         if self.is_removed.load(Ordering::SeqCst) {
             return Err(Refusal::Removed);
         }
+        if self.requests.is_stopping.load(Ordering::SeqCst) {
+            return Err(Refusal::Stopped);
+        }
         self.change(|state, now| {
             let had_capacity = state.caller.has_room();
             if !had_capacity && !waits {

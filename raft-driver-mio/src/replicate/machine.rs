@@ -266,6 +266,11 @@ where
                 self.shared.calls.reject_as_removed();
                 self.shared.send_order(Order::Notify(News::Removed));
             }
+            // The state machine's thread may have a backlog, for which a member without pending commands need not wait.
+            Notice::Caller(news @ News::Stopping) => {
+                let calls = &self.shared.calls;
+                calls.with(|caller, now| news.pass_to(caller, now));
+            }
             Notice::Caller(news) => _ = self.shared.send_order(Order::Notify(news)),
             _ => {}
         }

@@ -289,3 +289,34 @@ fn watches_and_subscriptions_end_on_a_removed_member() {
     }
     assert_eq!(subscriber.response(), "");
 }
+
+#[test]
+fn a_client_of_a_member_that_shuts_down_learns_the_result_of_every_write_that_ran() {
+    let (_cluster, members) = three();
+    let (store, server) = &members[0];
+    let mut clients = [(); 8].map(|()| Client::of(server));
+    let count = |client: &mut Client| {
+        let mut count = 0;
+        loop {
+            let mut line = String::new();
+            // The connection may be closed, or reset.
+            let _ = client.0.get_mut().write_all(b"INCR n\r\n");
+            let _ = client.0.read_line(&mut line);
+            if line.is_empty() || line.starts_with("-TRYAGAIN") {
+                return count;
+            }
+            assert!(line.starts_with(':'), "{line}");
+            count += 1;
+        }
+    };
+    let mut other = Client::of(&members[1].1);
+    let acknowledged: u64 = std::thread::scope(|scope| {
+        let threads = clients.each_mut().map(|it| scope.spawn(|| count(it)));
+        wait_until("some writes", || {
+            other.ask("GET n").parse().unwrap_or(0) > 50
+        });
+        store.shutdown(raft_driver_mio::Work::Ended);
+        threads.map(|it| it.join().expect("a count")).iter().sum()
+    });
+    assert_eq!(other.ask("GET n"), acknowledged.to_string());
+}

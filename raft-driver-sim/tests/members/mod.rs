@@ -6,6 +6,7 @@ mod healing;
 mod helpers;
 mod limits;
 mod outages;
+mod stops;
 mod transfers;
 
 use raft_driver_sim::cluster::Promise;

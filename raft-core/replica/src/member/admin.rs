@@ -29,10 +29,14 @@ pub enum Admin {
     SetAddresses(BTreeMap<NodeId, String>),
     /// Replace [`Settings::last_log`](super::Settings::last_log).
     SetLastLog(LogPosition),
-    /// Stop, after a leadership transfer if this member leads.
+    /// Stop in an orderly way. A leader transfers leadership. The [`Caller`](crate::Caller) rejects new commands, and the member waits up
+    /// to ten election timeouts for the results of the earlier ones.
     ShutDown(Work),
-    /// Stop without a leadership transfer.
+    /// Stop without a leadership transfer, and without waiting for commands.
     Abort,
+    /// The caller has finished its commands after [`News::Stopping`](super::News::Stopping).
+    /// [`Input::from_caller`](super::Input::from_caller) produces this.
+    Drained,
 }
 
 /// The reply to an [`Admin`] request.

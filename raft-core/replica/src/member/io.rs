@@ -48,8 +48,12 @@ pub enum Input {
 pub struct Checked(pub(crate) Bytes);
 
 impl Input {
-    /// The next [request](Caller::request) of this member's own caller. In this form, a leader need not read it again.
+    /// The next [request](Caller::request) of this member's own caller. In this form, a leader need not read it again. During
+    /// an orderly stop, the last input is [`Admin::Drained`].
     pub fn from_caller<S: StateMachine>(caller: &mut Caller<S>, now: Duration) -> Option<Input> {
+        if caller.finish_drain() {
+            return Some(Input::Admin(Token::default(), Admin::Drained));
+        }
         let request = caller.request(now)?.into();
         Some(match caller.has_checked() {
             true => Input::Checked(Checked(request)),
@@ -79,7 +83,7 @@ pub enum Output {
     Notice(Notice),
     /// Wait for an input, but no longer than this.
     Wait(Duration),
-    /// Let the jobs finish, and drop the member.
+    /// Let the jobs finish, and drop the member. The state machine skips the entries that it has not applied yet.
     Stop(Result<(), Failure>),
 }
 
@@ -120,6 +124,8 @@ pub enum News {
     Removed,
     /// This member leads, and the state's [alarm](StateMachine::alarm) is due at this time of the cluster.
     Alarm(Duration),
+    /// An [orderly stop](Admin::ShutDown) has begun.
+    Stopping,
 }
 
 impl News {
@@ -130,6 +136,7 @@ impl News {
             News::Alarm(time) => caller.ring(time, now),
             News::Repeat => caller.repeat(),
             News::Full => caller.disk_is_full(now),
+            News::Stopping => caller.drain(),
             News::Removed => caller.stop(Refusal::Removed),
         }
     }

@@ -270,3 +270,35 @@ fn a_raise_is_not_proposed_while_a_member_is_old() {
     server.send(&["RAFT RAISE 9", "SET a 1"]);
     assert_eq!(server.host.proposed, [1]);
 }
+
+#[test]
+fn a_shutdown_replies_to_every_request_before_it_closes_the_connection() {
+    let mut server = Server::new(true);
+    server.send(&["XREAD BLOCK 0 STREAMS changes:k $", "PING"]);
+    server.host.has_leader = false;
+    server.send(&["INCR a\nGET a\nINCR a"]);
+    server.output(1);
+    // The driver has not reported this request yet.
+    server.sockets[&1].0.borrow_mut().0.extend(b"INCR b\n");
+    server.service.shut_down(server.now);
+    server.pass(SECOND / 2);
+    let is_open = |id| Rc::strong_count(&server.sockets[&id].0) > 1;
+    assert_eq!([0, 1, 2].map(is_open), [false, false, true]);
+    for id in [0, 1] {
+        assert!(server.output(id).starts_with("-TRYAGAIN"));
+    }
+    server.host.has_leader = true;
+    server.pass(Duration::ZERO);
+    assert!(server.service.has_shut_down());
+    assert_eq!(server.output(2), ":1\r\n$1\r\n1\r\n:2\r\n");
+}
+
+#[test]
+fn a_shutdown_takes_at_most_a_second() {
+    let mut server = Server::new(false);
+    server.send(&["INCR a"]);
+    server.pass(SECOND / 3);
+    server.service.shut_down(server.now);
+    server.pass(SECOND);
+    assert!(server.service.has_shut_down());
+}

@@ -2,6 +2,7 @@
 
 mod backup;
 mod initial_state;
+mod slow;
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};

@@ -10,6 +10,7 @@ use raft_replica::member::Token;
 use raft_replica::{CommandError, Outcome, Ticket};
 
 use super::plan::MAX_PENDING_COMMANDS;
+use super::stops::Stop;
 use crate::cluster::{Cluster, Failure, Ledger, Promise, Receipt, Write};
 
 #[derive(Default)]
@@ -34,6 +35,7 @@ struct Client {
     commands: BTreeMap<Ticket, u64>,
     /// Each read, with the number of applied commands when it began.
     reads: VecDeque<(Token, u64)>,
+    stop: Option<Stop>,
 }
 
 struct Command {
@@ -57,6 +59,15 @@ impl Clients {
             };
         }
         client
+    }
+
+    /// The request to stop the node's current process, if there was one.
+    pub(super) fn stop(
+        &mut self,
+        cluster: &Cluster<'_, Ledger>,
+        node: NodeId,
+    ) -> &mut Option<Stop> {
+        &mut self.client(cluster, node).stop
     }
 
     pub(super) fn is_idle(&mut self, cluster: &Cluster<'_, Ledger>, node: NodeId) -> bool {
@@ -123,6 +134,7 @@ impl Clients {
         }
         while let Some((ticket, result)) = cluster.next_answer(node) {
             if let Some(id) = self.client(cluster, node).commands.remove(&ticket) {
+                self.check_stop(cluster, node, id, &result)?;
                 self.completed(node, id, result)?;
             }
         }
@@ -141,6 +153,26 @@ impl Clients {
             }
             self.reads += 1;
             self.have_read.insert(node);
+        }
+        Ok(())
+    }
+
+    /// Only a caller that stops reports an unknown outcome with a ticket. That is right if the node was removed.
+    fn check_stop(
+        &mut self,
+        cluster: &Cluster<'_, Ledger>,
+        node: NodeId,
+        id: u64,
+        result: &Result<Receipt, CommandError>,
+    ) -> Result<(), Broken> {
+        if matches!(result, Err(CommandError::Unknown(Some(_))))
+            && self
+                .stop(cluster, node)
+                .is_some_and(|it| it.must_wait(cluster, node))
+            && cluster.view(node).is_some_and(|view| !view.removed)
+        {
+            let text = format!("the orderly stop of node {node} has left command {id} in doubt");
+            return Err((Promise::Answers, text));
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use raft_replica::member::Admin;
 
 use super::run::{CRASHES, Run};
 use super::step::{Fault, File, Network, Transfer};
+use super::stops::Stop;
 use crate::cluster::{Crash, Failure, Moment, Write};
 use crate::random::Chance;
 use crate::world::ClockRate;
@@ -82,7 +83,7 @@ impl Run<'_> {
                 _ = cluster.admin(node, Admin::HandOver(to, work))
             }
             Fault::ShutDown(work) => {
-                _ = cluster.admin(node, work.map_or(Admin::Abort, Admin::ShutDown))
+                Stop::request(self.clients.stop(cluster, node), cluster, node, work)
             }
             Fault::NoCampaigns => _ = cluster.admin(node, Admin::SetPaused(true)),
             Fault::LargeWrite => {

@@ -20,6 +20,7 @@ const QUIET_LOAD: Load = Load::Light(4);
 
 impl Run<'_> {
     pub(super) fn end_faults(&mut self) -> Result<(), Failure> {
+        self.await_stops()?;
         if self.phase == Phase::Faults && self.plan.heals() {
             self.expect_healing()?;
         }

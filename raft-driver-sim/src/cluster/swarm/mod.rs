@@ -26,6 +26,7 @@ mod run;
 mod script;
 mod shrink;
 mod step;
+mod stops;
 #[cfg(feature = "kv")]
 mod store;
 mod syntax;

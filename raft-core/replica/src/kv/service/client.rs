@@ -214,6 +214,11 @@ impl<S: Read + Write> Client<S> {
         served
     }
 
+    /// Whether the client is owed nothing: it waits for no proposal or read, and its socket has taken all replies.
+    pub(super) fn is_idle(&self) -> bool {
+        !self.is_waiting && self.connection.output().is_empty()
+    }
+
     /// Cancels the wait. Returns whether the client was waiting for a proposal or a read.
     pub(super) fn end_wait(&mut self) -> bool {
         std::mem::take(&mut self.is_waiting)

@@ -18,6 +18,7 @@ use super::connection::{Connection, Settings};
 use super::now::{Members, Now};
 use super::shared::{Load, Shared};
 use super::store::Store;
+use crate::{CommandError, Refusal};
 use batches::{Reads, Writes};
 use client::{Client, Served, Serving};
 pub use host::Host;
@@ -31,6 +32,9 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long queued clients are served before the driver polls the sockets again.
 const QUEUE_TIME_SLICE: Duration = Duration::from_millis(2);
+
+/// How long a service that shuts down waits for results, and for clients to read them.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Serves one member's store to Redis clients, without blocking on any of them.
 ///
@@ -57,6 +61,8 @@ pub struct Service<H: Host, S> {
     reported_at: Duration,
     /// Scratch space for reading from any socket.
     buffer: Vec<u8>,
+    /// Set by [`Service::shut_down`]: when the remaining connections are closed.
+    closes_at: Option<Duration>,
 }
 
 impl<H: Host, S: Read + Write> Service<H, S> {
@@ -81,6 +87,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
             reported_time: Duration::ZERO,
             reported_at: now,
             buffer: vec![0; READ_BUFFER_BYTES],
+            closes_at: None,
         }
     }
 
@@ -125,6 +132,27 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         }
     }
 
+    /// Begins to close all connections. Call this when the member has stopped, and continue the turns until the service
+    /// [has shut down](Service::has_shut_down), which takes at most a second.
+    ///
+    /// A connection is closed once each of its requests has a reply. New writes get `TRYAGAIN`. If the service were simply dropped, a
+    /// client could lose the result of a write that has run.
+    pub fn shut_down(&mut self, now: Duration) {
+        if self.closes_at.is_none() {
+            self.closes_at = Some(now + SHUTDOWN_TIMEOUT);
+            for (id, client) in &mut self.clients {
+                // A request may have arrived that the driver has not reported yet.
+                client.notice(true, false);
+                self.ready.push(*id);
+            }
+        }
+    }
+
+    /// Whether all connections have been closed after [`shut_down`](Service::shut_down).
+    pub fn has_shut_down(&self) -> bool {
+        self.closes_at.is_some() && self.clients.is_empty()
+    }
+
     /// Serves the clients. Returns how long the driver may sleep before the next turn, unless a socket becomes ready or the host has a
     /// result. `unix` is the time since the Unix epoch.
     ///
@@ -162,6 +190,11 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         if began >= self.next_sweep {
             self.sweep(host, turn);
         }
+        if self.closes_at.is_some_and(|at| at <= began) {
+            while let Some((&id, _)) = self.clients.first_key_value() {
+                self.close(host, id);
+            }
+        }
         if has_submitted && H::SHARES_THREAD {
             return Duration::ZERO;
         }
@@ -185,6 +218,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
             self.writes.deadline(),
             self.reads.deadline(),
             self.watchers.deadline(host),
+            self.closes_at.filter(|_| !self.clients.is_empty()),
         ];
         deadlines
             .into_iter()
@@ -235,7 +269,19 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         if let Some(until) = client.watches_until(self.started) {
             self.watchers.add(id, until);
         }
+        let is_closing = self.closes_at.is_some();
         match served {
+            Ok(Served::Waits) if is_closing && client.is_idle() => {
+                // A client that waits for changes gets an error first.
+                match client.connection.cut_off(Refusal::Stopped) {
+                    true => self.enqueue(id),
+                    false => self.close(host, id),
+                }
+            }
+            Ok(Served::Proposes(_)) if is_closing => {
+                client.answer(Err(CommandError::Refused(Refusal::Stopped)));
+                self.enqueue(id);
+            }
             Ok(Served::Waits) => {}
             Ok(Served::HasMore) => self.enqueue(id),
             Ok(Served::Reads) => self.reads.add(id),

@@ -2,9 +2,14 @@
 //!
 //! The state machine is the user's code, so it may fail or panic. After that no further job runs, and a state that may be half changed is
 //! never shown to a reader.
+//!
+//! A slow state machine can be minutes behind the log. So once the member has stopped, the state is saved as it is, and the remaining
+//! entries are left to the next start.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use raft_core::{LogIndex, NodeId};
@@ -29,6 +34,21 @@ pub struct Machine<S: StateMachine> {
     health: Health,
     /// False after a panic, and while a snapshot replaces a dropped state. Nobody may read the state then.
     is_intact: bool,
+    pub(crate) stop_signal: StopSignal,
+}
+
+/// Tells the state machine that its member has stopped. A job could not, because it would wait behind the backlog.
+#[derive(Clone, Default)]
+pub(crate) struct StopSignal(Arc<AtomicBool>);
+
+impl StopSignal {
+    pub(crate) fn raise(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+
+    fn is_raised(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
 }
 
 enum Health {
@@ -37,6 +57,8 @@ enum Health {
     Failing(Failure),
     /// No job runs any more: entries must not follow a snapshot that was not loaded.
     Failed,
+    /// The member has stopped, and the state is saved. No job runs any more.
+    Stopped,
 }
 
 /// The results of a job for the member's [`Caller`]. Give them to [`Machine::tell`].
@@ -57,6 +79,7 @@ impl<S: Storage> Machine<S> {
             members: Vec::new(),
             health: Health::Running,
             is_intact: true,
+            stop_signal: StopSignal::default(),
         }
     }
 
@@ -84,7 +107,7 @@ impl<S: Storage> Machine<S> {
     ///
     /// The state machine has stopped, does not save, or has an error of its files. A failed save also stops the member.
     pub fn image(&mut self) -> io::Result<WriteImage> {
-        if !matches!(self.health, Health::Running) {
+        if !matches!(self.health, Health::Running | Health::Stopped) {
             return Err(io::Error::other(Refusal::Stopped));
         }
         if self.replica.has_unsaved_commands()
@@ -123,13 +146,20 @@ impl<S: Storage> Machine<S> {
             }
             _ => return (Done::wrong_lane(), outcomes),
         };
+        let (task, next) = match self.stop_signal.is_raised() {
+            true => (ApplyTask::Save, Health::Stopped),
+            false => (task, Health::Running),
+        };
         let result = match std::mem::replace(&mut self.health, Health::Failed) {
             Health::Running => self.guarded(|it| it.carry_out(task, &mut outcomes)),
             Health::Failing(failure) => Err(failure),
-            Health::Failed => return (Done(Finished::Nothing), outcomes),
+            ended @ (Health::Failed | Health::Stopped) => {
+                self.health = ended;
+                return (Done(Finished::Nothing), outcomes);
+            }
         };
         if result.is_ok() {
-            self.health = Health::Running;
+            self.health = next;
         }
         (Done(result.unwrap_or_else(Finished::Failed)), outcomes)
     }
@@ -208,6 +238,9 @@ impl<S: Storage> Machine<S> {
         }
         let (mut bytes, alarm) = (0, self.alarm().unwrap_or(Duration::MAX));
         for (position, entry) in committed.entries {
+            if self.stop_signal.is_raised() {
+                return Ok(self.progress());
+            }
             bytes += entry.len();
             let applied = self
                 .replica
@@ -215,6 +248,7 @@ impl<S: Storage> Machine<S> {
                 .map_err(|error| self.refuse(error))?;
             applied.iter().for_each(|outcome| self.report(outcome));
             outcomes.extend(applied);
+            self.through = self.through.max(position.index);
         }
         self.through = self.through.max(committed.through);
         let progress = self.progress();

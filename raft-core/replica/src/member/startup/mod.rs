@@ -150,6 +150,7 @@ pub fn open_with_backup<S: Storage>(
     {
         return Err(Refusal::AutoWithoutPeers.into());
     }
+    machine.stop_signal = member.stop_signal.clone();
     Ok(Parts {
         member,
         files,

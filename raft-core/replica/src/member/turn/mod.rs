@@ -5,9 +5,10 @@
 //! while a vote is being written.
 //!
 //! `route.rs` delivers each input to the component that owns it, `actions.rs` carries out the actions of the core, and `inspect.rs`
-//! has the accessors and the invariants.
+//! has the accessors and the invariants. `drain.rs` delays an orderly stop until the pending commands have finished.
 
 mod actions;
+mod drain;
 mod inspect;
 mod route;
 
@@ -22,6 +23,7 @@ use super::error::{Failure, OpenError};
 use super::identity::{Admission, NewCore};
 use super::inbox::Inbox;
 use super::io::{Input, Notice, Output};
+use super::jobs::machine::StopSignal;
 use super::jobs::state_writer::StateWriter;
 use super::jobs::{Done, Finished};
 use super::leadership::LeadershipState;
@@ -33,6 +35,7 @@ use super::startup::contents::{DiskContents, LogContents, stored};
 use super::status::counters::Counters;
 use super::status::publisher::Publisher;
 use super::status::view::Tenure;
+use drain::Drain;
 
 /// Housekeeping has no timers of its own, and relies on a turn at least this often.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
@@ -47,13 +50,15 @@ pub struct Member {
     publisher: Publisher,
     /// `None` if the member only elects a leader.
     log: Option<Box<WithLog>>,
-    /// Whether the operator has paused the member, and whether its health check passes. It campaigns only if unpaused and fit.
+    /// Whether the operator has paused the member, and whether its health check passes.
     is_paused: bool,
     is_fit: bool,
     next_tick: Duration,
     /// Whether anything has happened since the latest [`Replication::serve`].
     needs_serving: bool,
+    drain: Drain,
     has_stopped: bool,
+    pub(super) stop_signal: StopSignal,
 }
 
 /// The components that only a member with a log has.
@@ -160,7 +165,9 @@ impl Member {
             is_fit: true,
             next_tick: Duration::ZERO,
             needs_serving: true,
+            drain: Drain::NotStarted,
             has_stopped: false,
+            stop_signal: StopSignal::default(),
             cx,
         };
         member.announce_peers();
@@ -225,6 +232,11 @@ impl Member {
         log.is_none_or(|log| log.admission.disk_identity().is_admitted())
     }
 
+    /// A member that is paused, unfit or about to stop votes, but does not campaign.
+    fn may_campaign(&self) -> bool {
+        !self.is_paused && self.is_fit && self.drain == Drain::NotStarted
+    }
+
     fn replication(&self) -> Option<&Replication> {
         self.log.as_ref().map(|log| &log.replication)
     }
@@ -275,7 +287,8 @@ impl Member {
             Phase::Running => [
                 handshakes,
                 self.cx.node.deadlines().earliest(),
-                self.leadership.deadline(),
+                // The deadline of a transfer may have passed while the member still waits for its commands.
+                self.drain.deadline().or(self.leadership.deadline()),
                 self.replication().and_then(Replication::deadline),
             ],
             // Only an input ends the other phases.
@@ -309,7 +322,8 @@ impl Member {
         for (token, reply) in self.leadership.take_replies() {
             self.cx.notify(Notice::Reply(token, reply));
         }
-        if self.leadership.has_ended(&self.cx) {
+        self.drain.expire(&self.cx);
+        if self.drain == Drain::Finished && self.leadership.has_ended(&self.cx) {
             self.stop(Ok(()));
         }
         self.has_stopped
@@ -398,6 +412,7 @@ impl Member {
 
     /// Starts over with an empty log, after a bootstrap or after the disk was given up.
     fn replace_core(&mut self, new: Option<NewCore>) {
+        let may_campaign = self.may_campaign();
         let (Some(NewCore(initial_members)), Some(log)) = (new, &mut self.log) else {
             return;
         };
@@ -415,7 +430,7 @@ impl Member {
         }
         log.replication
             .start_over(cx, empty, log.admission.random.next());
-        if self.is_paused || !self.is_fit {
+        if !may_campaign {
             cx.step(Event::Pause);
         }
         self.publisher.start_over(cx, &self.leadership);
@@ -450,6 +465,7 @@ impl Member {
 
     fn stop(&mut self, result: Result<(), Failure>) {
         self.has_stopped = true;
+        self.stop_signal.raise();
         self.publisher.stop(&mut self.cx);
         if self.is_admitted()
             && let Some(log) = &mut self.log

@@ -3,6 +3,7 @@
 use raft_core::{Action, Event, Message, NodeId, Report};
 use tracing::info;
 
+use super::drain::Drain;
 use super::{Member, Phase};
 use crate::files::StoreError;
 use crate::member::admin::{Admin, Reply, Step, Token};
@@ -183,20 +184,37 @@ impl Member {
                 self.announce_peers();
             }
             Admin::SetLastLog(position) => _ = cx.step(Event::LogTailMoved(position)),
-            Admin::ShutDown(work) => leadership.shut_down(cx, work),
-            Admin::Abort => leadership.end_now(),
+            Admin::ShutDown(work) => {
+                leadership.shut_down(cx, work);
+                self.start_drain();
+            }
+            Admin::Drained => self.drain = Drain::Finished,
+            Admin::Abort => {
+                leadership.end_now();
+                self.drain = Drain::Finished;
+            }
         }
     }
 
-    /// A member that is paused or unfit votes, but does not campaign.
+    fn start_drain(&mut self) {
+        match (self.drain, &self.log) {
+            (Drain::NotStarted, Some(_)) => {
+                self.drain.start(&mut self.cx);
+                self.cx.step(Event::Pause);
+            }
+            (Drain::NotStarted, None) => self.drain = Drain::Finished,
+            (Drain::Waiting { .. } | Drain::Finished, _) => {}
+        }
+    }
+
     fn set_candidacy(&mut self, paused: bool, fit: bool) {
         self.is_paused = paused;
         self.is_fit = fit;
         info!(event = "held", node = self.cx.id.0, paused, unfit = !fit);
-        self.cx.step(if paused || !fit {
-            Event::Pause
-        } else {
+        self.cx.step(if self.may_campaign() {
             Event::Resume
+        } else {
+            Event::Pause
         });
     }
 }

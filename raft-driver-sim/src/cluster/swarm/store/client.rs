@@ -10,7 +10,7 @@ use super::servers::{Servers, Socket};
 use crate::cluster::{Cluster, Promise};
 
 pub(super) struct Client {
-    node: NodeId,
+    pub(super) node: NodeId,
     socket: Option<Socket>,
     waiting: VecDeque<(Request, Age)>,
 }
@@ -46,11 +46,13 @@ impl Client {
         }
     }
 
+    /// Returns whether a request has ended with an unknown outcome.
     pub(super) fn observe(
         &mut self,
         history: &mut History,
         age: Age,
-    ) -> Result<(), (Promise, String)> {
+    ) -> Result<bool, (Promise, String)> {
+        let mut is_in_doubt = false;
         let bytes = self
             .socket
             .as_ref()
@@ -67,15 +69,17 @@ impl Client {
                     )
                 };
                 let (request, called) = self.waiting.pop_front().ok_or_else(unasked)?;
+                is_in_doubt |= matches!(reply, Reply::Unknown);
                 history.add(&request, called, reply, age)?;
             }
         }
         if self.socket.take_if(|socket| socket.is_closed()).is_some() {
+            is_in_doubt |= self.is_waiting();
             for (request, called) in self.waiting.drain(..) {
                 history.add(&request, called, Reply::Unknown, age)?;
             }
         }
-        Ok(())
+        Ok(is_in_doubt)
     }
 }
 

@@ -5,6 +5,7 @@ mod history;
 mod servers;
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use raft_core::NodeId;
@@ -13,6 +14,7 @@ use raft_replica::member::{Admin, Work};
 
 use super::dice::Dice;
 use super::run::CRASHES;
+use super::stops::Stop;
 use super::totals::Totals;
 use crate::cluster::{Cluster, Failure, Promise, Setup};
 use crate::settings::Conditions;
@@ -112,6 +114,8 @@ struct Run<'a> {
     /// If false, clients only acquire a lock and poll it, so no writes advance the cluster time.
     is_busy: bool,
     isolated: Option<NodeId>,
+    /// The latest orderly stop of each node, unless a crash has interrupted it.
+    stops: BTreeMap<NodeId, Option<Stop>>,
     age: Age,
     notes: Vec<(u64, String)>,
     totals: Totals,
@@ -143,6 +147,7 @@ impl<'a> Run<'a> {
             dice,
             is_busy,
             isolated: None,
+            stops: BTreeMap::new(),
             age: Age::default(),
             notes: vec![(
                 0,
@@ -223,11 +228,20 @@ impl<'a> Run<'a> {
         *self.totals.faults.entry(format!("{fault:?}")).or_default() += 1;
         match fault {
             Fault::HandOver => _ = cluster.admin(node, Admin::Transfer(None)),
-            Fault::ShutDown => _ = cluster.admin(node, Admin::ShutDown(Work::Ended)),
-            Fault::Crash | Fault::Restart => cluster.crash(node, dice.pick(&CRASHES)),
-            Fault::RestartOfAll => cluster
-                .node_ids()
-                .for_each(|node| cluster.crash(node, dice.pick(&CRASHES))),
+            Fault::ShutDown => {
+                let latest = self.stops.entry(node).or_default();
+                Stop::request(latest, cluster, node, Some(Work::Ended));
+            }
+            Fault::Crash | Fault::Restart => {
+                self.stops.remove(&node);
+                cluster.crash(node, dice.pick(&CRASHES));
+            }
+            Fault::RestartOfAll => {
+                self.stops.clear();
+                for node in cluster.node_ids() {
+                    cluster.crash(node, dice.pick(&CRASHES));
+                }
+            }
             Fault::Pause => cluster.set_paused(node, true),
             Fault::Isolation => cluster.partition(&[*self.isolated.insert(node)]),
         }
@@ -315,7 +329,15 @@ impl<'a> Run<'a> {
             self.age.leaders = self.cluster.leaders().len() as u32;
             for client in &mut self.clients {
                 let observed = client.observe(&mut self.history, self.age);
-                observed.map_err(|(invariant, text)| self.cluster.broken(invariant, text))?;
+                let (cluster, node) = (&self.cluster, client.node);
+                if observed.map_err(|(invariant, text)| cluster.broken(invariant, text))?
+                    && let Some(Some(stop)) = self.stops.get(&node)
+                    && stop.must_wait(cluster, node)
+                {
+                    let text =
+                        format!("the orderly stop of node {node} has left a request in doubt");
+                    return Err(cluster.broken(Promise::Answers, text));
+                }
             }
         }
         Ok(())

@@ -69,7 +69,9 @@ pub(super) struct Servers {
 
 impl Servers {
     pub(super) fn connect(&mut self, cluster: &Cluster<'_, Store>, node: NodeId) -> Option<Socket> {
-        cluster.view(node)?;
+        cluster
+            .view(node)
+            .filter(|_| !cluster.host(node).is_stopping)?;
         let server = self.running.entry(node).or_insert_with(|| Server {
             service: Service::new(Settings::default(), usize::MAX, cluster.local_time(node)),
             start: cluster.counts(node).starts,
@@ -113,7 +115,11 @@ impl Servers {
         for (&node, server) in &mut self.running {
             let member_has_run = stepped == Some(node) && !core::mem::take(&mut server.has_woken);
             let (now, local) = (cluster.now(), cluster.local_time(node));
-            if (member_has_run || server.due <= now)
+            let is_stopping = cluster.host(node).is_stopping && !server.service.has_shut_down();
+            if is_stopping {
+                server.service.shut_down(local);
+            }
+            if (member_has_run || is_stopping || server.due <= now)
                 && let Some(member) = cluster.member_mut(node)
             {
                 // The wall clocks of the machines differ by minutes.

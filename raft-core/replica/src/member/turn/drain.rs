@@ -1,0 +1,50 @@
+//! Delays an orderly stop until the commands of this member's own clients have their results.
+//!
+//! A command that was sent to the leader may commit whether or not this member stays. If the member stopped at once, its client could not
+//! tell, and could not safely retry. So the [`Caller`](crate::Caller) first rejects new commands, and reports when it has no others left.
+//! Without a majority that never happens, so the wait has a deadline.
+
+use std::time::Duration;
+
+use tracing::warn;
+
+use crate::member::context::Context;
+use crate::member::io::{News, Notice};
+
+/// The longest wait, in election timeouts. It leaves time to replace a leader that fails meanwhile.
+const DRAIN_TIMEOUTS: u32 = 10;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Drain {
+    /// No stop was requested.
+    NotStarted,
+    Waiting {
+        deadline: Duration,
+    },
+    /// The member may stop.
+    Finished,
+}
+
+impl Drain {
+    pub(super) fn start(&mut self, cx: &mut Context) {
+        *self = Drain::Waiting {
+            deadline: cx.now + cx.election_timeout() * DRAIN_TIMEOUTS,
+        };
+        cx.notify(Notice::Caller(News::Stopping));
+    }
+
+    pub(super) fn deadline(self) -> Option<Duration> {
+        match self {
+            Drain::Waiting { deadline } => Some(deadline),
+            Drain::NotStarted | Drain::Finished => None,
+        }
+    }
+
+    pub(super) fn expire(&mut self, cx: &Context) {
+        if self.deadline().is_some_and(|deadline| deadline <= cx.now) {
+            let remedy = "stop one member at a time, and only while the others are ready";
+            warn!(event = "commands_unfinished", node = cx.id.0, remedy);
+            *self = Drain::Finished;
+        }
+    }
+}

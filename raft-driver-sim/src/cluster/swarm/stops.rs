@@ -1,0 +1,75 @@
+//! The invariants of an orderly stop: it leaves no command in doubt before its time limit, and it ends.
+
+use core::time::Duration;
+
+use raft_core::NodeId;
+use raft_replica::Storage;
+use raft_replica::member::{Admin, Work};
+
+use super::run::Run;
+use crate::cluster::{Cluster, Failure, Promise};
+
+/// How many election timeouts a member waits for its commands.
+const DRAIN_TIMEOUTS: u32 = 10;
+/// How many election timeouts the whole stop may take, including slow jobs that have already begun.
+const EXIT_TIMEOUTS: u32 = 3 * DRAIN_TIMEOUTS;
+
+/// A request to stop one process.
+#[derive(Clone, Copy)]
+pub(super) struct Stop {
+    starts: u32,
+    /// The time on the node's clock until which it must wait for its commands.
+    waits_until: Duration,
+}
+
+impl Stop {
+    /// Shuts a member down, or aborts it if there is no `work`. `latest` holds the node's latest request.
+    pub(super) fn request<S: Storage>(
+        latest: &mut Option<Stop>,
+        cluster: &mut Cluster<'_, S>,
+        node: NodeId,
+        work: Option<Work>,
+    ) {
+        cluster.admin(node, work.map_or(Admin::Abort, Admin::ShutDown));
+        let is_first = !latest.is_some_and(|it| it.is_under_way(cluster, node));
+        if cluster.host(node).runs() && (is_first || work.is_none()) {
+            let limit = cluster.host(node).settings.config.election_timeout() * DRAIN_TIMEOUTS;
+            *latest = Some(Stop {
+                starts: cluster.counts(node).starts,
+                waits_until: work.map_or(Duration::ZERO, |_| cluster.local_time(node) + limit),
+            });
+        }
+    }
+
+    pub(super) fn is_under_way<S: Storage>(self, cluster: &Cluster<'_, S>, node: NodeId) -> bool {
+        cluster.view(node).is_some() && cluster.counts(node).starts == self.starts
+    }
+
+    /// Whether it is too early for this process to give up on a command.
+    pub(super) fn must_wait<S: Storage>(self, cluster: &Cluster<'_, S>, node: NodeId) -> bool {
+        cluster.counts(node).starts == self.starts
+            && cluster.error(node).is_none()
+            && cluster.local_time(node) < self.waits_until
+    }
+}
+
+impl Run<'_> {
+    /// Waits for the members that are stopping, so that none exits during a later check.
+    pub(super) fn await_stops(&mut self) -> Result<(), Failure> {
+        for node in self.cluster.node_ids() {
+            let Some(stop) = *self.clients.stop(&self.cluster, node) else {
+                continue;
+            };
+            let end = self.cluster.now() + self.plan.timeout() * EXIT_TIMEOUTS;
+            while stop.is_under_way(&self.cluster, node) {
+                if self.cluster.now() > end {
+                    let text = format!("node {node} was told to stop, and is still running");
+                    return Err(self.cluster.broken(Promise::Runs, text));
+                }
+                self.cluster.heal(node);
+                self.pass(self.plan.timeout() / 2)?;
+            }
+        }
+        Ok(())
+    }
+}
