@@ -147,12 +147,15 @@ impl<S: StateMachine> Calls<S> {
 
     /// Fails all pending commands.
     pub(crate) fn stop(&self, reason: Refusal) {
+        let mut wakers = Vec::new();
         self.change(|state, _| {
             state.caller.stop(reason);
-            for (ticket, supplier) in state.waiting.drain() {
-                supplier.supply(state.caller.give_up(ticket));
+            for (ticket, mut supplier) in state.waiting.drain() {
+                wakers.extend(supplier.close(Some(state.caller.give_up(ticket))));
             }
         });
+        // Wake after unlocking, because a waker may poll its task at once.
+        wakers.into_iter().for_each(Waker::wake);
     }
 }
 

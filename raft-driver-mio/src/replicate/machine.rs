@@ -4,7 +4,7 @@
 
 use std::io::Read;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -17,6 +17,7 @@ use raft_replica::{Refusal, StateMachine, Storage, WriteImage};
 use rand_core::UnwrapErr;
 
 use super::calls::Calls;
+use super::lock::Lock;
 use super::readers::Readers;
 use crate::command::{Requests, Turn};
 use crate::error::StartError;
@@ -33,7 +34,7 @@ pub(crate) type SharedLoop = Box<dyn FnOnce(&mut dyn FnMut() -> bool) + Send>;
 
 /// The parts that this thread shares with callers and readers.
 pub(super) struct SharedState<S: StateMachine> {
-    machine: RwLock<Machine<S>>,
+    pub(super) machine: Lock<Machine<S>>,
     pub(super) calls: Arc<Calls<S>>,
     pub(super) readers: Arc<Readers>,
     orders: Sender<Order>,
@@ -90,7 +91,7 @@ where
         let (readers, (sender, orders)) = (Arc::new(Readers::default()), channel());
         readers.set(parts.machine.applied(), parts.machine.replica().time());
         let shared = Arc::new(SharedState {
-            machine: RwLock::new(parts.machine),
+            machine: Lock::new(parts.machine),
             calls: Arc::new(Calls::new(parts.caller, node.clone())),
             readers,
             orders: sender,
@@ -129,10 +130,6 @@ where
 }
 
 impl<S: StateMachine> SharedState<S> {
-    pub(super) fn machine(&self) -> RwLockReadGuard<'_, Machine<S>> {
-        self.machine.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn shared_loop(&self) -> MutexGuard<'_, Option<Waker>> {
         self.shared_loop
             .lock()
@@ -170,14 +167,13 @@ impl<S: Storage> SharedState<S> {
     /// Returns an image for a backup, and the index of its last entry. This blocks readers only if an on-disk state machine must save
     /// first.
     pub(super) fn image(&self) -> Result<(std::io::Result<WriteImage>, LogIndex), Refusal> {
-        let machine = self.machine();
+        let machine = self.machine.read();
         machine.state()?;
         if !machine.replica().has_unsaved_commands() {
             return Ok((machine.replica().image(), machine.applied()));
         }
         drop(machine);
-        let mut machine = self.machine.write().unwrap_or_else(PoisonError::into_inner);
-        Ok((machine.image(), machine.applied()))
+        Ok(self.machine.write(|it| (it.image(), it.applied())))
     }
 }
 
@@ -214,20 +210,14 @@ impl<S: Storage> Running<S> {
 
     fn run(&self, job: Job) {
         let shared = &self.shared;
-        let (done, outcomes) = shared
-            .machine
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .run(job);
+        let (done, outcomes) = shared.machine.write(|machine| machine.run(job));
         self.node.done(done, Turn::NodeThread);
-        let machine = shared.machine();
+        let machine = shared.machine.read();
         // Advance the applied index before delivering results, so that a caller can read its own write.
         shared
             .readers
             .set(machine.applied(), machine.replica().time());
-        shared
-            .calls
-            .deliver(|caller| machine.tell(caller, &outcomes));
+        shared.calls.deliver(machine.prepare_tell(&outcomes));
     }
 }
 

@@ -3,8 +3,8 @@
 
 mod backup;
 mod calls;
+mod lock;
 mod machine;
-
 mod promise;
 mod proposal;
 mod readers;
@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::LogIndex;
+use raft_replica::member::Machine;
 use raft_replica::{CommandError, Prepared, Refusal, Replica, StateMachine, Storage, Ticket};
 
 use crate::command::Turn;
@@ -187,8 +188,8 @@ impl<S: Storage> Replicated<S> {
         self.try_peek(look)
     }
 
-    /// The asynchronous version of [`read`](Replicated::read), for any runtime. It has no timeout, and is cancel safe. Its final poll
-    /// blocks until any `apply` in progress has returned.
+    /// The asynchronous version of [`read`](Replicated::read), for any runtime. It has no timeout, and is cancel safe. While the state
+    /// machine is busy, the future is pending. `look` runs on the thread that polls it.
     ///
     /// # Errors
     ///
@@ -197,7 +198,8 @@ impl<S: Storage> Replicated<S> {
         if !self.is_latest() {
             self.catch_up().await?;
         }
-        self.try_peek(look)
+        let look = |machine: &Machine<S>| machine.state().map(look);
+        self.shared.machine.reading(look).await
     }
 
     /// Writes the state to a file for [`restore`], and returns the index of the last entry that it covers. The backup includes every
@@ -240,7 +242,7 @@ impl<S: Storage> Replicated<S> {
         async move { applied.await.ok_or_else(|| readers.refusal()) }
     }
 
-    /// Reads this member's local state, which may be stale.
+    /// Reads this member's local state, which may be stale. This blocks while the state machine is busy.
     ///
     /// # Panics
     ///
@@ -257,12 +259,12 @@ impl<S: Storage> Replicated<S> {
     ///
     /// [`Refusal::Stopped`] if the state machine has panicked. [`join`](Handle::join) reports where.
     pub fn try_peek<T>(&self, look: impl FnOnce(&S) -> T) -> Result<T, Refusal> {
-        self.shared.machine().state().map(look)
+        self.shared.machine.read().state().map(look)
     }
 
     /// The state machine [version](StateMachine::VERSION) that all members support, as of this member's last applied entry.
     pub fn version(&self) -> u32 {
-        self.shared.machine().replica().version()
+        self.shared.machine.read().replica().version()
     }
 
     /// This member's estimate of the cluster time ([`At::time`](raft_replica::At::time)).

@@ -127,10 +127,10 @@ impl Wake for Tell {
 }
 
 /// A future that was polled once and waits.
-struct Task<'a, T>(Pin<Box<dyn Future<Output = T> + Send + 'a>>, Receiver<()>);
+pub(super) struct Task<'a, T>(Pin<Box<dyn Future<Output = T> + Send + 'a>>, Receiver<()>);
 
 impl<'a, T> Task<'a, T> {
-    fn pending(future: impl Future<Output = T> + Send + 'a) -> Self {
+    pub(super) fn pending(future: impl Future<Output = T> + Send + 'a) -> Self {
         let ((sender, woken), mut future) = (channel(), Box::pin(future));
         let waker = Waker::from(Arc::new(Tell(sender)));
         assert!(
@@ -142,7 +142,7 @@ impl<'a, T> Task<'a, T> {
         Task(future, woken)
     }
 
-    fn result(self) -> T {
+    pub(super) fn result(self) -> T {
         self.1.recv_timeout(PATIENCE).expect("a wake-up");
         block_on(self.0)
     }

@@ -179,15 +179,27 @@ impl<S: Storage> Machine<S> {
 
     /// Passes the outcomes of a job to the caller, after the member has its [`Done`]. Returns the tickets that now have a result.
     pub fn tell(&self, caller: &mut Caller<S>, outcomes: &Outcomes<S::Answer>) -> Vec<Ticket> {
-        let tickets = match outcomes.is_reloaded {
-            true => caller.reload(&self.replica),
-            false => caller.receive(&outcomes.list),
-        };
-        caller.follow(&self.replica, self.members.iter().copied());
-        if matches!(self.health, Health::Running) {
-            caller.alarm = self.replica.state().alarm();
+        self.prepare_tell(outcomes)(caller)
+    }
+
+    /// [`tell`](Machine::tell) in two steps, for a driver that keeps the caller behind a lock. Only this first step calls the state
+    /// machine, which may be slow, so take the lock afterwards.
+    pub fn prepare_tell(
+        &self,
+        outcomes: &Outcomes<S::Answer>,
+    ) -> impl FnOnce(&mut Caller<S>) -> Vec<Ticket> {
+        let alarm = matches!(self.health, Health::Running).then(|| self.replica.state().alarm());
+        move |caller| {
+            let tickets = match outcomes.is_reloaded {
+                true => caller.reload(&self.replica),
+                false => caller.receive(&outcomes.list),
+            };
+            caller.follow(&self.replica, self.members.iter().copied());
+            if let Some(alarm) = alarm {
+                caller.alarm = alarm;
+            }
+            tickets
         }
-        tickets
     }
 
     fn carry_out(
