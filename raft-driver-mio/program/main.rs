@@ -23,6 +23,7 @@ mod reaper;
 mod recover;
 mod tls;
 
+use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use ask::{leader, members, status, transfer, watch};
@@ -122,9 +123,17 @@ fn main() -> ExitCode {
 /// Prints the help or a usage error. An error exits with status 2, or with 125 for subcommands that pass through the status of another
 /// command.
 fn print_help_or_error(error: &clap::Error) -> ExitCode {
-    // This fails if the output is closed.
-    let _ = error.print();
-    match std::env::args_os().nth(1) {
+    let subcommand = std::env::args_os().nth(1);
+    let is_member = subcommand
+        .as_ref()
+        .is_some_and(|it| it == "node" || it == "exec");
+    if is_member && error.use_stderr() && !std::io::stderr().is_terminal() {
+        output::print_or_give_up(&error.to_string());
+    } else {
+        // This fails if the output is closed.
+        let _ = error.print();
+    }
+    match subcommand {
         _ if !error.use_stderr() => ExitCode::SUCCESS,
         Some(subcommand) if subcommand == "exec" || subcommand == "fence" => ExitCode::from(125),
         Some(_) | None => ExitCode::from(2),

@@ -82,7 +82,7 @@ pub(crate) fn run() -> ExitCode {
     match start_and_wait() {
         Ok(()) => ExitCode::SUCCESS,
         Err(Refusal { error, status }) => {
-            crate::output::print_error("node", error);
+            crate::output::print_last_error("node", error);
             ExitCode::from(status)
         }
     }

@@ -1,7 +1,15 @@
-//! Printing that, unlike `println!`, does not panic if the output is closed.
+//! Printing that, unlike `println!`, does not panic if the output is closed, and need not hang if it is blocked.
 
 use std::fmt::Display;
 use std::io::Write;
+use std::sync::mpsc::channel;
+use std::thread;
+use std::time::Duration;
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+
+/// How long an exit waits for standard error.
+pub(crate) const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Prints `text` to standard output. Returns false if that is closed, as after `| head`.
 pub(crate) fn print(text: impl AsRef<[u8]>) -> bool {
@@ -13,4 +21,29 @@ pub(crate) fn print(text: impl AsRef<[u8]>) -> bool {
 /// Prints an error to standard error, unless that is closed.
 pub(crate) fn print_error(subcommand: &str, error: impl Display) {
     let _ = writeln!(std::io::stderr(), "raft {subcommand}: {error}");
+}
+
+/// Like [`print_error`], for a process that must exit even if nobody reads its standard error, so that its service manager restarts it.
+pub(crate) fn print_last_error(subcommand: &str, error: impl Display) {
+    print_or_give_up(&format!("raft {subcommand}: {error}\n"));
+}
+
+/// Writes to standard error, and waits for at most [`FLUSH_TIMEOUT`]. A thread does the write, because making the descriptor non-blocking
+/// would also affect the other processes that share it.
+pub(crate) fn print_or_give_up(text: &str) {
+    let ((running, ended), copy) = (channel::<()>(), text.to_owned());
+    let write = move || {
+        let _ = std::io::stderr().write_all(copy.as_bytes());
+        drop(running);
+    };
+    if thread::Builder::new().spawn(write).is_ok() {
+        let _ = ended.recv_timeout(FLUSH_TIMEOUT);
+        return;
+    }
+    // The error may be that there are no threads left. Bypass the lock of `Stderr`, which a blocked logger holds.
+    let stderr = std::io::stderr();
+    let mut writable = [PollFd::new(&stderr, PollFlags::OUT)];
+    if poll(&mut writable, Some(&Timespec::default())) == Ok(1) {
+        let _ = rustix::io::write(&stderr, text.as_bytes());
+    }
 }

@@ -15,7 +15,7 @@ use signal_hook::iterator::Signals;
 pub(crate) fn run(subcommand: &str, failure: u8) -> ExitCode {
     reap().unwrap_or_else(|error| {
         let remedy = "start it under an init process, for example with docker run --init";
-        crate::output::print_error(
+        crate::output::print_last_error(
             subcommand,
             format!("cannot start the member from PID 1: {error}: {remedy}"),
         );

@@ -41,7 +41,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
     match Keeper::new(args).and_then(|mut keeper| keeper.serve()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            crate::output::print_error("exec", format!("keeper: {error}"));
+            crate::output::print_last_error("exec", format!("keeper: {error}"));
             ExitCode::from(FAILED)
         }
     }

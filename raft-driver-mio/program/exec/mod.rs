@@ -122,7 +122,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
             Err(Refusal { error, status }) => (error, status),
         },
     };
-    crate::output::print_error("exec", error);
+    crate::output::print_last_error("exec", error);
     ExitCode::from(status)
 }
 

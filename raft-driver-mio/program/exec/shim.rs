@@ -21,7 +21,7 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: Args) -> ExitCode {
     if let Err(error) = set_parent_process_death_signal(Some(Signal::KILL)) {
-        crate::output::print_error(
+        crate::output::print_last_error(
             "exec",
             format!("cannot set the child's parent-death signal: {error}"),
         );
@@ -35,6 +35,6 @@ pub(crate) fn run(args: Args) -> ExitCode {
         return ExitCode::from(FAILED);
     };
     let error = ExecError::new(program, Command::new(program).args(arguments).exec());
-    crate::output::print_error("exec", &error);
+    crate::output::print_last_error("exec", &error);
     ExitCode::from(error.status())
 }

@@ -1,12 +1,16 @@
 //! What `raft exec` does when its child exits.
 
 use std::fs;
-use std::process::Command;
+use std::io::Write;
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::net::UnixStream;
+use std::process::{Command, Stdio};
 
 use raft_driver_mio::control::Request;
 use serde_json::Value;
 
-use crate::common::hosts::Hosts;
+use crate::common::hosts::{Hosts, Process, raft};
 use crate::common::wait_until;
 
 fn status(program: &[&str]) -> Option<i32> {
@@ -231,4 +235,43 @@ fn the_allocator_does_not_disable_huge_pages_for_the_child() {
     let has_them = ["grep", "-q", "THP_enabled:.1", "/proc/self/status"];
     let alone = Command::new("env").args(has_them).status().expect("grep");
     assert!(!alone.success() || status(&has_them) == Some(0));
+}
+
+/// A standard error whose buffer is full, and its reading end, which is never read.
+fn blocked_log() -> (Stdio, UnixStream) {
+    let (mut writer, reader) = UnixStream::pair().expect("sockets");
+    writer.set_nonblocking(true).expect("a socket");
+    while writer.write(&[b'x'; 4096]).is_ok() {}
+    writer.set_nonblocking(false).expect("a socket");
+    (OwnedFd::from(writer).into(), reader)
+}
+
+#[test]
+fn a_blocked_log_prevents_no_exit() {
+    let hosts = Hosts::new(1);
+    // Only the kernel finds out that this file cannot be executed, after the member has become leader.
+    let script = hosts.path("script");
+    fs::write(&script, "#!/no/such/interpreter\n").expect("a file");
+    fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).expect("a file");
+    let mut failing = hosts.exec(1, &["--once"]);
+    failing.args(["--", &script]);
+    let without_state = Hosts::new(1);
+    let commands = [
+        (failing, 126..=127),
+        (raft(without_state.options(1)), 78..=78),
+        (raft(["node", "--no-such-option"]), 2..=2),
+        (raft(["exec", "--", &hosts.path("missing")]), 125..=127),
+    ];
+    let started = commands.map(|(mut command, statuses)| {
+        let (log, reader) = blocked_log();
+        let process = Process(command.stderr(log).spawn().expect("raft starts"));
+        (process, reader, statuses)
+    });
+    for (mut process, _reader, statuses) in started {
+        let status = process.wait().expect("a status");
+        assert!(
+            statuses.contains(&status),
+            "{status} is not in {statuses:?}"
+        );
+    }
 }

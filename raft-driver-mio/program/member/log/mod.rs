@@ -5,23 +5,23 @@
 
 mod line;
 
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::Write as _;
 use std::mem::take;
+use std::panic::PanicHookInfo;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
-use std::time::Duration;
 
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
+use crate::output::{FLUSH_TIMEOUT, print_or_give_up};
 use line::Style;
 
 pub(crate) use line::Format;
 
 /// The capacity of the queue, in lines.
 const QUEUE_CAPACITY: usize = 1024;
-/// Timeout for writing the last lines.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Logs all events of `level` and above from now on.
 pub(crate) fn start(level: Level, format: Format) -> std::io::Result<Log> {
@@ -37,7 +37,21 @@ pub(crate) fn start(level: Level, format: Format) -> std::io::Result<Log> {
         style,
         queue,
     });
+    std::panic::set_hook(Box::new(report_panic));
     Ok(log)
+}
+
+/// Replaces the default hook, in which a thread would hang on a blocked standard error, so that the node neither worked nor exited.
+fn report_panic(panic: &PanicHookInfo<'_>) {
+    let (thread, backtrace) = (thread::current(), Backtrace::capture());
+    let mut text = format!(
+        "thread '{}' {panic}\n",
+        thread.name().unwrap_or("<unnamed>")
+    );
+    if backtrace.status() == BacktraceStatus::Captured {
+        text += &backtrace.to_string();
+    }
+    print_or_give_up(&text);
 }
 
 /// A guard that flushes the queued lines when it is dropped.
