@@ -6,6 +6,7 @@
 //!   supervisor exits.
 //! - The *shim* asks the kernel to kill it when the keeper dies, and then executes the command, becoming the child.
 
+mod cgroup;
 mod descendants;
 mod events;
 mod exit;
@@ -17,6 +18,7 @@ mod protocol;
 mod shim;
 mod signals;
 mod supervisor;
+mod throttling;
 
 use std::ffi::OsString;
 use std::io;
@@ -63,6 +65,9 @@ Guarantee:
   machine can be: CMD runs briefly after it resumes. To be safe from that, the
   resource that CMD writes to must reject a RAFT_TERM lower than the highest
   that it has seen.
+
+Under a CPU quota, CMD runs at the lowest priority, so that this process can
+renew the lease. If the quota is at most one CPU, CMD is also bound to one CPU.
 
 How CMD stops:
   It exits:    Leadership is transferred, and another host starts CMD at once.

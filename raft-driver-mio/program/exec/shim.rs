@@ -6,7 +6,9 @@ use std::process::{Command, ExitCode};
 
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
 
+use super::cgroup::Quota;
 use super::exit::FAILED;
+use super::throttling;
 use crate::executable::ExecError;
 
 /// Executes a command that is killed when its parent dies.
@@ -34,6 +36,9 @@ pub(crate) fn run(args: Args) -> ExitCode {
     let Some((program, arguments)) = args.command.split_first() else {
         return ExitCode::from(FAILED);
     };
+    if let Some(quota) = Quota::find() {
+        throttling::restrict(&quota);
+    }
     let error = ExecError::new(program, Command::new(program).args(arguments).exec());
     crate::output::print_last_error("exec", &error);
     ExitCode::from(error.status())

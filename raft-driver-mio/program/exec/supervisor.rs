@@ -11,6 +11,7 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGKILL, SIGTERM};
 use signal_hook::iterator::Signals;
 use tracing::{error, info, warn};
 
+use super::cgroup::Quota;
 use super::descendants::Descendants;
 use super::events::{
     Event, IDLE_TIMEOUT, extend_lease, nanoseconds, report_changes, report_signals,
@@ -20,6 +21,7 @@ use super::exit::{FAILED, LEADERSHIP_LOST};
 use super::keepers::Keepers;
 use super::options::ChildOptions;
 use super::protocol::{End, Notice, Order};
+use super::throttling::Monitor;
 use crate::backoff::Backoff;
 use crate::member::background::Task;
 use crate::member::{Member, Refusal, systemd};
@@ -74,6 +76,8 @@ struct Supervisor {
     backoff: Backoff,
     reload: Task,
     transfer: Task,
+    /// `None` without a CPU quota.
+    throttling: Option<Monitor>,
     /// Whether a leadership transfer request is awaiting the node's response.
     awaits_transfer: bool,
     exit: Option<Exit>,
@@ -89,10 +93,13 @@ pub(crate) fn run(member: Member, signals: Signals, plan: Plan) -> Result<u8, Re
         log: _log,
     } = member;
     let (sender, events) = channel();
-    let transfer = start_transfer_task(&handle, &sender).map_err(|error| Refusal {
+    let no_thread = |error| Refusal {
         error: format!("a thread cannot be started: {error}"),
         status: FAILED,
-    })?;
+    };
+    let transfer = start_transfer_task(&handle, &sender).map_err(no_thread)?;
+    let throttling = Quota::find().map(|quota| Monitor::start(quota, &handle));
+    let throttling = throttling.transpose().map_err(no_thread)?;
     report_changes(&handle, &sender);
     report_signals(signals, &sender);
     let keepers = Keepers::new(plan.command, plan.options.grace, plan.descendants, sender);
@@ -110,6 +117,7 @@ pub(crate) fn run(member: Member, signals: Signals, plan: Plan) -> Result<u8, Re
         backoff: Backoff::default(),
         reload,
         transfer,
+        throttling,
         awaits_transfer: false,
         exit: None,
     };
@@ -307,6 +315,7 @@ impl Supervisor {
             let _ = self.handle.set_fit(false);
             self.request_transfer();
         } else if lost {
+            self.throttling.iter().for_each(Monitor::lease_lost);
             self.leadership_lost();
         } else if !run.stopping {
             self.exit_with(status.unwrap_or(FAILED), None);
