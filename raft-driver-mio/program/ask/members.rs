@@ -142,7 +142,9 @@ fn show(args: &MembersArgs) -> Result<u8, Failure> {
     let mut members = log.members;
     members.sort_unstable_by_key(|member| member.id);
     for member in &mut members {
-        member.lacks = lag(member.id);
+        // The peers' reports do not show a state machine that lags.
+        let unapplied = member.lacks.filter(|_| member.caught_up == Some(false));
+        member.lacks = lag(member.id).max(unapplied);
     }
     if members.is_empty() {
         let error = "this node has not joined its cluster yet: run raft add on a member";

@@ -139,6 +139,10 @@ fn describe(status: &Status, all: bool) -> String {
         text += &format!("  log: {}\n", describe_log(log));
         if let Some(sentence) = &log.waits_for {
             text += &format!("  not ready: {sentence}\n");
+        } else if let Some(own) = log.members.iter().find(|it| it.id == status.node_id)
+            && let (Some(false), Some(lag @ 1..)) = (own.caught_up, own.lacks)
+        {
+            text += &format!("  not ready: {lag} committed entries are not applied yet\n");
         }
         if let Some(cause) = log.cannot_commit {
             text += &format!("  cannot commit: {cause}: {}\n", cause.remedy());
@@ -200,9 +204,14 @@ fn describe_member(log: &LogStatus, id: NodeId) -> String {
             let joining = if member.votes { "" } else { ", joining" };
             let lag = member.lacks.filter(|lag| *lag > 0);
             let lag = lag.map(|lag| format!(", lags by {lag} entries"));
+            let behind = if member.caught_up == Some(false) {
+                ", not caught up"
+            } else {
+                ""
+            };
             let lost = log.lost.contains(&id).then_some(Cause::EntriesLost);
             let trouble = lost.or(member.trouble).map(|cause| format!(" ({cause})"));
-            joining.to_owned() + &lag.unwrap_or_default() + &trouble.unwrap_or_default()
+            joining.to_owned() + &lag.unwrap_or_default() + behind + &trouble.unwrap_or_default()
         }
     }
 }
@@ -267,6 +276,16 @@ mod tests {
                 json!({ "waits_for": "node 2" }),
                 [NO, NO],
                 "not ready: node 2",
+            ),
+            (
+                json!({ "members": [{ "id": 0, "votes": true, "lacks": 7, "caught_up": false }] }),
+                [0, 0],
+                "not ready: 7 committed entries",
+            ),
+            (
+                json!({ "members": [{ "id": 2, "votes": true, "lacks": 7, "caught_up": false }] }),
+                [0, 0],
+                "lags by 7 entries, not caught up",
             ),
             (
                 json!({ "members": second(Some("disk_full")) }),

@@ -6,6 +6,7 @@ mod healing;
 mod helpers;
 mod limits;
 mod outages;
+mod readiness;
 mod stops;
 mod transfers;
 

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use raft_core::{Message, NodeId, wire};
 
 use super::status::cause::Cause;
+use super::status::trailer;
 
 /// How a packet travels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,7 +23,7 @@ pub enum Channel {
 pub enum Packet {
     /// A message of the core without entries.
     Message(Message),
-    /// Such a message with a header that names the cluster, in at most [`MAX_DATAGRAM`](Packet::MAX_DATAGRAM) bytes.
+    /// Such a message with a header that names the cluster, and perhaps a trailer, in at most [`MAX_DATAGRAM`](Packet::MAX_DATAGRAM) bytes.
     Datagram(Bytes),
     /// A handshake, in at most [`MAX_HELLO`](Packet::MAX_HELLO) bytes and usually in under 400.
     #[doc(alias = "handshake")]
@@ -50,9 +51,7 @@ impl Packet {
     pub fn message(&self) -> Option<Message> {
         match self {
             Packet::Message(message) => Some(*message),
-            Packet::Datagram(bytes) => {
-                wire::decode(bytes.get(super::identity::header::Header::LENGTH..)?).ok()
-            }
+            Packet::Datagram(bytes) => Some(trailer::decode(bytes)?.0),
             _ => None,
         }
     }

@@ -33,7 +33,7 @@ const FROM_STATUS: [(&str, &str, &str, &str); 14] = [
 
 /// Likewise, for the fields of the log's status.
 #[rustfmt::skip]
-const FROM_LOG: [(&str, &str, &str, &str); 9] = [
+const FROM_LOG: [(&str, &str, &str, &str); 10] = [
     ("log_last_index", "", "last", "Last entry of the log."),
     ("log_commit_index", "", "commit", "Last committed entry that the node knows."),
     ("log_applied_index", "", "applied", "Last entry that the state machine has applied."),
@@ -43,6 +43,7 @@ const FROM_LOG: [(&str, &str, &str, &str); 9] = [
     ("log_fsync_seconds", "", "sync_seconds", "Time to make entries durable."),
     ("log_refused_total", "", "refused", "Requests that the leader rejected for lack of space."),
     ("log_lacks", "member", "lacks", "Entries by which a member lags."),
+    ("log_caught_up", "member", "caught_up", "Whether a member has applied the recent commits."),
 ];
 
 /// Renders all metrics. If the node's event loop does not respond, those that come from the status are omitted.

@@ -106,6 +106,7 @@ fn ready(status: Option<&Status>) -> Response {
         "leader": status.leader,
         "joined": joined,
         "lacks": lacks,
+        "caught_up": me.and_then(|me| me.caught_up),
         "term_committed": log.term_committed,
         "cannot_commit": log.cannot_commit,
         "waits_for": log.waits_for,

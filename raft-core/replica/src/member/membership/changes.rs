@@ -3,7 +3,7 @@
 //! A request names its goal, and the operator's tool repeats it until the goal is reached. Each repetition makes the leader take the next
 //! step, so no member has to remember an unfinished change across a crash or an election. A follower forwards the request.
 
-use raft_core::{Change, ChangeRefusal, Event, LogIndex, NodeId};
+use raft_core::{Change, ChangeRefusal, Event, NodeId};
 
 use super::directory::Directory;
 use super::incarnations::{Incarnation, Leaving, Origin};
@@ -18,7 +18,6 @@ use crate::member::packet::Channel;
 use crate::member::replication::frames::{Frame, Note};
 use crate::member::replication::links::Links;
 use crate::member::space::Space;
-use crate::member::status::stats::MemberStatus;
 
 /// A follower's part: it forwards requests to the leader, and keeps the latest response.
 #[derive(Default)]
@@ -311,24 +310,4 @@ fn refusal(reason: ChangeRefusal) -> Step {
         ChangeRefusal::Behind => waiting("the learner has not caught up with the log yet"),
         _ => Step::Waiting(reason.to_string()),
     }
-}
-
-/// The members, as an operator sees them.
-pub(crate) fn members(cx: &Context, directory: &Directory) -> Vec<MemberStatus> {
-    let (state, mut addresses) = (cx.state(), directory.addresses(cx));
-    let (members, last) = (state.membership(), state.last_log().index);
-    // A follower knows only its own lag, and only once its log has matched the leader's. That never happens if it has lost its disk.
-    let verified = state.log().filter(|log| log.verified() > LogIndex(0));
-    let own_lag = verified.map(|log| log.leader_commit().0.saturating_sub(log.commit().0));
-    let member = |id| MemberStatus {
-        id,
-        votes: members.voters().any(|voter| voter == id),
-        address: addresses.remove(&id),
-        trouble: None,
-        lacks: cx
-            .progress(id)
-            .map(|it| last.0.saturating_sub(it.matched.0))
-            .or(own_lag.filter(|_| id == cx.id)),
-    };
-    members.iter().map(member).collect()
 }

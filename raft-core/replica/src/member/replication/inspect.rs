@@ -5,7 +5,6 @@ use raft_core::{LogIndex, LogPosition, NodeId};
 use super::Replication;
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
-use crate::member::membership::changes;
 use crate::member::status::stats::LogStatus;
 
 impl Replication {
@@ -112,9 +111,9 @@ impl Replication {
             sync_seconds: self.log.syncs(),
             refused: self.space.rejected(),
             removed: self.is_removed(),
-            members: changes::members(cx, &self.directory),
             ..LogStatus::default()
         };
-        self.health.complete(cx, &self.space, status)
+        self.health
+            .complete(cx, &self.space, &self.directory, status)
     }
 }

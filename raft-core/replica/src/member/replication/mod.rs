@@ -409,6 +409,7 @@ impl Replication {
                 .propose(cx, &self.applier, &self.log, &mut self.space),
             false => self.requests.forward(cx, &mut self.links),
         }
+        self.health.lag.serve(cx);
     }
 
     fn usage(&mut self, cx: &Context) -> Usage {

@@ -7,8 +7,10 @@ use raft_core::{LogIndex, NodeId};
 use tracing::{info, warn};
 
 use super::cause::Cause;
-use super::stats::LogStatus;
+use super::lag::Lag;
+use super::stats::{LogStatus, MemberStatus};
 use crate::member::context::Context;
+use crate::member::membership::directory::Directory;
 use crate::member::packet::Channel;
 use crate::member::replication::frames::Note;
 use crate::member::replication::links::Links;
@@ -23,6 +25,7 @@ const REPORT_TIMEOUTS: u32 = 3;
 /// Durations grow with each tick, not with the clock, so that a process that was suspended raises no alarm.
 #[derive(Default)]
 pub(crate) struct Health {
+    pub(crate) lag: Lag,
     /// The peers that the transport cannot serve.
     blocked: BTreeMap<NodeId, Cause>,
     /// The leader's diagnosis, and when it arrived.
@@ -165,12 +168,28 @@ impl Health {
         }
     }
 
-    /// Adds the diagnoses to a status.
-    pub(crate) fn complete(&self, cx: &Context, space: &Space, mut status: LogStatus) -> LogStatus {
+    /// Adds the members and the diagnoses to a status.
+    pub(crate) fn complete(
+        &self,
+        cx: &Context,
+        space: &Space,
+        directory: &Directory,
+        mut status: LogStatus,
+    ) -> LogStatus {
         status.cannot_commit = self.diagnosis(cx, space);
         status.term_committed = is_term_committed(cx);
-        for member in &mut status.members {
-            member.trouble = self.trouble(cx, space, member.id);
+        let mut addresses = directory.addresses(cx);
+        for id in cx.state().membership().iter() {
+            let mut member = MemberStatus {
+                id,
+                votes: cx.votes(id) == Some(true),
+                address: addresses.remove(&id),
+                lacks: None,
+                caught_up: None,
+                trouble: self.trouble(cx, space, id),
+            };
+            self.lag.complete(cx, status.applied, &mut member);
+            status.members.push(member);
         }
         status
     }

@@ -4,14 +4,16 @@
 //! may act as the leader. So the [`publisher`] shows a term or a vote only when it is durable, and shows the end of a lease before any peer
 //! can learn of it.
 //!
-//! Everything else is for people: [`stats`], the log events in [`counters`], and the diagnosis in [`health`]. No decision of the member
-//! depends on these. Their names appear in logs, metrics and JSON, and are stable.
+//! Everything else is for operators: [`stats`], the log events in [`counters`], the diagnosis in [`health`], and each member's [`lag`].
+//! Safety depends on none of these. Their names appear in logs, metrics and JSON, and are stable.
 
 pub(super) mod cause;
 pub(super) mod counters;
 pub(super) mod health;
+pub(super) mod lag;
 pub(super) mod names;
 pub(super) mod publisher;
 pub(super) mod stats;
 pub(super) mod timings;
+pub(super) mod trailer;
 pub(super) mod view;

@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 use super::cause::Cause;
 use super::timings::Timings;
 
+/// A lag of this many entries is normal, because some are always in flight.
+pub(super) const FEW_ENTRIES: u64 = 100;
+
 /// Counters and sizes of a member.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
@@ -75,10 +78,12 @@ pub struct LogStatus {
 }
 
 impl LogStatus {
-    /// Whether the node with this id votes, can commit, and lags by at most 100 entries. A few are always in flight.
+    /// Whether the node with this id votes, can commit, and has [caught up](MemberStatus::caught_up). If that is unknown, it must lag by at
+    /// most 100 entries.
     pub fn is_ready(&self, id: NodeId) -> bool {
         let is_up_to_date = |it: &MemberStatus| {
-            it.id == id && it.votes && it.lacks.is_some_and(|lacks| lacks <= 100)
+            let lags_little = it.lacks.is_some_and(|lag| lag <= FEW_ENTRIES);
+            it.id == id && it.votes && it.caught_up.unwrap_or(lags_little)
         };
         self.term_committed
             && !self.removed
@@ -98,9 +103,15 @@ pub struct MemberStatus {
     pub votes: bool,
     /// Where it listens, if this node knows.
     pub address: Option<String>,
-    /// By how many entries it lags. A leader knows this for all members, and any other node only for itself.
+    /// How many entries it has yet to store or apply. A follower knows this only for itself, and a leader for the members that have
+    /// responded to it.
     #[doc(alias = "lag")]
     pub lacks: Option<u64>,
+    /// Whether it has applied everything that the leader had committed a moment ago: 0.5 s with the default timing, or 2 s if it lags by at
+    /// most 100 entries, and longer while commits are slow. A follower knows this only for itself, and a leader for the members of 0.1.2 or
+    /// later that have recently responded.
+    #[serde(default)]
+    pub caught_up: Option<bool>,
     /// Why it accepts no entries, as far as this node knows. The others may commit without it.
     #[serde(default)]
     pub trouble: Option<Cause>,

@@ -91,3 +91,124 @@ fn load_a_suspension_and_an_election_raise_no_alarm() {
         assert!(all_say(&hosts, &[1, 2, 3], None), "{step}");
     }
 }
+
+/// The lag of member `of`, and whether it has caught up, as member `at` reports them.
+fn lag(hosts: &Hosts, at: u64, of: u64) -> (Option<u64>, Option<bool>) {
+    let member = &hosts.log(at).members[of as usize - 1];
+    (member.lacks, member.caught_up)
+}
+
+fn is_ready(hosts: &Hosts, id: u64) -> bool {
+    hosts.log(id).is_ready(NodeId(id))
+}
+
+#[test]
+fn a_hung_state_machine_is_not_ready_however_little_it_lags() {
+    for id in [1, 3] {
+        let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
+        hosts.write(2, "opens a session");
+        hosts.pass(T);
+        hosts.host(id).held = Some(Lane::Apply);
+        hosts.write(2, "waits");
+        hosts.pass(3 * T);
+        assert_eq!(lag(&hosts, id, id), (Some(1), Some(true)));
+        hosts.pass(2 * T);
+        let missing = hosts.log(1).commit.0 - hosts.log(id).applied.0;
+        for at in [1, id] {
+            assert_eq!(lag(&hosts, at, id), (Some(missing), Some(false)));
+            assert!(!hosts.log(at).is_ready(NodeId(id)));
+        }
+        hosts.host(id).held = None;
+        hosts.pass(T / 2);
+        assert!(is_ready(&hosts, id) && lag(&hosts, 1, id) == (Some(0), Some(true)));
+    }
+}
+
+#[test]
+fn heartbeats_tell_a_follower_of_the_commits_that_its_stream_does_not() {
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
+    hosts.without_streams.insert(3);
+    (0..150).for_each(|_| hosts.write(1, ""));
+    hosts.pass(T);
+    let missing = hosts.log(1).commit.0 - hosts.log(3).applied.0;
+    assert_eq!(lag(&hosts, 3, 3), (Some(missing), Some(false)));
+    assert!(missing >= 150 && !is_ready(&hosts, 3) && is_ready(&hosts, 2));
+}
+
+#[test]
+fn a_restarted_member_is_not_ready_before_it_has_replayed_its_log() {
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
+    let disk = Memory::with(hosts.host(3).memory.durable());
+    hosts.start(disk, settings(3, &[1, 2, 3], Start::Restart));
+    hosts.host(3).held = Some(Lane::Apply);
+    for _ in 0..100 {
+        hosts.pass(STEP);
+        assert!(!is_ready(&hosts, 3));
+    }
+    hosts.host(3).held = None;
+    hosts.until(|hosts| is_ready(hosts, 3));
+}
+
+#[test]
+fn a_new_leader_does_not_know_the_lag_of_a_silent_member() {
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
+    hosts.ask(3, Admin::SetPaused(true));
+    hosts.cut.insert(1);
+    hosts.until(|hosts| hosts.member(2).view().tenure.is_some());
+    hosts.pass(T);
+    assert_eq!(lag(&hosts, 2, 1), (None, None));
+    assert_eq!(lag(&hosts, 2, 3), (Some(0), Some(true)));
+    hosts.cut.insert(3);
+    hosts.cut.remove(&1);
+    hosts.pass(3 * T);
+    assert_eq!(lag(&hosts, 2, 1), (Some(0), Some(true)));
+    assert_eq!(lag(&hosts, 2, 3), (Some(0), None));
+}
+
+#[test]
+fn members_without_handshakes_get_ready_without_trailers() {
+    let old = Hosts {
+        drops_handshakes: true,
+        ..Hosts::default()
+    };
+    let hosts = Hosts::bootstrap_on(old, &[1, 2, 3]);
+    assert!((1..=3).all(|id| is_ready(&hosts, id) && hosts.log(1).is_ready(NodeId(id))));
+    assert_eq!(lag(&hosts, 1, 2), (Some(0), None));
+}
+
+#[test]
+fn a_peer_with_the_handshake_of_an_older_release_gets_no_trailer_and_is_followed() {
+    use crate::member::identity::handshake::Handshake;
+    use crate::member::status::trailer::Trailer;
+
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
+    hosts.drops_handshakes = true;
+    hosts.pass(T);
+    for (from, to) in [(1, 3), (3, 1)] {
+        let handshake = hosts
+            .host(from)
+            .outputs
+            .iter()
+            .rev()
+            .find_map(|it| match it {
+                Output::Send {
+                    to: receiver,
+                    packet: Packet::Hello(bytes),
+                } if receiver.0 == to => Handshake::decode(bytes),
+                _ => None,
+            });
+        let old = Handshake {
+            history: None,
+            ..handshake.unwrap()
+        };
+        hosts.deliver(NodeId(from), NodeId(to), Packet::Hello(old.encode()));
+    }
+    hosts.pass(T);
+    hosts.host(3).outputs.clear();
+    hosts.write(1, "text");
+    hosts.pass(10 * T);
+    let has_trailer = |packet: &Packet| Trailer::split_off(&mut packet.clone()).is_some();
+    assert!(hosts.sent(2, has_trailer) > 0 && hosts.sent(3, has_trailer) == 0);
+    assert_eq!(lag(&hosts, 1, 3), (Some(0), None));
+    assert!(is_ready(&hosts, 3));
+}

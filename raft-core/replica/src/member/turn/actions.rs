@@ -57,7 +57,10 @@ impl Member {
             }
             | Action::Log(_)
             | Action::Timer(_) => {}
-            Action::Send { to, message } => cx.send(to, Packet::Message(message)),
+            Action::Send { to, message } => match self.log.as_ref().map(|log| &log.replication) {
+                Some(it) => it.health.lag.send(cx, to, message, it.applied()),
+                None => cx.send(to, Packet::Message(message)),
+            },
             Action::Leadership(change) => {
                 self.leadership.carry_out(cx, change);
                 self.publish();

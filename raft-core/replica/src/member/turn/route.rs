@@ -17,6 +17,7 @@ use crate::member::packet::{Channel, LinkEvent, Packet};
 use crate::member::plausibility::accepts_term;
 use crate::member::replication::Replication;
 use crate::member::replication::frames::{Frame, Note};
+use crate::member::status::trailer::Trailer;
 
 impl Member {
     pub(super) fn route(&mut self, input: Input, phase: Phase) -> Result<(), Failure> {
@@ -42,14 +43,15 @@ impl Member {
         Ok(())
     }
 
-    fn route_packet(&mut self, from: NodeId, packet: Packet, phase: Phase) {
+    fn route_packet(&mut self, from: NodeId, mut packet: Packet, phase: Phase) {
         let cx = &mut self.cx;
         let Some(log) = &mut self.log else {
             if let Packet::Message(message) = packet {
-                self.receive_message(from, message);
+                self.receive_message(from, message, None);
             }
             return;
         };
+        let trailer = Trailer::split_off(&mut packet);
         // Only handshakes pass between disks that do not know each other.
         let packet = match packet {
             Packet::Hello(_) => packet,
@@ -80,7 +82,7 @@ impl Member {
             Packet::Message(message) if log.admission.restart.holds_back(cx, &message) => {
                 cx.mark(Marker::ElectionHeldBack);
             }
-            Packet::Message(message) => self.receive_message(from, message),
+            Packet::Message(message) => self.receive_message(from, message, trailer),
             // The gate has turned every valid datagram into a message.
             Packet::Datagram(_) => {}
             Packet::Frame(parts) => match Frame::from_parts(&parts) {
@@ -111,7 +113,7 @@ impl Member {
         }
     }
 
-    fn receive_message(&mut self, from: NodeId, message: Message) {
+    fn receive_message(&mut self, from: NodeId, message: Message, trailer: Option<Trailer>) {
         let cx = &mut self.cx;
         // A node that has no log yet must not vote, because it may be a former voter that has lost its disk.
         let asks_for_vote = matches!(
@@ -122,11 +124,17 @@ impl Member {
             return;
         }
         let is_drop = |action: &Action| matches!(action, Action::Report(Report::Dropped { .. }));
-        if cx
+        let is_dropped = cx
             .step(Event::Receive { from, message })
             .iter()
-            .any(is_drop)
-        {
+            .any(is_drop);
+        if let Some(log) = &mut self.log {
+            log.replication
+                .health
+                .lag
+                .received(cx, from, &message, trailer);
+        }
+        if is_dropped {
             return;
         }
         self.leadership.note(from, &message, cx.now);

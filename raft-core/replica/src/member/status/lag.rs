@@ -1,0 +1,193 @@
+//! Measures how far each member's state machine is behind the leader's commit index, and decides whether it has caught up.
+//!
+//! A number of entries alone says little: under full load, 100 entries are a millisecond, and a hung state machine may lag by only one.
+//! So a member notes the leader's commit index with the time at which it was current. The *age* of its state is the time since the latest
+//! note that it has applied, and it has caught up while that age is small. After a start, its state has no age until it has applied a note.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use raft_core::{LogIndex, Message, NodeId, Role, Term};
+
+use super::stats::{FEW_ENTRIES, MemberStatus};
+use super::trailer::{self, FollowerReport, Trailer};
+use crate::member::context::Context;
+use crate::member::packet::Packet;
+
+/// The unit of the following limits is a *period*: this many heartbeat intervals, and at least [`MIN_PERIOD`].
+const PERIOD_HEARTBEATS: u32 = 5;
+const MIN_PERIOD: Duration = Duration::from_millis(500);
+/// A state may be one period old, or this many if it lags by only [`FEW_ENTRIES`]. That covers lost heartbeats and an election.
+const FEW_ENTRIES_PERIODS: u32 = 4;
+/// If all disks are slow, a member outside the fastest majority is up to two syncs behind. So twice the leader's commit time is added to
+/// the limit. It counts up to this many periods.
+const MAX_COMMIT_PERIODS: u32 = 4;
+const MAX_AGE_PERIODS: u32 = FEW_ENTRIES_PERIODS + 2 * MAX_COMMIT_PERIODS;
+/// With [`MAX_AGE_PERIODS`], this limits the number of notes.
+const NOTES_PER_PERIOD: u32 = 16;
+/// For how many election timeouts a follower's report stays valid.
+const REPORT_TIMEOUTS: u32 = 2;
+
+#[derive(Default)]
+pub(crate) struct Lag {
+    /// Times, each with an index beyond which nothing was committed then. The oldest is first.
+    notes: VecDeque<(Duration, LogIndex)>,
+    /// How long the leader has recently taken to commit an entry.
+    commit_time: Duration,
+    /// On a leader: the entry with which it is measuring that time, and since when.
+    timed_entry: Option<(LogIndex, Duration)>,
+    /// On a leader: the latest report of each follower, with its term and time of arrival.
+    reports: BTreeMap<NodeId, (Term, Duration, FollowerReport)>,
+}
+
+fn period(cx: &Context) -> Duration {
+    MIN_PERIOD.max(PERIOD_HEARTBEATS * cx.settings.config.heartbeat_interval())
+}
+
+/// `None` unless this member leads. A new leader does not know how much is committed, only that it all precedes its own first entry.
+fn commit_as_leader(cx: &Context) -> Option<LogIndex> {
+    let Role::Leader(leader) = cx.state().role() else {
+        return None;
+    };
+    Some(cx.state().commit().max(leader.replication.as_ref()?.first))
+}
+
+impl Lag {
+    /// Called in each turn.
+    pub(crate) fn serve(&mut self, cx: &Context) {
+        let Some(commit) = commit_as_leader(cx) else {
+            self.timed_entry = None;
+            return;
+        };
+        self.note(cx, commit);
+        let (commit, last) = (cx.state().commit(), cx.state().last_log().index);
+        if let Some((_, began)) = self.timed_entry.take_if(|(index, _)| *index <= commit) {
+            self.commit_time = cx.since(began);
+        }
+        if last > commit {
+            self.timed_entry.get_or_insert((last, cx.now));
+        }
+    }
+
+    fn note(&mut self, cx: &Context, commit: LogIndex) {
+        let (period, age) = (period(cx), |it: &(Duration, LogIndex)| cx.since(it.0));
+        let latest = self.notes.back();
+        if latest.is_some_and(|it| age(it) < period / NOTES_PER_PERIOD) {
+            return;
+        }
+        while (self.notes.front()).is_some_and(|it| age(it) > MAX_AGE_PERIODS * period) {
+            self.notes.pop_front();
+        }
+        self.notes.push_back((cx.now, commit));
+    }
+
+    /// Sends a message of the core. A heartbeat and its response get a [`Trailer`].
+    pub(crate) fn send(&self, cx: &mut Context, to: NodeId, message: Message, applied: LogIndex) {
+        let trailer = match (message, commit_as_leader(cx)) {
+            (Message::Heartbeat(_), Some(commit)) => Trailer::Leader {
+                commit,
+                commit_time: self.commit_time,
+            },
+            (Message::HeartbeatResponse(_), None) => {
+                Trailer::Follower(self.own_report(cx, applied))
+            }
+            _ => return cx.send(to, Packet::Message(message)),
+        };
+        trailer.send(cx, to, message);
+    }
+
+    /// Sees a message after the core has, even if the core has dropped it because the stream brought the same round first.
+    pub(crate) fn received(
+        &mut self,
+        cx: &Context,
+        from: NodeId,
+        message: &Message,
+        trailer: Option<Trailer>,
+    ) {
+        let (state, term) = (cx.state(), cx.state().current_term());
+        match (message, trailer) {
+            _ if message.term() != term => {}
+            // A delayed heartbeat says nothing about the present.
+            (Message::Heartbeat(it), _)
+                if state.leader() != Some(from) || it.round != state.round() => {}
+            (
+                Message::Heartbeat(_),
+                Some(Trailer::Leader {
+                    commit,
+                    commit_time,
+                }),
+            ) => {
+                self.commit_time = commit_time;
+                self.note(cx, commit);
+            }
+            // The stream is the only source of an older leader's commit index.
+            (Message::Heartbeat(_), None) if is_older_release(cx, from) => {
+                if let Some(commit) = commit_from_stream(cx) {
+                    self.note(cx, commit);
+                }
+            }
+            (Message::HeartbeatResponse(_), Some(Trailer::Follower(report))) => {
+                self.reports.insert(from, (term, cx.now, report));
+                self.reports.retain(|id, _| cx.progress(*id).is_some());
+            }
+            _ => {}
+        }
+    }
+
+    fn own_report(&self, cx: &Context, applied: LogIndex) -> FollowerReport {
+        let commit = self.notes.back().map(|(_, commit)| *commit);
+        let commit = commit.max(commit_from_stream(cx));
+        let lag = commit.map(|commit| commit.0.saturating_sub(applied.0));
+        let periods = match lag {
+            Some(..=FEW_ENTRIES) => FEW_ENTRIES_PERIODS,
+            _ => 1,
+        };
+        let commit_time = self.commit_time.min(MAX_COMMIT_PERIODS * period(cx));
+        let max_age = periods * period(cx) + 2 * commit_time;
+        let current_at = self.notes.iter().rfind(|(_, commit)| *commit <= applied);
+        FollowerReport {
+            applied,
+            lag,
+            is_caught_up: current_at.is_some_and(|(at, _)| cx.since(*at) <= max_age),
+        }
+    }
+
+    fn report_of(&self, cx: &Context, follower: NodeId) -> Option<FollowerReport> {
+        let (term, at, report) = self.reports.get(&follower)?;
+        let is_recent = cx.since(*at) <= REPORT_TIMEOUTS * cx.election_timeout();
+        (cx.leads() && *term == cx.state().current_term() && is_recent).then_some(*report)
+    }
+
+    /// The last entry that a follower has applied, if it has recently told this leader. Releases before 0.1.2 never do.
+    #[allow(dead_code)]
+    pub(crate) fn applied_by(&self, cx: &Context, follower: NodeId) -> Option<LogIndex> {
+        Some(self.report_of(cx, follower)?.applied)
+    }
+
+    /// Adds what this member knows of a member's lag. `applied` is its own applied index.
+    pub(super) fn complete(&self, cx: &Context, applied: LogIndex, member: &mut MemberStatus) {
+        let (report, unstored) = if member.id == cx.id {
+            (Some(self.own_report(cx, applied)), None)
+        } else {
+            // A new leader assumes that nothing matches, until the follower has responded.
+            let matched = cx.progress(member.id).map(|it| it.matched);
+            let matched = matched.filter(|matched| *matched > LogIndex(0));
+            let last = cx.state().last_log().index;
+            let unstored = matched.map(|matched| last.0.saturating_sub(matched.0));
+            (self.report_of(cx, member.id), unstored)
+        };
+        member.lacks = report.and_then(|it| it.lag).max(unstored);
+        member.caught_up = report.map(|it| it.is_caught_up);
+    }
+}
+
+/// Until a cluster has an id, a peer that has sent no handshake may run 0.1.0.
+fn is_older_release(cx: &Context, peer: NodeId) -> bool {
+    cx.gate.cluster_id().is_none() || trailer::is_supported_by(cx, peer) == Some(false)
+}
+
+/// `None` until this log has matched a leader's. That never happens if the member has lost its disk.
+fn commit_from_stream(cx: &Context) -> Option<LogIndex> {
+    let log = cx.state().log()?;
+    (log.verified() > LogIndex(0)).then(|| log.leader_commit())
+}

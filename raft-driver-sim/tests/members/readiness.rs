@@ -1,0 +1,89 @@
+//! Readiness under load: it depends on the age of a member's state, not on the number of entries in flight.
+
+use std::time::Duration;
+
+use raft_core::NodeId;
+use raft_driver_sim::Conditions;
+use raft_driver_sim::cluster::{Setup, Write};
+
+use super::helpers::{Nodes, T, VOTERS, bootstrap, leader, log_status, others, run_until};
+
+const MILLISECOND: Duration = Duration::from_millis(1);
+
+fn is_ready(cluster: &Nodes, node: NodeId) -> bool {
+    log_status(cluster, node).is_ready(node)
+}
+
+/// A cluster in which all members are ready, and its leader.
+fn ready_cluster(setup: &Setup) -> (Nodes, NodeId) {
+    let mut cluster = bootstrap(setup);
+    cluster.run_for(4 * T).unwrap();
+    let (leader, _) = leader(&mut cluster);
+    (cluster, leader)
+}
+
+/// Proposes one entry, and lets time pass.
+fn load(cluster: &mut Nodes, leader: NodeId, pause: Duration) {
+    cluster.propose(leader, &Write::pad(0)).unwrap();
+    cluster.run_for(pause).unwrap();
+    while cluster.next_answer(leader).is_some() {}
+}
+
+fn set_sync_time(cluster: &mut Nodes, node: NodeId, time: Duration) {
+    cluster.set_sync_time(node, time..=time);
+}
+
+#[test]
+fn a_member_with_hundreds_of_entries_in_flight_stays_ready() {
+    let (mut setup, fast) = (Setup::default(), MILLISECOND / 20);
+    setup.jobs = fast..=fast;
+    setup.network = Conditions::delay(fast..=fast);
+    let (mut cluster, leader) = ready_cluster(&setup);
+    let [follower, _] = others(leader);
+    set_sync_time(&mut cluster, follower, 100 * MILLISECOND);
+    let mut most = 0;
+    for _ in 0..3_000 {
+        load(&mut cluster, leader, MILLISECOND / 4);
+        assert!(VOTERS.iter().all(|id| is_ready(&cluster, *id)));
+        let at_leader = log_status(&cluster, leader);
+        assert!(at_leader.is_ready(follower));
+        most = most.max(at_leader.members[follower.0 as usize].lacks.unwrap());
+    }
+    assert!(most > 200, "{most}");
+}
+
+#[test]
+fn a_follower_with_a_slow_disk_is_not_ready_until_it_has_caught_up() {
+    let (mut cluster, leader) = ready_cluster(&Setup::default());
+    let [slow, fast] = others(leader);
+    set_sync_time(&mut cluster, slow, 1_200 * MILLISECOND);
+    for step in 0..1_500 {
+        load(&mut cluster, leader, 4 * MILLISECOND);
+        assert!(is_ready(&cluster, leader) && is_ready(&cluster, fast));
+        if step >= 200 {
+            assert!(!is_ready(&cluster, slow), "{step}");
+            assert!(!log_status(&cluster, leader).is_ready(slow), "{step}");
+        }
+    }
+    run_until(&mut cluster, |it| is_ready(it, slow));
+    let applied = |id| log_status(&cluster, id).applied;
+    assert_eq!(applied(slow), applied(leader));
+}
+
+#[test]
+fn a_cluster_whose_disks_are_all_slow_stays_ready() {
+    let mut setup = Setup::default();
+    setup.options.election_timeout = 6 * T;
+    let (mut cluster, leader) = ready_cluster(&setup);
+    // With unequal times, the syncs drift apart.
+    let [first, second] = others(leader);
+    for (node, time) in [(leader, 1_900), (first, 2_000), (second, 2_700)] {
+        set_sync_time(&mut cluster, node, time * MILLISECOND);
+    }
+    let before = log_status(&cluster, leader).commit;
+    for step in 0..3_000 {
+        load(&mut cluster, leader, 10 * MILLISECOND);
+        assert!(VOTERS.iter().all(|id| is_ready(&cluster, *id)), "{step}");
+    }
+    assert!(log_status(&cluster, leader).commit.0 > before.0 + 10);
+}
