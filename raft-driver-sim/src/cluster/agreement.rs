@@ -23,6 +23,10 @@ pub(super) struct Agreement {
 }
 
 impl Agreement {
+    pub(super) fn commit(&self) -> LogIndex {
+        self.commit
+    }
+
     /// Restarts the comparison for a new process. A disk that a test has prepared may hold entries that no leader of this run committed.
     pub(super) fn started(&mut self, node: NodeId, member: &Member) {
         self.compared.remove(&node);

@@ -45,6 +45,9 @@ pub enum Promise {
     Expires,
     /// A self-healing cluster bootstraps, and regains all its voters. An intact disk is replaced only if a second disk uses its node id.
     Heals,
+    /// A member that says it is ready has applied what was committed a bounded time ago, and one that is healthy and has caught up says so.
+    /// No member reports a lag that does not exist.
+    ReportsHealth,
 }
 
 /// A violated invariant.

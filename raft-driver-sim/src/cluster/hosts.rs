@@ -12,6 +12,7 @@ use raft_replica::member::{
 use super::agreement::Agreement;
 use super::dir::SimDir;
 use super::failure::{Failure, Promise};
+use super::health::Health;
 use super::host::{Counts, Crash, Host, LaneItem, Moment, NEVER};
 use super::names::Names;
 use super::packets::Packets;
@@ -41,6 +42,7 @@ pub struct Hosts<'a> {
     pub(super) waived: Vec<Promise>,
     pub(super) traffic: Traffic,
     agreement: Agreement,
+    health: Health,
     observer: Option<&'a mut dyn Observer>,
     seed: u64,
     outputs: u32,
@@ -90,6 +92,7 @@ impl<'a> Hosts<'a> {
             waived: Vec::new(),
             traffic: Traffic::default(),
             agreement: Agreement::default(),
+            health: Health::default(),
             observer,
             seed,
             outputs: 0,
@@ -272,6 +275,7 @@ impl<'a> Hosts<'a> {
             .start(&mut self.wires, node.0 as usize, member);
         self.wires.wake(node.0 as usize);
         self.agreement.started(node, member);
+        self.health.started(node);
         if let Err(explanation) = self.safety.started(node, disk, member.state()) {
             self.fail(Promise::Durable, explanation);
         }
@@ -320,6 +324,7 @@ impl<'a> Hosts<'a> {
                 self.hosts[index].disk = process.member().disk().unwrap_or_default();
             }
             self.check_agreement(node, process.member(), &output);
+            self.health.follow_log(process.member());
             match output {
                 Output::Send { to, packet } => self.send(node, to, packet),
                 Output::Link(order) => {
@@ -351,6 +356,7 @@ impl<'a> Hosts<'a> {
                     if let Err(violation) = process.member().check() {
                         self.fail(Promise::Runs, format!("node {node}: {violation}"));
                     }
+                    self.check_health(node, process.member());
                     let host = &mut self.hosts[index];
                     host.wake = host
                         .clock
@@ -372,6 +378,17 @@ impl<'a> Hosts<'a> {
             && let Err(explanation) = self.agreement.compare(node, member)
         {
             self.fail(Promise::EqualStates, explanation);
+        }
+    }
+
+    /// A run that waives an invariant may have two histories, and a node id that has a twin has two states.
+    fn check_health(&mut self, node: NodeId, member: &Member) {
+        let (now, commit) = (self.now(), self.agreement.commit());
+        if self.waived.is_empty()
+            && self.names.twins.is_empty()
+            && let Err(explanation) = self.health.check(now, node, member, commit)
+        {
+            self.fail(Promise::ReportsHealth, explanation);
         }
     }
 

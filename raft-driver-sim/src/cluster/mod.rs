@@ -2,8 +2,8 @@
 //! to their files.
 //!
 //! Each job runs after a random delay, so different seeds explore the races between lanes. Packets travel only between members that know
-//! each other's address. Every step checks the [invariants](Promise) `OneLeader`, `Durable`, `EqualStates` and `Runs`. The [`swarm`] and
-//! the [`search`] check more.
+//! each other's address. Every step checks the [invariants](Promise) `OneLeader`, `Durable`, `EqualStates`, `Runs` and `ReportsHealth`. The
+//! [`swarm`] and the [`search`] check more.
 //!
 //! ```
 //! use std::time::Duration;
@@ -29,6 +29,7 @@ mod content;
 mod dir;
 mod failure;
 mod faults;
+mod health;
 mod host;
 mod hosts;
 mod ledger;

@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use raft_core::NodeId;
+use raft_replica::member::Cause;
 
 use super::majority::MAX_SNAPSHOTS_PER_LEADER;
 use super::plan::{Disks, ENTRY_OVERHEAD};
@@ -121,6 +122,18 @@ impl Run<'_> {
                 }
             }
             missing
+        })?;
+        self.expect_readiness()
+    }
+
+    /// Every healthy member says that it is ready, unless its disk is full.
+    fn expect_readiness(&mut self) -> Result<(), Failure> {
+        self.wait(Promise::ReportsHealth, CATCH_UP_TIMEOUTS, &mut |it| {
+            it.healthy().into_iter().find_map(|node| {
+                let log = it.cluster.member(node)?.member().stats().log?;
+                (!log.is_ready(node) && log.cannot_commit != Some(Cause::DiskFull))
+                    .then(|| format!("node {node} does not say that it is ready: {log:?}"))
+            })
         })
     }
 

@@ -1,0 +1,148 @@
+//! Checks that members report their health truthfully.
+//!
+//! Load balancers and rolling restarts act on these reports. So a member that says it is ready must have applied what the cluster
+//! committed a bounded time ago, and no member may report a greater lag than the lagging member has had.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, VecDeque};
+
+use raft_core::{LogIndex, NodeId, Role, Term};
+use raft_replica::member::{LogStatus, Member};
+
+use crate::time::Time;
+
+/// A member that has no turn for this long was suspended. It cannot tell the age of its own knowledge, or of the packets that have waited.
+const SUSPENSION: Duration = Duration::from_secs(2);
+
+#[derive(Default)]
+pub(super) struct Health {
+    /// The cluster's commit index over time, beginning with the latest value that every ready member must have applied.
+    commits: VecDeque<(Time, LogIndex)>,
+    /// The highest index that any log has had.
+    last: LogIndex,
+    /// When a suspended member last resumed.
+    resumed: Option<Time>,
+    nodes: BTreeMap<NodeId, Node>,
+}
+
+#[derive(Default)]
+struct Node {
+    disk: u64,
+    /// When the current process had its latest turn, and when its status was last checked.
+    turn: Option<Time>,
+    checked: Time,
+    /// Its applied index at that check.
+    applied: LogIndex,
+    /// The latest term that it has led, and the lowest applied index of each node since shortly before that term.
+    led: Option<(Term, BTreeMap<NodeId, LogIndex>)>,
+}
+
+/// How old the state of a ready member may be. It allows itself up to twelve periods, each of 500 ms or five heartbeats. What it knows may
+/// come from a delayed heartbeat of a leader that has not yet noticed its successor.
+fn max_staleness(member: &Member) -> Duration {
+    let config = &member.settings().config;
+    let period = Duration::from_millis(500).max(5 * config.heartbeat_interval());
+    12 * period + 8 * config.election_timeout()
+}
+
+impl Health {
+    /// A new process applies its log again.
+    pub(super) fn started(&mut self, node: NodeId) {
+        self.nodes.remove(&node);
+        for (_, lowest) in self.nodes.values_mut().flat_map(|it| &mut it.led) {
+            lowest.remove(&node);
+        }
+    }
+
+    /// Call this after each output, because a leader may announce an entry and crash within its turn.
+    pub(super) fn follow_log(&mut self, member: &Member) {
+        self.last = self.last.max(member.state().last_log().index);
+    }
+
+    /// Call this at the end of each turn, with the highest commit index of any leader. A status is expensive, so only some are checked.
+    pub(super) fn check(
+        &mut self,
+        now: Time,
+        node: NodeId,
+        member: &Member,
+        commit: LogIndex,
+    ) -> Result<(), String> {
+        self.follow(now, node, member);
+        let own = self.nodes.entry(node).or_default();
+        if now.since(own.checked) < member.settings().config.election_timeout() / 2 {
+            return Ok(());
+        }
+        let Some(log) = member.stats().log else {
+            return Ok(());
+        };
+        own.checked = now;
+        own.applied = log.applied;
+        self.commits.push_back((now, commit));
+        self.check_lags(node, &log)?;
+        self.check_readiness(now, member, &log)
+    }
+
+    fn follow(&mut self, now: Time, node: NodeId, member: &Member) {
+        let (state, disk) = (member.state(), member.disk().unwrap_or_default());
+        if self.nodes.get(&node).is_some_and(|it| it.disk != disk) {
+            self.started(node);
+        }
+        let own = self.nodes.entry(node).or_default();
+        own.disk = disk;
+        if (own.turn.replace(now)).is_some_and(|turn| now.since(turn) > SUSPENSION) {
+            self.resumed = Some(now);
+        }
+        let term = state.current_term();
+        if matches!(state.role(), Role::Leader(_)) && own.led.as_ref().is_none_or(|it| it.0 != term)
+        {
+            let applied = |(id, it): (&NodeId, &Node)| (*id, it.applied);
+            let lowest = self.nodes.iter().map(applied).collect();
+            self.nodes.entry(node).or_default().led = Some((term, lowest));
+        }
+    }
+
+    fn check_lags(&self, node: NodeId, log: &LogStatus) -> Result<(), String> {
+        for member in &log.members {
+            let applied = match &self.nodes[&node].led {
+                _ if member.id == node => log.applied,
+                Some((_, lowest)) => lowest.get(&member.id).copied().unwrap_or_default(),
+                None => LogIndex(0),
+            };
+            let most = self.last.0.saturating_sub(applied.0);
+            if let Some(lag) = member.lacks.filter(|lag| *lag > most) {
+                return Err(format!(
+                    "node {node} reports that node {} lags by {lag} entries, but that node has applied {applied} of {}",
+                    member.id, self.last
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_readiness(
+        &mut self,
+        now: Time,
+        member: &Member,
+        log: &LogStatus,
+    ) -> Result<(), String> {
+        let (id, limit) = (member.settings().config.id(), max_staleness(member));
+        let is_old = |time: Time| now.since(time) > limit;
+        while self.commits.get(1).is_some_and(|it| is_old(it.0)) {
+            self.commits.pop_front();
+        }
+        // A cluster without an id may have a leader of an older release, whose heartbeats do not have the commit index.
+        let can_know = member.identity().is_some() && self.resumed.is_none_or(is_old);
+        let is_ready = member.view().leader.is_some() && log.is_ready(id);
+        match self.commits.front() {
+            Some(&(time, commit))
+                if is_ready && can_know && is_old(time) && log.applied < commit =>
+            {
+                Err(format!(
+                    "node {id} says that it is ready, but has applied only entry {}, and entry {commit} was committed at {time} s",
+                    log.applied
+                ))
+            }
+            _ => Ok(()),
+        }
+    }
+}
