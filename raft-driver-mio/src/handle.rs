@@ -162,8 +162,8 @@ impl Handle {
         async { ended.await.unwrap_or(()) }
     }
 
-    /// Returns the latest status without waiting for the node's thread. The term, vote and role that it shows are durable. The counters and
-    /// peers may be older: see [`Status::age_seconds`].
+    /// Returns the latest status without waiting for the node's thread. The term, vote and role that it shows are durable. The rest is about
+    /// a heartbeat interval old, or up to an election timeout without a leader: see [`Status::age_seconds`].
     #[must_use]
     pub fn latest(&self) -> Status {
         self.inner.shared.status()

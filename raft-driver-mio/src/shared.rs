@@ -162,7 +162,12 @@ impl Shared {
     pub(crate) fn write(&self, latest: Status) {
         let watched_fields = |status: &Status| {
             let state = (status.role, status.term, status.leader);
-            (state, status.leadership, status.handing_over)
+            (
+                state,
+                status.leadership,
+                status.handing_over,
+                status.is_ready(),
+            )
         };
         let mut watched = lock(&self.watched);
         let before = watched_fields(&watched.status);

@@ -19,7 +19,8 @@ pub const STATUS_SCHEMA: u32 = 1;
 pub struct Status {
     /// [`STATUS_SCHEMA`].
     pub schema: u32,
-    /// A sequence number that increases with each change of the role, the term, the leader, the leadership or `handing_over`.
+    /// A sequence number that increases with each change of the role, the term, the leader, the leadership, `handing_over` or
+    /// [readiness](Status::is_ready).
     #[serde(default)]
     pub seq: u64,
     /// The cluster's name.
@@ -74,7 +75,7 @@ pub struct Status {
     pub stopped: bool,
     /// How long the node has been running.
     pub uptime_seconds: f64,
-    /// The age of the counters and of `peers`. In a peer's report, it is the age of the whole report, and only there does it appear in
+    /// The age of the counters, of `log` and of `peers`. In a peer's report, it is the age of the whole report, and only there does it appear in
     /// JSON.
     #[serde(skip)]
     pub age_seconds: f64,
@@ -164,9 +165,10 @@ impl Default for Status {
 }
 
 impl Status {
-    /// Whether the node knows a leader, and its log, if it has one, [is ready](LogStatus::is_ready). `/readyz` reports this.
+    /// Whether the node runs and knows a leader, and its log, if it has one, [is ready](LogStatus::is_ready). `/readyz` reports this.
     pub fn is_ready(&self) -> bool {
-        self.leader.is_some()
+        !self.stopped
+            && self.leader.is_some()
             && self
                 .log
                 .as_ref()

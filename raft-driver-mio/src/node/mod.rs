@@ -64,6 +64,8 @@ pub(crate) struct LoopState {
     due: Duration,
     /// When to poll the sockets again even without a readiness event.
     next_retry: Duration,
+    /// When to refresh the status that other threads see.
+    next_status: Duration,
     timings: Timings,
     /// The token of the latest admin request.
     last_token: Token,
@@ -141,11 +143,20 @@ impl Driver {
             self.handle_event(event);
             has_more = true;
         }
+        self.refresh_status(began.since_start());
         self.turn
             .timings
             .add(Instant::now().saturating_duration_since(began));
         has_more |= self.network.has_more(self.member.takes(Channel::Ordered));
         (!has_more).then(|| self.network.endpoint.deadline().min(self.turn.due))
+    }
+
+    /// This needs no timer, because every heartbeat causes a turn. With half the interval, an early heartbeat is not skipped.
+    fn refresh_status(&mut self, now: Duration) {
+        if self.turn.next_status <= now {
+            self.turn.next_status = now + self.member.settings().config.heartbeat_interval() / 2;
+            self.status();
+        }
     }
 
     fn start_jobs(&mut self) {

@@ -54,3 +54,24 @@ fn a_status_never_shows_a_leadership_of_another_term() {
         );
     }
 }
+
+#[cfg(feature = "replication")]
+#[test]
+fn the_latest_status_follows_the_log_and_readiness_wakes_subscribers() {
+    use raft_driver_mio::Status;
+
+    let (_cluster, members) = super::replicated::three();
+    for member in &members {
+        let ready = member.subscribe().wait_for(PATIENCE, Status::is_ready);
+        assert!(ready.is_some());
+    }
+    members[0].propose("home".to_owned()).expect("a result");
+    let applied = members[0].applied();
+    let shows_it = |status: Status| status.log.is_some_and(|log| log.applied >= applied);
+    crate::common::wait_until("the latest status shows the command", || {
+        members.iter().all(|member| shows_it(member.latest()))
+    });
+    members[0].abort();
+    members[0].join().expect("it stops");
+    assert!(!members[0].latest().is_ready());
+}
