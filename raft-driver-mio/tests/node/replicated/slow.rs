@@ -7,15 +7,32 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use raft_driver_mio::raft_replica::{At, CommandError, Refusal, StateMachine, Storage, WriteImage};
 use raft_driver_mio::{Replicated, Work, replicate};
 
-use crate::common::PATIENCE;
-use crate::common::cluster::Cluster;
+use crate::common::cluster::{Cluster, when_free};
+use crate::common::{PATIENCE, wait_until};
 use crate::node::futures::Task;
 
-/// Counts commands. In its first `save` after a command, it reports that it has begun, and waits for a permit.
+#[derive(Clone, Copy, PartialEq)]
+enum Gate {
+    Apply,
+    /// Only once a command has been applied.
+    Save,
+}
+
+/// Counts commands. At its gate, it reports that it has begun, and waits for a permit.
 struct Gated {
+    gate: Gate,
     count: u64,
     begun: Sender<()>,
     permits: Mutex<Receiver<()>>,
+}
+
+impl Gated {
+    fn pass(&mut self, gate: Gate) {
+        if self.gate == gate {
+            let _ = self.begun.send(());
+            let _ = self.permits.get_mut().expect("no panic").recv();
+        }
+    }
 }
 
 impl StateMachine for Gated {
@@ -23,6 +40,7 @@ impl StateMachine for Gated {
     type Answer = u64;
 
     fn apply(&mut self, (): (), _: &At) -> u64 {
+        self.pass(Gate::Apply);
         self.count += 1;
         self.count
     }
@@ -36,8 +54,7 @@ impl Storage for Gated {
 
     fn save(&mut self, _: &[u8]) -> io::Result<bool> {
         if self.count > 0 {
-            let _ = self.begun.send(());
-            let _ = self.permits.get_mut().expect("no panic").recv();
+            self.pass(Gate::Save);
         }
         Ok(false)
     }
@@ -48,19 +65,47 @@ impl Storage for Gated {
     }
 }
 
-/// A single member whose state machine has applied one command, and is inside `save`. Dropping the sender lets it continue for good.
+/// Starts a single member. Dropping the sender lets its state machine continue for good.
+fn start(
+    cluster: &Cluster,
+    first_start: bool,
+    gate: Gate,
+) -> (Replicated<Gated>, Sender<()>, Receiver<()>) {
+    when_free(|| {
+        let ((begun, has_begun), (permit, permits)) = (channel(), channel());
+        let state = Gated {
+            count: 0,
+            gate,
+            begun,
+            permits: permits.into(),
+        };
+        replicate(cluster.members[0].settings(first_start), state).map(|it| (it, permit, has_begun))
+    })
+}
+
+/// A member whose state machine has applied one command, and is inside `save`.
 fn blocked() -> (Cluster, Replicated<Gated>, Sender<()>) {
     let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
-    let ((begun, has_begun), (permit, permits)) = (channel(), channel());
-    let state = Gated {
-        count: 0,
-        begun,
-        permits: permits.into(),
-    };
-    let member = replicate(cluster.members[0].settings(true), state).expect("a member");
+    let (member, permit, has_begun) = start(&cluster, true, Gate::Save);
     assert_eq!(member.propose(()), Ok(1));
     has_begun.recv_timeout(PATIENCE).expect("it begins");
     (cluster, member, permit)
+}
+
+#[test]
+fn abort_does_not_wait_for_the_log_to_be_replayed() {
+    let (cluster, member, _) = blocked();
+    (2..=20).for_each(|count| assert_eq!(member.propose(()), Ok(count)));
+    member.abort();
+    member.join().expect("an orderly end");
+
+    let (member, permit, has_begun) = start(&cluster, false, Gate::Apply);
+    has_begun.recv_timeout(PATIENCE).expect("it begins");
+    member.abort();
+    wait_until("the node stops", || member.status().is_err());
+    drop(permit);
+    member.join().expect("an orderly end");
+    assert_eq!(member.peek(|state| state.count), 1);
 }
 
 #[test]
