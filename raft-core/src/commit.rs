@@ -147,7 +147,7 @@ pub(crate) fn log_stalled(raft: &mut Raft<impl Rng>) -> bool {
         .0
         .saturating_sub(replication.silent_since.0);
     let stall_timeout = u64::from(raft.config.rounds_in_timeout) << (1 + log.stalls.min(16));
-    last > log.commit && silent > stall_timeout
+    last > log.commit && silent > stall_timeout + u64::from(raft.sync_rounds)
 }
 
 /// Steps down because this leader cannot commit.

@@ -28,6 +28,8 @@ pub struct Raft<R> {
     pub(crate) timers: Timers,
     /// The random part of the follower's election timeout, once it has been drawn for the current term.
     pub(crate) random_part: Option<Duration>,
+    /// How many rounds the driver currently expects a sync to take. Waits that include a sync are extended by this.
+    pub(crate) sync_rounds: u32,
     pub(crate) rng: R,
 }
 
@@ -167,6 +169,11 @@ impl<R: Rng> Raft<R> {
     pub(crate) fn recent_round(&self) -> Round {
         let timeout = u64::from(self.config.rounds_in_timeout);
         Round(self.state.round.0.saturating_sub(timeout).max(1))
+    }
+
+    /// How many rounds a healthy follower may need to store the entries that it was sent.
+    pub(crate) fn catch_up_rounds(&self) -> u64 {
+        u64::from(self.config.rounds_in_timeout) + u64::from(self.sync_rounds)
     }
 
     /// The heartbeat of the newest round.

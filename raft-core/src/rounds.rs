@@ -7,7 +7,7 @@
 use rand_core::Rng;
 
 use crate::action::{Action, Actions, Leadership};
-use crate::config::{Config, Protocol};
+use crate::config::Protocol;
 use crate::event::Timer;
 use crate::message::{Heartbeat, HeartbeatResponse, Message, MessageKind};
 use crate::raft::Raft;
@@ -255,15 +255,10 @@ fn confirm_rounds(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
 /// Samples the end of the log for the catch-up check, and advances leadership transfers that are waiting for their target.
 fn round_begun(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     let round = raft.state.round;
-    let Config {
-        rounds_in_timeout, ..
-    } = raft.config;
+    let catch_up_rounds = raft.catch_up_rounds();
     let replication = raft.state.role.replication_mut();
     if let (Some(log), Some(replication)) = (&raft.state.log, replication) {
-        let due = replication
-            .marked_at
-            .0
-            .saturating_add(rounds_in_timeout.into());
+        let due = replication.marked_at.0.saturating_add(catch_up_rounds);
         if round.0 >= due {
             replication.marks = [replication.marks[1], log.last().index];
             replication.marked_at = round;

@@ -120,6 +120,7 @@ impl<R: Rng> Raft<R> {
             state,
             timers: Timers::default(),
             random_part: None,
+            sync_rounds: 0,
             rng,
         };
         let mut actions = Actions::default();

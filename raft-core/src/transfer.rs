@@ -37,7 +37,7 @@ pub(crate) fn transfer_leadership(
     };
     let transfer = Transfer { to, stopped };
     if lags(raft, to) {
-        let until = Round(raft.state.round.0 + u64::from(raft.config.rounds_in_timeout));
+        let until = Round(raft.state.round.0 + raft.catch_up_rounds());
         if let Some(replication) = raft.state.role.replication_mut() {
             replication.pending_transfer = Some((transfer, until));
         }

@@ -110,7 +110,8 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         log: StoredLog,
         rng: R,
     ) -> Result<Self, RestoreError> {
-        let writes = Some(Box::new(Writes::new(log.log.commit())));
+        let stall_timeout = 2 * config.election_timeout();
+        let writes = Some(Box::new(Writes::new(log.log.commit(), stall_timeout)));
         let restored = Raft::restore_with_log(config, hard_state, log, rng)?;
         Ok(Self::start(restored, writes))
     }
@@ -395,8 +396,29 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
     /// Like `is_stalled`, but reads the clock only while a sync is in progress.
     #[inline]
     fn stalls(&self, now: impl Fn() -> I) -> bool {
-        let since = self.writes.as_ref().and_then(|writes| writes.sync_since);
-        since.is_some_and(|since| now() > since + 2 * self.raft.config().election_timeout())
+        let writes = self.writes.as_ref();
+        writes.is_some_and(|it| {
+            it.sync_since
+                .is_some_and(|since| now() > since + it.stall_timeout)
+        })
+    }
+
+    /// For `raft-replica`: when the oldest entries of the current sync began to wait. Not a stable interface.
+    #[doc(hidden)]
+    #[inline]
+    pub fn syncing_since(&self) -> Option<I> {
+        self.writes.as_ref()?.sync_since
+    }
+
+    /// For `raft-replica`, which measures the disks: extends the leader's waits that include a sync by `sync_time`, and replaces the two
+    /// election timeouts of [`is_stalled`](Node::is_stalled). Safety depends on neither. Not a stable interface.
+    #[doc(hidden)]
+    pub fn allow_for_slow_disks(&mut self, sync_time: Duration, stall_timeout: Duration) {
+        let rounds = sync_time.as_nanos() / self.raft.config.heartbeat_interval.as_nanos().max(1);
+        self.raft.sync_rounds = u32::try_from(rounds).unwrap_or(u32::MAX);
+        if let Some(writes) = &mut self.writes {
+            writes.stall_timeout = stall_timeout;
+        }
     }
 
     /// The actions of the latest step, until the next action is taken.

@@ -40,6 +40,8 @@ pub(super) struct Writes<I, E> {
     synced: u64,
     /// When the oldest entries in the current sync started to wait. `None` if no sync is in progress.
     pub(super) sync_since: Option<I>,
+    /// The node is stalled once those entries have waited for longer than this.
+    pub(super) stall_timeout: Duration,
     /// The value of `sync_since` for the next sync, if the driver has received a write during the current one.
     next_since: Option<I>,
     /// The commit index of the latest `Commit` that was executed.
@@ -51,7 +53,7 @@ pub(super) struct Writes<I, E> {
 }
 
 impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
-    pub(super) fn new(committed: LogIndex) -> Self {
+    pub(super) fn new(committed: LogIndex, stall_timeout: Duration) -> Self {
         Writes {
             entries: VecDeque::new(),
             waiting: VecDeque::new(),
@@ -62,6 +64,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
             syncing: 0,
             synced: 0,
             sync_since: None,
+            stall_timeout,
             next_since: None,
             committed,
             stable: WHOLE_LOG,
