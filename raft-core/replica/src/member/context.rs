@@ -17,6 +17,7 @@ use super::identity::gate::Gate;
 use super::identity::handshake::Handshakes;
 use super::io::{Notice, Output};
 use super::jobs::{Job, Task};
+use super::latency::Latencies;
 use super::markers::Marker;
 use super::packet::Packet;
 use super::settings::Settings;
@@ -34,6 +35,7 @@ pub(crate) struct Context {
     pub(crate) gate: Gate,
     pub(crate) handshakes: Handshakes,
     pub(crate) committed_terms: CommittedTerms,
+    pub(crate) latencies: Latencies,
     pub(crate) outputs: VecDeque<Output>,
     /// A bit for each [`Marker`] that this process has reached.
     pub(crate) markers: Cell<u64>,
@@ -49,6 +51,7 @@ impl Context {
             gate: Gate::default(),
             handshakes: Handshakes::default(),
             committed_terms: CommittedTerms::default(),
+            latencies: Latencies::default(),
             outputs: VecDeque::new(),
             markers: Cell::default(),
         }

@@ -33,6 +33,11 @@ markers! {
     DeletionUsesReserve,
     FollowerUsesReserve,
     FullLeaderTransfers,
+    // Slow machines.
+    SlowSyncTolerated,
+    ElectionBacksOff,
+    SlowDiskTransfers,
+    SlowStateMachineTransfers,
     // Membership changes.
     LeaderAskedToRemoveItself,
     RemovalWaitsForFollowers,

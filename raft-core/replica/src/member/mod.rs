@@ -26,6 +26,7 @@ mod inline;
 mod invariants;
 mod io;
 mod jobs;
+mod latency;
 mod leadership;
 mod markers;
 mod membership;

@@ -27,6 +27,9 @@ pub struct Settings {
     pub alone: bool,
     /// A leader transfers leadership to a voter that comes before it in this list, once that voter responds steadily.
     pub take_back: Vec<NodeId>,
+    /// Whether a leader stays in office although its disk or its state machine is much slower than those of its followers. By default it
+    /// transfers leadership. A leader whose disk hangs is always replaced.
+    pub keep_slow_leader: bool,
     /// How long the driver may take to stop its work before a requested leadership transfer. `None` if it has no work to stop.
     pub stop_timeout: Option<Duration>,
     /// How long work may still run after the end of a lease. All members need the same.
@@ -70,6 +73,7 @@ impl Settings {
             check_address: |_| Ok(()),
             alone: false,
             take_back: Vec::new(),
+            keep_slow_leader: false,
             stop_timeout: None,
             kill_delay: Duration::ZERO,
             last_log: LogPosition::default(),

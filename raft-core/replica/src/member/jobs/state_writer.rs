@@ -46,6 +46,11 @@ impl StateWriter {
         self.write.is_some()
     }
 
+    /// How long the latest write took.
+    pub(crate) fn latest_write_time(&self) -> Duration {
+        Duration::from_secs_f64(self.syncs.last)
+    }
+
     /// The term, the vote and the end of the log.
     pub(crate) fn persisted_state(&self) -> (HardState, LogPosition) {
         (self.state, self.last_log)
@@ -79,6 +84,7 @@ impl StateWriter {
     pub(crate) fn persisted(&mut self, cx: &mut Context) {
         if let Some(Write { began, purpose }) = self.write.take() {
             self.syncs.add(cx.since(began));
+            cx.synced(cx.since(began));
             if purpose == Purpose::HardState {
                 cx.trace(|| What::Synced {});
             }

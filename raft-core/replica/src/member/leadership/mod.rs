@@ -8,10 +8,13 @@
 //! The invariant is that a new leader starts its work at once only if its predecessor has confirmed that all earlier work has ended.
 //! Otherwise it waits for the time that [`takeover`] computes.
 //!
-//! [`contacts`] records how peers respond, and [`preferred`] returns leadership to a preferred voter.
+//! [`contacts`] records how peers respond, [`preferred`] returns leadership to a preferred voter, [`slow`] moves it away from a slow
+//! leader, and [`candidacy`] gives slow voters time to respond.
 
+pub(super) mod candidacy;
 pub(super) mod contacts;
 mod preferred;
+pub(super) mod slow;
 pub(super) mod takeover;
 
 use std::time::Duration;
@@ -26,8 +29,10 @@ use super::context::Context;
 use super::settings::Settings;
 use super::status::names::LogName;
 use super::status::view::Tenure;
+use candidacy::Candidacy;
 use contacts::Contacts;
 use preferred::PreferredLeaders;
+use slow::{Fitness, Reason, SlowLeader};
 use takeover::takeover_wait;
 
 type Successor = Result<NodeId, TransferError>;
@@ -39,7 +44,9 @@ pub(crate) struct LeadershipState {
     pub(crate) tenure: Option<Tenure>,
     pub(crate) lost: Option<(Term, LostReason)>,
     pub(crate) contacts: Contacts,
+    pub(crate) candidacy: Candidacy,
     preferred: PreferredLeaders,
+    slow: SlowLeader,
     /// A transfer that waits for the driver to stop its work.
     requested: Option<RequestedTransfer>,
     /// A transfer whose successor first receives the rest of the log, and the requests that wait for it.
@@ -85,6 +92,8 @@ impl LeadershipState {
                 &settings.take_back,
                 config.election_timeout(),
             ),
+            candidacy: Candidacy::default(),
+            slow: SlowLeader::default(),
             requested: None,
             pending: None,
             replies: Vec::new(),
@@ -113,6 +122,7 @@ impl LeadershipState {
                 );
                 self.contacts.forget_responses();
                 self.preferred.forget_responses();
+                self.slow.leadership_gained(cx.now);
                 let may_start = match predecessor_stopped {
                     true => cx.now,
                     false => cx.now + takeover_wait(&cx.settings.config, cx.settings.kill_delay),
@@ -275,21 +285,55 @@ impl LeadershipState {
         is_overdue
     }
 
-    /// Transfers leadership to a preferred voter if one is ready. Called once per election timeout.
-    pub(crate) fn tick(&mut self, cx: &mut Context, has_space: impl Fn(NodeId) -> bool) {
+    /// Whether this member leads, and has not begun to end that.
+    fn is_settled(&self, cx: &Context) -> bool {
+        let is_ending = self.is_under_way() || self.shutdown.is_some();
+        self.tenure.is_some() && cx.leads() && !is_ending
+    }
+
+    /// Transfers leadership if this leader's state machine is stuck, or if a preferred voter is ready. Called once per election
+    /// timeout. `fitness` is `None` without a log.
+    pub(crate) fn tick(&mut self, cx: &mut Context, fitness: Option<&impl Fitness>) {
         self.contacts.retain_members(cx.state().membership());
-        if let (Some(term), None, None) = (
-            cx.node.lease().valid_at(cx.now),
-            self.requested,
-            self.shutdown,
-        ) && let Some(to) = self.preferred.successor(cx.now)
-            && has_space(to)
+        if let Some(fitness) = fitness.filter(|_| self.is_settled(cx))
+            && let Some(reason) = self.slow.tick(cx, fitness)
+        {
+            self.give_way(cx, fitness, reason);
+        }
+        let is_fit = |id| {
+            let round_trip = self.contacts.get(id).map_or(0.0, |it| it.round_trips.last);
+            fitness
+                .is_none_or(|it| !slow::is_unfit(cx, it, id, Duration::from_secs_f64(round_trip)))
+        };
+        if let Some(term) = cx
+            .node
+            .lease()
+            .valid_at(cx.now)
+            .filter(|_| self.is_settled(cx))
+            && let Some(to) = self.preferred.successor(cx.now, is_fit)
         {
             info!(event = "giving_way", node = cx.id.0, to = to.0);
             // After a refusal the next tick tries again.
             if self.transfer(cx, Some(to)).is_ok() {
                 self.preferred.asked(to, term);
             }
+        }
+    }
+
+    /// Transfers leadership if this leader's syncs have been slow for long enough.
+    pub(crate) fn log_synced(&mut self, cx: &mut Context, fitness: &impl Fitness, took: Duration) {
+        if self.is_settled(cx)
+            && let Some(reason) = self.slow.synced(cx, took)
+        {
+            self.give_way(cx, fitness, reason);
+        }
+    }
+
+    fn give_way(&mut self, cx: &mut Context, fitness: &impl Fitness, reason: Reason) {
+        if let Some(to) = self.slow.successor(cx, fitness, reason)
+            && self.transfer(cx, Some(to)).is_ok()
+        {
+            self.slow.transfer_began(cx, to, reason);
         }
     }
 

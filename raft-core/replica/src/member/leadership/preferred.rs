@@ -85,8 +85,12 @@ impl PreferredLeaders {
             .for_each(|voter| voter.steady = None);
     }
 
-    /// The most preferred voter that has responded steadily for long enough. Call this only while the node leads.
-    pub(crate) fn successor(&mut self, now: Duration) -> Option<NodeId> {
+    /// The most preferred voter that has responded steadily for long enough, and `is_fit`. Call this only while the node leads.
+    pub(crate) fn successor(
+        &mut self,
+        now: Duration,
+        is_fit: impl Fn(NodeId) -> bool,
+    ) -> Option<NodeId> {
         let (node, timeout) = (self.node.0, self.election_timeout);
         for voter in &mut self.preferred {
             if voter.asked.take().is_some() {
@@ -102,7 +106,8 @@ impl PreferredLeaders {
                     && now.saturating_sub(since) >= voter.steady_time(timeout)
             })
         };
-        self.preferred.iter().find(is_steady).map(|voter| voter.id)
+        let steady = self.preferred.iter().filter(is_steady);
+        steady.map(|voter| voter.id).find(|id| is_fit(*id))
     }
 
     /// A voter was asked to take over from the leader of `term`.
@@ -146,7 +151,7 @@ mod tests {
             .find(|_| {
                 *now += T;
                 take_back.note(PREFERRED, &Message::HeartbeatResponse(response), *now);
-                take_back.successor(*now).is_some()
+                take_back.successor(*now, |_| true).is_some()
             })
             .expect("a successor")
     }
@@ -159,7 +164,7 @@ mod tests {
         for (term, needed) in [(1, 20), (2, 40), (3, 80)] {
             take_back.asked(PREFERRED, Term(term));
             // The next call of `successor` notices the failure, and forgets the responses.
-            assert_eq!(take_back.successor(now), None);
+            assert_eq!(take_back.successor(now, |_| true), None);
             assert_eq!(responses_needed(&mut take_back, &mut now), needed);
         }
         let heartbeat = |term| {
@@ -172,7 +177,7 @@ mod tests {
         // A heartbeat from before the request says nothing about it.
         take_back.asked(PREFERRED, Term(4));
         take_back.note(PREFERRED, &heartbeat(4), now);
-        assert_eq!(take_back.successor(now), None);
+        assert_eq!(take_back.successor(now, |_| true), None);
         take_back.asked(PREFERRED, Term(5));
         take_back.note(PREFERRED, &heartbeat(6), now);
         take_back.forget_responses();
@@ -185,7 +190,7 @@ mod tests {
         let mut take_back = PreferredLeaders::new(ME, &[PREFERRED], T);
         assert_eq!(responses_needed(&mut take_back, &mut now), 10);
         now += T * 2;
-        assert_eq!(take_back.successor(now), None);
+        assert_eq!(take_back.successor(now, |_| true), None);
         assert_eq!(responses_needed(&mut take_back, &mut now), 10);
     }
 

@@ -5,7 +5,22 @@ use raft_core::{LogIndex, LogPosition, NodeId};
 use super::Replication;
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
+use crate::member::leadership::slow::Fitness;
 use crate::member::status::stats::LogStatus;
+
+impl Fitness for Replication {
+    fn is_caught_up(&self, cx: &Context, id: NodeId) -> Option<bool> {
+        self.health.lag.is_caught_up(cx, id, self.applied())
+    }
+
+    fn has_space(&self, id: NodeId) -> bool {
+        !self.space.peers.is_full(id)
+    }
+
+    fn backlog(&self) -> usize {
+        self.applier.backlog()
+    }
+}
 
 impl Replication {
     /// Whether the member reads from its streams. A follower stops while its disk or its state machine is behind, which slows the leader.
@@ -16,10 +31,6 @@ impl Replication {
         };
         let backlog = (waiting + self.applier.backlog()).max(self.snapshots.receiver.unwritten());
         !cx.node.is_stalled(cx.now) && (cx.leads() || backlog < cx.settings.limits.backlog)
-    }
-
-    pub(crate) fn follower_has_space(&self, follower: NodeId) -> bool {
-        !self.space.peers.is_full(follower)
     }
 
     /// `None` for a placeholder, whose record is older than its position.

@@ -16,8 +16,9 @@ use crate::member::jobs::{ImageTask, LogResult, LogTask, ReadRequest, Task};
 use crate::member::markers::Marker;
 use crate::member::status::timings::Timings;
 
-/// How soon after a write the end of the log is recorded.
+/// How soon after a write the end of the log is recorded. That takes two syncs, so a slow disk waits for the time of this many.
 const RECORD_END_DELAY: Duration = Duration::from_secs(1);
+const RECORD_END_DELAY_SYNCS: u32 = 20;
 /// The pause after a job has found no space.
 const FULL_DISK_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The free space is measured this often, and whenever this fraction of a segment has been written.
@@ -70,6 +71,11 @@ enum Awaited {
     Nothing,
 }
 
+fn is_time_to_record_end(cx: &Context, changed_at: Duration) -> bool {
+    let elapsed = cx.since(changed_at);
+    elapsed >= RECORD_END_DELAY && elapsed >= RECORD_END_DELAY_SYNCS * cx.usual_sync()
+}
+
 impl Log {
     pub(crate) fn new(last: LogPosition, commit: LogPosition, free: u64) -> Log {
         let mut entries = Recent::default();
@@ -112,10 +118,10 @@ impl Log {
             .saturating_sub(self.written_since + self.unsynced() as u64)
     }
 
-    /// Whether a task has run for so long that the core would fall silent if it were a sync.
+    /// Whether a task has run for so long that a leader may fall silent if it were a sync.
     pub(crate) fn hangs(&self, cx: &Context) -> bool {
         self.running
-            .is_some_and(|(_, began)| cx.since(began) > 2 * cx.election_timeout())
+            .is_some_and(|(_, began)| cx.since(began) > cx.disk_timeout())
     }
 
     /// Whether the latest write has found no space at all.
@@ -233,7 +239,7 @@ impl Log {
         if may_write
             && self
                 .end_changed_at
-                .take_if(|at| cx.since(*at) >= RECORD_END_DELAY)
+                .take_if(|at| is_time_to_record_end(cx, *at))
                 .is_some()
         {
             return Some(LogTask::RecordEnd {
@@ -312,6 +318,9 @@ impl Log {
                 task => self.tasks.push_front(task),
             }
             return;
+        }
+        if cx.since(began) > cx.settings.config.heartbeat_interval() && !self.is_blocked() {
+            cx.latencies.slow_job_ended(cx.now);
         }
         if !matches!(
             result.task,

@@ -188,6 +188,7 @@ impl Replication {
                 self.snapshots.sender.leadership_lost();
                 self.directory.leadership_ended();
                 self.batching = Batching::default();
+                cx.latencies.leadership_lost();
             }
             Next::CarryOut(_) | Next::Wait(_) => {}
         }
@@ -275,8 +276,12 @@ impl Replication {
             Message::RequestPreVote(_) | Message::RequestVote(_) => {
                 return self.directory.notify_if_removed(cx, &mut self.links, from);
             }
+            Message::Heartbeat(_) if cx.sync_wait() > cx.election_timeout() / 2 => {
+                return send_queues::send_keepalive(cx, from);
+            }
             _ => return,
         };
+        cx.latencies.follower_responded(from, result, cx.now);
         self.snapshots.sender.follower_responded(cx, from, result);
         self.batching.follower_responded(cx, from);
         // The core offers no snapshot to a voter that has lost its disk. This one shows that node its loss, so that it stops or heals.
@@ -317,6 +322,7 @@ impl Replication {
         &mut self,
         cx: &mut Context,
         state_writer: &mut StateWriter,
+        leadership: &mut LeadershipState,
         finished: Finished,
     ) -> Result<(), Failure> {
         match finished {
@@ -324,7 +330,16 @@ impl Replication {
                 if let Some(read) = result.read.take() {
                     self.entries_read(cx, *read)?;
                 }
+                let syncs = self.log.syncs().count;
                 self.log.finished(cx, state_writer, result);
+                if self.log.syncs().count > syncs {
+                    let took = Duration::from_secs_f64(self.log.syncs().last);
+                    cx.synced(took);
+                    if took > cx.settings.config.heartbeat_interval() {
+                        cx.adapt_timeouts();
+                    }
+                    leadership.log_synced(cx, self, took);
+                }
             }
             Finished::Applied(applied) => {
                 self.applier.finished(applied);
@@ -450,6 +465,8 @@ impl Replication {
         self.links.tick(is_peer);
         self.send_queues.retain(is_peer);
         self.reads.tick();
+        cx.forget_silent_followers();
+        cx.adapt_timeouts();
         self.space.peers.tick(cx);
         self.snapshots.tick(cx, &mut self.links, &self.space);
         self.directory.tick(cx, &mut self.links);

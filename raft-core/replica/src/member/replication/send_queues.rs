@@ -78,8 +78,8 @@ impl SendQueues {
     }
 }
 
-/// A leader steps down if no majority responds to its entries. A follower that is still receiving a large entry, or freeing space for
-/// it, therefore sends the one response that is always true and acknowledges nothing: both logs match up to index 0.
+/// A leader steps down if no majority responds to its entries. A follower that is still receiving a large entry, freeing space for
+/// it, or waiting for a slow sync therefore sends the one response that is always true and acknowledges nothing: both logs match up to index 0.
 pub(crate) fn send_keepalive(cx: &mut Context, leader: NodeId) {
     if cx.state().leader() == Some(leader) && !cx.is_joining() && !cx.node.is_stalled(cx.now) {
         let (term, round) = (cx.state().current_term(), cx.state().round());
@@ -164,6 +164,9 @@ impl SendQueue {
                     entries,
                     ..message
                 });
+            }
+            if count > 0 {
+                cx.latencies.entries_sent(to, first.end(), cx.now);
             }
             links.send_frame(cx, to, &Frame::Entries(first, contents));
         }

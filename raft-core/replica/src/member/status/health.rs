@@ -35,7 +35,6 @@ pub(crate) struct Health {
     commit: LogIndex,
     stalled: Duration,
     leaderless: Duration,
-    ticked: Duration,
     logged: Option<Cause>,
 }
 
@@ -90,7 +89,6 @@ impl Health {
             _ => Duration::ZERO,
         };
         self.commit = state.commit();
-        self.ticked = cx.now;
         let diagnosis = self.diagnosis(cx, space);
         self.log(cx, diagnosis);
         for peer in peers {
@@ -158,13 +156,15 @@ impl Health {
 
     fn long_wait(&self, cx: &Context) -> Option<Cause> {
         let limit = MIN_STALL_TIME.max(STALL_TIMEOUTS * cx.election_timeout());
-        if cx.node.is_stalled(cx.now) && cx.since(self.ticked) >= limit {
-            // A member has no ticks while its disk hangs.
+        // On slow disks, commits are this far apart.
+        let disk_limit = limit.max(cx.disk_timeout());
+        if cx.sync_wait() >= disk_limit {
             Some(Cause::Stalled)
         } else if cx.known_leader().is_none() && self.leaderless >= limit {
             Some(Cause::NoLeader)
         } else {
-            (self.stalled >= limit && self.commit == cx.state().commit()).then_some(Cause::Stalled)
+            (self.stalled >= disk_limit && self.commit == cx.state().commit())
+                .then_some(Cause::Stalled)
         }
     }
 

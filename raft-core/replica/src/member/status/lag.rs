@@ -158,10 +158,14 @@ impl Lag {
         (cx.leads() && *term == cx.state().current_term() && is_recent).then_some(*report)
     }
 
-    /// The last entry that a follower has applied, if it has recently told this leader. Releases before 0.1.2 never do.
-    #[allow(dead_code)]
-    pub(crate) fn applied_by(&self, cx: &Context, follower: NodeId) -> Option<LogIndex> {
-        Some(self.report_of(cx, follower)?.applied)
+    /// Whether this leader, which has applied the entry `applied`, or a follower has caught up. `None` if that follower has not
+    /// reported it recently. Releases before 0.1.2 never do.
+    pub(crate) fn is_caught_up(&self, cx: &Context, id: NodeId, applied: LogIndex) -> Option<bool> {
+        let report = match id == cx.id {
+            true => self.own_report(cx, applied),
+            false => self.report_of(cx, id)?,
+        };
+        Some(report.is_caught_up)
     }
 
     /// Adds what this member knows of a member's lag. `applied` is its own applied index.

@@ -48,6 +48,10 @@ impl Member {
     fn carry_out_election_part(&mut self, action: Action) {
         let cx = &mut self.cx;
         cx.trace(|| What::Action(action));
+        if matches!(action, Action::Timer(_) | Action::Report(_)) {
+            let vote_time = self.state_writer.latest_write_time();
+            self.leadership.candidacy.observe(cx, &action, vote_time);
+        }
         match action {
             Action::Persist(state) => self.state_writer.persist(cx, state),
             Action::Log(LogAction::Commit { through }) => self.publisher.committed(cx, through),

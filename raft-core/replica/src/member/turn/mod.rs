@@ -27,6 +27,7 @@ use super::jobs::machine::StopSignal;
 use super::jobs::state_writer::StateWriter;
 use super::jobs::{Done, Finished};
 use super::leadership::LeadershipState;
+use super::leadership::candidacy::wait_for_overdue_sync;
 use super::packet::{Channel, LinkOrder, Peer};
 use super::random::Random;
 use super::replication::Replication;
@@ -80,7 +81,7 @@ enum Phase {
     NotAdmitted,
     /// The log is being reset to follow a snapshot. The core's actions wait, because they may acknowledge that snapshot.
     Installing,
-    /// A sync of the log takes too long. The member falls silent, so that another one becomes the leader.
+    /// A sync of the log [hangs](super::latency). The member falls silent, so that another one becomes the leader.
     Stalled,
     Running,
 }
@@ -243,6 +244,10 @@ impl Member {
 
     /// Does the most urgent thing that the phase allows.
     fn step(&mut self) -> Activity {
+        if self.cx.sync_wait() > self.cx.election_timeout() {
+            self.cx.adapt_timeouts();
+            wait_for_overdue_sync(&mut self.cx);
+        }
         let phase = self.phase();
         let is_busy = match phase {
             Phase::Stopped => return Activity::Idle(LONGEST_WAIT),
@@ -359,9 +364,8 @@ impl Member {
             if let Some(log) = &mut self.log {
                 log.replication.tick(cx);
             }
-            let log = self.log.as_ref();
-            let has_space = |id| log.is_none_or(|log| log.replication.follower_has_space(id));
-            self.leadership.tick(cx, has_space);
+            let replication = self.log.as_ref().map(|log| &log.replication);
+            self.leadership.tick(cx, replication);
         }
         true
     }

@@ -159,7 +159,11 @@ impl Member {
                 let new = log.admission.lose(cx, state_writer, directory, error);
                 self.replace_core(Some(new));
             }
-            (finished, Some(log)) => return log.replication.finished(cx, state_writer, finished),
+            (finished, Some(log)) => {
+                return log
+                    .replication
+                    .finished(cx, state_writer, &mut self.leadership, finished);
+            }
         }
         Ok(())
     }

@@ -1,0 +1,229 @@
+//! Measures how long this member's disk and its followers take to store entries, and adapts the timeouts that include a sync.
+//!
+//! A fixed timeout cannot tell a hung disk from a slow one. If the storage that all members share becomes slow, every leader would
+//! give up in turn, and nothing would be committed. So a sync counts as hung only in comparison:
+//!
+//! | role | it falls silent when entries wait, and its disk has completed nothing for |
+//! |---|---|
+//! | leader | 8 times as long as a majority of its followers takes, 8 times its own usual sync, and 2 T |
+//! | follower, or a leader without such a majority | 60 T, because nobody gains from its silence |
+//!
+//! A leader whose disk freezes beside healthy followers is thus replaced after 2 T. Safety depends on none of these times.
+//! [`slow`](super::leadership::slow) uses the same measurements to replace a leader that is slow but not hung.
+
+mod samples;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft_core::{AppendResult, LogIndex, NodeId};
+use tracing::warn;
+
+use super::context::Context;
+use super::markers::Marker;
+use samples::Samples;
+
+/// The bounds of the time after which a sync counts as hung, in election timeouts.
+const MIN_STALL_TIMEOUTS: u32 = 2;
+const MAX_STALL_TIMEOUTS: u32 = 60;
+/// One job may make this many syncs, for example if it creates or deletes segments.
+const SYNCS_PER_JOB: u32 = 8;
+/// A follower takes up to this many syncs to acknowledge entries, except on rare occasions.
+const SYNCS_PER_ACKNOWLEDGEMENT: u32 = 4;
+/// A member's own syncs count up to this many election timeouts, so that earlier hangs do not excuse the next one for long.
+const MAX_OWN_SYNC_TIMEOUTS: u32 = 3;
+/// For how many election timeouts a measurement counts.
+const SAMPLE_TIMEOUTS: u32 = 60;
+
+#[derive(Debug, Default)]
+pub(crate) struct Latencies {
+    own: Samples,
+    followers: BTreeMap<NodeId, Follower>,
+    /// When a slow job of the log last ended. A disk that completes jobs is not hung, however many of them precede a write.
+    progress_at: Duration,
+    /// When the entries of a hung sync began to wait. The verdict stands until that sync ends, because a silent leader learns nothing.
+    hung_since: Option<Duration>,
+}
+
+/// The time from sending entries to a follower until it acknowledges them. One message at a time is measured.
+#[derive(Clone, Copy, Debug, Default)]
+struct Follower {
+    samples: Samples,
+    /// The last entry of that message, and when it was sent.
+    awaited: Option<(LogIndex, Duration)>,
+    /// When it last responded. While its sync is slow it responds to each heartbeat, but entries that were lost get no response.
+    responded_at: Duration,
+}
+
+impl Follower {
+    /// For how long it is known to have worked on the awaited entries.
+    fn wait(&self) -> Duration {
+        self.awaited.map_or(Duration::ZERO, |(_, sent)| {
+            self.responded_at.saturating_sub(sent)
+        })
+    }
+}
+
+impl Latencies {
+    /// Call this when entries leave for a follower. Time in the leader's queues says nothing about that follower.
+    pub(crate) fn entries_sent(&mut self, to: NodeId, last: LogIndex, now: Duration) {
+        let follower = self.followers.entry(to).or_default();
+        follower.awaited.get_or_insert((last, now));
+    }
+
+    pub(crate) fn follower_responded(&mut self, from: NodeId, result: AppendResult, now: Duration) {
+        let Some(follower) = self.followers.get_mut(&from) else {
+            return;
+        };
+        follower.responded_at = now;
+        let AppendResult::Matched { through } = result else {
+            return follower.awaited = None;
+        };
+        if let Some((_, sent)) = follower.awaited.take_if(|(last, _)| *last <= through) {
+            follower.samples.add(now, now.saturating_sub(sent));
+        }
+    }
+
+    pub(crate) fn slow_job_ended(&mut self, now: Duration) {
+        self.progress_at = now;
+    }
+
+    pub(crate) fn leadership_lost(&mut self) {
+        self.followers.clear();
+    }
+}
+
+impl Context {
+    fn oldest_sample(&self) -> Duration {
+        self.now
+            .saturating_sub(SAMPLE_TIMEOUTS * self.election_timeout())
+    }
+
+    /// How long the oldest unsynced entries have waited.
+    pub(crate) fn sync_wait(&self) -> Duration {
+        self.node
+            .syncing_since()
+            .map_or(Duration::ZERO, |since| self.since(since))
+    }
+
+    /// Whether entries have waited so long that this member should not campaign: as the leader it might have to fall silent at once.
+    pub(crate) fn is_sync_overdue(&self) -> bool {
+        self.sync_wait() > MIN_STALL_TIMEOUTS * self.election_timeout()
+    }
+
+    /// How long this member's syncs take, unless there is a hiccup.
+    pub(crate) fn usual_sync(&self) -> Duration {
+        self.latencies.own.usual(self.oldest_sample())
+    }
+
+    /// How long a job may take before it is unusual for this disk.
+    pub(crate) fn disk_timeout(&self) -> Duration {
+        let timeout = self.election_timeout();
+        let usual = self.usual_sync().min(MAX_OWN_SYNC_TIMEOUTS * timeout);
+        (SYNCS_PER_JOB * usual).max(MIN_STALL_TIMEOUTS * timeout)
+    }
+
+    /// How long a follower has taken to acknowledge its latest entries, or how long it is taking now if that is longer. `None` if it
+    /// has acknowledged none lately.
+    pub(crate) fn latency_of(&self, id: NodeId) -> Option<Duration> {
+        let follower = self.latencies.followers.get(&id)?;
+        let latest = follower.samples.latest(self.oldest_sample())?;
+        Some(latest.max(follower.wait()))
+    }
+
+    /// Like [`latency_of`](Self::latency_of), but a single slow acknowledgement does not count.
+    pub(crate) fn usual_latency_of(&self, id: NodeId) -> Duration {
+        let Some(follower) = self.latencies.followers.get(&id) else {
+            return Duration::ZERO;
+        };
+        let mut samples = follower.samples;
+        samples.add(self.now, follower.wait());
+        samples.usual(self.oldest_sample())
+    }
+
+    /// The time in which a majority of the voters could store entries without this leader. `None` if too few of them respond, or
+    /// have a `latency`.
+    pub(crate) fn latency_without_leader(
+        &self,
+        latency: impl Fn(NodeId) -> Option<Duration>,
+    ) -> Option<Duration> {
+        let members = self.state().membership();
+        let others = members
+            .voters()
+            .filter(|id| *id != self.id && self.is_in_touch(*id));
+        let mut latencies: Vec<_> = others.filter_map(latency).collect();
+        latencies.sort_unstable();
+        latencies.get(members.majority() - 1).copied()
+    }
+
+    /// A write of the log or of the state file has ended.
+    pub(crate) fn synced(&mut self, took: Duration) {
+        self.latencies.own.add(self.now, took);
+    }
+
+    /// Forgets followers that have fallen silent, because their next acknowledgement would measure the silence. Called once per
+    /// election timeout.
+    pub(crate) fn forget_silent_followers(&mut self) {
+        let mut followers = std::mem::take(&mut self.latencies.followers);
+        followers.retain(|id, _| self.is_in_touch(*id));
+        self.latencies.followers = followers;
+    }
+
+    /// Gives the core its timeouts. Call this from time to time, and before each step while a sync [takes long](Self::sync_wait).
+    pub(crate) fn adapt_timeouts(&mut self) {
+        let since = self.node.syncing_since();
+        if since.is_some() && since == self.latencies.hung_since {
+            return;
+        }
+        let (wait, since_or_now) = (self.sync_wait(), since.unwrap_or(self.now));
+        let stall_timeout = self.latencies.progress_at.saturating_sub(since_or_now)
+            + self.stall_timeout(since_or_now);
+        let latest = self
+            .latencies
+            .own
+            .latest(self.oldest_sample())
+            .unwrap_or_default();
+        let sync = latest
+            .max(self.usual_sync())
+            .min(MAX_OWN_SYNC_TIMEOUTS * self.election_timeout());
+        self.node
+            .allow_for_slow_disks(wait + SYNCS_PER_ACKNOWLEDGEMENT * sync, stall_timeout);
+        if wait > stall_timeout {
+            self.latencies.hung_since = since;
+            let remedy = "check this node's disk; the node is silent until the write ends";
+            warn!(
+                event = "log_write_hangs",
+                node = self.id.0,
+                seconds = wait.as_secs_f64(),
+                remedy
+            );
+        } else if self.leads() && self.is_sync_overdue() {
+            self.mark(Marker::SlowSyncTolerated);
+        }
+    }
+
+    /// How long the disk may complete nothing, while entries have waited for it `since` this time.
+    fn stall_timeout(&self, since: Duration) -> Duration {
+        // A follower that has shown no slowness since then may be waiting for entries that this leader cannot read from its hung disk.
+        let latency = |id| {
+            let follower = self
+                .latencies
+                .followers
+                .get(&id)
+                .copied()
+                .unwrap_or_default();
+            Some(
+                follower
+                    .wait()
+                    .max(follower.samples.latest(since).unwrap_or_default()),
+            )
+        };
+        let longest = MAX_STALL_TIMEOUTS * self.election_timeout();
+        self.latency_without_leader(latency)
+            .map_or(longest, |others| {
+                (SYNCS_PER_JOB * others)
+                    .max(self.disk_timeout())
+                    .min(longest)
+            })
+    }
+}

@@ -1,0 +1,69 @@
+//! Adapts the election timer to slow disks.
+//!
+//! A voter writes its vote to disk before it responds. If that takes longer than the election timeout, a candidate with a fixed timeout
+//! always gives up too early, and the term rises without end. So a candidate also waits twice as long as its own vote took to write.
+//! The voters may be slower than that, so each further attempt also waits as long as the previous one lasted.
+//!
+//! On fast disks the first attempt is as short as ever. A timer that fires later is always safe.
+
+use std::time::Duration;
+
+use raft_core::{Action, Part, Report, Role, Timer, TimerAction};
+
+use crate::member::context::Context;
+use crate::member::markers::Marker;
+
+/// The limit of the back-off, in election timeouts. A split vote takes this much longer to resolve at worst.
+const MAX_BACK_OFF_TIMEOUTS: u32 = 16;
+
+#[derive(Debug, Default)]
+pub(crate) struct Candidacy {
+    /// When this member last requested votes, unless it has known a leader since.
+    requested_at: Option<Duration>,
+}
+
+impl Candidacy {
+    /// Sees each action of the core. `vote_time` is how long the latest write of the state file took.
+    pub(crate) fn observe(&mut self, cx: &mut Context, action: &Action, vote_time: Duration) {
+        match action {
+            Action::Report(Report::Transition {
+                leader: Some(_), ..
+            }) => self.requested_at = None,
+            Action::Timer(TimerAction::Set {
+                timer: Timer::Election,
+                after,
+                ..
+            }) if matches!(cx.state().role(), Role::Candidate(_)) => {
+                let previous = self.requested_at.replace(cx.now).map(|at| cx.since(at));
+                if previous.is_some() {
+                    cx.mark(Marker::ElectionBacksOff);
+                }
+                let back_off = previous
+                    .unwrap_or_default()
+                    .min(MAX_BACK_OFF_TIMEOUTS * cx.election_timeout());
+                postpone_election(cx, *after + 2 * vote_time + back_off);
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Keeps a member from campaigning while its log may be hung. It still votes.
+pub(crate) fn wait_for_overdue_sync(cx: &mut Context) {
+    let would_campaign = match cx.state().role() {
+        Role::Follower(follower) => follower.part == Part::LeaderLost,
+        Role::PreCandidate(_) | Role::Candidate(_) => true,
+        Role::Leader(_) => false,
+    };
+    if would_campaign && cx.is_sync_overdue() {
+        postpone_election(cx, cx.settings.config.heartbeat_interval());
+    }
+}
+
+/// Lets the election timer fire no sooner than `wait` from now.
+fn postpone_election(cx: &mut Context, wait: Duration) {
+    let (earliest, deadlines) = (cx.now + wait, cx.node.deadlines_mut());
+    if let Some(due) = deadlines.get(Timer::Election) {
+        deadlines.reschedule(Timer::Election, due.max(earliest));
+    }
+}

@@ -1,0 +1,188 @@
+//! Decides when a leader that is much slower than its followers transfers leadership.
+//!
+//! A leader reports a commit only after its own sync, and proposes nothing while too many entries wait for its state machine. So its
+//! slow disk or its stuck state machine delays the clients of all members, although a healthy majority exists.
+//!
+//! A transfer interrupts the leader's work, so it needs evidence that it will help: the slowness must last for seconds, and the
+//! followers must have shown that they are much faster. If the slowness comes with the leadership itself, each member waits twice as
+//! long before it gives way again.
+
+use std::time::Duration;
+
+use raft_core::NodeId;
+use tracing::warn;
+
+use crate::member::context::Context;
+use crate::member::markers::Marker;
+
+/// One member is slower than another if it takes this many times as long, and this much more.
+const SLOW_FACTOR: u32 = 4;
+const SLOW_MARGIN: Duration = Duration::from_millis(50);
+/// The slow syncs must outnumber the others by this many, and span this time. Anything less is a hiccup.
+const MIN_SLOW_SYNCS: u32 = 3;
+const MIN_SLOW_TIME: Duration = Duration::from_secs(3);
+/// This many fast syncs in a row always end a streak.
+const MAX_SLOW_SYNCS: u32 = 8;
+/// A streak also ends after this many election timeouts without a slow sync.
+const STREAK_GAP_TIMEOUTS: u32 = 60;
+/// For how long the state machine must have been behind.
+const MIN_BEHIND_TIME: Duration = Duration::from_secs(2);
+/// The bounds of the pause between two transfers by one member.
+const MIN_PAUSE: Duration = Duration::from_secs(10);
+const MAX_PAUSE: Duration = Duration::from_secs(3_600);
+/// A leader that syncs quickly after this time in office is not slowed down by its role, so its pause ends.
+const HEALTHY_TENURE: Duration = Duration::from_secs(10);
+
+/// What a leader knows about the state machines and disks of the members.
+pub(crate) trait Fitness {
+    /// Whether a member's state machine keeps up with the commits. `None` if that is unknown.
+    fn is_caught_up(&self, cx: &Context, id: NodeId) -> Option<bool>;
+    fn has_space(&self, id: NodeId) -> bool;
+    /// The size of the entries that wait for the leader's state machine.
+    fn backlog(&self) -> usize;
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reason {
+    Disk,
+    StateMachine,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct SlowLeader {
+    streak: Option<Streak>,
+    /// Since when the state machine has not kept up.
+    behind_since: Option<Duration>,
+    /// Since when this leader has shown no sign of slowness.
+    healthy_since: Duration,
+    /// When this member last gave way, and how long it waits from then.
+    pause: Option<(Duration, Duration)>,
+}
+
+/// A period in which most syncs of the leader were slow.
+#[derive(Clone, Copy, Debug)]
+struct Streak {
+    began: Duration,
+    latest: Duration,
+    /// The number of slow syncs, less the number of others.
+    surplus: u32,
+}
+
+fn is_slower(time: Duration, other: Duration) -> bool {
+    time > SLOW_FACTOR * other + SLOW_MARGIN
+}
+
+/// Whether a follower would soon have to give the leadership away again. `round_trip` is the network's share of its latency.
+pub(super) fn is_unfit(
+    cx: &Context,
+    fitness: &impl Fitness,
+    id: NodeId,
+    round_trip: Duration,
+) -> bool {
+    let sync = cx.usual_latency_of(id).saturating_sub(round_trip);
+    !fitness.has_space(id)
+        || fitness.is_caught_up(cx, id) == Some(false)
+        || is_slower(sync, cx.usual_sync())
+}
+
+impl SlowLeader {
+    pub(super) fn leadership_gained(&mut self, now: Duration) {
+        self.streak = None;
+        self.behind_since = None;
+        self.healthy_since = now;
+    }
+
+    /// The leader has synced entries. Only a slow sync can give a reason, so that an old hiccup never does.
+    pub(super) fn synced(&mut self, cx: &Context, took: Duration) -> Option<Reason> {
+        let others = || cx.latency_without_leader(|id| cx.latency_of(id));
+        if took <= SLOW_MARGIN || !others().is_some_and(|others| is_slower(took, others)) {
+            self.streak = self.streak.filter(|it| it.surplus > 1).map(|it| Streak {
+                surplus: it.surplus - 1,
+                ..it
+            });
+            if self.behind_since.is_none() && cx.since(self.healthy_since) >= HEALTHY_TENURE {
+                self.pause = None;
+            }
+            return None;
+        }
+        let gap = STREAK_GAP_TIMEOUTS * cx.election_timeout();
+        let earlier = self.streak.filter(|it| cx.since(it.latest) <= gap);
+        let streak = Streak {
+            began: earlier.map_or(cx.now.saturating_sub(took), |it| it.began),
+            latest: cx.now,
+            surplus: earlier.map_or(1, |it| MAX_SLOW_SYNCS.min(it.surplus + 1)),
+        };
+        self.streak = Some(streak);
+        self.healthy_since = cx.now;
+        let has_lasted =
+            streak.surplus >= MIN_SLOW_SYNCS && cx.since(streak.began) >= MIN_SLOW_TIME;
+        has_lasted.then_some(Reason::Disk)
+    }
+
+    /// Checks the leader's state machine. It delays only the leader's own clients until its backlog nears the limit.
+    pub(super) fn tick(&mut self, cx: &Context, fitness: &impl Fitness) -> Option<Reason> {
+        if fitness.is_caught_up(cx, cx.id) != Some(false) || fitness.backlog() == 0 {
+            self.behind_since = None;
+            return None;
+        }
+        self.healthy_since = cx.now;
+        let has_lasted = cx.since(*self.behind_since.get_or_insert(cx.now)) >= MIN_BEHIND_TIME;
+        (has_lasted && fitness.backlog() >= cx.settings.limits.uncommitted / 2)
+            .then_some(Reason::StateMachine)
+    }
+
+    /// The fastest voter that does not share the leader's problem, unless this member has given way too recently.
+    pub(super) fn successor(
+        &self,
+        cx: &Context,
+        fitness: &impl Fitness,
+        reason: Reason,
+    ) -> Option<NodeId> {
+        if cx.settings.keep_slow_leader
+            || self.pause.is_some_and(|(at, pause)| cx.since(at) < pause)
+        {
+            return None;
+        }
+        let keeps_up = |id| {
+            fitness
+                .is_caught_up(cx, id)
+                .unwrap_or(reason == Reason::Disk)
+        };
+        let is_fit = |id: &NodeId| {
+            let is_willing = *id != cx.id && cx.progress(*id).is_some_and(|it| it.can_campaign);
+            is_willing && cx.is_in_touch(*id) && fitness.has_space(*id) && keeps_up(*id)
+        };
+        let voters = cx.state().membership().voters().filter(is_fit);
+        let latency = |id| cx.latency_of(id).unwrap_or(Duration::MAX);
+        let fastest = voters.min_by_key(|id| latency(*id))?;
+        let others = cx.latency_without_leader(|id| cx.latency_of(id));
+        (reason == Reason::StateMachine || others.is_some_and(|others| latency(fastest) <= others))
+            .then_some(fastest)
+    }
+
+    pub(super) fn transfer_began(&mut self, cx: &Context, to: NodeId, reason: Reason) {
+        let pause = self
+            .pause
+            .map_or(MIN_PAUSE, |(_, pause)| MAX_PAUSE.min(2 * pause));
+        self.pause = Some((cx.now, pause));
+        let (marker, reason) = match reason {
+            Reason::Disk => (
+                Marker::SlowDiskTransfers,
+                "its disk syncs much more slowly than those of its followers",
+            ),
+            Reason::StateMachine => (
+                Marker::SlowStateMachineTransfers,
+                "its state machine does not keep up with the log",
+            ),
+        };
+        cx.mark(marker);
+        let sync_seconds = cx.usual_sync().as_secs_f64();
+        warn!(
+            event = "slow_leader",
+            node = cx.id.0,
+            to = to.0,
+            reason,
+            sync_seconds
+        );
+    }
+}
