@@ -76,6 +76,9 @@ pub struct Settings {
     /// Whether a leader transfers leadership to a more [preferred](Settings::prefer) voter, once that voter has responded continuously for
     /// ten election timeouts. Each failed transfer doubles this period, up to an hour.
     pub take_back: bool,
+    /// Whether a leader stays in office although its disk or its state machine is much slower than those of its followers. By default it
+    /// transfers leadership after a few seconds. A leader whose disk hangs is always replaced.
+    pub keep_slow_leader: bool,
     /// The last entry of the application's own log, if it replicates one by other means.
     pub last_log: LogPosition,
     /// Whether to serve the control socket, `control.sock` in the data directory.
@@ -124,6 +127,7 @@ impl Settings {
             options: Options::default(),
             prefer: Vec::new(),
             take_back: false,
+            keep_slow_leader: false,
             last_log: LogPosition::default(),
             control_socket: false,
             trace: None,
@@ -209,6 +213,7 @@ impl Settings {
                 .map_err(|error| error.to_string())
         };
         member.alone = self.alone;
+        member.keep_slow_leader = self.keep_slow_leader;
         member.take_back = if self.take_back {
             self.prefer.clone()
         } else {

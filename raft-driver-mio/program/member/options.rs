@@ -81,6 +81,10 @@ pub(crate) struct Options {
     /// Transfer leadership to a node that comes earlier in --prefer, once it has responded for ten election timeouts
     #[arg(long, env = "RAFT_TAKE_BACK")]
     take_back: bool,
+    /// Do not transfer leadership when this node's disk is much slower than those of its followers. A transfer moves the child process
+    /// of raft exec. A leader whose disk hangs is replaced in any case
+    #[arg(long, env = "RAFT_KEEP_SLOW_LEADER")]
+    keep_slow_leader: bool,
     /// Vote, but do not campaign for leadership
     #[arg(long, env = "RAFT_WITNESS")]
     witness: bool,
@@ -155,6 +159,7 @@ impl Options {
         settings.kill_delay = self.kill_delay;
         settings.prefer = self.prefer.iter().flatten().copied().map(NodeId).collect();
         settings.take_back = self.take_back;
+        settings.keep_slow_leader = self.keep_slow_leader;
         settings.control_socket = true;
         let trace = self.trace.as_ref().map(|file| path::expand("trace", file));
         settings.trace = trace.transpose()?;

@@ -39,6 +39,7 @@ pub struct File {
     pub kill_delay: Option<Duration>,
     pub prefer: Vec<u64>,
     pub take_back: bool,
+    pub keep_slow_leader: bool,
     pub witness: bool,
     pub insecure: bool,
     #[serde(deserialize_with = "optional_address")]
