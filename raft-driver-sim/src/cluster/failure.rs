@@ -48,6 +48,8 @@ pub enum Promise {
     /// A member that says it is ready has applied what was committed a bounded time ago, and one that is healthy and has caught up says so.
     /// No member reports a lag that does not exist.
     ReportsHealth,
+    /// If only the leader is slow, the latency of commands on the other members returns to normal.
+    Latency,
 }
 
 /// A violated invariant.

@@ -181,12 +181,12 @@ impl Hosts<'_> {
     /// Clears the faults of a machine and restores its links. It does not start the process, or reset bandwidths, clocks and flipped bits.
     pub fn heal(&mut self, node: NodeId) {
         self.set_paused(node, false);
-        let durations = LANES.map(|_| self.setup.jobs.clone());
+        let (durations, now) = (LANES.map(|_| self.setup.jobs.clone()), self.now());
         let host = self.host_mut(node);
         host.scheduled_crash = None;
         host.stalled = Default::default();
         host.durations = durations;
-        host.sync_time = None;
+        host.end_slow_syncs(now);
         host.cpu_quota = None;
         host.dir.end_faults();
         for peer in self.node_ids() {

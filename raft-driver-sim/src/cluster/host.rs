@@ -246,6 +246,16 @@ impl Host {
         None
     }
 
+    /// Makes the disk fast again, including the syncs in progress.
+    pub(super) fn end_slow_syncs(&mut self, now: Time) {
+        self.sync_time = None;
+        for (items, end) in self.jobs.iter().zip(&mut self.ends) {
+            if let Some(LaneItem::Result(_)) = items.front() {
+                *end = now.min(*end);
+            }
+        }
+    }
+
     pub(super) fn has_finished(&self) -> bool {
         self.is_stopping && self.jobs.iter().all(VecDeque::is_empty)
     }

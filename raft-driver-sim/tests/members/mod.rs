@@ -7,6 +7,7 @@ mod helpers;
 mod limits;
 mod outages;
 mod readiness;
+mod slow;
 mod stops;
 mod transfers;
 

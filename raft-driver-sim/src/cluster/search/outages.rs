@@ -7,6 +7,7 @@ use raft_core::NodeId;
 use raft_replica::member::Lane;
 
 use super::fault::Nodes;
+use super::scenarios::T;
 use crate::cluster::{Crash, Hosts};
 use crate::time::Time;
 
@@ -20,6 +21,8 @@ pub(super) enum Outage {
     /// These nodes are cut off from the rest.
     Split(Nodes),
     Stalled(NodeId, Lane),
+    /// Each sync of these nodes takes longer than an election timeout.
+    SlowDisks(Nodes),
 }
 
 /// When an outage ends. A stuck scenario ends them in this order.
@@ -68,6 +71,11 @@ impl Outages {
             Outage::Full(node) if lasts => hosts.disk(node).fill(0),
             Outage::Full(node) => hosts.disk(node).end_faults(),
             Outage::Stalled(node, lane) => hosts.set_stalled(node, lane, lasts),
+            Outage::SlowDisks(nodes) => {
+                for node in nodes.iter() {
+                    hosts.host_mut(node).sync_time = lasts.then_some(T * 11 / 10..=T * 12 / 10);
+                }
+            }
             Outage::Split(_) => {
                 for from in hosts.node_ids() {
                     for to in hosts.node_ids() {

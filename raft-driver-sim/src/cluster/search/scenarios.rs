@@ -7,7 +7,7 @@ use core::time::Duration;
 use raft_core::NodeId;
 
 use super::fault::Nodes;
-use super::outages::Outage::{self, Down, Full, Paused, Split};
+use super::outages::Outage::{self, Down, Full, Paused, SlowDisks, Split};
 use crate::cluster::Setup;
 use Step::{
     Add, Begin, Burst, Compact, CopyDirectory, End, Lead, Recover, Remove, RestoreCopy, Settle,
@@ -189,6 +189,33 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             Compact(19_500),
         ],
         steps: &[End(Split(Nodes::only(A))), Wait(4)],
+        ..RUNNING
+    },
+    // The waits keep the disks slow through a write and an election, which a stuck step would not.
+    Scenario {
+        name: "slow-disks",
+        steps: &[
+            Begin(SlowDisks(Nodes(0b111))),
+            Submit(B, SMALL),
+            Wait(3),
+            Begin(Down(A)),
+            Wait(10),
+            Write(B, SMALL),
+        ],
+        ..RUNNING
+    },
+    // The third write makes the leader give way.
+    Scenario {
+        name: "slow-leader",
+        before: &[
+            Lead(A),
+            Write(B, SMALL),
+            Begin(SlowDisks(Nodes::only(A))),
+            Write(B, SMALL),
+            Wait(6),
+            Write(B, SMALL),
+        ],
+        steps: &[Write(B, SMALL), Write(A, SMALL)],
         ..RUNNING
     },
     Scenario {

@@ -11,7 +11,9 @@ use raft_replica::member::{Lane, Work};
 use super::dice::Dice;
 use super::plan::{Disks, ENTRY_OVERHEAD};
 use super::run::{CRASHES, Run};
-use super::step::{Check, Fault, File, Lasting, Load, Loss, Network, Step, Target, Transfer};
+use super::step::{
+    Check, Fault, File, Lasting, Load, Loss, Network, Slowness, Step, Syncs, Target, Transfer,
+};
 use crate::cluster::Failure;
 use crate::cluster::host::LANES;
 
@@ -19,7 +21,7 @@ use crate::cluster::host::LANES;
 const ROUNDS: usize = 6;
 const BRIEF_ROUNDS: usize = 2;
 /// The number of kinds that [`Draw::fault`] knows.
-const FAULT_KINDS: u64 = 25;
+const FAULT_KINDS: u64 = 28;
 /// More file calls than `recover` makes.
 const RECOVER_CALLS: u64 = 40;
 
@@ -156,6 +158,9 @@ impl<'r, 'a> Draw<'r, 'a> {
             21 => Fault::LargeWrite,
             22 => Fault::DeleteAll,
             23 => Fault::ClientsLeave,
+            24 => Fault::SlowSyncs(slow_syncs(dice)),
+            25 => Fault::SlowSyncsOfAll(slow_syncs(dice)),
+            26 => Fault::Starve(plan.timeout() * dice.pick(&[1, 4, 12]) / 4),
             _ => {
                 let [lost, copies, late] = [(); 3].map(|()| dice.below(25) as u32);
                 return Step::Network(Network::BadNetwork(lost, copies, late));
@@ -264,7 +269,20 @@ impl<'r, 'a> Draw<'r, 'a> {
         if self.dice.one_in(6) {
             self.run.perform(Step::Expect(Check::FreeSpace))?;
         }
-        Ok(())
+        self.slow_machines()
+    }
+
+    fn slow_machines(&mut self) -> Result<(), Failure> {
+        let check = match self.dice.below(12) {
+            0 | 1 => {
+                let load = self.steady_load(self.run.plan.disks != Disks::TooSmall);
+                Check::SlowDisks(slow_syncs(&mut self.dice), load)
+            }
+            2 => Check::SlowLeader(Slowness::Disk(self.dice.pick(&[60, 100, 180, 400]))),
+            3 => Check::SlowLeader(Slowness::StuckStateMachine),
+            _ => return Ok(()),
+        };
+        self.run.perform(Step::Expect(check))
     }
 
     /// Ends all faults. After `pause` election timeouts, injects lasting faults into a new minority.
@@ -326,4 +344,9 @@ impl<'r, 'a> Draw<'r, 'a> {
             load, periods, percent, idle,
         )))
     }
+}
+
+fn slow_syncs(dice: &mut Dice) -> Syncs {
+    let percent = dice.pick(&[20, 60, 120, 200, 400, 400]);
+    dice.pick(&[Syncs::About(percent), Syncs::UpTo(percent)])
 }

@@ -72,6 +72,9 @@ impl Run<'_> {
             Fault::SlowLane(lane) => {
                 cluster.set_job_time(node, lane, Duration::ZERO..=self.plan.timeout())
             }
+            Fault::SlowSyncs(syncs) => self.slow_down(&[node], syncs),
+            Fault::SlowSyncsOfAll(syncs) => self.slow_down(&self.machines(), syncs),
+            Fault::Starve(period) => cluster.throttle(node, period / 4, period),
             Fault::DiskFull(bytes) => cluster.disk(node).fill(bytes),
             Fault::DiskError(calls) => cluster.disk(node).fail_after(calls),
             Fault::SnapshotDamage => self.corrupt(node, File::Snapshot),

@@ -67,6 +67,14 @@ impl Run<'_> {
                 self.complete_change(None)?;
                 self.expect_free_space()
             }
+            Check::SlowDisks(syncs, load) => {
+                self.complete_change(None)?;
+                self.expect_progress_on_slow_disks(syncs, load)
+            }
+            Check::SlowLeader(slowness) => {
+                self.complete_change(None)?;
+                self.expect_normal_latency(slowness)
+            }
         }
     }
 
@@ -110,20 +118,27 @@ impl Run<'_> {
     /// Every healthy member completes a command and a read.
     fn expect_responses(&mut self) -> Result<(), Failure> {
         self.forget_commands()?;
-        self.wait(Promise::Answers, RESPONSE_TIMEOUTS, &mut |it| {
-            let mut missing = None;
-            for node in it.healthy() {
-                if !it.clients.have_read.contains(&node) {
-                    it.clients.read(&mut it.cluster, node);
-                    missing = Some(format!("node {node} has served no read"));
-                }
-                if !it.has_responded(node, &Write::pad(0)) {
-                    missing = Some(format!("node {node} has completed no command"));
-                }
-            }
-            missing
-        })?;
+        self.wait(
+            Promise::Answers,
+            RESPONSE_TIMEOUTS,
+            &mut Self::missing_response,
+        )?;
         self.expect_readiness()
+    }
+
+    /// Sends a command and a read to each healthy member that has not completed one, and names such a member.
+    pub(super) fn missing_response(&mut self) -> Option<String> {
+        let mut missing = None;
+        for node in self.healthy() {
+            if !self.clients.have_read.contains(&node) {
+                self.clients.read(&mut self.cluster, node);
+                missing = Some(format!("node {node} has served no read"));
+            }
+            if !self.has_responded(node, &Write::pad(0)) {
+                missing = Some(format!("node {node} has completed no command"));
+            }
+        }
+        missing
     }
 
     /// Every healthy member says that it is ready, unless its disk is full.
@@ -198,6 +213,14 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Waits for the delayed packets and leadership transfers of the fault phase to finish.
+    pub(super) fn settle(&mut self) -> Result<(), Failure> {
+        self.set_load(QUIET_LOAD);
+        self.pass(4 * self.plan.timeout())?;
+        self.supervise()?;
+        self.elect()
+    }
+
     /// Neither load, nor a large write, nor idleness, nor a slow follower causes an election.
     fn expect_stable_leader(
         &mut self,
@@ -206,11 +229,7 @@ impl Run<'_> {
         percent: u32,
         idle: Duration,
     ) -> Result<(), Failure> {
-        // Wait for the delayed packets and leadership transfers of the fault phase to finish.
-        self.set_load(QUIET_LOAD);
-        self.pass(4 * self.plan.timeout())?;
-        self.supervise()?;
-        self.elect()?;
+        self.settle()?;
         let leaders = self.cluster.leaders().len();
         // A small disk may refuse a large write.
         if self.plan.large_write() > 0 && self.plan.disks == Disks::Ample {

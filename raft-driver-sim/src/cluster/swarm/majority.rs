@@ -24,7 +24,7 @@ pub(super) struct Minority {
     /// The faulty nodes that will return over a slow link.
     pub(super) slow: Vec<NodeId>,
     /// The number of leaders so far, and how many snapshots each node had received when the last one was elected.
-    received: Option<(usize, Vec<u64>)>,
+    pub(super) received: Option<(usize, Vec<u64>)>,
 }
 
 impl Run<'_> {

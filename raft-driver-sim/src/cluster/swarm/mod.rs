@@ -25,6 +25,7 @@ mod plan;
 mod run;
 mod script;
 mod shrink;
+mod slow;
 mod step;
 mod stops;
 #[cfg(feature = "kv")]

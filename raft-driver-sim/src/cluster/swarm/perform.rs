@@ -4,8 +4,10 @@ use core::fmt::Debug;
 
 use raft_replica::member::MemberChange;
 
+use super::plan::Disks;
 use super::run::{Phase, Run};
-use super::step::{Check, Step, Target};
+use super::slow::MAX_SYNC_PERCENT;
+use super::step::{Check, Slowness, Step, Syncs, Target};
 use super::syntax;
 use crate::cluster::Failure;
 
@@ -99,6 +101,14 @@ impl Run<'_> {
                 is_live && operator.removed.contains(&node) && !self.minority.faulty.contains(&node)
             }
             Step::Expect(Check::FreeSpace) => is_live && self.minority.slow.is_empty(),
+            Step::Expect(Check::SlowDisks(Syncs::About(percent) | Syncs::UpTo(percent), _)) => {
+                is_live && percent <= MAX_SYNC_PERCENT
+            }
+            Step::Expect(Check::SlowLeader(slowness)) => {
+                // Small disks may refuse the writes that fill the leader's backlog.
+                is_live
+                    && (slowness != Slowness::StuckStateMachine || self.plan.disks == Disks::Ample)
+            }
             Step::EndFaults | Step::Expect(_) => is_live,
             // Nothing heals before all members have recorded each other's disks.
             Step::Recover(_) => !self.plan.heals() || !self.disks.is_empty(),

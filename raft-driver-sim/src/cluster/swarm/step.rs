@@ -83,6 +83,10 @@ pub(super) enum Fault {
     DiskStall,
     LaneStall(Lane),
     SlowLane(Lane),
+    SlowSyncs(Syncs),
+    SlowSyncsOfAll(Syncs),
+    /// The process runs for a quarter of each period of this length.
+    Starve(Duration),
     /// Another process takes all but this many bytes of free space.
     DiskFull(u64),
     /// After this many file calls.
@@ -96,6 +100,23 @@ pub(super) enum Fault {
     LargeWrite,
     DeleteAll,
     ClientsLeave,
+}
+
+/// The duration of each sync, in percent of the election timeout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Syncs {
+    /// Within a tenth of this.
+    About(u32),
+    /// From a millisecond to this.
+    UpTo(u32),
+}
+
+/// The part of a leader that is slow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Slowness {
+    /// Each sync takes about this percentage of the election timeout.
+    Disk(u32),
+    StuckStateMachine,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -171,4 +192,8 @@ pub(super) enum Check {
     /// after them.
     StableLeader(Load, u32, u32, Duration),
     FreeSpace,
+    /// While all disks are slow, the cluster responds under this load, also after its leader has restarted.
+    SlowDisks(Syncs, Load),
+    /// While only the leader is slow, the latency on a follower returns to normal, and stays so.
+    SlowLeader(Slowness),
 }

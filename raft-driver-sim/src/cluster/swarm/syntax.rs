@@ -5,7 +5,9 @@ use core::time::Duration;
 use raft_core::NodeId;
 use raft_replica::member::{Lane, Work};
 
-use super::step::{Check, Fault, File, Lasting, Load, Loss, Network, Step, Target, Transfer};
+use super::step::{
+    Check, Fault, File, Lasting, Load, Loss, Network, Slowness, Step, Syncs, Target, Transfer,
+};
 use crate::cluster::Crash;
 use crate::scenario::Span;
 
@@ -105,6 +107,9 @@ syntax! {
         (Fault::LaneStall(lane)) = ["stall-lane" lane],
         (Fault::DiskStall) = ["disk-stall"],
         (Fault::SlowLane(lane)) = ["slow-lane" lane],
+        (Fault::SlowSyncs(syncs)) = ["slow-syncs" syncs],
+        (Fault::SlowSyncsOfAll(syncs)) = ["and-all-others" "slow-syncs" syncs],
+        (Fault::Starve(period)) = ["starve" "period" period],
         (Fault::DiskFull(bytes)) = ["disk-full" "leaving" bytes],
         (Fault::DiskError(calls)) = ["disk-error" "after-calls" calls],
         (Fault::SnapshotDamage) = ["corrupt" "snapshot"],
@@ -143,6 +148,16 @@ syntax! {
         (Check::StableLeader(load, periods, percent, idle)) =
             ["stable-leader" "load" load "periods" periods "slow-link-percent" percent "idle" idle],
         (Check::FreeSpace) = ["free-space"],
+        (Check::SlowDisks(syncs, load)) = ["progress" "with-slow-syncs" syncs "load" load],
+        (Check::SlowLeader(slowness)) = ["normal-latency" "with-leader" slowness],
+    }
+    Syncs {
+        (Syncs::About(percent)) = ["percent-of-timeout" "about" percent],
+        (Syncs::UpTo(percent)) = ["percent-of-timeout" "up-to" percent],
+    }
+    Slowness {
+        (Slowness::Disk(percent)) = ["slow-syncs" "percent-of-timeout" percent],
+        (Slowness::StuckStateMachine) = ["stuck-state-machine"],
     }
     Transfer {
         (Transfer::Requested) = ["transfer"],

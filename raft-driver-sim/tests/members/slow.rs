@@ -1,0 +1,275 @@
+//! Slow disks and state machines, with the default timeouts. The figures of the table of degraded conditions are checked here.
+
+use std::time::Duration;
+
+use raft_core::NodeId;
+use raft_driver_sim::cluster::{Crash, Ledger, Setup, Write};
+use raft_replica::member::{Admin, Lane, MemberChange};
+
+use super::helpers::{Nodes, T, VOTERS, bootstrap_with, leader, lease_term, others};
+
+const SECOND: Duration = Duration::from_secs(1);
+const MINUTE: Duration = Duration::from_secs(60);
+/// More than a command takes on healthy machines.
+const NORMAL: Duration = Duration::from_millis(50);
+
+/// A cluster whose members have finished the writes of their bootstrap.
+fn settled(setup: &Setup, seed: u64) -> Nodes {
+    let mut cluster = Ledger::cluster(setup, seed).unwrap();
+    latency(&mut cluster, VOTERS[0], 10);
+    cluster.run_for(5 * SECOND).unwrap();
+    cluster
+}
+
+fn slow_down(cluster: &mut Nodes, nodes: &[NodeId], millis: u64) {
+    let sync = Duration::from_millis(millis);
+    for &node in nodes {
+        cluster.set_sync_time(node, sync * 9 / 10..=sync);
+    }
+}
+
+/// Runs a command with this many bytes, and returns how long it took.
+#[track_caller]
+fn latency(cluster: &mut Nodes, node: NodeId, bytes: usize) -> Duration {
+    let began = cluster.now();
+    cluster
+        .call(node, &Write::pad(bytes), MINUTE)
+        .unwrap()
+        .unwrap();
+    cluster.now().since(began)
+}
+
+/// Runs commands for some time, with short pauses. Returns the latency of the slowest one.
+#[track_caller]
+fn write_for(cluster: &mut Nodes, node: NodeId, time: Duration) -> Duration {
+    let (end, mut slowest) = (cluster.now() + time, Duration::ZERO);
+    while cluster.now() < end {
+        slowest = slowest.max(latency(cluster, node, 10));
+        cluster.run_for(SECOND / 10).unwrap();
+    }
+    slowest
+}
+
+fn elections(cluster: &Nodes) -> usize {
+    cluster.leaders().len()
+}
+
+#[test]
+fn equally_slow_disks_keep_their_leader_and_its_lease() {
+    for millis in [300, 600, 2_000] {
+        let mut cluster = settled(&Setup::default(), 1);
+        let (first, term) = leader(&mut cluster);
+        slow_down(&mut cluster, &VOTERS, millis);
+        let slowest = write_for(&mut cluster, others(first)[0], MINUTE);
+        assert!(
+            slowest < Duration::from_millis(5 * millis),
+            "{slowest:?} with {millis} ms"
+        );
+        assert_eq!(lease_term(&cluster, first), Some(term), "{millis} ms");
+    }
+}
+
+#[test]
+fn a_fast_leader_waits_for_slow_followers() {
+    let mut cluster = settled(&Setup::default(), 1);
+    let (first, term) = leader(&mut cluster);
+    slow_down(&mut cluster, &others(first), 2_000);
+    write_for(&mut cluster, first, MINUTE);
+    assert_eq!(lease_term(&cluster, first), Some(term));
+}
+
+#[test]
+fn slow_disks_elect_a_successor_in_one_or_two_terms() {
+    for (seed, founders) in (1..=12).zip([3, 4, 5].into_iter().cycle()) {
+        let mut setup = Setup::default();
+        setup.founders = founders;
+        let mut cluster = settled(&setup, seed);
+        let (first, term) = leader(&mut cluster);
+        let all: Vec<_> = cluster.node_ids().collect();
+        slow_down(&mut cluster, &all, 2_000);
+        cluster.crash(first, Crash::Kill);
+        let pause = latency(&mut cluster, NodeId((first.0 + 1) % founders as u64), 10);
+        let terms = leader(&mut cluster).1.0 - term.0;
+        assert!(
+            terms <= 2 && pause < 20 * SECOND * terms as u32,
+            "seed {seed}: {terms} terms, {pause:?}"
+        );
+    }
+}
+
+/// The candidate cannot tell from its own disk how long to wait, and the voter may not campaign.
+#[test]
+fn a_candidate_backs_off_until_a_slow_voter_has_responded() {
+    let mut cluster = settled(&Setup::default(), 1);
+    let (first, term) = leader(&mut cluster);
+    let [fast, slow] = others(first);
+    cluster.admin(slow, Admin::SetPaused(true));
+    slow_down(&mut cluster, &[slow], 2_000);
+    cluster.crash(first, Crash::Kill);
+    latency(&mut cluster, fast, 10);
+    assert_eq!(leader(&mut cluster), (fast, raft_core::Term(term.0 + 2)));
+}
+
+#[test]
+fn leadership_and_membership_change_on_slow_disks() {
+    let mut cluster = settled(&Setup::default(), 1);
+    let ((first, _), spare) = (leader(&mut cluster), NodeId(3));
+    let successor = others(first)[0];
+    slow_down(
+        &mut cluster,
+        &[VOTERS[0], VOTERS[1], VOTERS[2], spare],
+        1_000,
+    );
+    write_for(&mut cluster, first, 5 * SECOND);
+    cluster.propose(first, &Write::pad(10)).unwrap();
+    cluster.run_for(NORMAL).unwrap();
+    cluster.admin(first, Admin::Transfer(Some(successor)));
+    assert!(
+        cluster
+            .run_until(MINUTE, |it| it.leader() == Some(successor))
+            .unwrap()
+    );
+    cluster.start(spare);
+    let add = MemberChange::Add(spare, raft_driver_sim::cluster::address(spare));
+    cluster.change_members(first, &add, 2 * MINUTE).unwrap();
+}
+
+#[test]
+fn a_frozen_leader_is_replaced_within_five_timeouts() {
+    for keeps_slow_leader in [false, true] {
+        let mut cluster = bootstrap_with(|it| it.keep_slow_leader = keeps_slow_leader);
+        let (first, _) = leader(&mut cluster);
+        write_for(&mut cluster, first, SECOND);
+        cluster.stall_disk(first);
+        let pause = latency(&mut cluster, others(first)[0], 10);
+        assert!(pause < 5 * T, "{pause:?}");
+    }
+}
+
+/// As a leader it would fall silent at once, and cost a second election.
+#[test]
+fn a_follower_with_a_hung_log_does_not_campaign() {
+    for seed in 1..=8 {
+        let mut setup = Setup::default();
+        setup.founders = 5;
+        let mut cluster = settled(&setup, seed);
+        let (first, _) = leader(&mut cluster);
+        let [hung, client] = [1, 2].map(|offset| NodeId((first.0 + offset) % 5));
+        cluster.set_stalled(hung, Lane::Log, true);
+        write_for(&mut cluster, client, 3 * T);
+        let before = elections(&cluster);
+        cluster.crash(first, Crash::Kill);
+        latency(&mut cluster, client, 10);
+        assert_eq!(elections(&cluster), before + 1, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_leader_with_a_slow_disk_gives_way_within_ten_seconds() {
+    for millis in [100, 300, 900] {
+        let mut cluster = settled(&Setup::default(), 1);
+        let ((first, _), before) = (leader(&mut cluster), elections(&cluster));
+        slow_down(&mut cluster, &[first], millis);
+        write_for(&mut cluster, others(first)[0], 8 * SECOND);
+        let slowest = write_for(&mut cluster, others(first)[0], MINUTE);
+        assert!(slowest < NORMAL, "{slowest:?} with {millis} ms");
+        assert_eq!(elections(&cluster), before + 1);
+    }
+}
+
+#[test]
+fn hiccups_do_not_move_the_leadership() {
+    let mut cluster = settled(&Setup::default(), 1);
+    let (first, term) = leader(&mut cluster);
+    for _ in 0..5 {
+        slow_down(&mut cluster, &[first], 300);
+        write_for(&mut cluster, first, 2 * SECOND);
+        cluster.heal(first);
+        write_for(&mut cluster, first, 2 * SECOND);
+    }
+    assert_eq!(lease_term(&cluster, first), Some(term));
+}
+
+#[test]
+fn a_slow_leader_stays_if_it_is_told_to_or_if_a_transfer_would_not_help() {
+    for keeps_slow_leader in [false, true] {
+        let mut cluster = bootstrap_with(|it| it.keep_slow_leader = keeps_slow_leader);
+        let (first, term) = leader(&mut cluster);
+        slow_down(&mut cluster, &[first], 300);
+        if !keeps_slow_leader {
+            slow_down(&mut cluster, &others(first)[..1], 300);
+        }
+        write_for(&mut cluster, first, MINUTE);
+        assert_eq!(lease_term(&cluster, first), Some(term));
+    }
+}
+
+#[test]
+fn a_preferred_voter_gets_the_leadership_back_only_when_it_is_fast_again() {
+    let preferred = VOTERS[0];
+    let mut cluster = bootstrap_with(|it| it.take_back = vec![preferred]);
+    write_for(&mut cluster, preferred, 15 * SECOND);
+    let before = elections(&cluster);
+    assert_eq!(cluster.leader(), Some(preferred));
+    slow_down(&mut cluster, &[preferred], 300);
+    write_for(&mut cluster, VOTERS[1], MINUTE);
+    assert_eq!(elections(&cluster), before + 1);
+    cluster.heal(preferred);
+    write_for(&mut cluster, VOTERS[1], 5 * SECOND);
+    assert_eq!(cluster.leader(), Some(preferred));
+}
+
+/// For example, the child process of `raft exec` saturates the disk of whichever node leads.
+#[test]
+fn transfers_become_rare_if_the_slowness_follows_the_leadership() {
+    let mut cluster = settled(&Setup::default(), 1);
+    let mut counts = Vec::new();
+    for _ in 0..2 {
+        let (before, end) = (elections(&cluster), cluster.now() + 10 * MINUTE);
+        while cluster.now() < end {
+            let (slow, _) = leader(&mut cluster);
+            others(slow).into_iter().for_each(|node| cluster.heal(node));
+            slow_down(&mut cluster, &[slow], 300);
+            latency(&mut cluster, slow, 10);
+        }
+        counts.push(elections(&cluster) - before);
+    }
+    assert!(
+        (3..=21).contains(&counts[0]) && counts[1] <= 4,
+        "{counts:?}"
+    );
+}
+
+#[test]
+fn a_leader_with_a_stuck_state_machine_gives_way_before_it_blocks_for_long() {
+    let mut setup = Setup::default();
+    setup.limits.uncommitted = 1 << 16;
+    let mut cluster = settled(&setup, 1);
+    let (first, term) = leader(&mut cluster);
+    let client = others(first)[0];
+    cluster.set_stalled(first, Lane::Apply, true);
+    // A long query that delays nobody else is no reason.
+    assert!(write_for(&mut cluster, client, 10 * SECOND) < NORMAL);
+    assert_eq!(lease_term(&cluster, first), Some(term));
+    cluster.heal(first);
+    write_for(&mut cluster, client, SECOND);
+
+    cluster.set_stalled(first, Lane::Apply, true);
+    let slowest = (0..100)
+        .map(|_| latency(&mut cluster, client, 1 << 12))
+        .max();
+    assert!(slowest < Some(6 * SECOND), "{slowest:?}");
+    assert_ne!(cluster.leader(), Some(first));
+}
+
+#[test]
+fn a_throttled_cluster_keeps_its_leader_if_the_period_is_short() {
+    let mut cluster = settled(&Setup::default(), 1);
+    let (first, term) = leader(&mut cluster);
+    for node in VOTERS {
+        cluster.throttle(node, Duration::from_millis(5), Duration::from_millis(100));
+    }
+    let slowest = write_for(&mut cluster, others(first)[0], MINUTE);
+    assert!(slowest > NORMAL && slowest < SECOND, "{slowest:?}");
+    assert_eq!(leader(&mut cluster), (first, term));
+}
