@@ -66,7 +66,7 @@ fn assert_log(log: &Value) {
         log,
         &[
             ("number", "last commit applied snapshot bytes refused"),
-            ("bool", "has_room removed term_committed"),
+            ("bool", "has_room removed stopping term_committed"),
             ("object", "sync_seconds"),
             ("array", "members lost"),
             ("null", "waits_for cannot_commit"),

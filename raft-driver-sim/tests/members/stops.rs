@@ -7,7 +7,7 @@ use raft_driver_sim::cluster::{Crash, Receipt, Setup, Write};
 use raft_replica::member::{Admin, Lane, Work};
 use raft_replica::{CommandError, Refusal};
 
-use super::helpers::{Nodes, T, bootstrap, leader, others, read, run_until, write};
+use super::helpers::{Nodes, T, bootstrap, leader, log_status, others, read, run_until, write};
 
 type Results = Vec<Result<Receipt, CommandError>>;
 
@@ -52,8 +52,10 @@ fn counts(results: Results) -> Vec<u64> {
 #[test]
 fn a_leader_a_follower_and_a_lone_member_finish_their_commands_and_refuse_new_ones() {
     for (mut cluster, node) in [busy(3, |it| it), busy(3, follower), busy(1, |it| it)] {
+        assert!(log_status(&cluster, node).is_ready(node));
         shut_down(&mut cluster, node);
         assert_eq!(cluster.propose(node, &Write::pad(0)), Err(Refusal::Stopped));
+        assert!(!log_status(&cluster, node).is_ready(node));
         let (results, time) = await_exit(&mut cluster, node);
         assert_eq!(counts(results), [3, 4, 5, 6, 7]);
         assert!(time < T, "{time:?}");

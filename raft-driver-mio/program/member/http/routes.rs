@@ -110,6 +110,7 @@ fn ready(status: Option<&Status>) -> Response {
         "term_committed": log.term_committed,
         "cannot_commit": log.cannot_commit,
         "waits_for": log.waits_for,
+        "stopping": log.stopping,
     });
     Response::json(ready, &body)
 }
@@ -138,6 +139,7 @@ mod tests {
             ("term_committed", json!(true), OK),
             ("term_committed", json!(false), UNAVAILABLE),
             ("cannot_commit", json!("disk_full"), UNAVAILABLE),
+            ("stopping", json!(true), UNAVAILABLE),
             ("waits_for", json!("its seat"), UNAVAILABLE),
         ] {
             let me = json!({ "id": 0, "votes": true, "lacks": 0 });

@@ -75,6 +75,8 @@ pub struct LogStatus {
     pub cannot_commit: Option<Cause>,
     /// Whether this node knows that an entry of the present term is committed.
     pub term_committed: bool,
+    /// Whether this node is stopping. It finishes the commands that it has accepted, and refuses new ones.
+    pub stopping: bool,
 }
 
 impl LogStatus {
@@ -87,6 +89,7 @@ impl LogStatus {
         };
         self.term_committed
             && !self.removed
+            && !self.stopping
             && self.cannot_commit.is_none()
             && self.waits_for.is_none()
             && self.members.iter().any(is_up_to_date)

@@ -4,6 +4,7 @@ use std::fmt;
 
 use raft_core::{LogIndex, NodeId, State};
 
+use super::drain::Drain;
 use super::{Member, Phase, WithLog};
 use crate::files::MAX_TERM;
 use crate::member::invariants::{Violation, ensure};
@@ -149,6 +150,7 @@ impl Member {
                 .iter()
                 .filter(has_lost_entries)
                 .collect(),
+            stopping: self.drain != Drain::NotStarted,
             ..log.replication.status(cx)
         }
     }
