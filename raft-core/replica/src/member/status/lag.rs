@@ -36,6 +36,8 @@ pub(crate) struct Lag {
     commit_time: Duration,
     /// On a leader: the entry with which it is measuring that time, and since when.
     timed_entry: Option<(LogIndex, Duration)>,
+    /// On a leader: its last index in the previous turn.
+    last: LogIndex,
     /// On a leader: the latest report of each follower, with its term and time of arrival.
     reports: BTreeMap<NodeId, (Term, Duration, FollowerReport)>,
 }
@@ -64,7 +66,8 @@ impl Lag {
         if let Some((_, began)) = self.timed_entry.take_if(|(index, _)| *index <= commit) {
             self.commit_time = cx.since(began);
         }
-        if last > commit {
+        // An entry from an earlier turn may be almost committed, and would make slow disks look fast.
+        if std::mem::replace(&mut self.last, last) != last && last > commit {
             self.timed_entry.get_or_insert((last, cx.now));
         }
     }
