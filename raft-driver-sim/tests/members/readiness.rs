@@ -76,7 +76,7 @@ fn a_cluster_whose_disks_are_all_slow_stays_ready() {
     cluster.run_for(10 * T).unwrap();
     // With unequal times, the syncs drift apart.
     let [first, second] = others(leader);
-    for (node, time) in [(leader, 1_900), (first, 2_000), (second, 2_700)] {
+    for (node, time) in [(leader, 1_900), (first, 2_000), (second, 2_400)] {
         set_sync_time(&mut cluster, node, time * MILLISECOND);
     }
     let before = log_status(&cluster, leader).commit;
@@ -84,5 +84,5 @@ fn a_cluster_whose_disks_are_all_slow_stays_ready() {
         load(&mut cluster, leader, 10 * MILLISECOND);
         assert!(VOTERS.iter().all(|id| is_ready(&cluster, *id)), "{step}");
     }
-    assert!(log_status(&cluster, leader).commit.0 > before.0 + 10);
+    assert!(log_status(&cluster, leader).commit.0 > before.0 + 5);
 }

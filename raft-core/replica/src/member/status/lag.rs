@@ -99,7 +99,7 @@ impl Lag {
         trailer.send(cx, to, message);
     }
 
-    /// Sees a message after the core has, even if the core has dropped it because the stream brought the same round first.
+    /// Also sees the messages that the core ignores: a heartbeat whose round came first on the stream, or any while a sync is stalled.
     pub(crate) fn received(
         &mut self,
         cx: &Context,
@@ -112,7 +112,7 @@ impl Lag {
             _ if message.term() != term => {}
             // A delayed heartbeat says nothing about the present.
             (Message::Heartbeat(it), _)
-                if state.leader() != Some(from) || it.round != state.round() => {}
+                if state.leader() != Some(from) || it.round < state.round() => {}
             (
                 Message::Heartbeat(_),
                 Some(Trailer::Leader {
