@@ -187,6 +187,9 @@ impl<'a> Run<'a> {
         while self.age.now < Time::default() + FAULT_PHASE {
             self.work(pause)?;
             let fault = self.dice.pick(&faults);
+            if matches!(fault, ShutDown) {
+                self.begin_requests()?;
+            }
             self.inject(fault);
             self.work(pause / 2)?;
             self.heal();
@@ -268,13 +271,23 @@ impl<'a> Run<'a> {
             let pause = Duration::from_millis(self.dice.pick(&[0, 0, 1, 5, 15, 300]));
             self.pass(pause)?;
             let client = self.dice.below(self.clients.len() as u64) as usize;
-            if !self.clients[client].is_waiting() {
-                for request in self.draw() {
-                    self.send(client, request);
-                }
-            }
+            self.send_if_idle(client);
         }
         Ok(())
+    }
+
+    /// Lets all clients send, and returns while their requests are on the way. Otherwise a member rarely stops with a command in flight.
+    fn begin_requests(&mut self) -> Result<(), Failure> {
+        (0..self.clients.len()).for_each(|client| self.send_if_idle(client));
+        self.pass(Duration::from_micros(50))
+    }
+
+    fn send_if_idle(&mut self, client: usize) {
+        if !self.clients[client].is_waiting() {
+            for request in self.draw() {
+                self.send(client, request);
+            }
+        }
     }
 
     fn draw(&mut self) -> Vec<Request> {
