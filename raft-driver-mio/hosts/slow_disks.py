@@ -34,7 +34,7 @@ SYNCS = "fsync,fdatasync"
 # All times are in seconds.
 ALL_DISKS_DELAYS = (0.6, 2.0)
 LEADER_DELAY = 0.3
-# The time before the measurement on slow disks, and the length of each sample of normal latency.
+# The time before and after the disks become slow that is not measured, and the length of each sample of normal latency.
 SETTLE = 5
 # The longest wait for a write, a leader or a start.
 PATIENCE = 60
@@ -246,6 +246,7 @@ def since(start: float, end: float | None) -> str:
 
 def all_disks_slow(cluster: Cluster, delay: float, clients: int, seconds: int) -> list[str]:
     with cluster.running(), cluster.load(NODES, clients) as writes:
+        time.sleep(SETTLE)
         first_term = cluster.term()
         for node in NODES:
             cluster.delay_syncs(node, delay)
