@@ -32,6 +32,9 @@ const REPORT_TIMEOUTS: u32 = 2;
 pub(crate) struct Lag {
     /// Times, each with an index beyond which nothing was committed then. The oldest is first.
     notes: VecDeque<(Duration, LogIndex)>,
+    /// When this member last looked at its input, and until when that input may be old.
+    present_at: Option<Duration>,
+    stale_until: Duration,
     /// How long the leader has recently taken to commit an entry.
     commit_time: Duration,
     /// On a leader: the entry with which it is measuring that time, and since when.
@@ -57,6 +60,7 @@ fn commit_as_leader(cx: &Context) -> Option<LogIndex> {
 impl Lag {
     /// Called in each turn.
     pub(crate) fn serve(&mut self, cx: &Context) {
+        self.notice_absence(cx);
         let Some(commit) = commit_as_leader(cx) else {
             self.timed_entry = None;
             return;
@@ -69,6 +73,14 @@ impl Lag {
         // An entry from an earlier turn may be almost committed, and would make slow disks look fast.
         if std::mem::replace(&mut self.last, last) != last && last > commit {
             self.timed_entry.get_or_insert((last, cx.now));
+        }
+    }
+
+    /// Heartbeats queue up while a process is suspended or writes its vote. Afterwards they would pass for the present.
+    fn notice_absence(&mut self, cx: &Context) {
+        let present_at = self.present_at.replace(cx.now);
+        if present_at.is_some_and(|at| cx.since(at) > FEW_ENTRIES_PERIODS * period(cx)) {
+            self.stale_until = cx.now + cx.settings.config.heartbeat_interval();
         }
     }
 
@@ -107,9 +119,10 @@ impl Lag {
         message: &Message,
         trailer: Option<Trailer>,
     ) {
+        self.notice_absence(cx);
         let (state, term) = (cx.state(), cx.state().current_term());
         match (message, trailer) {
-            _ if message.term() != term => {}
+            _ if message.term() != term || cx.now < self.stale_until => {}
             // A delayed heartbeat says nothing about the present.
             (Message::Heartbeat(it), _)
                 if state.leader() != Some(from) || it.round < state.round() => {}
