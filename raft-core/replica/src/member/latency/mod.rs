@@ -26,7 +26,7 @@ use samples::Samples;
 /// The bounds of the time after which a sync counts as hung, in election timeouts.
 const MIN_STALL_TIMEOUTS: u32 = 2;
 const MAX_STALL_TIMEOUTS: u32 = 60;
-/// One job may make this many syncs, for example if it creates or deletes segments.
+/// One job may make this many syncs, for example if it creates a segment.
 const SYNCS_PER_JOB: u32 = 8;
 /// A follower takes up to this many syncs to acknowledge entries, except on rare occasions.
 const SYNCS_PER_ACKNOWLEDGEMENT: u32 = 4;
@@ -39,7 +39,8 @@ const SAMPLE_TIMEOUTS: u32 = 60;
 pub(crate) struct Latencies {
     own: Samples,
     followers: BTreeMap<NodeId, Follower>,
-    /// When a slow job of the log last ended. A disk that completes jobs is not hung, however many of them precede a write.
+    /// When the log last completed a slow job, or is expected to complete a long one. Such a disk is not hung, however many jobs precede
+    /// a write.
     progress_at: Duration,
     /// When the entries of a hung sync began to wait. The verdict stands until that sync ends, because a silent leader learns nothing.
     hung_since: Option<Duration>,
@@ -51,15 +52,15 @@ struct Follower {
     samples: Samples,
     /// The last entry of that message, and when it was sent.
     awaited: Option<(LogIndex, Duration)>,
-    /// When it last responded. While its sync is slow it responds to each heartbeat, but entries that were lost get no response.
-    responded_at: Duration,
+    /// When it last sent a keepalive, as it does in each round while its sync is slow. Entries that were lost cause none.
+    busy_at: Duration,
 }
 
 impl Follower {
     /// For how long it is known to have worked on the awaited entries.
     fn wait(&self) -> Duration {
         self.awaited.map_or(Duration::ZERO, |(_, sent)| {
-            self.responded_at.saturating_sub(sent)
+            self.busy_at.saturating_sub(sent)
         })
     }
 }
@@ -75,17 +76,19 @@ impl Latencies {
         let Some(follower) = self.followers.get_mut(&from) else {
             return;
         };
-        follower.responded_at = now;
         let AppendResult::Matched { through } = result else {
             return follower.awaited = None;
         };
+        if through == LogIndex(0) {
+            follower.busy_at = now;
+        }
         if let Some((_, sent)) = follower.awaited.take_if(|(last, _)| *last <= through) {
             follower.samples.add(now, now.saturating_sub(sent));
         }
     }
 
-    pub(crate) fn slow_job_ended(&mut self, now: Duration) {
-        self.progress_at = now;
+    pub(crate) fn set_progress(&mut self, at: Duration) {
+        self.progress_at = at;
     }
 
     pub(crate) fn leadership_lost(&mut self) {
@@ -212,11 +215,8 @@ impl Context {
                 .get(&id)
                 .copied()
                 .unwrap_or_default();
-            Some(
-                follower
-                    .wait()
-                    .max(follower.samples.latest(since).unwrap_or_default()),
-            )
+            let wait = follower.wait().min(follower.busy_at.saturating_sub(since));
+            Some(wait.max(follower.samples.latest_part_after(since)))
         };
         let longest = MAX_STALL_TIMEOUTS * self.election_timeout();
         self.latency_without_leader(latency)

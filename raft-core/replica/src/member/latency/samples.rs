@@ -27,6 +27,13 @@ impl Samples {
         self.since(start).next()
     }
 
+    /// The part of the latest wait that lies after `start`.
+    pub(super) fn latest_part_after(&self, start: Duration) -> Duration {
+        self.0[0].map_or(Duration::ZERO, |(at, took)| {
+            took.min(at.saturating_sub(start))
+        })
+    }
+
     /// The second longest wait since `start`. A single hiccup does not raise it, but a disk that is often slow does.
     pub(super) fn usual(&self, start: Duration) -> Duration {
         let (mut longest, mut second) = (Duration::ZERO, Duration::ZERO);

@@ -271,6 +271,14 @@ impl Log {
             _ => Awaited::Nothing,
         };
         self.running = Some((awaited, cx.now));
+        if matches!(task, LogTask::Delete { .. } | LogTask::Install(..)) {
+            // Removing a segment takes a sync.
+            let segments = self.bytes / cx.settings.limits.segment().max(1);
+            let time = cx
+                .usual_sync()
+                .saturating_mul(segments.try_into().unwrap_or(u32::MAX));
+            cx.latencies.set_progress(cx.now.saturating_add(time));
+        }
         let has_grown =
             self.written_since >= cx.settings.limits.segment() / MEASUREMENTS_PER_SEGMENT;
         let measure_free_space = is_stale
@@ -320,7 +328,7 @@ impl Log {
             return;
         }
         if cx.since(began) > cx.settings.config.heartbeat_interval() && !self.is_blocked() {
-            cx.latencies.slow_job_ended(cx.now);
+            cx.latencies.set_progress(cx.now);
         }
         if !matches!(
             result.task,
