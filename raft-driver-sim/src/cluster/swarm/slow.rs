@@ -61,6 +61,13 @@ impl Run<'_> {
         self.slow_down(&healthy, syncs);
         self.set_load(load);
         self.pass(10 * sync)?;
+        // A busy load may exceed what these disks can store, so some clients may starve.
+        let applied = self.clients.count;
+        self.pass_until(limit, |it| {
+            (load == Load::Busy && it.clients.count == applied)
+                .then(|| "no command was applied".to_owned())
+        })?;
+        self.set_load(Load::None);
         self.expect_responses_within(limit)?;
         // With erratic disks, the followers can happen to be much faster than the leader. And a follower that the leader
         // needs for its majority is silent while it installs a snapshot.
@@ -81,8 +88,17 @@ impl Run<'_> {
 
     fn expect_responses_within(&mut self, limit: Duration) -> Result<(), Failure> {
         self.forget_commands()?;
+        self.pass_until(limit, Self::missing_response)
+    }
+
+    /// Lets time pass until nothing is `missing`.
+    fn pass_until(
+        &mut self,
+        limit: Duration,
+        mut missing: impl FnMut(&mut Self) -> Option<String>,
+    ) -> Result<(), Failure> {
         let deadline = self.cluster.now() + limit;
-        while let Some(text) = self.missing_response() {
+        while let Some(text) = missing(self) {
             if self.cluster.now() > deadline {
                 let text = format!("with slow disks, {text} in {limit:?}");
                 return Err(self.cluster.broken(Promise::Answers, text));
