@@ -21,6 +21,10 @@ pub(super) struct Content {
 }
 
 impl Content {
+    pub(super) fn length(&self) -> u64 {
+        self.bytes().len() as u64
+    }
+
     pub(super) fn bytes(&self) -> &[u8] {
         &self.cached
     }

@@ -28,6 +28,11 @@ struct Volume {
     capacity: u64,
     /// While another process is filling the disk, the free space that it leaves. It also takes any space that is freed.
     spare: Option<u64>,
+    /// Whether the capacity is a quota, which the reported free space does not show.
+    is_capacity_hidden: bool,
+    /// Limits on the bytes and on the number of files, which the reported free space does not show either.
+    quota: u64,
+    inodes: u64,
     /// How many calls have modified or synced something.
     calls: u64,
     syncs: u64,
@@ -78,19 +83,37 @@ impl Volume {
         Ok(())
     }
 
+    /// The contents that have a name or are open.
+    fn live(&self) -> impl Iterator<Item = &Content> {
+        self.contents.values().filter(|it| it.users > 0)
+    }
+
     fn used(&self) -> u64 {
-        let kept = self.contents.values().filter(|it| it.users > 0);
-        let aside = self.names.iter().filter(|it| it.0.starts_with("aside/"));
-        let length = |it: &Content| it.bytes().len() as u64;
-        let aside = aside
-            .map(|(_, number)| length(&self.contents[number]))
-            .sum();
-        kept.map(length).sum::<u64>().saturating_sub(aside)
+        self.live().map(Content::length).sum()
+    }
+
+    fn reported_free(&self) -> u64 {
+        let capacity = match self.is_capacity_hidden {
+            true => u64::MAX,
+            false => self.capacity,
+        };
+        let free = capacity.saturating_sub(self.used());
+        free.min(self.spare.unwrap_or(u64::MAX))
     }
 
     fn free(&self) -> u64 {
-        let free = self.capacity.saturating_sub(self.used());
+        let free = self.capacity.min(self.quota).saturating_sub(self.used());
         free.min(self.spare.unwrap_or(u64::MAX))
+    }
+
+    /// The error for a file that cannot grow.
+    fn overflow(&mut self) -> io::Error {
+        // Only another process that takes every freed byte excuses a member for stopping.
+        self.has_injected_error |= self.spare.is_some();
+        match self.free() < self.reported_free() {
+            true => ErrorKind::QuotaExceeded.into(),
+            false => ErrorKind::StorageFull.into(),
+        }
     }
 
     fn find(&self, name: &str) -> io::Result<u64> {
@@ -102,6 +125,10 @@ impl Volume {
     }
 
     fn create(&mut self, name: &str) -> io::Result<u64> {
+        if self.live().count() as u64 >= self.inodes && !self.names.contains_key(name) {
+            self.has_injected_error |= self.spare.is_some();
+            return Err(ErrorKind::StorageFull.into());
+        }
         self.created += 1;
         self.rename(None, Some((name, self.created)))?;
         Ok(self.created)
@@ -168,6 +195,9 @@ impl SimDir {
             unsynced: Vec::new(),
             capacity: u64::MAX,
             spare: None,
+            is_capacity_hidden: false,
+            quota: u64::MAX,
+            inodes: u64::MAX,
             calls: 0,
             syncs: 0,
             failing_call: None,
@@ -200,10 +230,11 @@ impl SimDir {
         Box::new(Handle(self.clone(), number))
     }
 
-    /// The total size of all files, including removed ones that are still open. Files in `aside/` are not counted, as if an operator had
-    /// moved them elsewhere.
+    /// The total size of all files, including removed ones that are still open. Files in `aside/` take space on the disk, but are not
+    /// counted here, because they stay until that space is needed.
     pub fn used(&self) -> u64 {
-        self.volume().used()
+        let aside: u64 = self.files("aside/").iter().map(|(_, length)| length).sum();
+        self.volume().used().saturating_sub(aside)
     }
 
     /// The name and the length of each file whose name begins with `prefix`.
@@ -214,7 +245,7 @@ impl SimDir {
             .iter()
             .filter(|(name, _)| name.starts_with(prefix));
         names
-            .map(|(name, number)| (name.clone(), volume.contents[number].bytes().len() as u64))
+            .map(|(name, number)| (name.clone(), volume.contents[number].length()))
             .collect()
     }
 
@@ -228,16 +259,37 @@ impl SimDir {
         self.volume().spare = Some(spare);
     }
 
+    /// Turns the [capacity](Self::set_capacity) into a quota: writes beyond it fail, although the disk reports free space.
+    pub fn hide_capacity(&self) {
+        self.volume().is_capacity_hidden = true;
+    }
+
+    /// Simulates a quota of which only `left` bytes remain. The disk still reports its free space.
+    pub fn use_up_quota(&self, left: u64) {
+        let mut volume = self.volume();
+        volume.quota = volume.quota.min(volume.used().saturating_add(left));
+    }
+
+    /// Simulates another process that has taken all but `left` inodes. The disk still reports its free space.
+    pub fn use_up_inodes(&self, left: u64) {
+        let mut volume = self.volume();
+        let live = volume.live().count() as u64;
+        volume.inodes = volume.inodes.min(live.saturating_add(left));
+    }
+
     /// Makes one call fail, after this many further calls that modify or sync something.
     pub fn fail_after(&self, calls: u64) {
         let mut volume = self.volume();
         volume.failing_call = Some(volume.calls + calls);
     }
 
-    /// Cancels [`fill`](Self::fill) and [`fail_after`](Self::fail_after).
+    /// Cancels [`fill`](Self::fill), [`use_up_quota`](Self::use_up_quota), [`use_up_inodes`](Self::use_up_inodes) and
+    /// [`fail_after`](Self::fail_after).
     pub fn end_faults(&self) {
         let mut volume = self.volume();
         volume.spare = None;
+        volume.quota = u64::MAX;
+        volume.inodes = u64::MAX;
         volume.failing_call = None;
     }
 
@@ -276,8 +328,10 @@ impl SimDir {
             .contents
             .iter()
             .filter(|(number, it)| it.users == 0 && is_stable(number));
-        let removed: u64 = removed.map(|(_, it)| it.bytes().len() as u64).sum();
-        let is_reused = removed > volume.capacity.saturating_sub(volume.used());
+        let removed: u64 = removed.map(|(_, it)| it.length()).sum();
+        let capacity = volume.capacity.min(volume.quota);
+        let has_reused_inode = volume.contents.len() as u64 > volume.inodes;
+        let is_reused = removed > capacity.saturating_sub(volume.used()) || has_reused_inode;
         for renaming in std::mem::take(&mut volume.unsynced) {
             if is_reused || !loses_all && volume.random.below(2) == 0 {
                 renaming.apply(&mut volume.stable_names);
@@ -386,7 +440,7 @@ impl Dir for SimDir {
     }
 
     fn free(&self) -> io::Result<u64> {
-        Ok(self.volume().free())
+        Ok(self.volume().reported_free())
     }
 }
 
@@ -415,13 +469,11 @@ impl File for Handle {
             Err(_) if was_dead => return result,
             Err(_) => volume.random.below(bytes.len() as u64),
         };
-        let length = volume.content(self.1).bytes().len() as u64;
+        let length = volume.content(self.1).length();
         let available = volume.free().saturating_add(length).saturating_sub(offset);
         if count > available {
-            // Only an injected fault excuses a member for stopping. Filling the disk by itself does not.
-            volume.has_injected_error |= volume.spare.is_some();
             count = available;
-            result = Err(ErrorKind::StorageFull.into());
+            result = Err(volume.overflow());
         }
         let growth = (offset + count).saturating_sub(length);
         volume.spare = volume.spare.map(|spare| spare.saturating_sub(growth));
@@ -432,7 +484,7 @@ impl File for Handle {
     }
 
     fn length(&self) -> io::Result<u64> {
-        Ok(self.0.volume().content(self.1).bytes().len() as u64)
+        Ok(self.0.volume().content(self.1).length())
     }
 
     fn truncate(&self, length: u64) -> io::Result<()> {

@@ -21,7 +21,7 @@ use crate::cluster::host::LANES;
 const ROUNDS: usize = 6;
 const BRIEF_ROUNDS: usize = 2;
 /// The number of kinds that [`Draw::fault`] knows.
-const FAULT_KINDS: u64 = 28;
+const FAULT_KINDS: u64 = 30;
 /// More file calls than `recover` makes.
 const RECOVER_CALLS: u64 = 40;
 
@@ -161,6 +161,8 @@ impl<'r, 'a> Draw<'r, 'a> {
             24 => Fault::SlowSyncs(slow_syncs(dice)),
             25 => Fault::SlowSyncsOfAll(slow_syncs(dice)),
             26 => Fault::Starve(plan.timeout() * dice.pick(&[1, 4, 12]) / 4),
+            27 => Fault::QuotaUsedUp(dice.below(2) * dice.below(2 * plan.limits().log)),
+            28 => Fault::InodesUsedUp(dice.pick(&[0, 0, 1, 2])),
             _ => {
                 let [lost, copies, late] = [(); 3].map(|()| dice.below(25) as u32);
                 return Step::Network(Network::BadNetwork(lost, copies, late));

@@ -25,6 +25,8 @@ impl Run<'_> {
                 Fault::SnapshotDamage | Fault::FileDamage(_) => {
                     !self.plan.heals() || self.may_lose_disk(node)
                 }
+                // A node cannot begin without space for its first files.
+                Fault::QuotaUsedUp(_) | Fault::InodesUsedUp(_) => self.applied(node).0 > 0,
                 Fault::Drift(percent) => percent > 0,
                 _ => true,
             }
@@ -76,6 +78,8 @@ impl Run<'_> {
             Fault::SlowSyncsOfAll(syncs) => self.slow_down(&self.machines(), syncs),
             Fault::Starve(period) => cluster.throttle(node, period / 4, period),
             Fault::DiskFull(bytes) => cluster.disk(node).fill(bytes),
+            Fault::QuotaUsedUp(bytes) => cluster.disk(node).use_up_quota(bytes),
+            Fault::InodesUsedUp(count) => cluster.disk(node).use_up_inodes(count),
             Fault::DiskError(calls) => cluster.disk(node).fail_after(calls),
             Fault::SnapshotDamage => self.corrupt(node, File::Snapshot),
             Fault::FileDamage(file) => self.corrupt(node, file),

@@ -56,9 +56,7 @@ impl Run<'_> {
             (Loss::Twin(senders) | Loss::Reroute(senders), Some(twin)) => {
                 if matches!(loss, Loss::Twin(_)) || existing.is_none() {
                     self.cluster.make_twin(twin, node);
-                    self.cluster
-                        .disk(twin)
-                        .set_capacity(self.plan.capacity(node));
+                    self.plan.limit(self.cluster.disk(twin), node);
                     self.cluster.set_drops_hellos(twin, false);
                     self.twins.extend(existing.is_none().then_some(twin));
                 }
@@ -85,9 +83,7 @@ impl Run<'_> {
     /// Gives a machine an empty disk of the same size, and returns the former one.
     pub(super) fn wipe(&mut self, node: NodeId) -> SimDir {
         let former = self.cluster.wipe(node);
-        self.cluster
-            .disk(node)
-            .set_capacity(self.plan.capacity(node));
+        self.plan.limit(self.cluster.disk(node), node);
         former
     }
 

@@ -7,6 +7,7 @@ use raft_replica::member::Limits;
 use serde::{Deserialize, Serialize};
 
 use super::dice::Dice;
+use crate::cluster::SimDir;
 use crate::cluster::setup::Setup;
 use crate::settings::Conditions;
 
@@ -28,6 +29,8 @@ pub(super) struct Plan {
     pub(super) disks: Disks,
     /// The only node that has such a disk, if the others have ample ones.
     pub(super) small_disk_on: Option<u64>,
+    /// Whether the size of such a disk is a quota, which the reported free space does not show.
+    has_quota: bool,
     /// Whether leaders transfer leadership to node 0.
     pub(super) prefers_node_0: bool,
     pub(super) real_transport: bool,
@@ -79,6 +82,7 @@ impl Default for Plan {
             healing: Healing::Off,
             disks: Disks::Ample,
             small_disk_on: None,
+            has_quota: false,
             prefers_node_0: false,
             real_transport: false,
             election_timeout_ms: 1_000,
@@ -113,6 +117,7 @@ impl Plan {
             healing: dice.pick(&[healing, Healing::Off, Healing::Off]),
             disks,
             small_disk_on: None,
+            has_quota: false,
             prefers_node_0: dice.one_in(10),
             real_transport: false,
             election_timeout_ms: dice.pick(&[500, 500, 1_000, 2_000, 4_000, 8_000]),
@@ -135,6 +140,7 @@ impl Plan {
             plan.values_per_log = 8;
             plan.keys = 48;
             plan.small_disk_on = dice.pick(&[None, None, None, Some(0), Some(1), Some(2)]);
+            plan.has_quota = dice.one_in(3);
         }
         plan
     }
@@ -276,7 +282,15 @@ impl Plan {
         self.disks == Disks::Ample && self.keys >= 32 && self.rate() >= 4_096
     }
 
-    pub(super) fn capacity(&self, node: NodeId) -> u64 {
+    /// Gives the disk of this node its size.
+    pub(super) fn limit(&self, disk: &SimDir, node: NodeId) {
+        disk.set_capacity(self.capacity(node));
+        if self.has_quota {
+            disk.hide_capacity();
+        }
+    }
+
+    fn capacity(&self, node: NodeId) -> u64 {
         let segment = self.limits().segment();
         match self.disks {
             _ if self.small_disk_on.is_some_and(|only| only != node.0) => u64::MAX,

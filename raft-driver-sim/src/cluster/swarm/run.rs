@@ -72,7 +72,7 @@ impl<'a> Run<'a> {
             .expect("every valid plan has a valid setup");
         for node in cluster.node_ids() {
             cluster.set_drops_hellos(node, plan.healing == Healing::AfterUpgrade);
-            cluster.disk(node).set_capacity(plan.capacity(node));
+            plan.limit(cluster.disk(node), node);
             cluster
                 .settings_mut(node)
                 .take_back

@@ -89,6 +89,9 @@ pub(super) enum Fault {
     Starve(Duration),
     /// Another process takes all but this many bytes of free space.
     DiskFull(u64),
+    /// Only this many bytes of a quota, or this many inodes, are left. The disk still reports free space.
+    QuotaUsedUp(u64),
+    InodesUsedUp(u64),
     /// After this many file calls.
     DiskError(u64),
     SnapshotDamage,

@@ -111,6 +111,8 @@ syntax! {
         (Fault::SlowSyncsOfAll(syncs)) = ["and-all-others" "slow-syncs" syncs],
         (Fault::Starve(period)) = ["starve" "period" period],
         (Fault::DiskFull(bytes)) = ["disk-full" "leaving" bytes],
+        (Fault::QuotaUsedUp(bytes)) = ["quota-used-up" "leaving" bytes],
+        (Fault::InodesUsedUp(count)) = ["inodes-used-up" "leaving" count],
         (Fault::DiskError(calls)) = ["disk-error" "after-calls" calls],
         (Fault::SnapshotDamage) = ["corrupt" "snapshot"],
         (Fault::FileDamage(file)) = ["corrupt" file],
