@@ -223,6 +223,25 @@ impl File for OpenFile {
         rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::DontNeed)?;
         Ok(())
     }
+
+    #[cfg(target_os = "linux")]
+    fn allocate(&self, length: u64) -> io::Result<()> {
+        use rustix::fs::{FallocateFlags, FsWord, fallocate, fstatfs};
+
+        const TMPFS_MAGIC: FsWord = 0x0102_1994;
+        // There it would take as much memory and time as a write.
+        if fstatfs(&self.0)?.f_type == TMPFS_MAGIC {
+            return Err(ErrorKind::Unsupported.into());
+        }
+        let end = self.length()?;
+        if length <= end {
+            return Ok(());
+        }
+        match fallocate(&self.0, FallocateFlags::empty(), end, length - end) {
+            Err(Errno::NOSYS | Errno::OPNOTSUPP) => Err(ErrorKind::Unsupported.into()),
+            allocated => Ok(allocated?),
+        }
+    }
 }
 
 fn options() -> OpenOptions {

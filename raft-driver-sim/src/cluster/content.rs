@@ -10,6 +10,8 @@ pub(super) struct Content {
     pub(super) users: usize,
     cached: Vec<u8>,
     stable: Vec<u8>,
+    /// The length that was allocated without being written. It takes no memory, cannot be read, and is durable at once.
+    pub(super) allocated: u64,
     /// The next sync truncates the stable content to this length, and then writes the `dirty` range of the cache.
     cut: Option<usize>,
     dirty: Range<usize>,
@@ -22,7 +24,7 @@ pub(super) struct Content {
 
 impl Content {
     pub(super) fn length(&self) -> u64 {
-        self.bytes().len() as u64
+        self.allocated.max(self.cached.len() as u64)
     }
 
     pub(super) fn bytes(&self) -> &[u8] {
@@ -44,6 +46,10 @@ impl Content {
     }
 
     pub(super) fn truncate(&mut self, length: usize) {
+        if self.allocated > 0 {
+            self.allocated = length as u64;
+            return;
+        }
         self.cached.resize(length, 0);
         self.cut = Some(self.cut.map_or(length, |cut| cut.min(length)));
         self.dirty = self.dirty.start.min(length)..self.dirty.end.min(length);

@@ -506,6 +506,21 @@ impl File for Handle {
         result
     }
 
+    fn allocate(&self, length: u64) -> io::Result<()> {
+        let mut volume = self.0.volume();
+        if volume.is_dead() {
+            return volume.begin_call();
+        }
+        let growth = length.saturating_sub(volume.content(self.1).length());
+        if growth > volume.free() {
+            return Err(volume.overflow());
+        }
+        volume.spare = volume.spare.map(|spare| spare - growth);
+        let content = volume.content(self.1);
+        content.allocated = content.allocated.max(length);
+        Ok(())
+    }
+
     fn drop_cache(&self) -> io::Result<()> {
         self.0.volume().content(self.1).drop_cache();
         Ok(())

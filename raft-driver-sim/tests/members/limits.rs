@@ -58,7 +58,7 @@ fn a_deletion_frees_all_disks(cluster: &mut Cluster<'_, Ledger>, node: NodeId) -
     for node in cluster.node_ids() {
         let disk = cluster.disk(node);
         assert!(
-            disk.used() <= 2 * SEGMENT,
+            disk.used() <= 2 * SEGMENT + SEGMENT / 8,
             "node {node}: {:?}",
             disk.files("")
         );
@@ -88,8 +88,8 @@ fn followers_accept_what_a_leader_with_an_equal_disk_of_the_documented_size_has_
     setup.jobs = SECOND / 500..=SECOND / 100;
     let mut cluster = Ledger::cluster(&setup, 3)?;
     let leader = cluster.elect(WITHIN)?;
-    // The margin is for the keys and the client sessions in a snapshot.
-    let state = keys * value + 2_200;
+    // The margin is for the keys and the client sessions in a snapshot, and for the small files.
+    let state = keys * value + 2_456;
     for node in cluster.node_ids() {
         cluster.disk(node).set_capacity(2 * state + RESERVE);
     }
@@ -210,7 +210,7 @@ fn a_follower_with_little_space_replaces_a_leader_without_any() -> Result {
 fn a_follower_without_space_for_the_old_snapshot_gets_a_new_one_after_a_deletion() -> Result {
     let (mut cluster, leader) = with_small_disks(0)?;
     let follower = NodeId((leader.0 + 1) % 3);
-    cluster.disk(follower).set_capacity(SEGMENT / 2);
+    cluster.disk(follower).set_capacity(SEGMENT / 2 + 500);
     for key in 0..14 {
         cluster.call(leader, &Write::put(key, VALUE), WITHIN)??;
     }

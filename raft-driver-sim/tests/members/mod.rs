@@ -6,6 +6,7 @@ mod healing;
 mod helpers;
 mod limits;
 mod outages;
+mod quotas;
 mod readiness;
 mod slow;
 mod stops;

@@ -61,15 +61,21 @@ pub(crate) fn set_aside(dir: &dyn Dir, may_bootstrap: bool) -> io::Result<Option
         }
         sync()?;
     }
-    let mut copy = Writer::new(dir.create(&format!("{target}/{}", state_file::NAME))?, 0);
+    let copy = format!("{target}/{}", state_file::NAME);
+    // Without the copy, the next attempt continues in the same folder.
+    copy_state(dir, &copy).inspect_err(|_| drop(dir.remove(&copy)))?;
+    dir.sync(&target)?;
+    Ok(Some(target))
+}
+
+fn copy_state(dir: &dyn Dir, to: &str) -> io::Result<()> {
+    let mut copy = Writer::new(dir.create(to)?, 0);
     match dir.open(state_file::NAME) {
         Ok(file) => _ = io::copy(&mut Reader { file, offset: 0 }, &mut copy)?,
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         Err(error) => return Err(error),
     }
-    copy.file.sync()?;
-    dir.sync(&target)?;
-    Ok(Some(target))
+    copy.file.sync()
 }
 
 /// The folder of an attempt that a crash has interrupted, or a new one.

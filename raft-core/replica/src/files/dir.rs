@@ -47,6 +47,23 @@ pub trait File: Debug + Send + Sync {
     fn sync(&self) -> io::Result<()>;
     /// Makes the next read come from the disk. After a failed sync, the cache can hold bytes that never reached the disk.
     fn drop_cache(&self) -> io::Result<()>;
+    /// Extends the file to this length and occupies that space without writing it, like `fallocate`. This must be fast. Without it, a
+    /// member finds a quota only when a write fails.
+    fn allocate(&self, length: u64) -> io::Result<()> {
+        let _ = length;
+        Err(ErrorKind::Unsupported.into())
+    }
+}
+
+/// The names in a folder, with the folder's name.
+pub(super) fn paths(dir: &dyn Dir, folder: &str) -> io::Result<Vec<String>> {
+    let names = dir.list(folder)?.into_iter();
+    Ok(names.map(|name| format!("{folder}/{name}")).collect())
+}
+
+/// The length of a file, or zero if it cannot be opened.
+pub(super) fn length(dir: &dyn Dir, name: &str) -> u64 {
+    dir.open(name).and_then(|file| file.length()).unwrap_or(0)
 }
 
 /// Reads a file from an offset on.

@@ -128,6 +128,11 @@ impl StoreError {
         text.split("; ").next().unwrap_or_default().to_owned()
     }
 
+    /// Whether a write has found no space.
+    pub(crate) fn is_full(&self) -> bool {
+        matches!(self, StoreError::Io(.., error) if super::is_full(error))
+    }
+
     pub(crate) fn io(action: &'static str, path: &Path) -> impl Fn(io::Error) -> StoreError {
         move |source| StoreError::Io(path.to_owned(), action, source)
     }

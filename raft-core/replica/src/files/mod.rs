@@ -12,6 +12,7 @@
 //! | `log/` | the segments of the [log](crate::log) |
 //! | `log-end` | how long the log is at least, and how far it is committed |
 //! | `snapshots/` | a file for each snapshot |
+//! | `reserve/` | files that only occupy space, and are deleted when a write fails |
 //! | `aside/` | files that were damaged or replaced. No member reads or deletes them |
 //!
 //! The driver supplies the file calls as a [`Dir`]. The crate `raft-files` implements it for Unix.
@@ -24,8 +25,10 @@ mod error;
 pub(crate) mod founding;
 mod identity;
 pub(crate) mod log_end;
+pub(crate) mod quota;
 pub(crate) mod segments;
 pub(crate) mod snapshots;
+mod spares;
 mod state_file;
 mod state_format;
 #[cfg(test)]

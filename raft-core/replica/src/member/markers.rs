@@ -28,6 +28,7 @@ markers! {
     CorruptEntriesReplaced,
     // Full disks.
     LogWriteRetried,
+    QuotaFound,
     StateDiscarded,
     MajorityIsFull,
     DeletionUsesReserve,

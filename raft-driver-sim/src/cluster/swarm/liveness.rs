@@ -305,7 +305,10 @@ impl Run<'_> {
         if before == Some(0) || largest_state(self) != Some(0) {
             return Ok(());
         }
-        let bound = 2 * self.plan.limits().segment() + self.empty_snapshot() + 4 * ENTRY_OVERHEAD;
+        // The files in `reserve/` take an eighth of a segment, and space for a vote.
+        let reserve = self.plan.limits().segment() / 8 + 512;
+        let bound =
+            2 * self.plan.limits().segment() + reserve + self.empty_snapshot() + 4 * ENTRY_OVERHEAD;
         let used = self
             .healthy()
             .into_iter()

@@ -122,12 +122,16 @@ fn stops(hosts: &mut Hosts, node: NodeId, reason: &str) {
     );
 }
 
-/// The names after `prefix`, and the contents.
+/// The names after `prefix`, and the contents. The files in `reserve/` only occupy space.
 fn contents(disk: &SimDir, prefix: &str) -> Vec<(String, Vec<u8>)> {
     let read = |(name, length): (String, u64)| {
         let mut bytes = vec![0; length as usize];
         let count = disk.open(&name).ok()?.read_at(0, &mut bytes).unwrap();
         (count > 0).then(|| (name[prefix.len()..].to_owned(), bytes))
     };
-    disk.files(prefix).into_iter().filter_map(read).collect()
+    let files = disk.files(prefix).into_iter();
+    files
+        .filter(|(name, _)| !name.starts_with("reserve/"))
+        .filter_map(read)
+        .collect()
 }

@@ -66,6 +66,7 @@ use raft_core::{LogIndex, LogPosition, Membership, NodeId};
 use super::context::Context;
 use super::error::Failure;
 use super::invariants::{Violation, ensure};
+use super::jobs::Renew;
 use super::jobs::state_writer::StateWriter;
 use super::markers::Marker;
 use super::membership::directory::Directory;
@@ -206,6 +207,13 @@ impl Admission {
             reset.job_finished();
         }
         self.wake();
+    }
+
+    /// A job of the [`DiskReset`] must be repeated.
+    pub(crate) fn job_found_no_space(&mut self, cx: &Context, task: Renew) {
+        if let Pending::Reset(reset) = &mut self.pending {
+            reset.job_found_no_space(cx, task);
+        }
     }
 
     /// Updates the member's progress. Call it before [`receive`](Self::receive) and [`serve`](Self::serve).

@@ -3,13 +3,19 @@
 //! The stages run one after the other. The old files are gone before the state file says "admitted", so that they are never used under
 //! the new identity. After a crash between any two stages, the next start repeats or completes the reset.
 
+use std::time::Duration;
+
 use raft_core::{HardState, Membership, NodeId};
+use tracing::warn;
 
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::files::disk_record::DiskRecord;
 use crate::member::context::Context;
 use crate::member::jobs::state_writer::StateWriter;
 use crate::member::jobs::{Lane, Renew, Task};
+
+/// The pause after a job has found no space.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub(super) struct DiskReset {
     /// The identity with which the member will run.
@@ -19,6 +25,9 @@ pub(super) struct DiskReset {
     previous_status: DiskStatus,
     next_stage: Stage,
     running_jobs: usize,
+    /// A job that has found no space, and still counts as running.
+    failed_job: Option<Renew>,
+    failed_at: Option<Duration>,
 }
 
 #[derive(Clone, Copy)]
@@ -43,6 +52,8 @@ impl DiskReset {
             previous_status,
             next_stage: Stage::Drain,
             running_jobs: 0,
+            failed_job: None,
+            failed_at: None,
         }
     }
 
@@ -56,6 +67,21 @@ impl DiskReset {
 
     pub(super) fn job_finished(&mut self) {
         self.running_jobs = self.running_jobs.saturating_sub(1);
+    }
+
+    pub(super) fn job_found_no_space(&mut self, cx: &Context, task: Renew) {
+        self.failed_job = Some(task);
+        if self.failed_at.replace(cx.now).is_none() {
+            let remedy = "free some space or inodes; the node cannot create its log";
+            warn!(event = "disk_full", node = cx.id.0, remedy);
+        }
+    }
+
+    pub(super) fn retry(&mut self, cx: &mut Context) {
+        let is_due = self.failed_at.is_some_and(|at| cx.since(at) >= RETRY_DELAY);
+        if let Some(task) = self.failed_job.take_if(|_| is_due) {
+            cx.run(Task::Renew(task));
+        }
     }
 
     /// Returns false if the reset is complete.

@@ -150,6 +150,7 @@ impl Admission {
     ) -> Option<NewCore> {
         let is_waiting = reset.has_running_jobs();
         if is_waiting {
+            reset.retry(cx);
             self.due = std::time::Duration::MAX;
         }
         if is_waiting || reset.start_next_stage(cx, state_writer) {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use raft_core::LogPosition;
 use tracing::warn;
 
+use crate::files::quota::QuotaDir;
 use crate::files::segments::{SegmentFiles, explain};
 use crate::files::snapshots::{self, Incoming, Snapshots};
 use crate::files::{StateFile, StoreError, aside, is_full};
@@ -16,6 +17,7 @@ use crate::member::jobs::{
     Done, Finished, ImageTask, Job, Lane, LogResult, LogTask, ReadResult, Received, Renew, Task,
     TransferTask,
 };
+use crate::member::space::policy::Reserve;
 use crate::member::startup::log_files::UnopenedLog;
 
 /// The files of a member. It runs the jobs of all lanes but [`Lane::Apply`].
@@ -26,8 +28,8 @@ pub struct Disk {
     pub(crate) log: Option<DiskLog<SegmentFiles>>,
     pub(crate) snapshots: Snapshots,
     pub(crate) incoming: Option<Incoming>,
-    /// The space that snapshots and entries leave free for the state file.
-    pub(crate) floor: u64,
+    pub(crate) quota: QuotaDir,
+    pub(crate) reserve: Reserve,
 }
 
 /// Records the end of the log. After that, neither the loss nor the corruption of the last entries is mistaken for a torn write.
@@ -45,7 +47,8 @@ impl Disk {
             state: self.state.take_if(|_| lane == Lane::State),
             log: self.log.take_if(|_| lane == Lane::Log),
             snapshots: self.snapshots.clone(),
-            floor: self.floor,
+            quota: self.quota.clone(),
+            reserve: self.reserve,
             incoming: self.incoming.take_if(|_| lane == Lane::Transfer),
         }
     }
@@ -54,16 +57,17 @@ impl Disk {
     pub fn run(&mut self, job: Job) -> Done {
         Done(match (job.0, &mut self.state) {
             (Task::Renew(Renew::Bind(_)), _) => return Done::wrong_lane(),
-            (Task::Renew(task), _) => self.renew(task).map_or_else(
-                |error| Finished::Failed(Failure::Log(error)),
-                |()| Finished::Renewed,
-            ),
+            (Task::Renew(task), _) => match self.renew(&task) {
+                Ok(()) => Finished::Renewed,
+                Err(error) if is_full(&error) => Finished::NoSpaceToRenew(task),
+                Err(error) => Finished::Failed(Failure::Log(error)),
+            },
             (Task::Persist(state, last_log, disk_identity), Some(file)) => {
                 if let Some(disk_identity) = disk_identity {
                     file.set_disk_identity(*disk_identity);
                 }
                 file.last_log = last_log;
-                match file.persist(&state) {
+                match self.quota.with_space_for_vote(|| file.persist(&state)) {
                     Ok(()) => Finished::Persisted,
                     Err(error) => Finished::Failed(Failure::Persist(error)),
                 }
@@ -72,19 +76,19 @@ impl Disk {
                 Task::Log {
                     task,
                     measure_free_space,
+                    probe,
                 },
                 _,
             ) => self
-                .change_log(task, measure_free_space)
+                .change_log(task, measure_free_space, probe)
                 .unwrap_or_else(|error| {
                     self.log = None;
                     Finished::Failed(Failure::Log(error))
                 }),
             (Task::Record(record), _) => {
-                let dir = &*self.snapshots.0;
-                // The next vote must still fit.
+                let (dir, floor) = (&*self.snapshots.0, self.reserve.elections());
                 let is_written =
-                    dir.free().is_ok_and(|free| free > self.floor) && record.write(dir).is_ok();
+                    dir.free().is_ok_and(|free| free > floor) && record.write(dir).is_ok();
                 Finished::Recorded(is_written.then_some(record))
             }
             (Task::Image(task), _) => self.change_snapshots(task),
@@ -93,19 +97,19 @@ impl Disk {
         })
     }
 
-    fn renew(&mut self, task: Renew) -> io::Result<()> {
+    fn renew(&mut self, task: &Renew) -> io::Result<()> {
         let dir = &self.snapshots.0;
         match task {
             Renew::Drain(Lane::Log) => self.log = None,
             Renew::Drain(Lane::Transfer) => self.incoming = None,
             Renew::Drain(_) | Renew::Bind(_) => {}
             Renew::SetAside { may_bootstrap } => {
-                if let Some(folder) = aside::set_aside(&**dir, may_bootstrap)? {
+                if let Some(folder) = aside::set_aside(&**dir, *may_bootstrap)? {
                     warn!(event = "files_set_aside", path = %dir.path(&folder).display(), remedy = "delete this folder when the cluster is whole");
                 }
             }
             Renew::CreateLog(new, record) => {
-                let ((settings, initial_members), seed) = (*new, record.disk.0);
+                let ((settings, initial_members), seed) = (*new.clone(), record.disk.0);
                 record.write(&**dir)?;
                 self.log = Some(
                     UnopenedLog::New(SegmentFiles::new(Arc::clone(dir), seed), initial_members)
@@ -116,7 +120,26 @@ impl Disk {
         Ok(())
     }
 
-    fn change_log(&mut self, mut task: LogTask, measures: bool) -> io::Result<Finished> {
+    /// Returns whether to measure the free space. Under a quota that cannot wait, because a failed write may have just lowered it.
+    fn prepare_log_task(&self, measures: bool, probe: Option<u64>) -> bool {
+        if measures {
+            self.quota.restock();
+        }
+        if let Some(bytes) = probe {
+            // A probe that fails for another reason leaves the estimate as it is.
+            let _ = self.quota.probe(bytes);
+        }
+        measures || self.quota.has_limit()
+    }
+
+    fn change_log(
+        &mut self,
+        mut task: LogTask,
+        measures: bool,
+        probe: Option<u64>,
+    ) -> io::Result<Finished> {
+        let measures = self.prepare_log_task(measures, probe);
+        let (votes, elections) = (self.reserve.votes(), self.reserve.elections());
         let log = self
             .log
             .as_mut()
@@ -128,7 +151,7 @@ impl Disk {
         let changed = match &mut task {
             // The next vote must still fit.
             LogTask::Write(batch)
-                if measures && log.files_mut().measure()? < self.floor + batch.bytes() as u64 =>
+                if measures && log.files_mut().measure()? < votes + batch.bytes() as u64 =>
             {
                 Err(io::ErrorKind::StorageFull.into())
             }
@@ -138,7 +161,7 @@ impl Disk {
                 through, members, ..
             } => log.delete(*through, members),
             // The deletion itself may still fit into the last file.
-            LogTask::EndSegment { .. } if self.snapshots.0.free()? <= self.floor => Ok(()),
+            LogTask::EndSegment { .. } if self.snapshots.0.free()? <= elections => Ok(()),
             LogTask::EndSegment { last } => log.end_segment(*last),
             LogTask::Read(request) => {
                 let entries = log.read(request.first, request.last, request.bytes);
@@ -157,20 +180,13 @@ impl Disk {
             LogTask::Measure => Ok(()),
         };
         let mut removed = log.files_mut().take_removed();
-        if !matches!(
-            task,
-            LogTask::Delete {
-                is_urgent: false,
-                ..
-            }
-        ) {
+        if !matches!(task, LogTask::Delete { is_urgent, .. } if !is_urgent) {
             removed.clear();
         }
+        let has_quota = self.quota.has_limit();
         let (is_done, free) = match changed {
-            Ok(()) => (
-                true,
-                measures.then(|| log.files_mut().measure()).transpose()?,
-            ),
+            Ok(()) if measures || has_quota => (true, Some(log.files_mut().measure()?)),
+            Ok(()) => (true, None),
             Err(error) if is_full(&error) => (false, Some(0)),
             Err(error) => return Err(error),
         };
@@ -181,6 +197,7 @@ impl Disk {
             read,
             removed,
             free,
+            has_quota,
         }))
     }
 
@@ -190,7 +207,7 @@ impl Disk {
                 let floor = if snapshot.is_placeholder() {
                     0
                 } else {
-                    self.floor
+                    self.reserve.elections()
                 };
                 let written = catch_unwind(AssertUnwindSafe(|| {
                     self.snapshots.write(snapshot, image, check, floor)
@@ -254,7 +271,7 @@ impl Disk {
                 // A snapshot that has only just fitted on the leader's disk must fit on an equal one.
                 let begun = self
                     .snapshots
-                    .receive(position, self.floor / 2)
+                    .receive(position, self.reserve.votes() / 2)
                     .map_err(failed);
                 begun.map(|incoming| Received::Opened {
                     offset: self.incoming.insert(incoming).offset(),

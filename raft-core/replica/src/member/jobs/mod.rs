@@ -49,6 +49,8 @@ pub(crate) enum Task {
     Log {
         task: LogTask,
         measure_free_space: bool,
+        /// Before the task, try whether this many more bytes could be written.
+        probe: Option<u64>,
     },
     Apply(ApplyTask),
     Image(ImageTask),
@@ -192,6 +194,8 @@ pub(crate) enum Finished {
     Failed(Failure),
     Persisted,
     Renewed,
+    /// The task can be repeated.
+    NoSpaceToRenew(Renew),
     /// `None` if the record could not be written.
     Recorded(Option<DiskRecord>),
     Log(LogResult),
@@ -212,6 +216,8 @@ pub(crate) struct LogResult {
     /// The length of the log's files.
     pub(crate) bytes: u64,
     pub(crate) free: Option<u64>,
+    /// Whether writes fail before the space that the file system reports is used up.
+    pub(crate) has_quota: bool,
     pub(crate) read: Option<Box<ReadResult>>,
     pub(crate) removed: Vec<Box<dyn File>>,
 }

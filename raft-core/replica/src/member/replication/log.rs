@@ -14,6 +14,9 @@ use crate::member::context::{Contents, Context};
 use crate::member::jobs::state_writer::StateWriter;
 use crate::member::jobs::{ImageTask, LogResult, LogTask, ReadRequest, Task};
 use crate::member::markers::Marker;
+use crate::member::space::Space;
+use crate::member::space::policy::Level;
+use crate::member::space::probe::Probe;
 use crate::member::status::timings::Timings;
 
 /// How soon after a write the end of the log is recorded. That takes two syncs, so a slow disk waits for the time of this many.
@@ -59,6 +62,8 @@ pub(crate) struct Log {
     /// When the free space was measured, and how much was written since.
     measured_at: Duration,
     written_since: u64,
+    probe: Probe,
+    is_probing: bool,
     syncs: Timings,
 }
 
@@ -99,6 +104,8 @@ impl Log {
             free,
             measured_at: Duration::ZERO,
             written_since: 0,
+            probe: Probe::UNTRIED,
+            is_probing: false,
             syncs: Timings::default(),
         }
     }
@@ -127,6 +134,11 @@ impl Log {
     /// Whether the latest write has found no space at all.
     pub(crate) fn is_blocked(&self) -> bool {
         self.free == 0
+    }
+
+    /// Whether a quota may have been raised since it was last tried.
+    pub(crate) fn is_quota_outdated(&self, cx: &Context) -> bool {
+        self.probe.is_outdated(cx)
     }
 
     pub(crate) fn bytes(&self) -> u64 {
@@ -255,12 +267,16 @@ impl Log {
         }
     }
 
-    /// Starts the next task. Call this only while the state file is not being written.
-    pub(crate) fn start_job(&mut self, cx: &mut Context, is_space_short: bool) {
+    /// Starts the next task. Call this only while the state file is not being written. A probe would take the space of a snapshot
+    /// that is being stored.
+    pub(crate) fn start_job(&mut self, cx: &mut Context, space: &Space, stores_snapshot: bool) {
         if self.running.is_some() {
             return;
         }
-        let is_stale = cx.since(self.measured_at) >= MEASURE_INTERVAL;
+        let is_space_short = space.level() >= Level::Compact || self.is_blocked();
+        let probe = self.probe.due(cx, space.usage(), is_space_short);
+        let probe = probe.filter(|_| !stores_snapshot || self.is_blocked());
+        let is_stale = cx.since(self.measured_at) >= MEASURE_INTERVAL || probe.is_some();
         let Some(task) = self.next_task(cx, is_stale) else {
             return;
         };
@@ -279,16 +295,20 @@ impl Log {
                 .saturating_mul(segments.try_into().unwrap_or(u32::MAX));
             cx.latencies.set_progress(cx.now.saturating_add(time));
         }
+        self.is_probing = probe.is_some();
+        if let Some(bytes) = probe {
+            self.probe.began(space.usage(), bytes);
+        }
         let has_grown =
             self.written_since >= cx.settings.limits.segment() / MEASUREMENTS_PER_SEGMENT;
         let measure_free_space = is_stale
             || is_space_short
             || has_grown
-            || self.free == 0
             || !matches!(task, LogTask::Write(_) | LogTask::Read(..));
         cx.run(Task::Log {
             task,
             measure_free_space,
+            probe,
         });
     }
 
@@ -301,6 +321,8 @@ impl Log {
         let Some((awaited, began)) = self.running.take() else {
             return;
         };
+        let probed = self.is_probing.then(|| cx.since(began));
+        self.probe.job_finished(cx, result.has_quota, probed);
         if !result.removed.is_empty() {
             cx.run(Task::Image(ImageTask::Close(result.removed)));
         }
@@ -360,6 +382,7 @@ impl Log {
         cx.run(Task::Log {
             task: LogTask::Close { commit },
             measure_free_space: false,
+            probe: None,
         });
     }
 }

@@ -51,7 +51,7 @@ use super::packet::LinkEvent;
 use super::plausibility::accepts_term;
 use super::snapshot::Snapshots;
 use super::space::Space;
-use super::space::policy::{Cleanup, Level, Usage};
+use super::space::policy::{Cleanup, Usage};
 use super::startup::contents::LogContents;
 use super::status::health::Health;
 use crate::files::StoreError;
@@ -532,7 +532,8 @@ impl Replication {
     }
 
     pub(crate) fn start_log_job(&mut self, cx: &mut Context) {
-        self.log.start_job(cx, self.space.level() >= Level::Compact);
+        self.log
+            .start_job(cx, &self.space, self.snapshots.is_storing());
     }
 
     pub(crate) fn stop(&mut self, cx: &mut Context) {

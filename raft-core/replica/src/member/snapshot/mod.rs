@@ -232,6 +232,11 @@ impl Snapshots {
         }
     }
 
+    /// Whether a snapshot is being written or downloaded.
+    pub(crate) fn is_storing(&self) -> bool {
+        self.compaction.is_writing() || self.receiver.is_downloading()
+    }
+
     /// Whether no job changes the snapshot files, so that the free space is known.
     fn is_settled(&self, log: &Log) -> bool {
         !self.compaction.is_writing()
@@ -259,9 +264,10 @@ impl Snapshots {
             self.capacity = Some(log.free().saturating_add(unsynced + log.bytes() + snapshot));
         }
         let keeps_files = self.retention.keeps_any() || self.pruning.keeps_older_snapshot();
+        let awaits_probe = log.is_quota_outdated(cx) && !self.is_storing();
         let cleanup = if self.compaction.has_failed() || log.is_blocked() {
             Cleanup::Failed
-        } else if is_settled && !keeps_files {
+        } else if is_settled && !keeps_files && !awaits_probe {
             Cleanup::Done
         } else {
             Cleanup::Pending

@@ -13,8 +13,8 @@ use bytes::Bytes;
 use raft_core::{AppendEntries, Event, LogPosition, NodeId};
 use tracing::warn;
 
+use crate::files::StoreError;
 use crate::files::snapshots::Snapshot;
-use crate::files::{StoreError, is_full};
 use crate::member::context::Context;
 use crate::member::error::Failure;
 use crate::member::jobs::{Received, Task, TransferTask};
@@ -122,6 +122,10 @@ impl Receiver {
         matches!(self.state, State::Idle { .. })
     }
 
+    pub(super) fn is_downloading(&self) -> bool {
+        matches!(self.state, State::Downloading(_))
+    }
+
     pub(super) fn is_out_of_space(&self) -> bool {
         self.too_large.is_some()
     }
@@ -208,8 +212,7 @@ impl Receiver {
             true => PartialFile::Deleting,
             false => PartialFile::Closed,
         };
-        let is_unused = !matches!(self.state, State::Downloading(_));
-        if is_unused && self.file < next {
+        if !self.is_downloading() && self.file < next {
             self.file = next;
             let close = TransferTask::Close {
                 delete: is_disk_full,
@@ -376,8 +379,7 @@ impl Receiver {
                 let retry_at = cx.now + RETRY_DELAY * (1 << self.failures);
                 self.state = State::Idle { retry_at };
                 self.failures = MAX_DOUBLINGS.min(self.failures + 1);
-                let is_too_large = matches!(&error, StoreError::Io(.., error) if is_full(error));
-                self.too_large = is_too_large.then_some(position);
+                self.too_large = error.is_full().then_some(position);
                 warn!(event = "snapshot_not_received", node = cx.id.0, %error);
             }
         }

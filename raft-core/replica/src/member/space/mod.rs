@@ -15,10 +15,12 @@
 //! committed as long as it leaves R/32 free on a majority, and that some space stays free for votes.
 //!
 //! [`policy`] computes the level and the decision about each entry from sizes alone. The snapshot module measures them, this file acts on the
-//! result, and [`peers`] tracks which other members are full. The document `disk-space.md` describes the same for operators.
+//! result, and [`peers`] tracks which other members are full. A quota or a lack of inodes only lowers the measured free space;
+//! see [`probe`]. The document `disk-space.md` describes the same for operators.
 
 pub(super) mod peers;
 pub(super) mod policy;
+pub(super) mod probe;
 
 use std::time::Duration;
 

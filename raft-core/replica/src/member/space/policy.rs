@@ -1,5 +1,7 @@
 //! The disk-space policy: pure functions from measured sizes to decisions. The [parent module](super) has it as a table.
 
+use crate::files::quota::Margins;
+
 /// The free space that a member keeps for different purposes. All of it derives from the size of one log segment.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Reserve(pub(crate) u64);
@@ -28,6 +30,21 @@ impl Reserve {
         match role {
             Role::Leader => self.0 / 32,
             Role::Follower => self.0 / 48,
+        }
+    }
+
+    /// Snapshots and the disk record leave this much. If another process takes whatever they free, a new leader can still store its
+    /// first entry.
+    pub(crate) fn elections(self) -> u64 {
+        self.0 / 48
+    }
+
+    /// The spare files hold what deletions and elections need if a quota is used up without warning.
+    pub(crate) fn margins(self) -> Margins {
+        Margins {
+            ample: self.0,
+            spare: self.0 / 8,
+            floor: self.votes(),
         }
     }
 
@@ -155,6 +172,21 @@ impl Usage {
         }
     }
 
+    /// The size of the log and the newest snapshot.
+    pub(crate) fn files(&self) -> u64 {
+        self.log + self.snapshot
+    }
+
+    /// How much free space to verify now, if the files are known to be able to grow to `verified`.
+    ///
+    /// The reported free space does not show a quota. One that is found only when the log reaches it leaves no space for a snapshot. So
+    /// the member tries that space in advance, with a margin that makes further probes rare.
+    pub(crate) fn probe(&self, verified: u64) -> Option<u64> {
+        let next_snapshot = self.snapshot + self.growth + self.unsynced;
+        let is_due = self.files() + next_snapshot + self.reserve.compact() > verified;
+        is_due.then_some(next_snapshot + next_snapshot / 4 + self.reserve.whole())
+    }
+
     /// Whether the state is far enough from filling the disk that this member could lead for a while.
     pub(crate) fn has_plenty(&self) -> bool {
         self.spare() >= self.reserve.whole() + self.reserve.compact()
@@ -218,6 +250,13 @@ mod tests {
         assert_eq!(roomy.level(Normal), Throttle);
         roomy.has_overflowed = true;
         assert_eq!(roomy.level(Normal), Full);
+    }
+
+    #[test]
+    fn a_probe_is_due_before_the_next_snapshot_could_exceed_what_is_verified() {
+        let usage = usage(100, 50, 20, Done);
+        assert_eq!(usage.probe(334), None);
+        assert_eq!(usage.probe(333), Some(278));
     }
 
     #[test]

@@ -15,6 +15,7 @@ use super::read_log::ReadLog;
 use super::refusal::Refusal;
 use crate::files::disk_identity::DiskIdentity;
 use crate::files::disk_record::{self, DiskRecord};
+use crate::files::quota::QuotaDir;
 use crate::files::segments::{self, SegmentFiles};
 use crate::files::snapshots::{CheckImage, Snapshots};
 use crate::files::{Dir, Identity, StateFile, StoreError, founding, is_full};
@@ -29,6 +30,7 @@ use crate::storage::WriteImage;
 pub struct Opening {
     settings: Settings,
     dir: Arc<dyn Dir>,
+    quota: QuotaDir,
     pub(crate) state: StateFile,
     pub(crate) mode: StartMode,
     log: Option<UnopenedLog>,
@@ -51,11 +53,17 @@ pub(crate) fn voters(settings: &Settings) -> Result<Membership, OpenError> {
     Ok(Membership::new(&voters)?)
 }
 
+fn with_quota(settings: &Settings, dir: Arc<dyn Dir>) -> (Arc<dyn Dir>, QuotaDir) {
+    let quota = QuotaDir::new(dir, settings.limits.reserve().margins());
+    (quota.to_dir(), quota)
+}
+
 impl Opening {
     pub(crate) fn without_log(
         settings: &Settings,
         dir: Arc<dyn Dir>,
     ) -> Result<Opening, OpenError> {
+        let (dir, quota) = with_quota(settings, dir);
         let open = match settings.start {
             Start::Found | Start::Join => StateFile::create,
             Start::Restart => StateFile::open,
@@ -69,6 +77,7 @@ impl Opening {
         Ok(Opening {
             settings: settings.clone(),
             dir,
+            quota,
             state,
             log: None,
             mode: StartMode::Restart,
@@ -82,6 +91,7 @@ impl Opening {
         dir: Arc<dyn Dir>,
         rng: &mut dyn Rng,
     ) -> Result<(Opening, Outline<Bytes>), OpenError> {
+        let (dir, quota) = with_quota(settings, dir);
         let seed = rng.next_u64();
         let (state, mode) = read_state_file(settings, &dir, rng.next_u64())?;
         let files = || SegmentFiles::new(Arc::clone(&dir), seed);
@@ -118,6 +128,7 @@ impl Opening {
             Opening {
                 settings: settings.clone(),
                 dir,
+                quota,
                 state,
                 log,
                 mode,
@@ -134,10 +145,12 @@ impl Opening {
         dir: Arc<dyn Dir>,
         random: u64,
     ) -> Result<Opening, OpenError> {
+        let (dir, quota) = with_quota(settings, dir);
         Ok(Opening {
             settings: settings.clone(),
             state: lost_state(settings, &dir, random)?,
             dir,
+            quota,
             mode: StartMode::Lost,
             log: None,
             initial_state: None,
@@ -198,12 +211,16 @@ impl Opening {
         if self.mode == StartMode::Restart {
             self.state.accept()?;
         }
+        if self.mode != StartMode::Lost {
+            self.quota.prepare();
+        }
         Ok(Disk {
             state: Some(self.state),
             log,
             snapshots: Snapshots(self.dir),
             incoming: None,
-            floor: self.settings.limits.reserve().votes(),
+            quota: self.quota,
+            reserve: self.settings.limits.reserve(),
         })
     }
 

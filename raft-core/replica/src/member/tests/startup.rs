@@ -118,7 +118,12 @@ fn a_start_makes_all_that_it_finds_or_creates_durable() {
     hosts.compact(1);
     for copy in [early, hosts.host(1).memory.files()].map(Memory::with) {
         hosts.start(copy.clone(), settings(1, &[1], Start::Restart));
-        assert_eq!(copy.durable(), copy.files());
+        // Nothing depends on the content of the spare files.
+        let [durable, cached] = [copy.durable(), copy.files()].map(|mut files| {
+            files.retain(|name, _| !name.starts_with("reserve/"));
+            files
+        });
+        assert_eq!(durable, cached);
     }
 
     let (memory, identity) = (

@@ -158,6 +158,9 @@ impl Member {
             (_, None) => {}
             (Finished::Recorded(written), Some(log)) => log.admission.recorded(cx, written),
             (Finished::Renewed, Some(log)) => log.admission.job_finished(),
+            (Finished::NoSpaceToRenew(task), Some(log)) => {
+                log.admission.job_found_no_space(cx, task)
+            }
             // The job belongs to a log that the member has given up.
             _ if !is_admitted => {}
             (Finished::Received(_, Err(error @ StoreError::LostVoter(..))), Some(log)) => {

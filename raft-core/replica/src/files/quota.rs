@@ -1,0 +1,304 @@
+//! Makes a quota or a lack of inodes look like a small disk.
+//!
+//! The disk-space policy plans with the free space, but a write can fail although the file system reports plenty.
+//! [`QuotaDir`] wraps the driver's directory, and takes the size of the log and the snapshots at such a failure as their *limit*. From
+//! then on it reports no more free space than that limit leaves. Each failure also releases the [spare files](super::spares), so that
+//! there is space for votes and deletions even then.
+//!
+//! A [probe](QuotaDir::probe) finds a limit before the log reaches it, and notices when it has been raised. The limit is only an
+//! estimate, and no write is refused here because of it. So the lanes may update it in any order.
+
+use std::io::{self, ErrorKind};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use tracing::{info, warn};
+
+use super::dir::{Dir, File, is_full, length, paths};
+use super::spares::{Spares, grow};
+use super::{StoreError, segments, snapshots};
+
+const NO_LIMIT: u64 = u64::MAX;
+/// A probe grows in at most this many steps. It finds a limit to within one of them.
+const PROBE_STEPS: u64 = 64;
+
+/// The sizes that the policy gives to a [`QuotaDir`], in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Margins {
+    /// The spare files are filled while this much is free, and emptied below half of it. A limit is forgotten once it has risen by
+    /// this much.
+    pub(crate) ample: u64,
+    /// The total length of the spare files.
+    pub(crate) spare: u64,
+    /// What a probe, or a write that is repeated, must leave free.
+    pub(crate) floor: u64,
+}
+
+/// A directory that learns its real capacity. Clones share what they have learned.
+#[derive(Clone, Debug)]
+pub(crate) struct QuotaDir(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    dir: Arc<dyn Dir>,
+    margins: Margins,
+    spares: Spares,
+    /// How large the log, the snapshots and the spare files can be together.
+    limit: AtomicU64,
+}
+
+impl QuotaDir {
+    pub(crate) fn new(dir: Arc<dyn Dir>, margins: Margins) -> QuotaDir {
+        QuotaDir(Arc::new(Shared {
+            spares: Spares::new(Arc::clone(&dir)),
+            dir,
+            margins,
+            limit: AtomicU64::new(NO_LIMIT),
+        }))
+    }
+
+    pub(crate) fn to_dir(&self) -> Arc<dyn Dir> {
+        Arc::new(self.clone())
+    }
+
+    pub(crate) fn has_limit(&self) -> bool {
+        self.0.limit.load(Relaxed) != NO_LIMIT
+    }
+
+    /// The size of the log and the snapshots.
+    fn used(&self) -> u64 {
+        let dir = &*self.0.dir;
+        let names = [segments::FOLDER, snapshots::FOLDER].map(|it| paths(dir, it));
+        let names = names.into_iter().flatten().flatten();
+        names.map(|name| length(dir, &name)).sum()
+    }
+
+    /// Records that at most `left` more bytes can be written.
+    fn lower_limit(&self, left: u64, error: &io::Error) {
+        if self.0.limit.fetch_min(self.used() + left, Relaxed) == NO_LIMIT {
+            let remedy = "raise the quota, or free some inodes";
+            warn!(event = "quota_found", path = %self.path("").display(), %error, remedy);
+        }
+    }
+
+    /// Whether the reported free space does not explain why `bytes` did not fit.
+    fn is_hidden(&self, bytes: u64) -> bool {
+        self.0.dir.free().is_ok_and(|free| free > bytes)
+    }
+
+    /// Handles a write of which `bytes` did not fit. Returns how much space that has released.
+    fn write_failed(&self, bytes: u64, error: &io::Error) -> u64 {
+        let is_hidden = self.is_hidden(bytes);
+        let released = self.0.spares.release();
+        if is_hidden {
+            self.lower_limit(released, error);
+        }
+        released
+    }
+
+    /// Handles a name that could not be created. Existing files may still grow, so deletions get the usual space.
+    fn create_failed(&self, error: &io::Error) {
+        if self.is_hidden(0) {
+            self.lower_limit(self.0.margins.spare, error);
+        }
+        self.0.spares.release();
+    }
+
+    fn with_inode<T>(&self, call: impl Fn(&dyn Dir) -> io::Result<T>) -> io::Result<T> {
+        match call(&*self.0.dir) {
+            Err(error) if is_full(&error) => self.create_failed(&error),
+            result => return result,
+        }
+        call(&*self.0.dir)
+    }
+
+    fn wrap(&self, file: Box<dyn File>) -> Box<dyn File> {
+        let dir = self.clone();
+        Box::new(QuotaFile { dir, file })
+    }
+
+    /// Sets space aside for the state file, and deletes the probe of a process that has crashed. The member can run without either.
+    pub(crate) fn prepare(&self) {
+        self.0.spares.delete_probe();
+        let _ = self.0.spares.hold_vote();
+    }
+
+    /// Writes the state file, with the space that was set aside for it if nothing else helps.
+    pub(crate) fn with_space_for_vote(
+        &self,
+        mut write: impl FnMut() -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        match write() {
+            Err(error) if error.is_full() => self.0.spares.release_vote(),
+            result => return result,
+        }
+        let result = write();
+        // The previous state file has just left this space.
+        let _ = self.0.spares.hold_vote();
+        result
+    }
+
+    /// Fills the spare files while space is ample, and gives their space to the log when it is not.
+    pub(crate) fn restock(&self) {
+        let (spares, margins) = (&self.0.spares, self.0.margins);
+        let bytes = match self.free() {
+            Ok(free) if free >= margins.ample => margins.spare,
+            // They were released, and their inodes may be needed.
+            Ok(_) if spares.held().is_none() && self.has_limit() => return,
+            Ok(free) if free >= margins.ample / 2 => spares.held().unwrap_or(0),
+            Ok(_) => 0,
+            Err(_) => return,
+        };
+        let is_new = spares.held().is_none();
+        match spares.hold(bytes) {
+            Err(error) if is_full(&error) && !spares.exist() => self.create_failed(&error),
+            Err(error) if is_full(&error) => _ = self.write_failed(bytes, &error),
+            _ if is_new => _ = spares.hold_vote(),
+            _ => {}
+        }
+    }
+
+    /// Tries whether more can be written: `bytes` if no limit is known, and otherwise enough to forget that limit.
+    pub(crate) fn probe(&self, bytes: u64) -> io::Result<()> {
+        let (Shared { dir, spares, .. }, margins) = (&*self.0, self.0.margins);
+        let (has_limit, reported) = (self.has_limit(), dir.free()?);
+        let goal = match has_limit {
+            true => self
+                .free()?
+                .saturating_add(margins.ample)
+                .min(reported.saturating_sub(margins.floor)),
+            // The policy knows of a visible shortage, and a precaution must not make it worse.
+            false if reported <= margins.ample => return Ok(()),
+            false => bytes.min((reported - margins.ample) / 2),
+        };
+        // The inodes of the spare files are no sign that the shortage has ended.
+        let held = spares.held().unwrap_or(0);
+        let file = match spares.hold(held).and_then(|()| spares.create_probe()) {
+            Ok(file) => file,
+            Err(error) if is_full(&error) => {
+                self.create_failed(&error);
+                return Ok(());
+            }
+            Err(error) => return Err(error),
+        };
+        let step = margins.floor.max(goal.div_ceil(PROBE_STEPS)).max(1);
+        let grown = (1..=goal.div_ceil(step)).try_for_each(|count| {
+            let length = goal.min(count * step);
+            match has_limit {
+                true => grow(&*file, length),
+                // A precaution is not worth writing that much.
+                false => file.allocate(length),
+            }
+        });
+        let left = held + file.length().unwrap_or(0);
+        drop(file);
+        spares.delete_probe();
+        if has_limit || grown.as_ref().is_err_and(is_full) {
+            spares.sync();
+        }
+        match grown {
+            Ok(()) if has_limit => {
+                self.0.limit.store(NO_LIMIT, Relaxed);
+                info!(event = "quota_lifted", path = %self.path("").display());
+            }
+            Ok(()) => {}
+            Err(error) if error.kind() == ErrorKind::Unsupported => {}
+            Err(error) if !is_full(&error) => return Err(error),
+            // The probe is coarser than the write that has found the limit.
+            Err(_) if has_limit => _ = self.0.limit.fetch_max(self.used() + left, Relaxed),
+            Err(error) => self.lower_limit(left, &error),
+        }
+        Ok(())
+    }
+}
+
+impl Dir for QuotaDir {
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.dir.path(name)
+    }
+
+    fn open(&self, name: &str) -> io::Result<Box<dyn File>> {
+        Ok(self.wrap(self.0.dir.open(name)?))
+    }
+
+    fn create(&self, name: &str) -> io::Result<Box<dyn File>> {
+        Ok(self.wrap(self.with_inode(|dir| dir.create(name))?))
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.with_inode(|dir| dir.rename(from, to))
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.0.dir.remove(name)
+    }
+
+    fn list(&self, folder: &str) -> io::Result<Vec<String>> {
+        self.0.dir.list(folder)
+    }
+
+    fn create_folder(&self, folder: &str) -> io::Result<()> {
+        self.with_inode(|dir| dir.create_folder(folder))
+    }
+
+    fn sync(&self, folder: &str) -> io::Result<()> {
+        self.0.dir.sync(folder)
+    }
+
+    /// The spare files count as free, because a write that needs their space gets it.
+    fn free(&self) -> io::Result<u64> {
+        let held = self.0.spares.held().unwrap_or(0);
+        let reported = self.0.dir.free()?.saturating_add(held);
+        Ok(match self.0.limit.load(Relaxed) {
+            NO_LIMIT => reported,
+            limit => reported.min(limit.saturating_sub(self.used())),
+        })
+    }
+}
+
+#[derive(Debug)]
+struct QuotaFile {
+    dir: QuotaDir,
+    file: Box<dyn File>,
+}
+
+impl File for QuotaFile {
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+        self.file.read_at(offset, buffer)
+    }
+
+    fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        let write = || self.file.write_at(offset, bytes);
+        let failed = |error: &io::Error| {
+            let end = offset + bytes.len() as u64;
+            let missing = end.saturating_sub(self.file.length().unwrap_or(offset));
+            self.dir.write_failed(missing, error) >= missing + self.dir.0.margins.floor
+        };
+        match write() {
+            Err(error) if is_full(&error) && failed(&error) => write(),
+            result => result,
+        }
+    }
+
+    fn length(&self) -> io::Result<u64> {
+        self.file.length()
+    }
+
+    fn truncate(&self, length: u64) -> io::Result<()> {
+        self.file.truncate(length)
+    }
+
+    /// A network file system may report a quota only now. A second sync would hide the loss of the bytes.
+    fn sync(&self) -> io::Result<()> {
+        self.file.sync().inspect_err(|error| {
+            if is_full(error) {
+                self.dir.write_failed(0, error);
+            }
+        })
+    }
+
+    fn drop_cache(&self) -> io::Result<()> {
+        self.file.drop_cache()
+    }
+}

@@ -1,0 +1,60 @@
+//! Decides when to try how much can really be written. [`crate::files::quota`] does that, and corrects the free space.
+
+use std::time::Duration;
+
+use super::policy::Usage;
+use crate::member::context::Context;
+use crate::member::markers::Marker;
+
+/// The pause between two probes of a known quota: this many times the duration of the first one, within these bounds.
+const PAUSE_FACTOR: u32 = 10;
+const MIN_PAUSE: Duration = Duration::from_secs(1);
+const MAX_PAUSE: Duration = Duration::from_secs(5);
+
+pub(crate) enum Probe {
+    /// No write has failed while space was reported. The log and the snapshots can grow to at least this size.
+    NoQuota { verified: u64 },
+    /// The quota may have been raised by this time.
+    Quota { outdated_at: Duration },
+}
+
+impl Probe {
+    pub(crate) const UNTRIED: Probe = Probe::NoQuota { verified: 0 };
+
+    /// Whether the measured capacity may be too low, so that the member must not yet count as full.
+    pub(crate) fn is_outdated(&self, cx: &Context) -> bool {
+        matches!(self, Probe::Quota { outdated_at } if *outdated_at <= cx.now)
+    }
+
+    /// The size of the probe that is due. A known quota matters only while space is short.
+    pub(crate) fn due(&self, cx: &Context, usage: &Usage, is_space_short: bool) -> Option<u64> {
+        match self {
+            Probe::NoQuota { verified } => usage.probe(*verified),
+            Probe::Quota { .. } => usage
+                .probe(0)
+                .filter(|_| is_space_short && self.is_outdated(cx)),
+        }
+    }
+
+    pub(crate) fn began(&mut self, usage: &Usage, bytes: u64) {
+        if let Probe::NoQuota { verified } = self {
+            *verified = usage.files() + bytes;
+        }
+    }
+
+    /// Follows the result of each job of the log. `probed` is its duration, if it has included a probe.
+    pub(crate) fn job_finished(&mut self, cx: &Context, has_quota: bool, probed: Option<Duration>) {
+        let pause = (PAUSE_FACTOR * probed.unwrap_or_default()).clamp(MIN_PAUSE, MAX_PAUSE);
+        match (&*self, has_quota) {
+            (Probe::NoQuota { .. }, false) => {}
+            (Probe::Quota { .. }, false) => *self = Probe::UNTRIED,
+            (Probe::Quota { .. }, true) if probed.is_none() => {}
+            (_, true) => {
+                cx.mark(Marker::QuotaFound);
+                *self = Probe::Quota {
+                    outdated_at: cx.now + pause,
+                };
+            }
+        }
+    }
+}

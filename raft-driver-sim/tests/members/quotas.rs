@@ -1,0 +1,120 @@
+//! Writes that fail although the disk reports free space.
+
+use raft_driver_sim::cluster::{Crash, Setup, SimDir, Write};
+use raft_replica::member::Admin;
+use raft_replica::{CommandError, Refusal};
+
+use super::helpers::*;
+
+const RESERVE: u64 = 64_000;
+const VALUE: usize = 2_500;
+const SHORTAGES: [fn(&SimDir); 2] = [|disk| disk.use_up_quota(0), |disk| disk.use_up_inodes(0)];
+
+fn cluster() -> Nodes {
+    let mut setup = Setup::default();
+    setup.limits.log = RESERVE;
+    setup.options.heartbeat_interval = T / 4;
+    let mut cluster = bootstrap(&setup);
+    cluster.run_for(4 * T).unwrap();
+    cluster
+}
+
+/// Elects another leader, for which every member must store a vote.
+fn change_leader(cluster: &mut Nodes) {
+    let (former, term) = leader(cluster);
+    cluster.admin(former, Admin::Transfer(None));
+    run_until(cluster, |it| {
+        VOTERS.iter().all(|id| view(it, *id).term > term)
+    });
+    cluster.run_for(4 * T).unwrap();
+}
+
+#[test]
+fn members_vote_read_and_delete_in_a_sudden_shortage_and_write_again_after_it() {
+    for (shortage, restarts) in SHORTAGES
+        .into_iter()
+        .flat_map(|it| [(it, false), (it, true)])
+    {
+        let mut cluster = cluster();
+        VOTERS.iter().for_each(|id| shortage(cluster.disk(*id)));
+        change_leader(&mut cluster);
+        for node in VOTERS.into_iter().filter(|_| restarts) {
+            cluster.crash(node, Crash::PowerCut);
+            cluster.start(node);
+        }
+        change_leader(&mut cluster);
+        for node in VOTERS {
+            assert_eq!(read(&mut cluster, node), 1);
+            assert!(!log_status(&cluster, node).has_room);
+        }
+        let (node, _) = leader(&mut cluster);
+        let refused = cluster.call(node, &Write::put(1, VALUE), TIMEOUT).unwrap();
+        assert_eq!(refused.unwrap_err(), CommandError::Refused(Refusal::Full));
+        cluster
+            .call(node, &Write::clear(), TIMEOUT)
+            .unwrap()
+            .unwrap();
+
+        VOTERS.iter().for_each(|id| cluster.disk(*id).end_faults());
+        cluster.run_for(10 * T).unwrap();
+        for node in VOTERS {
+            write(&mut cluster, node);
+            assert_eq!(cluster.counts(node).starts, 1 + u32::from(restarts));
+        }
+    }
+}
+
+#[test]
+fn members_vote_although_another_program_takes_the_space_that_they_have_released() {
+    for shortage in SHORTAGES {
+        let mut cluster = cluster();
+        for _ in 0..3 {
+            let term = view(&cluster, VOTERS[0]).term;
+            for node in VOTERS {
+                shortage(cluster.disk(node));
+                cluster.crash(node, Crash::Kill);
+                cluster.start(node);
+            }
+            run_until(&mut cluster, |it| {
+                VOTERS.iter().all(|id| view(it, *id).term > term)
+            });
+        }
+        VOTERS.iter().for_each(|id| cluster.disk(*id).end_faults());
+        cluster.run_for(10 * T).unwrap();
+        write(&mut cluster, VOTERS[0]);
+    }
+}
+
+#[test]
+fn the_log_does_not_fill_a_quota_that_holds_the_state() {
+    const KEYS: u64 = 40;
+    let mut cluster = cluster();
+    for node in VOTERS {
+        let disk = cluster.disk(node);
+        disk.set_capacity(2 * KEYS * VALUE as u64 + RESERVE * 5 / 4);
+        disk.hide_capacity();
+    }
+    let (node, term) = leader(&mut cluster);
+    for number in 0..8 * KEYS {
+        let result = cluster.call(node, &Write::put(number % KEYS, VALUE), TIMEOUT);
+        result.unwrap().unwrap();
+    }
+    assert_eq!(leader(&mut cluster), (node, term));
+}
+
+#[test]
+fn snapshots_leave_space_for_a_first_entry_if_another_program_takes_what_they_free() {
+    let mut cluster = cluster();
+    VOTERS
+        .iter()
+        .for_each(|id| cluster.disk(*id).fill(RESERVE / 8));
+    cluster.run_for(4 * T).unwrap();
+    let (node, _) = leader(&mut cluster);
+    while cluster.call(node, &Write::clear(), 4 * T).unwrap().is_ok() {
+        cluster.run_for(8 * T).unwrap();
+    }
+    for node in VOTERS {
+        let free = raft_replica::files::Dir::free(cluster.disk(node)).unwrap();
+        assert!(free > RESERVE / 64, "{free}");
+    }
+}
