@@ -1,24 +1,25 @@
-//! Moves files that a member must not use any more to `aside/`. None is deleted, because an operator may still need their data.
+//! Moves files that a member must not use any more to `aside/`, where an operator may still need their data.
+//!
+//! A member that is short of space deletes the log and the snapshots there, but only those of the cluster that has admitted it. That
+//! cluster holds every entry that they have committed. The files of any other cluster may be the only copy.
 
 use std::io::{self, ErrorKind};
 
-use super::dir::{Dir, Reader, Writer};
+use super::dir::{Dir, Reader, Writer, paths, read_part};
 use super::{disk_record, founding, log_end, segments, snapshots, state_file};
 
 const ASIDE: &str = "aside";
 const DAMAGED: &str = "aside/damaged";
 const FOLDERS: [&str; 2] = [segments::FOLDER, snapshots::FOLDER];
+/// How much of a file is searched for the cluster id. It covers the header of a snapshot.
+const SEARCHED: u64 = 1 << 20;
 
 /// The files of the log and of the snapshots.
 fn data(dir: &dyn Dir) -> io::Result<Vec<String>> {
     let mut names = dir.list("")?;
     names.retain(|name| name == log_end::NAME);
     for folder in FOLDERS {
-        names.extend(
-            dir.list(folder)?
-                .iter()
-                .map(|name| format!("{folder}/{name}")),
-        );
+        names.extend(paths(dir, folder)?);
     }
     Ok(names)
 }
@@ -109,4 +110,49 @@ pub(super) fn set_aside_damaged(dir: &dyn Dir, name: &str) -> io::Result<()> {
     [DAMAGED, folder]
         .into_iter()
         .try_for_each(|it| dir.sync(it))
+}
+
+/// The snapshots and the log in a folder, if they belong to this cluster. The file that proves it comes last.
+///
+/// The state file is no proof: it may be the damaged file, or come from elsewhere. But each snapshot has the random cluster id in its
+/// header, and a log without a snapshot has it in an early entry. A search for its bytes works on damaged files too.
+fn data_of_cluster(dir: &dyn Dir, prefix: &str, cluster_id: u64) -> io::Result<Vec<String>> {
+    let mut names = paths(dir, &format!("{prefix}{}", snapshots::FOLDER))?;
+    names.extend(paths(dir, &format!("{prefix}{}", segments::FOLDER))?);
+    let id = postcard::to_extend(&cluster_id, Vec::new()).map_err(io::Error::other)?;
+    let has_id = |name: &String| {
+        let start = dir.open(name).and_then(|it| read_part(it, 0, SEARCHED));
+        start.is_ok_and(|bytes| bytes.windows(id.len()).any(|it| it == id))
+    };
+    let Some(proof) = names.iter().position(has_id) else {
+        return Ok(Vec::new());
+    };
+    names.rotate_left(proof + 1);
+    Ok(names)
+}
+
+/// The files that a member of this cluster may delete. Those in `aside/damaged/` were replaced by a snapshot of its own.
+fn obsolete(dir: &dyn Dir, cluster_id: u64) -> io::Result<Vec<String>> {
+    let mut names = paths(dir, DAMAGED)?;
+    for folder in dir.list(ASIDE)? {
+        if folder.parse::<u32>().is_ok() {
+            names.extend(data_of_cluster(
+                dir,
+                &format!("{ASIDE}/{folder}/"),
+                cluster_id,
+            )?);
+        }
+    }
+    Ok(names)
+}
+
+/// Deletes what a member of this cluster does not need, and returns the number of files.
+pub(crate) fn delete_obsolete(dir: &dyn Dir, cluster_id: u64) -> io::Result<usize> {
+    let names = obsolete(dir, cluster_id)?;
+    // One by one, so that a crash leaves no file without the proof of its origin.
+    for name in &names {
+        dir.remove(name)?;
+        dir.sync(name.rsplit_once('/').map_or("", |(folder, _)| folder))?;
+    }
+    Ok(names.len())
 }

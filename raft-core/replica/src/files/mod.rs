@@ -13,7 +13,7 @@
 //! | `log-end` | how long the log is at least, and how far it is committed |
 //! | `snapshots/` | a file for each snapshot |
 //! | `reserve/` | files that only occupy space, and are deleted when a write fails |
-//! | `aside/` | files that were damaged or replaced. No member reads or deletes them |
+//! | `aside/` | files that were damaged or replaced. A member deletes its own cluster's if it needs the space |
 //!
 //! The driver supplies the file calls as a [`Dir`]. The crate `raft-files` implements it for Unix.
 

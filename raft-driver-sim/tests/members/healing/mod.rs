@@ -4,6 +4,7 @@ mod bootstrap;
 mod damage;
 mod old_copies;
 mod replacements;
+mod space;
 
 use std::time::Duration;
 

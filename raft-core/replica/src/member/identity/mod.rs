@@ -36,7 +36,8 @@
 //! 5. A replacement installs no snapshot from before its incarnation, in which it would find itself as a voter.
 //! 6. The previous disk never receives the entry that raises the incarnation, and that entry is committed before the replacement can
 //!    campaign. From then on, the previous disk's log is too short to win an election.
-//! 7. A member never deletes the files of a refused directory, and never heals one that may hold the only copy of acknowledged writes.
+//! 7. A member keeps the files of a refused directory at least until their own cluster has admitted it again, and never heals one that
+//!    may hold the only copy of acknowledged writes.
 //!
 //! An old copy has the right disk id, so these rules do not stop it. [`rollback`] and [`restart`] detect most old copies, and
 //! [`divergence`] limits the damage of the others. `docs/healing.md` in raft-core lists what remains undetected.

@@ -229,6 +229,13 @@ impl Disk {
                 let _ = self.snapshots.remove_before(newest, &in_use, &corrupt);
                 return Finished::Pruned;
             }
+            ImageTask::DeleteAside { cluster_id } => {
+                let dir = &*self.snapshots.0;
+                if let Ok(files @ 1..) = aside::delete_obsolete(dir, cluster_id) {
+                    warn!(event = "aside_deleted", path = %dir.path("aside").display(), files, remedy = "none: the cluster has this data, and the node needs the space");
+                    return Finished::AsideDeleted;
+                }
+            }
             ImageTask::Free(entries) => drop(entries),
             ImageTask::Close(files) => drop(files),
         }

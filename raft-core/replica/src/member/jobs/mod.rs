@@ -140,6 +140,10 @@ pub(crate) enum ImageTask {
         in_use: Vec<LogPosition>,
         corrupt: Vec<LogPosition>,
     },
+    /// Deletes this cluster's files in `aside/`.
+    DeleteAside {
+        cluster_id: u64,
+    },
     /// Frees memory. With millions of entries, that would delay a heartbeat.
     Free(VecDeque<Entry<Bytes>>),
     /// Closes removed files of the log, so that no write waits until their blocks are free.
@@ -205,6 +209,7 @@ pub(crate) enum Finished {
     SnapshotRead(u64, io::Result<Bytes>),
     SnapshotVerified(LogPosition, Result<(), StoreError>),
     Pruned,
+    AsideDeleted,
     DownloadDeleted,
     Received(u64, Result<Received, StoreError>),
 }

@@ -208,6 +208,7 @@ impl Snapshots {
                 self.receiver.deleted();
                 log.measure_again();
             }
+            Finished::AsideDeleted => log.measure_again(),
             Finished::Pruned => {
                 self.pruning.finished();
                 log.measure_again();
@@ -297,6 +298,9 @@ impl Snapshots {
         applier: &Applier,
     ) {
         self.compaction.watch_state_size(cx, space);
+        if space.level() >= Level::Compact {
+            self.pruning.delete_aside(cx);
+        }
         self.receiver.clean_up(cx, space.is_full());
         let followers = |cx: &Context| self.sender.follower_positions(cx);
         self.retention

@@ -1,4 +1,7 @@
-//! Deletes old snapshot files, except those that a follower is downloading or the state machine is loading.
+//! Deletes old snapshot files, except those that a follower is downloading or the state machine is loading. When space is short, it
+//! also deletes what this cluster has left in `aside/`.
+
+use std::time::Duration;
 
 use raft_core::{LogPosition, Membership};
 
@@ -7,6 +10,8 @@ use crate::member::jobs::{ImageTask, Task};
 
 /// Each member uses at most one snapshot.
 const MAX_CORRUPT: usize = Membership::MAX_MEMBERS;
+/// How often a member that is short of space looks into `aside/`. Damaged files can arrive there at any time.
+const ASIDE_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct Pruning {
@@ -15,6 +20,7 @@ pub(super) struct Pruning {
     is_running: bool,
     /// The latest snapshots that were found corrupt. They are set aside for inspection instead of being deleted.
     corrupt: Vec<LogPosition>,
+    next_aside: Duration,
 }
 
 #[derive(Default, PartialEq)]
@@ -58,6 +64,15 @@ impl Pruning {
             }));
             self.kept = kept;
             self.is_running = true;
+        }
+    }
+
+    /// Call this while space is short.
+    pub(super) fn delete_aside(&mut self, cx: &mut Context) {
+        let is_due = self.next_aside <= cx.now;
+        if let Some(cluster_id) = cx.gate.cluster_id().filter(|_| is_due) {
+            cx.run(Task::Image(ImageTask::DeleteAside { cluster_id }));
+            self.next_aside = cx.now + ASIDE_INTERVAL;
         }
     }
 

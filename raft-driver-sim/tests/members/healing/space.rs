@@ -1,0 +1,71 @@
+//! Healing on disks that are just large enough, or too small.
+
+use super::*;
+
+const STATE: u64 = 60_000;
+/// What the documentation asks for, with a margin for keys and sessions.
+const DISK: u64 = 2 * STATE + (32 << 10) + 6_000;
+
+fn with_state() -> Hosts {
+    let mut hosts = bootstrapped(3, Start::Auto);
+    overwrite(&mut hosts);
+    pass(&mut hosts, 4);
+    hosts
+}
+
+#[track_caller]
+fn overwrite(hosts: &mut Hosts) {
+    for key in 0..30 {
+        let write = Write::put(key, STATE as usize / 30);
+        hosts.call(A, &write, 20 * T).unwrap().unwrap();
+    }
+}
+
+/// Restarts `C` with a state file from which no cluster id can be read.
+fn corrupt_state_file(hosts: &mut Hosts) {
+    hosts.crash(C, Crash::Kill);
+    assert!(hosts.disk(C).flip_bit("state").is_some());
+    hosts.start(C);
+}
+
+#[test]
+fn a_damaged_member_deletes_its_old_files_only_if_it_needs_their_space() {
+    for capacity in [DISK, u64::MAX] {
+        let mut hosts = with_state();
+        hosts.disk(C).set_capacity(capacity);
+        corrupt_state_file(&mut hosts);
+        until(&mut hosts, 30, |it| is_ready(it, C));
+        hosts.crash(B, Crash::Kill);
+        overwrite(&mut hosts);
+        let kept = hosts.disk(C).files("aside/1/snapshots/");
+        assert_eq!(kept.is_empty(), capacity == DISK);
+    }
+}
+
+#[test]
+fn the_files_of_another_cluster_are_never_deleted() {
+    let mut hosts = with_state();
+    hosts.waive(Promise::OneLeader);
+    hosts.waive(Promise::EqualStates);
+    let [_, _, foreign] = [A, B, C].map(|node| wipe(&mut hosts, node, Start::Auto));
+    pass(&mut hosts, 1);
+    let_a_lead(&mut hosts);
+    let before = contents(&foreign, "snapshots/");
+    hosts.swap_disk(C, foreign);
+    corrupt_state_file(&mut hosts);
+    until(&mut hosts, 30, |it| is_ready(it, C));
+    hosts.disk(C).fill(4_000);
+    pass(&mut hosts, 20);
+    assert!(!before.is_empty() && contents(hosts.disk(C), "aside/1/snapshots/") == before);
+}
+
+#[test]
+fn a_damaged_member_without_inodes_waits_for_them() {
+    let mut hosts = with_state();
+    hosts.disk(C).use_up_inodes(0);
+    corrupt_state_file(&mut hosts);
+    pass(&mut hosts, 30);
+    assert!(hosts.view(C).is_some() && !is_ready(&hosts, C));
+    hosts.disk(C).end_faults();
+    until(&mut hosts, 30, |it| is_ready(it, C));
+}
