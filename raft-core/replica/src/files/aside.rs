@@ -5,7 +5,7 @@
 
 use std::io::{self, ErrorKind};
 
-use super::dir::{Dir, Reader, Writer, paths, read_part};
+use super::dir::{Dir, Reader, Writer, length, paths, read_part};
 use super::{disk_record, founding, log_end, segments, snapshots, state_file};
 
 const ASIDE: &str = "aside";
@@ -155,4 +155,15 @@ pub(crate) fn delete_obsolete(dir: &dyn Dir, cluster_id: u64) -> io::Result<usiz
         dir.sync(name.rsplit_once('/').map_or("", |(folder, _)| folder))?;
     }
     Ok(names.len())
+}
+
+/// The space that a directory would have for a log and snapshots after this cluster has admitted it as a new disk.
+pub(crate) fn capacity(dir: &dyn Dir, cluster_id: u64) -> io::Result<u64> {
+    let names = [
+        obsolete(dir, cluster_id)?,
+        data_of_cluster(dir, "", cluster_id)?,
+    ]
+    .concat();
+    let deletable = names.iter().map(|name| length(dir, name)).sum();
+    Ok(dir.free()?.saturating_add(deletable))
 }

@@ -47,6 +47,7 @@ markers! {
     DiskGivenUp,
     PreviousDiskRemoved,
     PreviousDiskRemovedAgain,
+    ReplacementTooSmall,
     ReplacementPromoted,
     RemovalLearnedFromHandshake,
     // Old copies.

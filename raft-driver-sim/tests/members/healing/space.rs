@@ -69,3 +69,52 @@ fn a_damaged_member_without_inodes_waits_for_them() {
     hosts.disk(C).end_faults();
     until(&mut hosts, 30, |it| is_ready(it, C));
 }
+
+/// Starts `C` on an empty disk that cannot hold the state, and returns its intact one.
+fn boot_without_volume(hosts: &mut Hosts) -> SimDir {
+    let volume = hosts.wipe(C);
+    hosts.disk(C).set_capacity(STATE * 3 / 2);
+    hosts.start(C);
+    pass(hosts, 40);
+    assert_eq!(member(hosts, C).identity(), None);
+    volume
+}
+
+#[test]
+fn an_intact_disk_is_not_removed_for_one_that_cannot_hold_the_state() {
+    let mut hosts = with_state();
+    let volume = boot_without_volume(&mut hosts);
+    hosts.crash(B, Crash::Kill);
+    hosts.swap_disk(C, volume);
+    hosts.start(C);
+    write(&mut hosts, C);
+}
+
+#[test]
+fn a_small_replacement_is_admitted_when_it_has_grown_or_the_state_has_shrunk() {
+    for grows in [true, false] {
+        let mut hosts = with_state();
+        boot_without_volume(&mut hosts);
+        match grows {
+            true => hosts.disk(C).set_capacity(DISK),
+            false => _ = hosts.call(A, &Write::clear(), T).unwrap().unwrap(),
+        }
+        until(&mut hosts, 20, |it| is_ready(it, C));
+    }
+}
+
+/// The window that `healing.md` describes.
+#[test]
+fn a_removal_that_only_the_leader_has_stored_needs_the_third_voter() {
+    let mut hosts = bootstrapped(3, Start::Auto);
+    let volume = wipe(&mut hosts, C, Start::Auto);
+    until(&mut hosts, 15, |it| votes(it, A, C).is_none());
+    hosts.crash(B, Crash::PowerCut);
+    hosts.swap_disk(C, volume);
+    hosts.start(C);
+    pass(&mut hosts, 30);
+    assert_eq!(hosts.leader(), None);
+    hosts.start(B);
+    until(&mut hosts, 40, |it| is_ready(it, C));
+    assert_eq!(write(&mut hosts, C), 2);
+}

@@ -52,6 +52,8 @@ pub(crate) struct History {
     pub(crate) leads: Option<Term>,
     /// The starts of the sender's latest committed terms, in ascending order.
     pub(crate) term_starts: Vec<TermStart>,
+    /// The bytes that the sender's disk [could hold](super::capacity), while it is not admitted.
+    pub(crate) capacity: u64,
 }
 
 /// The [counter](super::rollback) of an admitted member's disk.

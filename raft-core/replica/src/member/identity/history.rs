@@ -70,6 +70,7 @@ impl Admission {
                     .and_then(|own| divergence::committed_at(cx, own, their_commit)),
                 leads: cx.leads().then(|| cx.state().current_term()),
                 term_starts: cx.committed_terms.starts().to_vec(),
+                capacity: self.capacity.bytes(),
             }
         };
         let local = local_node(cx, &self.disk_identity);

@@ -45,6 +45,7 @@
 //! [`Admission`] holds the state. The pure functions in [`rules`] decide, and [`transitions`] carries their decisions out.
 
 mod announcer;
+mod capacity;
 pub(super) mod divergence;
 pub(super) mod gate;
 pub(super) mod handshake;
@@ -78,6 +79,7 @@ use crate::files::StoreError;
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::files::disk_record::DiskRecord;
 use announcer::Announcer;
+use capacity::Capacity;
 use divergence::{CommittedTerms, Conflicts};
 use handshake::{Handshake, configured_ids};
 use reset::DiskReset;
@@ -95,6 +97,7 @@ pub(crate) struct Admission {
     pending: Pending,
     pub(crate) random: Random,
     announcer: Announcer,
+    pub(crate) capacity: Capacity,
     rollback: Rollback,
     pub(crate) restart: RestartWait,
     /// The last entry that the member knows to be committed, unless it has discarded its state.
@@ -154,6 +157,7 @@ impl Admission {
             pending: Pending::Nothing,
             random: Random::new(seed),
             announcer: Announcer::default(),
+            capacity: Capacity::default(),
             rollback: Rollback::new(record, state_writer.persisted_state(), seed),
             restart: match has_run {
                 true => RestartWait::NotStarted,
@@ -316,6 +320,9 @@ impl Admission {
             .and_then(|decision| self.carry_out(cx, state_writer, directory, decision));
         if !state_writer.is_writing() && !matches!(self.pending, Pending::Reset(_)) {
             directory.follow_members(cx);
+            if !self.disk_identity.is_admitted() {
+                self.capacity.serve(cx);
+            }
             let due = [
                 self.send_handshakes(cx, directory),
                 self.write_record(cx, state_writer, directory),
@@ -349,6 +356,7 @@ impl Admission {
         let request = |handshake: &Handshake| RejoinRequest {
             disk: handshake.disk_identity.disk_id(),
             heals: handshake.configured_ids.is_some() && !handshake.disk_identity.is_admitted(),
+            capacity: handshake.history.as_ref().map(|it| it.capacity),
         };
         cx.handshakes
             .iter()

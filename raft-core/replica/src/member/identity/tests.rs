@@ -209,6 +209,7 @@ fn term_starts_never_make_a_handshake_too_long() {
         committed: Some(huge),
         leads: Some(huge.term),
         term_starts: vec![start; 16],
+        capacity: u64::MAX,
     };
     let largest = Handshake {
         configured_ids: Some(ids.take(Membership::MAX_MEMBERS).collect()),

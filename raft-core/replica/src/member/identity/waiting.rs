@@ -36,7 +36,7 @@ impl fmt::Display for Reason {
             Reason::ForeignPeer(id) => write!(f, "node {id} belongs to a separately bootstrapped cluster: {CHOOSE_CLUSTER}"),
             Reason::CatchingUp => f.write_str("this node is receiving the log, and will vote when it has caught up"),
             Reason::Rejoining => f.write_str("this node has asked to rejoin, and will be admitted when its previous disk has been silent \
-                 for long enough"),
+                 for long enough, if this disk has space for the state"),
             Reason::NotAMember(id) => write!(f, "the cluster has no member {id}: add it with raft add"),
             Reason::NoClusterId => f.write_str(
                 "self-healing begins when all members have run this release: upgrade and start them, or remove those that are \

@@ -91,6 +91,9 @@ impl Disk {
                     dir.free().is_ok_and(|free| free > floor) && record.write(dir).is_ok();
                 Finished::Recorded(is_written.then_some(record))
             }
+            (Task::MeasureCapacity { cluster_id }, _) => {
+                Finished::Capacity(aside::capacity(&*self.snapshots.0, cluster_id).unwrap_or(0))
+            }
             (Task::Image(task), _) => self.change_snapshots(task),
             (Task::Transfer(attempt, task), _) => self.transfer(attempt, task),
             (Task::Persist(..) | Task::Apply(_), _) => return Done::wrong_lane(),

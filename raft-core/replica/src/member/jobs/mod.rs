@@ -46,6 +46,10 @@ pub(crate) enum Task {
     Persist(HardState, LogPosition, Option<Box<DiskIdentity>>),
     Renew(Renew),
     Record(DiskRecord),
+    /// Measures what the directory could hold as a replacement disk in this cluster.
+    MeasureCapacity {
+        cluster_id: u64,
+    },
     Log {
         task: LogTask,
         measure_free_space: bool,
@@ -185,7 +189,7 @@ impl Job {
             Task::Log { .. } | Task::Renew(_) => Lane::Log,
             Task::Apply(_) => Lane::Apply,
             Task::Image(_) => Lane::Image,
-            Task::Transfer(..) | Task::Record(_) => Lane::Transfer,
+            Task::Transfer(..) | Task::Record(_) | Task::MeasureCapacity { .. } => Lane::Transfer,
         }
     }
 }
@@ -202,6 +206,8 @@ pub(crate) enum Finished {
     NoSpaceToRenew(Renew),
     /// `None` if the record could not be written.
     Recorded(Option<DiskRecord>),
+    /// Zero if it could not be measured.
+    Capacity(u64),
     Log(LogResult),
     Applied(Applied),
     ImageTaken(WriteImage, CheckImage),

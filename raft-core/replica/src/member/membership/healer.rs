@@ -3,12 +3,13 @@
 //! When a replacement disk asks to rejoin and the previous disk is silent, the leader takes three steps. It removes the node id, adds it
 //! again as a learner of the next incarnation, and promotes it. Each step follows from the log and the repeated request, so any later
 //! leader can continue. The waiting times protect only availability: replacing a live disk is safe, because the removal needs a majority.
+//! So does the check that the replacement can hold the state: the previous disk may still return, and the replacement would never vote.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::{Change, Event, NodeId};
-use tracing::info;
+use tracing::{info, warn};
 
 use super::directory::Directory;
 use super::incarnations::{Incarnation, Incarnations, Leaving, Origin};
@@ -16,6 +17,7 @@ use crate::files::disk_identity::{DiskId, DiskIdentity};
 use crate::member::context::Context;
 use crate::member::leadership::contacts::Contacts;
 use crate::member::markers::Marker;
+use crate::member::snapshot::compaction::Compaction;
 
 /// How many election timeouts the previous disk must be silent before it is removed.
 const SILENT_TIMEOUTS: u32 = 10;
@@ -28,6 +30,8 @@ pub(crate) struct RejoinRequest {
     pub(crate) disk: DiskId,
     /// Whether it may replace another disk. If not, it only fills a node id that an operator has added.
     pub(crate) heals: bool,
+    /// The bytes that it could hold. `None` from 0.1.1, which is trusted to have enough.
+    pub(crate) capacity: Option<u64>,
 }
 
 pub(crate) type RejoinRequests = BTreeMap<NodeId, RejoinRequest>;
@@ -39,6 +43,8 @@ pub(crate) struct Healer {
     assigned: BTreeMap<NodeId, Duration>,
     /// The node ids whose disk this member has removed within the backoff window.
     vacated: BTreeMap<NodeId, Evictions>,
+    /// The latest disk of each node id that was reported as too small.
+    too_small: BTreeMap<NodeId, DiskId>,
 }
 
 #[derive(Default)]
@@ -64,6 +70,7 @@ impl Healer {
         &mut self,
         cx: &mut Context,
         directory: &mut Directory,
+        compaction: &mut Compaction,
         contacts: &Contacts,
         disk_identity: &DiskIdentity,
         rejoin_requests: &RejoinRequests,
@@ -96,10 +103,45 @@ impl Healer {
             self.next_step(cx, contacts, *id, directory.incarnation(cx, *id)?, request)
         };
         let is_possible = |change| cx.node.raft().check_change(change, None).is_ok();
-        let mut steps = incarnations.all.keys().filter_map(next_step);
-        if let Some(step) = steps.find(|step| step.change.is_none_or(is_possible)) {
+        let steps = incarnations.all.keys().filter_map(next_step);
+        let steps: Vec<_> = steps
+            .filter(|it| it.change.is_none_or(is_possible))
+            .collect();
+        let has_space = |step: &HealingStep| match (step.change, rejoin_requests.get(&step.id)) {
+            (Some(Change::Remove(id)), Some(request)) => {
+                self.has_space(cx, compaction, id, request)
+            }
+            _ => true,
+        };
+        if let Some(step) = steps.into_iter().find(has_space) {
             self.take_step(cx, directory, step);
         }
+    }
+
+    /// Whether a replacement disk is known to be large enough.
+    fn has_space(
+        &mut self,
+        cx: &Context,
+        compaction: &mut Compaction,
+        id: NodeId,
+        request: &RejoinRequest,
+    ) -> bool {
+        let Some(capacity) = request.capacity else {
+            return true;
+        };
+        let fits = compaction.fits_into(cx, capacity);
+        if fits == Some(false) && self.too_small.insert(id, request.disk) != Some(request.disk) {
+            cx.mark(Marker::ReplacementTooSmall);
+            let remedy = "mount the volume of that node, or give it space for the state twice";
+            warn!(
+                event = "replacement_too_small",
+                node = cx.id.0,
+                peer = id.0,
+                capacity,
+                remedy
+            );
+        }
+        fits == Some(true)
     }
 
     fn next_step(

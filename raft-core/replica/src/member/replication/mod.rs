@@ -525,6 +525,7 @@ impl Replication {
         self.healer.serve(
             cx,
             &mut self.directory,
+            &mut self.snapshots.compaction,
             &leadership.contacts,
             disk_identity,
             rejoin_requests,

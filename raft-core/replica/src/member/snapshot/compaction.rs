@@ -176,6 +176,28 @@ impl Compaction {
         self.is_requested = true;
     }
 
+    /// Whether a disk could hold the state. `None` if only a new snapshot can tell, which is then requested.
+    pub(crate) fn fits_into(&mut self, cx: &Context, capacity: u64) -> Option<bool> {
+        let fits = |size| cx.settings.limits.reserve().could_hold(capacity, size);
+        let may_speculate = self.may_speculate(cx);
+        // The entries after a snapshot may all have made the state larger, or smaller.
+        let is_current = self.growth == 0 || !may_speculate && !self.has_failed();
+        match self.newest().map(|it| it.length) {
+            Some(length) if is_current => Some(fits(length)),
+            Some(length) if fits(length + self.growth) => Some(true),
+            newest => {
+                self.is_requested |= may_speculate || newest.is_none();
+                None
+            }
+        }
+    }
+
+    /// Whether an attempt that is unlikely to help may follow the previous one.
+    fn may_speculate(&self, cx: &Context) -> bool {
+        cx.since(self.previous.ended)
+            >= SPECULATIVE_DELAY.max(SPECULATIVE_FACTOR * self.previous.took)
+    }
+
     pub(super) fn entry_is_corrupt(&mut self, cx: &Context, index: LogIndex, error: &StoreError) {
         if index > self.unreadable {
             cx.mark(Marker::CorruptEntriesReplaced);
@@ -247,8 +269,7 @@ impl Compaction {
     /// The reason to take a snapshot now, if there is one.
     fn due(&self, cx: &Context, space: &Space) -> Option<Reason> {
         let (size, rested) = (&self.state_size, cx.since(self.previous.ended));
-        let may_speculate =
-            rested >= SPECULATIVE_DELAY.max(SPECULATIVE_FACTOR * self.previous.took);
+        let may_speculate = self.may_speculate(cx);
         let frees_space = match space.level() {
             Level::Normal => false,
             Level::Compact | Level::Throttle => true,

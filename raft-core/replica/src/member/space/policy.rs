@@ -12,6 +12,11 @@ impl Reserve {
         self.0
     }
 
+    /// Whether a disk could receive a snapshot of this size, and compact after that.
+    pub(crate) fn could_hold(self, capacity: u64, snapshot: u64) -> bool {
+        snapshot <= capacity / 2 && snapshot + self.0 <= capacity
+    }
+
     /// With less headroom, a member compacts early.
     fn compact(self) -> u64 {
         self.0 / 2
@@ -199,7 +204,7 @@ impl Usage {
 
     /// Whether the member could work with a snapshot of this size if it deleted its own files.
     pub(crate) fn could_hold(&self, snapshot: u64) -> bool {
-        snapshot <= self.capacity / 2 && snapshot + self.reserve.whole() <= self.capacity
+        self.reserve.could_hold(self.capacity, snapshot)
     }
 }
 

@@ -161,6 +161,7 @@ impl Member {
             (Finished::NoSpaceToRenew(task), Some(log)) => {
                 log.admission.job_found_no_space(cx, task)
             }
+            (Finished::Capacity(bytes), Some(log)) => log.admission.capacity.measured(cx, bytes),
             // The job belongs to a log that the member has given up.
             _ if !is_admitted => {}
             (Finished::Received(_, Err(error @ StoreError::LostVoter(..))), Some(log)) => {

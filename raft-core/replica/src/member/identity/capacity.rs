@@ -1,0 +1,38 @@
+//! Measures how much a disk that asks to rejoin could hold. Its handshakes report that, so that the leader does not remove an intact
+//! disk in favour of one that is too small for the state.
+
+use std::time::Duration;
+
+use crate::member::context::Context;
+use crate::member::jobs::Task;
+
+const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub(crate) struct Capacity {
+    /// Zero until it is measured.
+    bytes: u64,
+    /// `Duration::MAX` while a job runs.
+    next_measurement: Duration,
+}
+
+impl Capacity {
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Call this while the disk is not admitted. Its own files count as free space if they belong to the cluster that it asks.
+    pub(super) fn serve(&mut self, cx: &mut Context) {
+        let mut with_leader = cx.handshakes.values().filter(|(it, _)| it.leader.is_some());
+        let cluster_id = with_leader.find_map(|(it, _)| it.disk_identity.cluster_id);
+        if let Some(cluster_id) = cluster_id.filter(|_| self.next_measurement <= cx.now) {
+            self.next_measurement = Duration::MAX;
+            cx.run(Task::MeasureCapacity { cluster_id });
+        }
+    }
+
+    pub(crate) fn measured(&mut self, cx: &Context, bytes: u64) {
+        self.bytes = bytes;
+        self.next_measurement = cx.now + MEASURE_INTERVAL;
+    }
+}
