@@ -587,3 +587,42 @@ fn a_removal_waits_while_a_full_follower_would_be_needed() -> Result {
     cluster.change_members(leader, &MemberChange::Remove(other), 2 * WITHIN)?;
     Ok(())
 }
+
+#[test]
+fn a_former_leader_with_a_long_uncommitted_tail_deletes_its_state_and_catches_up() -> Result {
+    for restarts in [false, true] {
+        let (mut cluster, small) = with_small_disks(0)?;
+        cluster.call(small, &Write::put(0, LEFT), WITHIN)??;
+        cluster.run_for(3 * SECOND)?;
+        cluster.partition(&[small]);
+        for _ in 0..300 {
+            if let Ok(ticket) = cluster.propose(small, &Write::pad(0)) {
+                cluster.run_for(SECOND / 1_500)?;
+                _ = cluster.member_mut(small).map(|it| it.abandon(ticket));
+            }
+        }
+        cluster.run_for(3 * SECOND)?;
+        cluster.disk(small).set_capacity(170_000);
+        let leader = cluster.elect(WITHIN)?;
+        for _ in 0..6 {
+            cluster.call(leader, &Write::put(0, 78_000), WITHIN)??;
+            cluster.run_for(3 * SECOND)?;
+        }
+        let last = |it: &Cluster<'_, Ledger>, id| {
+            it.member(id).map(|it| it.member().state().last_log().index)
+        };
+        assert!(last(&cluster, small) > last(&cluster, leader));
+        cluster.disconnect(leader, small);
+        cluster.partition(&[]);
+        assert!(cluster.run_until(WITHIN, |it| it.disk(small).used() < LEFT as u64)?);
+        if restarts {
+            cluster.crash(small, Crash::PowerCut);
+            cluster.start(small);
+        }
+        // Nothing can be committed any more without this member.
+        cluster.crash(NodeId(3 - small.0 - leader.0), Crash::Kill);
+        assert_eq!(cluster.read(small, 2 * WITHIN)?.bytes(), 78_000);
+        cluster.call(leader, &Write::clear(), WITHIN)??;
+    }
+    Ok(())
+}

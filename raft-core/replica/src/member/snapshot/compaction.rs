@@ -233,7 +233,7 @@ impl Compaction {
 
     /// Replaces the snapshot and the log by a placeholder, because the leader's snapshot fits only without them.
     ///
-    /// This is safe only if that snapshot lies beyond this member's last entry. A majority then holds a committed entry that this
+    /// This is safe only if that snapshot is more up to date than this member's log. A majority then holds a committed entry that this
     /// member does not have, and therefore all earlier ones. Until it has installed a snapshot, the member accepts no entries, so it
     /// cannot win an election. It keeps the position of its last entry, so it votes as before.
     pub(super) fn discard_state(&mut self, cx: &Context, awaits: LogPosition) {

@@ -11,8 +11,8 @@
 //!
 //! - No entry is deleted before a snapshot that covers it is durable.
 //! - A received snapshot is verified and durable before the core hears of it.
-//! - A follower deletes its own files to make space for the leader's snapshot only if that snapshot ends after its last entry. It cannot
-//!   lead until it has installed one.
+//! - A follower deletes its own files to make space for the leader's snapshot only if that snapshot is more up to date than its log. It
+//!   cannot lead until it has installed one.
 
 pub(super) mod compaction;
 mod pruning;
@@ -156,7 +156,7 @@ impl Snapshots {
         let is_acceptable = match self.has_state() {
             true => may_accept_snapshot(cx, from),
             // The core does not install a snapshot whose last entry is in its log.
-            false => position.index > cx.state().last_log().index,
+            false => position.index > cx.state().last_log().index || is_beyond_log(cx, position),
         };
         if is_acceptable {
             self.receiver.offered(cx, from, position);
@@ -173,6 +173,12 @@ impl Snapshots {
         let needs_snapshot = !self.has_state() || lags && (cannot_compact || is_too_slow);
         if let Some(leader) = cx.known_leader().filter(|_| needs_snapshot) {
             at_least.index.0 += 1;
+            // An earlier snapshot of a later term may end before the placeholder, and could not be installed.
+            let awaited = self
+                .compaction
+                .awaits()
+                .filter(|it| it.term > at_least.term);
+            let at_least = awaited.unwrap_or(at_least);
             self.receiver.request(cx, links, leader, at_least);
         }
     }
@@ -347,16 +353,20 @@ impl Snapshots {
         }
         // A placeholder also replaces the entries that this member does not know to be committed, which may be most of its files. It
         // will never apply them, and the cluster has committed their indexes. Only a membership change would have an effect if it
-        // were treated as committed.
+        // were treated as committed. It ends before the awaited snapshot, or the member would acknowledge entries that it does not have.
         let state = cx.state();
-        let covers_all = !self.has_state() && state.membership().since() <= given.index;
-        let position = if covers_all { state.last_log() } else { given };
+        let placeholder = self.compaction.awaits().and_then(|awaited| {
+            let index = LogIndex(awaited.index.0.saturating_sub(1)).min(state.last_log().index);
+            let term = state.log()?.term_at(index)?;
+            (state.membership().since() <= given.index).then_some(LogPosition { term, index })
+        });
+        let position = placeholder.unwrap_or(given);
         self.compaction.begin_if_due(cx, space, directory, position);
     }
 }
 
-/// Whether a log that ends with this entry is both longer and more up to date than this member's.
+/// Whether a log that ends with this entry is more up to date than this member's. It may be shorter, if this member has a tail of
+/// entries that were never committed.
 fn is_beyond_log(cx: &Context, position: LogPosition) -> bool {
-    let last = cx.state().last_log();
-    position.index > last.index && position.term >= last.term && !cx.is_joining()
+    position > cx.state().last_log() && !cx.is_joining()
 }
