@@ -14,7 +14,7 @@ const STRIDE: usize = 40;
 
 fn exhaust(scenario: &str) {
     let coverage = Search::new(scenario).unwrap().run().unwrap();
-    assert_eq!(coverage.faults.len(), 9, "{coverage:?}");
+    assert_eq!(coverage.faults.len(), 11, "{coverage:?}");
     assert_eq!(coverage.faults["power-cut"], 4 * coverage.points);
 }
 

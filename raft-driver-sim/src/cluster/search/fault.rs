@@ -45,6 +45,9 @@ pub(super) enum Fault {
     Partition(Nodes),
     /// These machines are cut off from the rest for about the duration of an election.
     ShortPartition(Nodes),
+    /// These machines have used up their quota or their inodes, until the scenario cannot continue that way.
+    Quota(Nodes),
+    NoInodes(Nodes),
     /// The power fails in the next job of a lane, after this many file operations. A part of the unsynced writes survives.
     TornJob(NodeId, Lane, u64),
     /// After this many file operations, one fails.
@@ -55,11 +58,13 @@ pub(super) enum Fault {
 }
 
 /// The names of the kinds of faults, in the order of [`Fault`].
-pub(super) const KINDS: [&str; 9] = [
+pub(super) const KINDS: [&str; 11] = [
     "power-cut",
     "wipe",
     "partition",
     "short-partition",
+    "quota",
+    "no-inodes",
     "torn-job",
     "failed-job",
     "delayed-job",
@@ -74,11 +79,13 @@ impl Fault {
             Fault::Wipe(_) => 1,
             Fault::Partition(_) => 2,
             Fault::ShortPartition(_) => 3,
-            Fault::TornJob(..) => 4,
-            Fault::FailedJob(..) => 5,
-            Fault::DelayedJob(..) => 6,
-            Fault::DroppedPacket(_) => 7,
-            Fault::DelayedPacket(_) => 8,
+            Fault::Quota(_) => 4,
+            Fault::NoInodes(_) => 5,
+            Fault::TornJob(..) => 6,
+            Fault::FailedJob(..) => 7,
+            Fault::DelayedJob(..) => 8,
+            Fault::DroppedPacket(_) => 9,
+            Fault::DelayedPacket(_) => 10,
         }]
     }
 
@@ -99,6 +106,8 @@ impl Fault {
             ["wipe", id] => Fault::Wipe(node(id)?),
             ["partition", ids] => Fault::Partition(nodes(ids)?),
             ["short-partition", ids] => Fault::ShortPartition(nodes(ids)?),
+            ["quota", ids] => Fault::Quota(nodes(ids)?),
+            ["no-inodes", ids] => Fault::NoInodes(nodes(ids)?),
             ["torn-job", id, name, calls] => {
                 Fault::TornJob(node(id)?, lane(name)?, calls.parse::<u32>().ok()?.into())
             }
@@ -123,7 +132,11 @@ impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:", self.kind())?;
         match *self {
-            Fault::PowerCut(nodes) | Fault::Partition(nodes) | Fault::ShortPartition(nodes) => {
+            Fault::PowerCut(nodes)
+            | Fault::Quota(nodes)
+            | Fault::NoInodes(nodes)
+            | Fault::Partition(nodes)
+            | Fault::ShortPartition(nodes) => {
                 let ids: Vec<_> = nodes.iter().map(|id| id.to_string()).collect();
                 f.write_str(&ids.join("+"))
             }
@@ -175,7 +188,8 @@ mod tests {
 
     #[test]
     fn every_kind_of_fault_reads_back_from_its_text() {
-        let text = "power-cut:0+1+2@0,wipe:1@1,partition:0+2@2,short-partition:1@3,torn-job:2:log:4@4,failed-job:0:3@5,\
+        let text = "power-cut:0+1+2@0,wipe:1@1,partition:0+2@2,short-partition:1@3,quota:0+1@3,no-inodes:2@3,\
+            torn-job:2:log:4@4,failed-job:0:3@5,\
             delayed-job:1:apply@6,dropped-packet:0:1:stream@7,delayed-packet:2:0:datagram@8";
         let plan = parse_plan(text, 3).unwrap();
         assert!(plan.iter().map(|(_, fault)| fault.kind()).eq(KINDS));

@@ -18,6 +18,8 @@ pub(super) enum Outage {
     Paused(NodeId),
     /// Another process has filled the disk.
     Full(NodeId),
+    Quota(NodeId),
+    NoInodes(NodeId),
     /// These nodes are cut off from the rest.
     Split(Nodes),
     Stalled(NodeId, Lane),
@@ -69,7 +71,11 @@ impl Outages {
             Outage::Down(_) => {}
             Outage::Paused(node) => hosts.set_paused(node, lasts),
             Outage::Full(node) if lasts => hosts.disk(node).fill(0),
-            Outage::Full(node) => hosts.disk(node).end_faults(),
+            Outage::Quota(node) if lasts => hosts.disk(node).use_up_quota(0),
+            Outage::NoInodes(node) if lasts => hosts.disk(node).use_up_inodes(0),
+            Outage::Full(node) | Outage::Quota(node) | Outage::NoInodes(node) => {
+                hosts.disk(node).end_faults()
+            }
             Outage::Stalled(node, lane) => hosts.set_stalled(node, lane, lasts),
             Outage::SlowDisks(nodes) => {
                 for node in nodes.iter() {

@@ -229,6 +229,16 @@ impl<'a, S: Storage> Run<'a, S> {
             faults.push(Fault::PowerCut(Nodes::only(node)));
             faults.extend(self.may_wipe(node).then_some(Fault::Wipe(node)));
         }
+        // A node cannot begin without space for its first files.
+        let has_begun = |id: &NodeId| {
+            self.cluster
+                .member(*id)
+                .is_some_and(|it| it.machine().applied().0 > 0)
+        };
+        let begun: Nodes = all.iter().filter(has_begun).collect();
+        if begun.0 != 0 {
+            faults.extend([Fault::Quota(begun), Fault::NoInodes(begun)]);
+        }
         // Each split in two is named by the side without the last node.
         for side in (1..1 << all.0.ilog2()).filter(|side| side & !all.0 == 0) {
             faults.extend([Fault::Partition, Fault::ShortPartition].map(|it| it(Nodes(side))));
@@ -266,6 +276,12 @@ impl<'a, S: Storage> Run<'a, S> {
                 let until = Until::Time(now + SHORT_PARTITION);
                 outages.begin(hosts, Outage::Split(side), until);
             }
+            Fault::Quota(nodes) => nodes
+                .iter()
+                .for_each(|id| outages.begin(hosts, Outage::Quota(id), Until::Stuck)),
+            Fault::NoInodes(nodes) => nodes
+                .iter()
+                .for_each(|id| outages.begin(hosts, Outage::NoInodes(id), Until::Stuck)),
             Fault::TornJob(node, lane, calls) => {
                 hosts.crash_at(node, Moment::InJob(lane, calls), Crash::TornPowerCut);
             }
