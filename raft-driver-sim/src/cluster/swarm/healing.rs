@@ -206,7 +206,7 @@ impl Run<'_> {
         Err(self.cluster.broken(Promise::Heals, text))
     }
 
-    /// A replacement disk that cannot hold the state never catches up, so the operator deletes data. That needs a majority, which full
+    /// A replacement disk that cannot hold the state never becomes a voter, so the operator deletes data. That needs a majority, which full
     /// disks and lost ones together may prevent. Then only larger disks help.
     fn make_space(&mut self, has_tried_deleting: bool) {
         for node in self.operator.members() {
