@@ -26,6 +26,8 @@ use samples::Samples;
 /// The bounds of the time after which a sync counts as hung, in election timeouts.
 const MIN_STALL_TIMEOUTS: u32 = 2;
 const MAX_STALL_TIMEOUTS: u32 = 60;
+/// A leader may take at most this many election timeouts longer than its followers, whose time may be that of a slow link.
+const MAX_EXTRA_TIMEOUTS: u32 = 20;
 /// One job may make this many syncs, for example if it creates a segment.
 const SYNCS_PER_JOB: u32 = 8;
 /// A follower takes up to this many syncs to acknowledge entries, except on rare occasions.
@@ -119,6 +121,18 @@ impl Context {
         self.latencies.own.usual(self.oldest_sample())
     }
 
+    /// A cautious estimate of the next sync. Unlike the usual time, it rises with the first slow sync.
+    pub(crate) fn expected_sync(&self) -> Duration {
+        let latest = self
+            .latencies
+            .own
+            .latest(self.oldest_sample())
+            .unwrap_or_default();
+        latest
+            .max(self.usual_sync())
+            .min(MAX_OWN_SYNC_TIMEOUTS * self.election_timeout())
+    }
+
     /// How long a job may take before it is unusual for this disk.
     pub(crate) fn disk_timeout(&self) -> Duration {
         let timeout = self.election_timeout();
@@ -159,6 +173,11 @@ impl Context {
         latencies.get(members.majority() - 1).copied()
     }
 
+    /// For how long commits may pause although this member's disk works.
+    pub(crate) fn commit_timeout(&self) -> Duration {
+        SYNCS_PER_JOB * self.expected_sync()
+    }
+
     /// A write of the log or of the state file has ended.
     pub(crate) fn synced(&mut self, took: Duration) {
         self.latencies.own.add(self.now, took);
@@ -181,14 +200,7 @@ impl Context {
         let (wait, since_or_now) = (self.sync_wait(), since.unwrap_or(self.now));
         let stall_timeout = self.latencies.progress_at.saturating_sub(since_or_now)
             + self.stall_timeout(since_or_now);
-        let latest = self
-            .latencies
-            .own
-            .latest(self.oldest_sample())
-            .unwrap_or_default();
-        let sync = latest
-            .max(self.usual_sync())
-            .min(MAX_OWN_SYNC_TIMEOUTS * self.election_timeout());
+        let sync = self.expected_sync();
         self.node
             .allow_for_slow_disks(wait + SYNCS_PER_ACKNOWLEDGEMENT * sync, stall_timeout);
         if wait > stall_timeout {
@@ -218,12 +230,13 @@ impl Context {
             let wait = follower.wait().min(follower.busy_at.saturating_sub(since));
             Some(wait.max(follower.samples.latest_part_after(since)))
         };
-        let longest = MAX_STALL_TIMEOUTS * self.election_timeout();
-        self.latency_without_leader(latency)
-            .map_or(longest, |others| {
-                (SYNCS_PER_JOB * others)
-                    .max(self.disk_timeout())
-                    .min(longest)
-            })
+        let timeout = self.election_timeout();
+        let Some(others) = self.latency_without_leader(latency) else {
+            return MAX_STALL_TIMEOUTS * timeout;
+        };
+        let comparable = (SYNCS_PER_JOB * others).min(others + MAX_EXTRA_TIMEOUTS * timeout);
+        comparable
+            .max(self.disk_timeout())
+            .min(MAX_STALL_TIMEOUTS * timeout)
     }
 }

@@ -78,7 +78,7 @@ enum Awaited {
 
 fn is_time_to_record_end(cx: &Context, changed_at: Duration) -> bool {
     let elapsed = cx.since(changed_at);
-    elapsed >= RECORD_END_DELAY && elapsed >= RECORD_END_DELAY_SYNCS * cx.usual_sync()
+    elapsed >= RECORD_END_DELAY && elapsed >= RECORD_END_DELAY_SYNCS * cx.expected_sync()
 }
 
 impl Log {
@@ -267,6 +267,17 @@ impl Log {
         }
     }
 
+    /// Excuses a write that waits behind slow jobs, but not one that waits for free space.
+    fn report_progress(&self, cx: &mut Context, at: Duration) {
+        if cx
+            .node
+            .syncing_since()
+            .is_none_or(|since| self.retry_at <= since)
+        {
+            cx.latencies.set_progress(at);
+        }
+    }
+
     /// Starts the next task. Call this only while the state file is not being written. A probe would take the space of a snapshot
     /// that is being stored.
     pub(crate) fn start_job(&mut self, cx: &mut Context, space: &Space, stores_snapshot: bool) {
@@ -293,7 +304,7 @@ impl Log {
             let time = cx
                 .usual_sync()
                 .saturating_mul(segments.try_into().unwrap_or(u32::MAX));
-            cx.latencies.set_progress(cx.now.saturating_add(time));
+            self.report_progress(cx, cx.now.saturating_add(time));
         }
         self.is_probing = probe.is_some();
         if let Some(bytes) = probe {
@@ -349,8 +360,8 @@ impl Log {
             }
             return;
         }
-        if cx.since(began) > cx.settings.config.heartbeat_interval() && !self.is_blocked() {
-            cx.latencies.set_progress(cx.now);
+        if cx.since(began) > cx.settings.config.heartbeat_interval() {
+            self.report_progress(cx, cx.now);
         }
         if !matches!(
             result.task,

@@ -157,7 +157,7 @@ impl Health {
     fn long_wait(&self, cx: &Context) -> Option<Cause> {
         let limit = MIN_STALL_TIME.max(STALL_TIMEOUTS * cx.election_timeout());
         // On slow disks, commits are this far apart.
-        let disk_limit = limit.max(cx.disk_timeout());
+        let disk_limit = limit.max(cx.commit_timeout());
         if cx.sync_wait() >= disk_limit {
             Some(Cause::Stalled)
         } else if cx.known_leader().is_none() && self.leaderless >= limit {
