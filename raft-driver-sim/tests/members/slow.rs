@@ -97,6 +97,27 @@ fn slow_disks_elect_a_successor_in_one_or_two_terms() {
     }
 }
 
+/// The leader looks frozen at first. Its log is the longest, so it refuses its vote to the successor, and campaigns itself.
+#[test]
+fn a_rival_does_not_disturb_a_candidate_that_waits_for_a_slow_vote() {
+    for seed in 1..=8 {
+        let mut cluster = settled(&Setup::default(), seed);
+        let (first, term) = leader(&mut cluster);
+        cluster.set_stalled(first, Lane::Log, true);
+        for _ in 0..2 {
+            cluster.propose(first, &Write::pad(10)).unwrap();
+            cluster.run_for(NORMAL).unwrap();
+        }
+        slow_down(&mut cluster, &others(first), 2_000);
+        let campaigns = |it: &Nodes, node| it.member(node).unwrap().member().state().current_term() > term;
+        assert!(cluster.run_until(MINUTE, |it| VOTERS.iter().any(|id| campaigns(it, *id))).unwrap());
+        cluster.set_stalled(first, Lane::Log, false);
+        slow_down(&mut cluster, &[first], 1_000);
+        write_for(&mut cluster, first, MINUTE / 2);
+        assert_eq!(leader(&mut cluster).1.0, term.0 + 1, "seed {seed}");
+    }
+}
+
 /// The candidate cannot tell from its own disk how long to wait, and the voter may not campaign.
 #[test]
 fn a_candidate_backs_off_until_a_slow_voter_has_responded() {

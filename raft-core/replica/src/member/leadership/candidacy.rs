@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use raft_core::{Action, Part, Report, Role, Timer, TimerAction};
+use raft_core::{Action, Message, Part, Report, Role, Timer, TimerAction};
 
 use crate::member::context::Context;
 use crate::member::markers::Marker;
@@ -20,6 +20,8 @@ const MAX_BACK_OFF_TIMEOUTS: u32 = 16;
 pub(crate) struct Candidacy {
     /// When this member last requested votes, unless it has known a leader since.
     requested_at: Option<Duration>,
+    /// Until when voters with a disk like this member's may still be writing those votes.
+    votes_due: Duration,
 }
 
 impl Candidacy {
@@ -35,6 +37,7 @@ impl Candidacy {
                 ..
             }) if matches!(cx.state().role(), Role::Candidate(_)) => {
                 let previous = self.requested_at.replace(cx.now).map(|at| cx.since(at));
+                self.votes_due = cx.now + 2 * vote_time + vote_time.min(*after);
                 if previous.is_some() {
                     cx.mark(Marker::ElectionBacksOff);
                 }
@@ -45,6 +48,14 @@ impl Candidacy {
             }
             _ => {}
         }
+    }
+
+    /// Whether a candidate drops this message, which its sender repeats. A pre-vote that it granted now would let a rival depose it in
+    /// the moment that it wins. A refusal would make that voter write the new term first, and its vote only afterwards.
+    pub(crate) fn ignores(&self, cx: &Context, message: &Message) -> bool {
+        matches!(message, Message::RequestPreVote(_))
+            && matches!(cx.state().role(), Role::Candidate(_))
+            && cx.now < self.votes_due
     }
 }
 
