@@ -304,8 +304,8 @@ impl Handle {
     /// without delay. The node then waits at most one election timeout for the successor to be elected.
     ///
     /// A node with a state machine rejects new commands with [`Stopped`](raft_replica::Refusal::Stopped), so they can be retried on another
-    /// member. It waits up to ten election timeouts for the results of the commands that it has already accepted. A leader without a
-    /// possible successor keeps its lease until then.
+    /// member. It waits up to ten election timeouts, or 46 on slow disks, for the results of the commands that it has already accepted.
+    /// A leader without a possible successor keeps its lease until then.
     pub fn shutdown(&self, work: Work) {
         self.inner
             .requests

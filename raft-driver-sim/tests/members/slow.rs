@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raft_core::NodeId;
 use raft_driver_sim::cluster::{Crash, Ledger, Setup, Write};
-use raft_replica::member::{Admin, Lane, MemberChange};
+use raft_replica::member::{Admin, Lane, MemberChange, Work};
 
 use super::helpers::{Nodes, T, VOTERS, bootstrap_with, leader, lease_term, others};
 
@@ -109,8 +109,13 @@ fn a_rival_does_not_disturb_a_candidate_that_waits_for_a_slow_vote() {
             cluster.run_for(NORMAL).unwrap();
         }
         slow_down(&mut cluster, &others(first), 2_000);
-        let campaigns = |it: &Nodes, node| it.member(node).unwrap().member().state().current_term() > term;
-        assert!(cluster.run_until(MINUTE, |it| VOTERS.iter().any(|id| campaigns(it, *id))).unwrap());
+        let campaigns =
+            |it: &Nodes, node| it.member(node).unwrap().member().state().current_term() > term;
+        assert!(
+            cluster
+                .run_until(MINUTE, |it| VOTERS.iter().any(|id| campaigns(it, *id)))
+                .unwrap()
+        );
         cluster.set_stalled(first, Lane::Log, false);
         slow_down(&mut cluster, &[first], 1_000);
         write_for(&mut cluster, first, MINUTE / 2);
@@ -164,6 +169,57 @@ fn a_frozen_leader_is_replaced_within_five_timeouts() {
         cluster.stall_disk(first);
         let pause = latency(&mut cluster, others(first)[0], 10);
         assert!(pause < 5 * T, "{pause:?}");
+    }
+}
+
+#[test]
+fn earlier_slowness_does_not_excuse_a_frozen_leader_for_long() {
+    for (is_shared, limit) in [(false, 5 * T), (true, 11 * SECOND)] {
+        let mut cluster = settled(&Setup::default(), 1);
+        let (first, _) = leader(&mut cluster);
+        if is_shared {
+            slow_down(&mut cluster, &others(first), 3_000);
+        } else {
+            slow_down(&mut cluster, &[first], 900);
+            (0..2).for_each(|_| _ = latency(&mut cluster, first, 10));
+        }
+        cluster.stall_disk(first);
+        let began = cluster.now();
+        cluster.propose(first, &Write::pad(10)).unwrap();
+        cluster
+            .run_for(if is_shared { 3 * SECOND } else { NORMAL })
+            .unwrap();
+        others(first)
+            .into_iter()
+            .for_each(|node| cluster.heal(node));
+        latency(&mut cluster, others(first)[0], 10);
+        let pause = cluster.now().since(began);
+        assert!(pause < limit, "{pause:?}");
+    }
+}
+
+#[test]
+fn an_orderly_stop_on_slow_disks_finishes_its_commands() {
+    for millis in [600, 2_000] {
+        let mut cluster = settled(&Setup::default(), 1);
+        let (first, _) = leader(&mut cluster);
+        slow_down(&mut cluster, &VOTERS, millis);
+        write_for(&mut cluster, first, 5 * SECOND);
+        for _ in 0..4 {
+            cluster.propose(first, &Write::pad(10)).unwrap();
+            cluster.run_for(NORMAL).unwrap();
+        }
+        cluster.propose(first, &Write::pad(10)).unwrap();
+        cluster.admin(first, Admin::ShutDown(Work::Ended));
+        let mut results = Vec::new();
+        let has_stopped = cluster.run_until(MINUTE, |it| {
+            results.extend(
+                std::iter::from_fn(|| it.next_answer(first)).map(|(_, result)| result.is_ok()),
+            );
+            it.view(first).is_none()
+        });
+        assert!(has_stopped.unwrap());
+        assert_eq!(results, [true; 5], "{millis} ms");
     }
 }
 

@@ -30,7 +30,7 @@ pub enum Admin {
     /// Replace [`Settings::last_log`](super::Settings::last_log).
     SetLastLog(LogPosition),
     /// Stop in an orderly way. A leader transfers leadership. The [`Caller`](crate::Caller) rejects new commands, and the member waits up
-    /// to ten election timeouts for the results of the earlier ones.
+    /// to ten election timeouts for the results of the earlier ones, or up to 46 on slow disks.
     ShutDown(Work),
     /// Stop without a leadership transfer, and without waiting for commands.
     Abort,

@@ -12,7 +12,7 @@ use crate::cluster::{Cluster, Failure, Promise};
 /// How many election timeouts a member waits for its commands.
 const DRAIN_TIMEOUTS: u32 = 10;
 /// How many election timeouts the whole stop may take, including slow jobs that have already begun.
-const EXIT_TIMEOUTS: u32 = 3 * DRAIN_TIMEOUTS;
+const EXIT_TIMEOUTS: u32 = 6 * DRAIN_TIMEOUTS;
 
 /// A request to stop one process.
 #[derive(Clone, Copy)]

@@ -5,8 +5,9 @@
 //!
 //! | role | it falls silent when entries wait, and its disk has completed nothing for |
 //! |---|---|
-//! | leader | 8 times as long as a majority of its followers takes, 8 times its own usual sync, and 2 T |
-//! | follower, or a leader without such a majority | 60 T, because nobody gains from its silence |
+//! | leader | 2 T, and 5 times as long as a majority of its followers has taken meanwhile |
+//! | leader, if they are usually slow too | also 8 times its own usual sync |
+//! | follower, or a leader without such a majority | 20 T plus 8 of its usual syncs, because its silence rarely helps |
 //!
 //! A leader whose disk freezes beside healthy followers is thus replaced after 2 T. Safety depends on none of these times.
 //! [`slow`](super::leadership::slow) uses the same measurements to replace a leader that is slow but not hung.
@@ -23,11 +24,14 @@ use super::context::Context;
 use super::markers::Marker;
 use samples::Samples;
 
-/// The bounds of the time after which a sync counts as hung, in election timeouts.
+/// The shortest time after which a sync counts as hung, in election timeouts.
 const MIN_STALL_TIMEOUTS: u32 = 2;
-const MAX_STALL_TIMEOUTS: u32 = 60;
-/// A leader may take at most this many election timeouts longer than its followers, whose time may be that of a slow link.
-const MAX_EXTRA_TIMEOUTS: u32 = 20;
+/// The same if no faster majority is known.
+const UNCOMPARED_STALL_TIMEOUTS: u32 = 20;
+/// A leader may take this many times as long as its followers, because one job may make several syncs. But it may take only this many
+/// election timeouts longer, because their time may be that of a slow link, or of a pause that has ended.
+const FOLLOWER_FACTOR: u32 = 5;
+const MAX_EXTRA_TIMEOUTS: u32 = 12;
 /// One job may make this many syncs, for example if it creates a segment.
 const SYNCS_PER_JOB: u32 = 8;
 /// A follower takes up to this many syncs to acknowledge entries, except on rare occasions.
@@ -231,12 +235,20 @@ impl Context {
             Some(wait.max(follower.samples.latest_part_after(since)))
         };
         let timeout = self.election_timeout();
+        let own = self.usual_sync().min(MAX_OWN_SYNC_TIMEOUTS * timeout);
+        let uncompared = UNCOMPARED_STALL_TIMEOUTS * timeout + SYNCS_PER_JOB * own;
         let Some(others) = self.latency_without_leader(latency) else {
-            return MAX_STALL_TIMEOUTS * timeout;
+            return uncompared;
         };
-        let comparable = (SYNCS_PER_JOB * others).min(others + MAX_EXTRA_TIMEOUTS * timeout);
+        // Earlier slow syncs are no excuse beside followers that are known to be fast, unless a slow leader is meant to stay.
+        let usual = |id| Some(self.latency_of(id)?.max(self.usual_latency_of(id)));
+        let usual = self
+            .latency_without_leader(usual)
+            .filter(|_| !self.settings.keep_slow_leader);
+        let accustomed = SYNCS_PER_JOB * usual.map_or(own, |usual| own.min(usual));
+        let comparable = (FOLLOWER_FACTOR * others).min(others + MAX_EXTRA_TIMEOUTS * timeout);
         comparable
-            .max(self.disk_timeout())
-            .min(MAX_STALL_TIMEOUTS * timeout)
+            .max(accustomed)
+            .clamp(MIN_STALL_TIMEOUTS * timeout, uncompared)
     }
 }

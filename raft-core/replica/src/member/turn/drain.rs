@@ -13,6 +13,8 @@ use crate::member::io::{News, Notice};
 
 /// The longest wait, in election timeouts. It leaves time to replace a leader that fails meanwhile.
 const DRAIN_TIMEOUTS: u32 = 10;
+/// It is extended by the time of this many syncs, which the successor's election and the commands need on slow disks.
+const DRAIN_SYNCS: u32 = 12;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Drain {
@@ -28,7 +30,9 @@ pub(super) enum Drain {
 impl Drain {
     pub(super) fn start(&mut self, cx: &mut Context) {
         *self = Drain::Waiting {
-            deadline: cx.now + cx.election_timeout() * DRAIN_TIMEOUTS,
+            deadline: cx.now
+                + cx.election_timeout() * DRAIN_TIMEOUTS
+                + cx.expected_sync() * DRAIN_SYNCS,
         };
         cx.notify(Notice::Caller(News::Stopping));
     }

@@ -126,7 +126,10 @@ impl Member {
             message,
             Message::RequestVote(_) | Message::RequestPreVote(_)
         );
-        if !accepts_term(cx, from, message.term()) || asks_for_vote && cx.is_joining() || self.leadership.candidacy.ignores(cx, &message) {
+        if !accepts_term(cx, from, message.term())
+            || asks_for_vote && cx.is_joining()
+            || self.leadership.candidacy.ignores(cx, &message)
+        {
             return;
         }
         let is_drop = |action: &Action| matches!(action, Action::Report(Report::Dropped { .. }));
