@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use raft_core::NodeId;
+use raft_driver_sim::Conditions;
 use raft_driver_sim::cluster::{Crash, Ledger, Setup, Write};
 use raft_replica::member::{Admin, Lane, MemberChange, Work};
 
@@ -252,6 +253,17 @@ fn a_leader_with_a_slow_disk_gives_way_within_ten_seconds() {
         assert!(slowest < NORMAL, "{slowest:?} with {millis} ms");
         assert_eq!(elections(&cluster), before + 1);
     }
+}
+
+#[test]
+fn distant_followers_with_fast_disks_count_as_faster() {
+    let (mut setup, delay) = (Setup::default(), Duration::from_millis(35));
+    setup.network = Conditions::delay(delay..=delay);
+    let mut cluster = settled(&setup, 1);
+    let (first, _) = leader(&mut cluster);
+    slow_down(&mut cluster, &[first], 300);
+    write_for(&mut cluster, first, 8 * SECOND);
+    assert_ne!(leader(&mut cluster).0, first);
 }
 
 #[test]

@@ -35,6 +35,11 @@ impl Contacts {
         self.by_id.get(&id)
     }
 
+    /// The latest round-trip time of a heartbeat. Zero if there was none.
+    pub(super) fn round_trip(&self, id: NodeId) -> Duration {
+        Duration::from_secs_f64(self.get(id).map_or(0.0, |it| it.round_trips.last))
+    }
+
     pub(crate) fn round_began(&mut self, term: Term, round: Round, now: Duration) {
         self.round = Some((term, round, now));
     }

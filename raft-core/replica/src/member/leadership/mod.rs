@@ -300,11 +300,7 @@ impl LeadershipState {
         {
             self.give_way(cx, fitness, reason);
         }
-        let is_fit = |id| {
-            let round_trip = self.contacts.get(id).map_or(0.0, |it| it.round_trips.last);
-            fitness
-                .is_none_or(|it| !slow::is_unfit(cx, it, id, Duration::from_secs_f64(round_trip)))
-        };
+        let is_fit = |id| fitness.is_none_or(|it| !slow::is_unfit(cx, it, id, &self.contacts));
         if let Some(term) = cx
             .node
             .lease()
@@ -323,7 +319,7 @@ impl LeadershipState {
     /// Transfers leadership if this leader's syncs have been slow for long enough.
     pub(crate) fn log_synced(&mut self, cx: &mut Context, fitness: &impl Fitness, took: Duration) {
         if self.is_settled(cx)
-            && let Some(reason) = self.slow.synced(cx, took)
+            && let Some(reason) = self.slow.synced(cx, &self.contacts, took)
         {
             self.give_way(cx, fitness, reason);
         }

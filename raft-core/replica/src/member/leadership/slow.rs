@@ -7,11 +7,13 @@
 //! followers must have shown that they are much faster. If the slowness comes with the leadership itself, each member waits twice as
 //! long before it gives way again.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::NodeId;
 use tracing::warn;
 
+use super::contacts::Contacts;
 use crate::member::context::Context;
 use crate::member::markers::Marker;
 
@@ -27,6 +29,8 @@ const MAX_SLOW_SYNCS: u32 = 8;
 const STREAK_GAP_TIMEOUTS: u32 = 60;
 /// For how long the state machine must have been behind.
 const MIN_BEHIND_TIME: Duration = Duration::from_secs(2);
+/// For how long a follower must have kept up to count as faster. Among equally slow state machines, each catches up now and then.
+const MIN_CAUGHT_UP_TIME: Duration = Duration::from_secs(10);
 /// The bounds of the pause between two transfers by one member.
 const MIN_PAUSE: Duration = Duration::from_secs(10);
 const MAX_PAUSE: Duration = Duration::from_secs(3_600);
@@ -53,6 +57,8 @@ pub(crate) struct SlowLeader {
     streak: Option<Streak>,
     /// Since when the state machine has not kept up.
     behind_since: Option<Duration>,
+    /// The followers whose state machines have been behind lately, and when they last were.
+    lagging: BTreeMap<NodeId, Duration>,
     /// Since when this leader has shown no sign of slowness.
     healthy_since: Duration,
     /// When this member last gave way, and how long it waits from then.
@@ -72,14 +78,27 @@ fn is_slower(time: Duration, other: Duration) -> bool {
     time > SLOW_FACTOR * other + SLOW_MARGIN
 }
 
-/// Whether a follower would soon have to give the leadership away again. `round_trip` is the network's share of its latency.
+/// Whether the followers' disks are much faster than this sync of the leader, and it also outlasts the network's share of a commit.
+fn is_slow_sync(cx: &Context, contacts: &Contacts, took: Duration) -> bool {
+    let commit = cx.latency_without_leader(|id| cx.latency_of(id));
+    let sync = cx.latency_without_leader(|id| {
+        Some(cx.latency_of(id)?.saturating_sub(contacts.round_trip(id)))
+    });
+    commit
+        .zip(sync)
+        .is_some_and(|(commit, sync)| took > 2 * commit && is_slower(took, sync))
+}
+
+/// Whether a follower would soon have to give the leadership away again.
 pub(super) fn is_unfit(
     cx: &Context,
     fitness: &impl Fitness,
     id: NodeId,
-    round_trip: Duration,
+    contacts: &Contacts,
 ) -> bool {
-    let sync = cx.usual_latency_of(id).saturating_sub(round_trip);
+    let sync = cx
+        .usual_latency_of(id)
+        .saturating_sub(contacts.round_trip(id));
     !fitness.has_space(id)
         || fitness.is_caught_up(cx, id) == Some(false)
         || is_slower(sync, cx.usual_sync())
@@ -93,9 +112,13 @@ impl SlowLeader {
     }
 
     /// The leader has synced entries. Only a slow sync can give a reason, so that an old hiccup never does.
-    pub(super) fn synced(&mut self, cx: &Context, took: Duration) -> Option<Reason> {
-        let others = || cx.latency_without_leader(|id| cx.latency_of(id));
-        if took <= SLOW_MARGIN || !others().is_some_and(|others| is_slower(took, others)) {
+    pub(super) fn synced(
+        &mut self,
+        cx: &Context,
+        contacts: &Contacts,
+        took: Duration,
+    ) -> Option<Reason> {
+        if took <= SLOW_MARGIN || !is_slow_sync(cx, contacts, took) {
             self.streak = self.streak.filter(|it| it.surplus > 1).map(|it| Streak {
                 surplus: it.surplus - 1,
                 ..it
@@ -121,6 +144,11 @@ impl SlowLeader {
 
     /// Checks the leader's state machine. It delays only the leader's own clients until its backlog nears the limit.
     pub(super) fn tick(&mut self, cx: &Context, fitness: &impl Fitness) -> Option<Reason> {
+        self.lagging
+            .retain(|_, at| cx.since(*at) < MIN_CAUGHT_UP_TIME);
+        let followers = cx.state().membership().peers_of(cx.id);
+        let lagging = followers.filter(|id| fitness.is_caught_up(cx, *id) == Some(false));
+        self.lagging.extend(lagging.map(|id| (id, cx.now)));
         if fitness.is_caught_up(cx, cx.id) != Some(false) || fitness.backlog() == 0 {
             self.behind_since = None;
             return None;
@@ -143,10 +171,11 @@ impl SlowLeader {
         {
             return None;
         }
-        let keeps_up = |id| {
-            fitness
-                .is_caught_up(cx, id)
-                .unwrap_or(reason == Reason::Disk)
+        let keeps_up = |id| match (reason, fitness.is_caught_up(cx, id)) {
+            (Reason::Disk, is_caught_up) => is_caught_up != Some(false),
+            (Reason::StateMachine, is_caught_up) => {
+                is_caught_up == Some(true) && !self.lagging.contains_key(&id)
+            }
         };
         let is_fit = |id: &NodeId| {
             let is_willing = *id != cx.id && cx.progress(*id).is_some_and(|it| it.can_campaign);
