@@ -70,6 +70,25 @@ fn equally_slow_disks_keep_their_leader_and_its_lease() {
     }
 }
 
+/// Deleting a segment takes a sync, and holds up the writes behind it.
+#[test]
+fn compactions_on_slow_disks_cause_no_election() {
+    let mut setup = Setup::default();
+    setup.limits.log = 64 << 10;
+    for seed in 1..=3 {
+        let mut cluster = settled(&setup, seed);
+        let (first, term) = leader(&mut cluster);
+        slow_down(&mut cluster, &VOTERS, 2_000);
+        for key in (0..8).cycle().take(100) {
+            cluster
+                .call(first, &Write::put(key, 6_000), MINUTE)
+                .unwrap()
+                .unwrap();
+        }
+        assert_eq!(leader(&mut cluster), (first, term), "seed {seed}");
+    }
+}
+
 #[test]
 fn a_fast_leader_waits_for_slow_followers() {
     let mut cluster = settled(&Setup::default(), 1);

@@ -48,6 +48,9 @@ pub(crate) struct Latencies {
     /// When the log last completed a slow job, or is expected to complete a long one. Such a disk is not hung, however many jobs precede
     /// a write.
     progress_at: Duration,
+    /// When entries were last seen waiting for this member's disk, and how long they had waited. A leader sends nothing meanwhile, so
+    /// its followers need a moment afterwards to end their silence.
+    recent_wait: (Duration, Duration),
     /// When the entries of a hung sync began to wait. The verdict stands until that sync ends, because a silent leader learns nothing.
     hung_since: Option<Duration>,
 }
@@ -204,9 +207,13 @@ impl Context {
         let (wait, since_or_now) = (self.sync_wait(), since.unwrap_or(self.now));
         let stall_timeout = self.latencies.progress_at.saturating_sub(since_or_now)
             + self.stall_timeout(since_or_now);
-        let sync = self.expected_sync();
-        self.node
-            .allow_for_slow_disks(wait + SYNCS_PER_ACKNOWLEDGEMENT * sync, stall_timeout);
+        let (seen_at, earlier) = self.latencies.recent_wait;
+        if wait > earlier || self.since(seen_at) > MIN_STALL_TIMEOUTS * self.election_timeout() {
+            self.latencies.recent_wait = (self.now, wait);
+        }
+        let sync_time =
+            self.latencies.recent_wait.1 + SYNCS_PER_ACKNOWLEDGEMENT * self.expected_sync();
+        self.node.allow_for_slow_disks(sync_time, stall_timeout);
         if wait > stall_timeout {
             self.latencies.hung_since = since;
             let remedy = "check this node's disk; the node is silent until the write ends";
