@@ -19,6 +19,8 @@ pub struct Contact {
     pub round_trips: Timings,
     /// Whether it has reported to this leader that it would not campaign.
     pub(crate) is_unwilling: bool,
+    /// An estimate of the latest round-trip time. Unlike `round_trips`, it also covers times above the heartbeat interval.
+    round_trip: Duration,
     /// The latest round whose response was timed.
     timed: Option<(Term, Round)>,
 }
@@ -28,6 +30,8 @@ pub(crate) struct Contacts {
     by_id: BTreeMap<NodeId, Contact>,
     /// The latest round of our heartbeats, and when it began.
     round: Option<(Term, Round, Duration)>,
+    /// The time between the two latest rounds.
+    interval: Duration,
 }
 
 impl Contacts {
@@ -37,11 +41,13 @@ impl Contacts {
 
     /// The latest round-trip time of a heartbeat. Zero if there was none.
     pub(super) fn round_trip(&self, id: NodeId) -> Duration {
-        Duration::from_secs_f64(self.get(id).map_or(0.0, |it| it.round_trips.last))
+        self.get(id).map_or(Duration::ZERO, |it| it.round_trip)
     }
 
     pub(crate) fn round_began(&mut self, term: Term, round: Round, now: Duration) {
-        self.round = Some((term, round, now));
+        if let Some((_, _, began)) = self.round.replace((term, round, now)) {
+            self.interval = now.saturating_sub(began);
+        }
     }
 
     /// Called when a leadership begins, because responses to an earlier one are outdated.
@@ -66,6 +72,12 @@ impl Contacts {
         {
             contact.acknowledged = Some(now);
             contact.is_unwilling = !response.can_campaign;
+            let later_rounds =
+                u32::try_from(round.0.saturating_sub(response.round.0)).unwrap_or(u32::MAX);
+            contact.round_trip = self
+                .interval
+                .saturating_mul(later_rounds)
+                .saturating_add(now.saturating_sub(began));
             if response.round == round
                 && contact.timed.replace((term, round)) != Some((term, round))
             {
