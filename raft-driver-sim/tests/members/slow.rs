@@ -243,6 +243,20 @@ fn an_orderly_stop_on_slow_disks_finishes_its_commands() {
     }
 }
 
+#[test]
+fn a_leader_that_returns_too_late_sends_no_heartbeat() {
+    let mut cluster = settled(&Setup::default(), 1);
+    let (first, _) = leader(&mut cluster);
+    let [follower, other] = others(first);
+    cluster.crash(other, Crash::Kill);
+    cluster.set_paused(first, true);
+    cluster.run_for(10 * T).unwrap();
+    cluster.set_cut(follower, first, true);
+    cluster.set_paused(first, false);
+    let follows = |it: &mut Nodes| it.view(follower).unwrap().leader.is_some();
+    assert!(!cluster.run_until(T, follows).unwrap());
+}
+
 /// As a leader it would fall silent at once, and cost a second election.
 #[test]
 fn a_follower_with_a_hung_log_does_not_campaign() {

@@ -15,7 +15,7 @@ mod route;
 use std::time::Duration;
 
 use raft_core::trace::What;
-use raft_core::{Event, HardState, Leadership, LostReason, Node};
+use raft_core::{Event, HardState, Leadership, LostReason, Node, Timer};
 use rand_core::Rng;
 
 use super::context::{Context, Core};
@@ -342,6 +342,12 @@ impl Member {
     }
 
     fn serve_timer(&mut self) -> bool {
+        // A leader that has been away must step down before it sends a heartbeat, which would interrupt the election of its successor,
+        // and show followers an old commit index as current.
+        let (now, deadlines) = (self.cx.now, self.cx.node.deadlines_mut());
+        if deadlines.get(Timer::Election).is_some_and(|due| due < now) {
+            deadlines.reschedule(Timer::Heartbeat, now);
+        }
         if let Some(event) = self.cx.node.expire(self.cx.now) {
             self.cx.step(event);
             return true;
