@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use raft_core::{
-    AppendEntries, AppendEntriesResponse, AppendResult, Entries, Entry, LogIndex, LogPosition,
-    Message, NodeId,
+    Action, AppendEntries, AppendEntriesResponse, AppendResult, Entries, Entry, LogIndex,
+    LogPosition, Message, NodeId,
 };
 
 use super::frames::{Frame, MAX_ENTRIES};
@@ -81,7 +81,17 @@ impl SendQueues {
 /// A leader steps down if no majority responds to its entries. A follower that is still receiving a large entry, freeing space for
 /// it, or waiting for a slow sync therefore sends the one response that is always true and acknowledges nothing: both logs match up to index 0.
 pub(crate) fn send_keepalive(cx: &mut Context, leader: NodeId) {
-    if cx.state().leader() == Some(leader) && !cx.is_joining() && !cx.node.is_stalled(cx.now) {
+    // This response bypasses the core's actions, so it must not reveal a term that one of them has yet to store.
+    let is_stored = !cx
+        .node
+        .pending()
+        .iter()
+        .any(|action| matches!(action, Action::Persist(_)));
+    if is_stored
+        && cx.state().leader() == Some(leader)
+        && !cx.is_joining()
+        && !cx.node.is_stalled(cx.now)
+    {
         let (term, round) = (cx.state().current_term(), cx.state().round());
         let response = AppendEntriesResponse {
             term,
