@@ -48,7 +48,7 @@ impl Run<'_> {
         load: Load,
     ) -> Result<(), Failure> {
         self.settle()?;
-        let (healthy, leaders) = (self.healthy(), self.cluster.leaders().len());
+        let healthy = self.healthy();
         let (sync, timeout) = (self.longest_sync(syncs), self.plan.timeout());
         let limit = timeout * RESPONSE_TIMEOUTS + sync * RESPONSE_SYNCS;
         let snapshots = |it: &Self| -> u64 {
@@ -59,6 +59,12 @@ impl Run<'_> {
         };
         let snapshots_before = snapshots(self);
         self.slow_down(&healthy, syncs);
+        // Until a member has measured a slow sync, a job with many of them looks like a hang, and may cost an election.
+        self.set_load(Load::None);
+        for _ in 0..2 {
+            self.expect_responses_within(2 * limit)?;
+        }
+        let leaders = self.cluster.leaders().len();
         self.set_load(load);
         self.pass(10 * sync)?;
         // A busy load may exceed what these disks can store, so some clients may starve.
