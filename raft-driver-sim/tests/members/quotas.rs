@@ -1,7 +1,7 @@
 //! Writes that fail although the disk reports free space.
 
 use raft_driver_sim::cluster::{Crash, Setup, SimDir, Write};
-use raft_replica::member::Admin;
+use raft_replica::member::{Admin, Lane};
 use raft_replica::{CommandError, Refusal};
 
 use super::helpers::*;
@@ -117,4 +117,27 @@ fn snapshots_leave_space_for_a_first_entry_if_another_program_takes_what_they_fr
         let free = raft_replica::files::Dir::free(cluster.disk(node)).unwrap();
         assert!(free > RESERVE / 64, "{free}");
     }
+}
+
+#[test]
+fn the_log_does_not_fill_a_quota_while_a_snapshot_takes_long() {
+    let mut cluster = cluster();
+    let (node, _) = leader(&mut cluster);
+    let slow = others(node)[0];
+    cluster.disk(slow).set_capacity(6 * RESERVE);
+    cluster.disk(slow).hide_capacity();
+    cluster.set_stalled(slow, Lane::Image, true);
+    for number in 0..8 * RESERVE / VALUE as u64 {
+        let result = cluster.call(node, &Write::put(number % 8, VALUE), TIMEOUT);
+        result.unwrap().unwrap();
+    }
+    let log: u64 = cluster
+        .disk(slow)
+        .files("log/")
+        .iter()
+        .map(|(_, bytes)| bytes)
+        .sum();
+    assert!(log < 4 * RESERVE, "{log}");
+    cluster.set_stalled(slow, Lane::Image, false);
+    write(&mut cluster, slow);
 }

@@ -278,15 +278,16 @@ impl Log {
         }
     }
 
-    /// Starts the next task. Call this only while the state file is not being written. A probe would take the space of a snapshot
-    /// that is being stored.
+    /// Starts the next task. Call this only while the state file is not being written. Under a known quota, a probe would take the
+    /// space of a snapshot that is being stored. An unknown quota must be found even then, because the log keeps growing.
     pub(crate) fn start_job(&mut self, cx: &mut Context, space: &Space, stores_snapshot: bool) {
         if self.running.is_some() {
             return;
         }
         let is_space_short = space.level() >= Level::Compact || self.is_blocked();
         let probe = self.probe.due(cx, space.usage(), is_space_short);
-        let probe = probe.filter(|_| !stores_snapshot || self.is_blocked());
+        let probe =
+            probe.filter(|_| !stores_snapshot || self.is_blocked() || !self.probe.has_quota());
         let is_stale = cx.since(self.measured_at) >= MEASURE_INTERVAL || probe.is_some();
         let Some(task) = self.next_task(cx, is_stale) else {
             return;

@@ -21,6 +21,10 @@ pub(crate) enum Probe {
 impl Probe {
     pub(crate) const UNTRIED: Probe = Probe::NoQuota { verified: 0 };
 
+    pub(crate) fn has_quota(&self) -> bool {
+        matches!(self, Probe::Quota { .. })
+    }
+
     /// Whether the measured capacity may be too low, so that the member must not yet count as full.
     pub(crate) fn is_outdated(&self, cx: &Context) -> bool {
         matches!(self, Probe::Quota { outdated_at } if *outdated_at <= cx.now)
