@@ -105,7 +105,7 @@ fn wait_for(args: &WaitArgs) -> Result<u8, Failure> {
             at.saturating_duration_since(Instant::now())
         })
     };
-    let mut latest = "the node has not responded".to_owned();
+    let mut latest = None;
     loop {
         let mut states = client::watch_within(&state_dir, left().min(client::TIMEOUT));
         // Follow the node until it stops or the timeout expires.
@@ -113,24 +113,27 @@ fn wait_for(args: &WaitArgs) -> Result<u8, Failure> {
             match states.as_mut().map(|states| states.next(deadline)) {
                 Ok(Ok(Some(change))) if holds(&change) => return Ok(0),
                 Ok(Ok(Some(change))) => {
-                    latest = describe(&change);
+                    latest = Some(describe(&change));
                     // A watch does not report log progress, so poll by reconnecting.
                     if args.ready {
                         break;
                     }
                 }
                 Ok(Ok(None)) => break,
+                // The last attempt may have had no time left for a response.
+                Ok(Err(_)) | Err(_) if left().is_zero() && latest.is_some() => break,
                 Ok(Err(error)) => {
-                    latest = error.to_string();
+                    latest = Some(error.to_string());
                     break;
                 }
                 Err(error) => {
-                    latest = error.to_string();
+                    latest = Some(error.to_string());
                     break;
                 }
             }
         }
         if left().is_zero() {
+            let latest = latest.as_deref().unwrap_or("the node has not responded");
             return Err(Failure::new(format!("timeout: {latest}"), TIMED_OUT));
         }
         std::thread::sleep(left().min(RECONNECT_DELAY));
