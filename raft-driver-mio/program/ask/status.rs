@@ -142,7 +142,7 @@ fn describe(status: &Status, all: bool) -> String {
         } else if let Some(own) = log.members.iter().find(|it| it.id == status.node_id)
             && let (Some(false), Some(lag @ 1..)) = (own.caught_up, own.lacks)
         {
-            text += &format!("  not ready: {lag} committed entries are not applied yet\n");
+            text += &format!("  not ready: it lags {lag} entries behind the leader\n");
         }
         if let Some(cause) = log.cannot_commit {
             text += &format!("  cannot commit: {cause}: {}\n", cause.remedy());

@@ -36,7 +36,7 @@ impl Cause {
                 "allow all UDP in both directions between the members, including QUIC and packets of 1280 bytes"
             }
             Cause::SmallMtu => "raise the MTU between the members to at least 1280",
-            Cause::DiskFull => "free disk space, or delete data",
+            Cause::DiskFull => "free disk space or inodes, raise the quota, or delete data",
             Cause::EntriesLost => "start the voters that are down, and replace that member",
             Cause::Stalled => {
                 "look for a slow disk or network, or a member that is still receiving a snapshot"
