@@ -267,8 +267,13 @@ impl Snapshots {
     pub(crate) fn usage(&mut self, cx: &Context, log: &Log) -> Usage {
         let (snapshot, unsynced) = (self.compaction.length(), log.unsynced() as u64);
         let is_settled = self.is_settled(log);
+        let measured = log.free().saturating_add(unsynced + log.bytes() + snapshot);
         if is_settled {
-            self.capacity = Some(log.free().saturating_add(unsynced + log.bytes() + snapshot));
+            self.capacity = Some(measured);
+        } else if self.compaction.is_writing() {
+            // The disk may shrink during a long snapshot, or show its quota. The partial file explains only this much of a loss.
+            let at_most = measured.saturating_add(snapshot + self.compaction.growth());
+            self.capacity = self.capacity.map(|known| known.min(at_most));
         }
         let keeps_files = self.retention.keeps_any() || self.pruning.keeps_older_snapshot();
         let awaits_probe = log.is_quota_outdated(cx) && !self.is_storing();
