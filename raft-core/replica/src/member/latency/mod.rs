@@ -128,6 +128,13 @@ impl Context {
         self.latencies.own.usual(self.oldest_sample())
     }
 
+    /// How long the latest syncs have taken, however long ago they were, unless only one was slow. One long job may outlast all samples.
+    pub(crate) fn steady_sync(&self) -> Duration {
+        let own = &self.latencies.own;
+        own.usual(Duration::ZERO)
+            .min(own.latest(Duration::ZERO).unwrap_or_default())
+    }
+
     /// A cautious estimate of the next sync. Unlike the usual time, it rises with the first slow sync.
     pub(crate) fn expected_sync(&self) -> Duration {
         let latest = self

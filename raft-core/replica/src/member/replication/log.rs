@@ -300,10 +300,10 @@ impl Log {
         };
         self.running = Some((awaited, cx.now));
         if matches!(task, LogTask::Delete { .. } | LogTask::Install(..)) {
-            // Removing a segment takes a sync.
-            let segments = self.bytes / cx.settings.limits.segment().max(1);
+            // Removing a segment takes a sync, and some segments are not full.
+            let segments = 2 * self.bytes / cx.settings.limits.segment().max(1);
             let time = cx
-                .usual_sync()
+                .steady_sync()
                 .saturating_mul(segments.try_into().unwrap_or(u32::MAX));
             self.report_progress(cx, cx.now.saturating_add(time));
         }
