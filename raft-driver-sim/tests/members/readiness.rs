@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raft_core::NodeId;
 use raft_driver_sim::Conditions;
-use raft_driver_sim::cluster::{Setup, Write};
+use raft_driver_sim::cluster::{Crash, Setup, Write};
 
 use super::helpers::{Nodes, T, VOTERS, bootstrap, leader, log_status, others, run_until};
 
@@ -85,4 +85,15 @@ fn a_cluster_whose_disks_are_all_slow_stays_ready() {
         assert!(VOTERS.iter().all(|id| is_ready(&cluster, *id)), "{step}");
     }
     assert!(log_status(&cluster, leader).commit.0 > before.0 + 5);
+}
+
+#[test]
+fn a_new_leader_does_not_know_the_lag_of_its_dead_predecessor() {
+    let (mut cluster, former) = ready_cluster(&Setup::default());
+    cluster.crash(former, Crash::Kill);
+    let successor = cluster.elect(10 * T).unwrap();
+    cluster.run_for(T).unwrap();
+    let members = log_status(&cluster, successor).members;
+    let former = members.iter().find(|it| it.id == former).unwrap();
+    assert_eq!((former.lacks, former.caught_up), (None, None));
 }

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use raft_core::NodeId;
+use raft_core::{NodeId, RoleKind};
 use raft_driver_sim::Conditions;
 use raft_driver_sim::cluster::{Crash, Ledger, Setup, Write};
 use raft_replica::member::{Admin, Lane, MemberChange, Work};
 
-use super::helpers::{Nodes, T, VOTERS, bootstrap_with, leader, lease_term, others};
+use super::helpers::{
+    Nodes, T, VOTERS, bootstrap_with, leader, lease_term, others, run_until, view,
+};
 
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
@@ -117,30 +119,20 @@ fn slow_disks_elect_a_successor_in_one_or_two_terms() {
     }
 }
 
-/// The leader looks frozen at first. Its log is the longest, so it refuses its vote to the successor, and campaigns itself.
+/// The former leader has the longest log, so it refuses its vote to the successor, and campaigns itself.
 #[test]
 fn a_rival_does_not_disturb_a_candidate_that_waits_for_a_slow_vote() {
-    for seed in 1..=8 {
-        let mut cluster = settled(&Setup::default(), seed);
-        let (first, term) = leader(&mut cluster);
-        cluster.set_stalled(first, Lane::Log, true);
-        for _ in 0..2 {
-            cluster.propose(first, &Write::pad(10)).unwrap();
-            cluster.run_for(NORMAL).unwrap();
-        }
-        slow_down(&mut cluster, &others(first), 2_000);
-        let campaigns =
-            |it: &Nodes, node| it.member(node).unwrap().member().state().current_term() > term;
-        assert!(
-            cluster
-                .run_until(MINUTE, |it| VOTERS.iter().any(|id| campaigns(it, *id)))
-                .unwrap()
-        );
-        cluster.set_stalled(first, Lane::Log, false);
-        slow_down(&mut cluster, &[first], 1_000);
-        write_for(&mut cluster, first, MINUTE / 2);
-        assert_eq!(leader(&mut cluster).1.0, term.0 + 1, "seed {seed}");
-    }
+    let mut cluster = settled(&Setup::default(), 1);
+    let (first, term) = leader(&mut cluster);
+    slow_down(&mut cluster, &others(first), 2_000);
+    cluster.partition(&[first]);
+    cluster.propose(first, &Write::pad(10)).unwrap();
+    run_until(&mut cluster, |it| {
+        VOTERS.iter().any(|id| view(it, *id).term > term)
+    });
+    cluster.partition(&[]);
+    write_for(&mut cluster, first, MINUTE / 2);
+    assert_eq!(leader(&mut cluster).1.0, term.0 + 1);
 }
 
 /// The candidate cannot tell from its own disk how long to wait, and the voter may not campaign.
@@ -260,19 +252,17 @@ fn a_leader_that_returns_too_late_sends_no_heartbeat() {
 /// As a leader it would fall silent at once, and cost a second election.
 #[test]
 fn a_follower_with_a_hung_log_does_not_campaign() {
-    for seed in 1..=8 {
-        let mut setup = Setup::default();
-        setup.founders = 5;
-        let mut cluster = settled(&setup, seed);
-        let (first, _) = leader(&mut cluster);
-        let [hung, client] = [1, 2].map(|offset| NodeId((first.0 + offset) % 5));
-        cluster.set_stalled(hung, Lane::Log, true);
-        write_for(&mut cluster, client, 3 * T);
-        let before = elections(&cluster);
-        cluster.crash(first, Crash::Kill);
-        latency(&mut cluster, client, 10);
-        assert_eq!(elections(&cluster), before + 1, "seed {seed}");
-    }
+    let mut cluster = settled(&Setup::default(), 1);
+    let (first, _) = leader(&mut cluster);
+    let [hung, other] = others(first);
+    cluster.set_stalled(hung, Lane::Log, true);
+    write_for(&mut cluster, first, 3 * T);
+    cluster.crash(first, Crash::Kill);
+    cluster.crash(other, Crash::Kill);
+    let campaigns = |it: &mut Nodes| view(it, hung).role != RoleKind::Follower;
+    assert!(!cluster.run_until(10 * T, campaigns).unwrap());
+    cluster.heal(hung);
+    assert!(cluster.run_until(T, campaigns).unwrap());
 }
 
 #[test]

@@ -79,7 +79,8 @@ impl SendQueues {
 }
 
 /// A leader steps down if no majority responds to its entries. A follower that is still receiving a large entry, freeing space for
-/// it, or waiting for a slow sync therefore sends the one response that is always true and acknowledges nothing: both logs match up to index 0.
+/// it, or waiting for a slow sync therefore sends the one response that is always true and acknowledges nothing:
+/// both logs match up to index 0.
 pub(crate) fn send_keepalive(cx: &mut Context, leader: NodeId) {
     // This response bypasses the core's actions, so it must not reveal a term that one of them has yet to store.
     let is_stored = !cx
