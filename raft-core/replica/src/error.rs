@@ -132,4 +132,12 @@ pub enum ApplyError {
         /// The initial member whose state the log is based on.
         member: NodeId,
     },
+    /// A [`Database`](crate::Database) has returned an error instead of a result.
+    #[error("the database has failed: {reason}")]
+    Database {
+        /// The kind of the error.
+        kind: std::io::ErrorKind,
+        /// Its message.
+        reason: String,
+    },
 }

@@ -20,6 +20,11 @@ const CHUNK_HEADER_LEN: usize = 8;
 #[doc(alias = "snapshot")]
 pub type WriteImage = Box<dyn FnOnce(&mut dyn Write) -> io::Result<()> + Send>;
 
+/// An image without content, for a snapshot that has only a header.
+pub(crate) fn empty_image() -> WriteImage {
+    Box::new(|to| ChunkWriter::new(to)?.finish())
+}
+
 /// Splits the bytes written to it into checksummed chunks.
 pub(crate) struct ChunkWriter<'a> {
     to: &'a mut dyn Write,

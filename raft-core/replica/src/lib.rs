@@ -77,7 +77,7 @@
 //! transfer can resume at [`checked_length`].
 //!
 //! A state machine that implements `Clone` and serde's traits is kept in memory, and gets images automatically. One that keeps its
-//! state on disk implements [`Storage`].
+//! state in a transactional database implements [`Database`], and needs no copy of its data. For other files, implement [`Storage`].
 //!
 //! # Types
 //!
@@ -125,6 +125,7 @@
 //! members. A binary built with `panic = "abort"` exits before the command can be saved.
 
 mod caller;
+mod database;
 mod encoding;
 mod error;
 mod fencing;
@@ -146,6 +147,9 @@ mod storage;
 mod value;
 
 pub use caller::{Caller, MAX_COMMAND};
+#[doc(hidden)]
+pub use database::Transactions;
+pub use database::{Database, OnDisk};
 pub use error::{ApplyError, CommandError, Refusal};
 pub use fencing::term_after_loss;
 pub use image::{IMAGE_CHUNK, check_image, checked_length};

@@ -4,7 +4,9 @@
 //! Every member must make the same decision about each command, so whatever affects a decision depends only on the log. In particular,
 //! sessions expire by the cluster's time and never by a local clock. The field names are part of the snapshot format.
 
-use std::collections::BTreeMap;
+mod records;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 use std::time::Duration;
 
@@ -41,6 +43,12 @@ pub(crate) struct Progress<A> {
     /// not save it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) disk: Option<u64>,
+    /// The last entry that a database includes, with or without a request. It too never appears in an image.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) through: Option<LogPosition>,
+    /// For a database: the sessions that have changed or ended since its latest commit.
+    #[serde(skip, default = "Option::default")]
+    pub(crate) changed: Option<BTreeSet<SessionId>>,
 }
 
 /// One session, with the cached results that its client may still ask for.
@@ -58,6 +66,9 @@ pub(crate) struct SessionState<A> {
     /// The member that opened the session. Older releases drop this field too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     member: Option<NodeId>,
+    /// The commands that have run, but whose results a database could not store.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) lost: BTreeSet<u64>,
 }
 
 impl<A: Serialize + for<'a> Deserialize<'a>> Progress<A> {
@@ -71,6 +82,8 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Progress<A> {
             founded: None,
             least_term: None,
             disk: None,
+            through: None,
+            changed: None,
         }
     }
 
@@ -85,6 +98,11 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Progress<A> {
 
     /// Serializes the metadata, and verifies that [`Progress::read`] can parse the result.
     pub(crate) fn write(&self) -> io::Result<Vec<u8>> {
+        // Older releases would drop these numbers from an image, and run their commands again.
+        if self.sessions.values().any(|it| !it.lost.is_empty()) {
+            let error = "a cached result cannot be serialized";
+            return Err(io::Error::new(io::ErrorKind::InvalidData, error));
+        }
         let mut bytes = Vec::new();
         value::write(&mut bytes, self)?;
         value::read::<Self>(&*bytes).map_err(value::not_read_back)?;
@@ -103,10 +121,14 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Progress<A> {
         if now - known.used > SESSION_TIMEOUT {
             return None;
         }
+        if let Some(changed) = &mut self.changed {
+            changed.insert(session);
+        }
         known.used = now;
         known.nonce = None;
         known.answered = known.answered.max(answered);
         known.answers.remove_below(known.answered);
+        known.lost.retain(|number| *number >= known.answered);
         // Treat a closed session as unknown, so that a client that is still alive finds out and opens a new one.
         Some(known).filter(|known| known.answered < u64::MAX)
     }
@@ -120,8 +142,10 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Progress<A> {
             answers: Numbered::new(),
             nonce: Some(nonce),
             member,
+            lost: BTreeSet::new(),
         };
         self.sessions.insert(session, answers);
+        self.mark_changed(session);
         Outcome::Opened {
             nonce,
             session,
@@ -158,7 +182,8 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Progress<A> {
     pub(crate) fn predecessors(&self, member: NodeId, of: SessionId) -> Vec<SessionId> {
         let earlier = self.sessions.range(..of);
         earlier
-            .filter(|(_, it)| it.member == Some(member) && !it.answers.is_empty())
+            .filter(|(_, it)| it.member == Some(member))
+            .filter(|(_, it)| !it.answers.is_empty() || !it.lost.is_empty())
             .map(|(id, _)| *id)
             .collect()
     }
@@ -174,8 +199,19 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Progress<A> {
 
     fn drop_idle_sessions(&mut self) {
         let now = self.time;
-        self.sessions
-            .retain(|_, session| now - session.used <= SESSION_TIMEOUT);
+        self.sessions.retain(|id, session| {
+            let is_idle = now - session.used > SESSION_TIMEOUT;
+            if let Some(changed) = self.changed.as_mut().filter(|_| is_idle) {
+                changed.insert(*id);
+            }
+            !is_idle
+        });
+    }
+
+    fn mark_changed(&mut self, session: SessionId) {
+        if let Some(changed) = &mut self.changed {
+            changed.insert(session);
+        }
     }
 
     /// Frees a slot for a new session. The choice depends only on the log, so all members evict the same sessions.
@@ -186,6 +222,7 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Progress<A> {
             let idle = sessions.min_by_key(|(id, session)| (session.used, **id));
             if let Some(id) = idle.map(|(id, _)| *id) {
                 self.sessions.remove(&id);
+                self.mark_changed(id);
             }
         }
     }

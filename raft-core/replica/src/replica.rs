@@ -3,12 +3,14 @@
 //! The state and its metadata always describe the same log position, and are saved and restored together. Once an entry fails to apply, the
 //! replica refuses to apply or save anything, so that a half-modified state never becomes durable.
 
+mod database;
+
 use std::any::Any;
 use std::io::{self, Read, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use raft_core::{LogPosition, NodeId, Term};
+use raft_core::{LogIndex, LogPosition, NodeId, Term};
 
 use crate::encoding::{decode, encode};
 use crate::error::ApplyError;
@@ -31,6 +33,8 @@ pub struct Replica<S: StateMachine> {
     durability: Durability,
     /// The disk id that is stored with the saved progress.
     disk: Option<u64>,
+    /// The last entry that a database has committed, with or without a request.
+    through: LogPosition,
 }
 
 /// Whether the state machine's own files contain everything that has been applied.
@@ -59,13 +63,23 @@ impl<S: Storage> Replica<S> {
             Some(saved) => (Progress::read::<S>(&*saved)?, Durability::Saved),
             None => (Progress::new(), Durability::InMemory),
         };
-        Ok(Replica {
+        if progress.through.is_some() {
+            return Err(io::Error::other(
+                "the progress was written by a `Database`: pass the state in an `OnDisk`",
+            ));
+        }
+        let mut replica = Replica {
             disk: progress.disk.take(),
             progress,
             state,
             stopped: None,
             durability,
-        })
+            through: LogPosition::default(),
+        };
+        if replica.is_database() {
+            replica.read_records()?;
+        }
+        Ok(replica)
     }
 
     /// Bootstraps: declares the current state to be the cluster's initial state. Call this before the first entry is applied. Then store an
@@ -81,12 +95,28 @@ impl<S: Storage> Replica<S> {
     pub fn found(&mut self) -> io::Result<()> {
         self.check_unused()?;
         self.save_all()?;
-        self.progress.founded = self.state.fingerprint()?;
-        Ok(())
+        self.set_initial_fingerprint(None)
+    }
+
+    /// `origin` distinguishes equal states from different backups. A database stores the fingerprint with its first progress.
+    fn set_initial_fingerprint(&mut self, origin: Option<u64>) -> io::Result<()> {
+        self.progress.founded = match (self.state.fingerprint()?, origin) {
+            (fingerprint, None) => fingerprint,
+            (fingerprint, Some(origin)) => Some(fingerprint.unwrap_or(0) ^ origin),
+        };
+        match self.is_database() {
+            true => self.commit_initial_state(),
+            false => Ok(()),
+        }
+    }
+
+    /// Whether the state includes any entry.
+    pub(crate) fn is_used(&self) -> bool {
+        self.position().index > LogIndex(0)
     }
 
     fn check_unused(&self) -> io::Result<()> {
-        if self.has_begun() {
+        if self.is_used() {
             return Err(io::Error::other(
                 "the state machine has already applied entries of another log: remove its saved progress",
             ));
@@ -110,8 +140,7 @@ impl<S: Storage> Replica<S> {
         self.progress.least_term = Some(term_after_loss(old.applied.term, unix));
         // Include the backup's origin in the fingerprint. Members restored from equal states with different times would diverge later.
         let origin = crc32fast::hash(&encode(&(old.applied, old.time, old.version)));
-        self.progress.founded = Some(self.state.fingerprint()?.unwrap_or(0) ^ u64::from(origin));
-        Ok(())
+        self.set_initial_fingerprint(Some(origin.into()))
     }
 
     pub(crate) fn disk(&self) -> Option<u64> {
@@ -126,9 +155,10 @@ impl<S: Storage> Replica<S> {
     /// Discards the progress, so that the next image replaces the state regardless of how many entries it had applied.
     pub(crate) fn disown(&mut self) {
         self.progress = Progress {
-            founded: self.progress.founded,
+            founded: self.progress.founded.filter(|_| !self.is_database()),
             ..Progress::new()
         };
+        self.through = LogPosition::default();
         if self.durability != Durability::InMemory {
             self.durability = Durability::Foreign;
         }
@@ -317,6 +347,7 @@ impl<S: Storage> Replica<S> {
             }
             let answer = match known.answers.get(number) {
                 Some(answer) => answer.clone(),
+                None if known.lost.contains(&number) => continue,
                 None => {
                     let first = run(&mut self.state, command, number, at, entry)?;
                     known.answers.insert(number, first.clone());
@@ -341,6 +372,9 @@ impl<S: Storage> Replica<S> {
     /// Any error from the state machine's storage, or the [`ApplyError`] that stopped the replica.
     pub fn image(&self) -> io::Result<WriteImage> {
         self.check()?;
+        if self.is_database() && !self.has_contents() {
+            return Err(io::Error::other("the database is missing"));
+        }
         // Defer the error, so that a result that cannot be serialized fails only this image and does not stop the member.
         let progress = self.progress.write();
         let state = self.state.image()?;
@@ -360,6 +394,10 @@ impl<S: Storage> Replica<S> {
     /// new state, but not durably. Otherwise it is unchanged.
     /// [`checked_length`](crate::checked_length) shows whether and where the image is corrupt.
     pub fn restore(&mut self, image: impl Read) -> io::Result<()> {
+        if self.is_database() {
+            self.import(image, LogPosition::default())?;
+            return self.sync();
+        }
         let mut chunks = ChunkReader::new(image)?;
         let progress = Progress::read::<S>(&mut chunks)?;
         match S::images() {
@@ -395,6 +433,10 @@ impl<S: Storage> Replica<S> {
         if self.durability == Durability::Foreign {
             return Ok(false);
         }
+        if self.is_database() {
+            self.commit(self.through)?;
+            return self.sync().map(|()| true);
+        }
         self.progress.disk = self.disk;
         let progress = self.progress.write();
         self.progress.disk = None;
@@ -410,8 +452,11 @@ impl<S: Storage> Replica<S> {
         Ok(is_saved)
     }
 
-    /// Saves, and fails if an on-disk state machine declines to.
+    /// Saves the initial state, and fails if an on-disk state machine declines to. A database gets no progress before that is complete.
     fn save_all(&mut self) -> io::Result<()> {
+        if self.is_database() {
+            return Ok(());
+        }
         self.save()?;
         self.check_saved()
     }
@@ -453,7 +498,7 @@ impl<S: Storage> Replica<S> {
 }
 
 /// Applies one command, and converts a panic into an error. `number` is the command's number in its session.
-fn run<S: StateMachine>(
+fn run<S: Storage>(
     state: &mut S,
     command: S::Command,
     number: u64,
@@ -463,11 +508,18 @@ fn run<S: StateMachine>(
     // Give each command of the entry a different seed.
     let seed = at.seed ^ number.wrapping_mul(0x9E37_79B9_7F4A_7C15);
     let at = At { seed, ..at };
-    let run = || state.apply(command, &at);
-    catch_unwind(AssertUnwindSafe(run)).map_err(|panic| ApplyError::Panicked {
+    let run = || match state.database_mut() {
+        Some(database) => database.try_apply(command, &at),
+        None => Ok(state.apply(command, &at)),
+    };
+    let result = catch_unwind(AssertUnwindSafe(run)).map_err(|panic| ApplyError::Panicked {
         at,
         command: command_in::<S>(entry, number),
         reason: text_of(&*panic),
+    })?;
+    result.map_err(|error| ApplyError::Database {
+        kind: error.kind(),
+        reason: error.to_string(),
     })
 }
 

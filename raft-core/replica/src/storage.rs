@@ -6,6 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::StateMachine;
+use crate::database::Transactions;
 pub use crate::image::WriteImage;
 use crate::value::{self, ByteCounts};
 
@@ -78,6 +79,18 @@ pub trait Storage: StateMachine {
     /// Any error from the underlying storage.
     fn saved(&self) -> io::Result<Option<Vec<u8>>> {
         Ok(None)
+    }
+
+    /// The database of an [`OnDisk`](crate::OnDisk). Not a stable interface.
+    #[doc(hidden)]
+    fn database(&self) -> Option<&dyn Transactions<Self::Command, Self::Answer>> {
+        None
+    }
+
+    /// Not a stable interface.
+    #[doc(hidden)]
+    fn database_mut(&mut self) -> Option<&mut dyn Transactions<Self::Command, Self::Answer>> {
+        None
     }
 }
 

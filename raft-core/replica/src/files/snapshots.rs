@@ -15,6 +15,7 @@ use crate::storage::WriteImage;
 pub(crate) const FOLDER: &str = "snapshots";
 const MAGIC: &[u8; 8] = b"raftsnp1";
 const PLACEHOLDER: &[u8; 8] = b"raftgap1";
+const CHECKPOINT: &[u8; 8] = b"raftchk1";
 /// The longest header. It has at most 64 members and their addresses.
 const MAX_HEADER: u32 = 1 << 20;
 /// The suffixes of a snapshot that is being written, and of one that is being received.
@@ -43,6 +44,20 @@ pub(crate) struct Snapshot {
     /// In a placeholder, whose image is empty: the leader's snapshot, for which the member has deleted its state.
     #[serde(skip)]
     pub(crate) awaits: Option<LogPosition>,
+    #[serde(skip)]
+    pub(crate) kind: Kind,
+}
+
+/// Where the data of a snapshot is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// In its image.
+    #[default]
+    Image,
+    /// In its image, which a database is writing for another member. The file is that of an [`Image`](Kind::Image).
+    Export,
+    /// In the member's database, which was synced at this entry or a later one. The image is empty.
+    Checkpoint,
 }
 
 impl Snapshot {
@@ -53,6 +68,9 @@ impl Snapshot {
     /// The first bytes of the file, and the header.
     fn encode(&self) -> postcard::Result<(&[u8; 8], Vec<u8>)> {
         Ok(match self.awaits {
+            None if self.kind == Kind::Checkpoint => {
+                (CHECKPOINT, postcard::to_extend(self, Vec::new())?)
+            }
             None => (MAGIC, postcard::to_extend(self, Vec::new())?),
             Some(awaits) => (
                 PLACEHOLDER,
@@ -63,12 +81,17 @@ impl Snapshot {
 
     fn decode(magic: &[u8; 8], header: &[u8]) -> Option<Snapshot> {
         let (snapshot, rest) = postcard::take_from_bytes(header).ok()?;
-        let awaits = match magic {
-            MAGIC => None,
-            PLACEHOLDER => Some(postcard::from_bytes(rest).ok()?),
+        let (awaits, kind) = match magic {
+            MAGIC => (None, Kind::Image),
+            CHECKPOINT => (None, Kind::Checkpoint),
+            PLACEHOLDER => (Some(postcard::from_bytes(rest).ok()?), Kind::Image),
             _ => return None,
         };
-        Some(Snapshot { awaits, ..snapshot })
+        Some(Snapshot {
+            awaits,
+            kind,
+            ..snapshot
+        })
     }
 }
 
@@ -315,8 +338,9 @@ impl Incoming {
         let path = self.snapshots.0.path(&name);
         let finish = || {
             let snapshot = self.snapshots.check_file(&name)?;
-            let is_valid =
-                !snapshot.is_placeholder() && snapshot.members.since() <= self.position.index;
+            let is_valid = !snapshot.is_placeholder()
+                && snapshot.kind == Kind::Image
+                && snapshot.members.since() <= self.position.index;
             if snapshot.position != self.position || !is_valid {
                 return Err(StoreError::SnapshotDamaged(
                     path,

@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::trace::What;
 use raft_core::{
-    Action, Event, Message, Node, NodeId, Part, Progress, ProposalRefusal, Protocol, Role,
-    RoleKind, State,
+    Action, Event, LogPosition, Message, Node, NodeId, Part, Progress, ProposalRefusal, Protocol,
+    Role, RoleKind, State,
 };
 use rand_core::Rng;
 
@@ -27,6 +27,23 @@ pub(crate) type Contents = Vec<Option<Bytes>>;
 
 pub(crate) type Core = Node<Box<dyn Rng + Send>, Duration, Contents>;
 
+/// Whether the state machine is a [`Database`](crate::Database), and whether the member can rebuild its state from its own files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DatabaseState {
+    None,
+    Present,
+    /// The member needs an export that includes this entry.
+    Missing {
+        needs: LogPosition,
+    },
+}
+
+impl DatabaseState {
+    pub(crate) fn is_missing(self) -> bool {
+        matches!(self, DatabaseState::Missing { .. })
+    }
+}
+
 pub(crate) struct Context {
     pub(crate) id: NodeId,
     pub(crate) settings: Settings,
@@ -36,6 +53,7 @@ pub(crate) struct Context {
     pub(crate) handshakes: Handshakes,
     pub(crate) committed_terms: CommittedTerms,
     pub(crate) latencies: Latencies,
+    pub(crate) database: DatabaseState,
     pub(crate) outputs: VecDeque<Output>,
     /// A bit for each [`Marker`] that this process has reached.
     pub(crate) markers: Cell<u64>,
@@ -52,6 +70,7 @@ impl Context {
             handshakes: Handshakes::default(),
             committed_terms: CommittedTerms::default(),
             latencies: Latencies::default(),
+            database: DatabaseState::None,
             outputs: VecDeque::new(),
             markers: Cell::default(),
         }
@@ -71,6 +90,10 @@ impl Context {
 
     pub(crate) fn since(&self, earlier: Duration) -> Duration {
         self.now.saturating_sub(earlier)
+    }
+
+    pub(crate) fn uses_database(&self) -> bool {
+        self.database != DatabaseState::None
     }
 
     pub(crate) fn leads(&self) -> bool {

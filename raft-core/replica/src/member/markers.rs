@@ -26,6 +26,11 @@ markers! {
     SnapshotWriteFailed,
     CorruptSnapshotReplaced,
     CorruptEntriesReplaced,
+    // Databases.
+    ExportDeleted,
+    ExportFailed,
+    DatabaseRestored,
+    DatabaseOutOfSpace,
     // Full disks.
     LogWriteRetried,
     QuotaFound,

@@ -21,6 +21,7 @@ fn header(index: u64) -> Snapshot {
         directory: b"addresses".to_vec(),
         length: 0,
         awaits: None,
+        kind: Default::default(),
     }
 }
 
@@ -229,5 +230,21 @@ fn golden_placeholder() {
     assert_eq!(file[..8], *b"raftgap1");
     assert_eq!(file[16..], [header, &[3, 20], image].concat());
     assert_eq!(snapshots.header(at(2, 9)).unwrap().awaits, Some(at(3, 20)));
+    assert!(receive(&snapshots, &file, None).is_err());
+}
+
+#[test]
+fn golden_checkpoint() {
+    let (_, snapshots) = folder();
+    let whole = write(&snapshots, 9, "");
+    let kind = crate::files::snapshots::Kind::Checkpoint;
+    let checkpoint = Snapshot { kind, ..header(9) };
+    snapshots
+        .write(checkpoint, image(""), |_| Ok(()), 0)
+        .unwrap();
+    let file = snapshots.read(at(2, 9), 0, u64::MAX).unwrap();
+    assert_eq!(file, [b"raftchk1", &whole[8..]].concat());
+    assert_eq!(snapshots.header(at(2, 9)).unwrap().kind, kind);
+    // It would replace the receiver's state by nothing.
     assert!(receive(&snapshots, &file, None).is_err());
 }

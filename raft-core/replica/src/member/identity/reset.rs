@@ -34,6 +34,8 @@ pub(super) struct DiskReset {
 enum Stage {
     /// Waits for the jobs that still use the previous files.
     Drain,
+    /// Writes the disk id into a database. An initial member could not tell its own from a foreign one otherwise.
+    BindDatabase,
     SetAside,
     SaveIdentity,
     CreateLog,
@@ -93,8 +95,13 @@ impl DiskReset {
         let (next_stage, tasks) = match self.next_stage {
             Stage::Drain => {
                 let lanes = [Lane::Log, Lane::Apply, Lane::Image, Lane::Transfer];
-                (Stage::SetAside, lanes.map(Renew::Drain).into())
+                let next_stage = match cx.uses_database() {
+                    true => Stage::BindDatabase,
+                    false => Stage::SetAside,
+                };
+                (next_stage, lanes.map(Renew::Drain).into())
             }
+            Stage::BindDatabase => (Stage::SetAside, vec![Renew::Bind(self.record())]),
             Stage::SetAside => {
                 let may_bootstrap = self.previous_status == DiskStatus::Empty;
                 (Stage::SaveIdentity, vec![Renew::SetAside { may_bootstrap }])
@@ -106,10 +113,8 @@ impl DiskReset {
             }
             Stage::CreateLog => {
                 let log = Box::new((cx.settings.clone(), self.initial_members.clone()));
-                let tasks = vec![
-                    Renew::CreateLog(log, self.record()),
-                    Renew::Bind(self.record()),
-                ];
+                let mut tasks = vec![Renew::CreateLog(log, self.record())];
+                tasks.extend((!cx.uses_database()).then(|| Renew::Bind(self.record())));
                 (Stage::Done, tasks)
             }
             Stage::Done => return false,

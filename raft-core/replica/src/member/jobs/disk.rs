@@ -9,7 +9,7 @@ use tracing::warn;
 
 use crate::files::quota::QuotaDir;
 use crate::files::segments::{SegmentFiles, explain};
-use crate::files::snapshots::{self, Incoming, Snapshots};
+use crate::files::snapshots::{self, Incoming, Kind, Snapshots};
 use crate::files::{StateFile, StoreError, aside, is_full};
 use crate::log::DiskLog;
 use crate::member::error::Failure;
@@ -209,6 +209,9 @@ impl Disk {
             ImageTask::Write(snapshot, image, check) => {
                 let floor = if snapshot.is_placeholder() {
                     0
+                } else if snapshot.kind == Kind::Export {
+                    // The policy has reserved nothing for it, so it must not take the space of the log and the database.
+                    self.reserve.whole()
                 } else {
                     self.reserve.elections()
                 };

@@ -18,6 +18,7 @@ use tracing::{error, info};
 use crate::files::disk_record::DiskRecord;
 use crate::files::snapshots::{Snapshot, Snapshots};
 use crate::member::error::Failure;
+use crate::member::jobs::database::Backlog;
 use crate::member::jobs::{Applied, ApplyTask, Committed, Done, Finished, Job, Renew, Task};
 use crate::{
     ApplyError, Caller, Outcome, Refusal, Replica, StateMachine, Storage, Ticket, WriteImage,
@@ -27,13 +28,14 @@ use crate::{
 pub struct Machine<S: StateMachine> {
     id: NodeId,
     pub(crate) replica: Replica<S>,
-    snapshots: Snapshots,
+    pub(super) snapshots: Snapshots,
     /// The last entry of the latest job, and the members as of it.
-    through: LogIndex,
-    members: Vec<NodeId>,
+    pub(super) through: LogIndex,
+    pub(super) members: Vec<NodeId>,
+    pub(super) backlog: Backlog,
     health: Health,
     /// False after a panic, and while a snapshot replaces a dropped state. Nobody may read the state then.
-    is_intact: bool,
+    pub(super) is_intact: bool,
     pub(crate) stop_signal: StopSignal,
 }
 
@@ -46,7 +48,7 @@ impl StopSignal {
         self.0.store(true, Ordering::Relaxed);
     }
 
-    fn is_raised(&self) -> bool {
+    pub(super) fn is_raised(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 }
@@ -66,7 +68,7 @@ enum Health {
 #[must_use = "callers wait for these"]
 pub struct Outcomes<A> {
     pub(crate) list: Vec<Outcome<A>>,
-    is_reloaded: bool,
+    pub(super) is_reloaded: bool,
 }
 
 impl<S: Storage> Machine<S> {
@@ -77,6 +79,7 @@ impl<S: Storage> Machine<S> {
             snapshots,
             through: LogIndex(0),
             members: Vec::new(),
+            backlog: Backlog::default(),
             health: Health::Running,
             is_intact: true,
             stop_signal: StopSignal::default(),
@@ -142,7 +145,11 @@ impl<S: Storage> Machine<S> {
             Task::Renew(Renew::Drain(_)) => return (Done(Finished::Renewed), outcomes),
             Task::Renew(Renew::Bind(record)) => {
                 self.bind(&record);
-                return (Done(Finished::Renewed), outcomes);
+                let result = match self.replica.is_database() {
+                    true => self.guarded(|it| it.store_disk_id(record)),
+                    false => Ok(Finished::Renewed),
+                };
+                return (Done(result.unwrap_or_else(Finished::Failed)), outcomes);
             }
             _ => return (Done::wrong_lane(), outcomes),
         };
@@ -188,7 +195,7 @@ impl<S: Storage> Machine<S> {
         &self,
         outcomes: &Outcomes<S::Answer>,
     ) -> impl FnOnce(&mut Caller<S>) -> Vec<Ticket> {
-        let alarm = matches!(self.health, Health::Running).then(|| self.replica.state().alarm());
+        let alarm = matches!(self.health, Health::Running).then(|| self.own_alarm());
         move |caller| {
             let tickets = match outcomes.is_reloaded {
                 true => caller.reload(&self.replica),
@@ -207,11 +214,14 @@ impl<S: Storage> Machine<S> {
         task: ApplyTask,
         outcomes: &mut Outcomes<S::Answer>,
     ) -> Result<Finished, Failure> {
+        if self.replica.is_database() {
+            return self.carry_out_on_database(task, outcomes);
+        }
         Ok(match task {
             ApplyTask::Entries(committed) => {
                 Finished::Applied(self.apply(committed, &mut outcomes.list)?)
             }
-            ApplyTask::TakeImage => {
+            ApplyTask::TakeImage | ApplyTask::Checkpoint => {
                 if self.replica.has_unsaved_commands() {
                     self.replica.save().map_err(Failure::State)?;
                 }
@@ -262,7 +272,7 @@ impl<S: Storage> Machine<S> {
             outcomes.extend(applied);
             self.through = self.through.max(position.index);
         }
-        self.through = self.through.max(committed.through);
+        self.through = self.through.max(committed.through.index);
         let progress = self.progress();
         Ok(Applied {
             bytes,
@@ -291,9 +301,14 @@ impl<S: Storage> Machine<S> {
                     .map_err(io::Error::other)?,
             )?;
         }
+        self.continue_after(snapshot);
+        Ok(())
+    }
+
+    /// Call this when the state includes a snapshot.
+    pub(crate) fn continue_after(&mut self, snapshot: &Snapshot) {
         self.through = snapshot.position.index;
         self.members = snapshot.members.iter().collect();
-        Ok(())
     }
 
     pub(crate) fn progress(&self) -> Applied {
@@ -304,16 +319,30 @@ impl<S: Storage> Machine<S> {
             time: self.replica.time(),
             least_term: self.replica.least_term(),
             size: self.replica.state().size_hint(),
+            database_free: match self.backlog.is_empty() {
+                true => self
+                    .replica
+                    .state()
+                    .database()
+                    .and_then(|it| it.free_space()),
+                false => Some(0),
+            },
             version,
             ..Applied::default()
         }
     }
 
-    fn alarm(&self) -> Option<Duration> {
-        Some(self.replica.state().alarm()?.0)
+    pub(super) fn alarm(&self) -> Option<Duration> {
+        Some(self.own_alarm()?.0)
     }
 
-    fn report(&self, outcome: &Outcome<S::Answer>) {
+    /// The alarm of another cluster's database must not become a command.
+    fn own_alarm(&self) -> Option<(Duration, S::Command)> {
+        let is_foreign = self.replica.is_database() && !self.replica.has_contents();
+        (!is_foreign).then(|| self.replica.state().alarm())?
+    }
+
+    pub(super) fn report(&self, outcome: &Outcome<S::Answer>) {
         let node = self.id.0;
         match outcome {
             Outcome::Upgraded { version } => info!(event = "version_raised", node, version),
@@ -327,7 +356,7 @@ impl<S: Storage> Machine<S> {
     }
 
     /// If the state machine has panicked, saves the command in a file for debugging.
-    fn refuse(&mut self, error: ApplyError) -> Failure {
+    pub(super) fn refuse(&mut self, error: ApplyError) -> Failure {
         if let ApplyError::Panicked { at, command, .. } = &error {
             self.is_intact = false;
             let (dir, name) = (&self.snapshots.0, format!("panicked-{}", at.index));
@@ -358,12 +387,13 @@ mod tests {
             directory: Vec::new(),
             length: 0,
             awaits: None,
+            kind: Default::default(),
         };
         let mut run = |task| machine.run(Job(Task::Apply(task))).0.0;
         assert!(matches!(run(ApplyTask::Load(missing)), Finished::Failed(_)));
         // These entries follow the snapshot that was not loaded.
         let entries = Committed {
-            through: LogIndex(6),
+            through: at(1, 6),
             ..Committed::default()
         };
         for task in [ApplyTask::Entries(entries), ApplyTask::TakeImage] {

@@ -4,6 +4,7 @@
 //! The member assumes no order between lanes: if one job must follow another in a different lane, it waits for the first result.
 //! [`disk`] and [`machine`] run the jobs.
 
+mod database;
 pub(super) mod disk;
 pub(super) mod machine;
 pub(super) mod state_writer;
@@ -118,6 +119,8 @@ pub(crate) struct ReadResult {
 pub(crate) enum ApplyTask {
     Entries(Committed),
     TakeImage,
+    /// Syncs a database, and returns an empty image.
+    Checkpoint,
     Load(Snapshot),
     Save,
 }
@@ -127,7 +130,7 @@ pub(crate) enum ApplyTask {
 pub(crate) struct Committed {
     /// The entries that carry a request.
     pub(crate) entries: Vec<(LogPosition, Bytes)>,
-    pub(crate) through: LogIndex,
+    pub(crate) through: LogPosition,
     /// The members, if they have changed.
     pub(crate) members: Option<Membership>,
     /// Whether the backlog is so large that the member may be waiting for this job.
@@ -246,6 +249,8 @@ pub(crate) struct Applied {
     /// The version that all members support.
     pub(crate) version: u32,
     pub(crate) size: Option<u64>,
+    /// By how much a database can grow, if the data directory does not show that. It is zero while work waits for space.
+    pub(crate) database_free: Option<u64>,
     /// The lowest term that a restored backup allows.
     pub(crate) least_term: Term,
     pub(crate) is_awaited: bool,

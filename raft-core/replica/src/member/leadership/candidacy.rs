@@ -71,6 +71,13 @@ pub(crate) fn wait_for_overdue_sync(cx: &mut Context) {
     }
 }
 
+/// Keeps a member without its database from campaigning. It is paused, but would stand in if no other voter were elected.
+pub(crate) fn wait_for_database(cx: &mut Context) {
+    if cx.database.is_missing() && cx.state().stands_in() {
+        postpone_election(cx, cx.settings.config.heartbeat_interval());
+    }
+}
+
 /// Lets the election timer fire no sooner than `wait` from now.
 fn postpone_election(cx: &mut Context, wait: Duration) {
     let (earliest, deadlines) = (cx.now + wait, cx.node.deadlines_mut());

@@ -101,7 +101,7 @@ impl Applier {
             cx,
             Committed {
                 entries,
-                through: through.index,
+                through,
                 members,
                 is_awaited,
                 may_wait,
@@ -133,6 +133,12 @@ impl Applier {
         cx.run(Task::Apply(ApplyTask::Load(snapshot.clone())));
     }
 
+    /// Loads a snapshot from before the entries that were given, which must then be given again.
+    pub(crate) fn rewind(&mut self, cx: &mut Context, snapshot: &Snapshot) {
+        self.members = None;
+        self.load(cx, snapshot);
+    }
+
     pub(crate) fn finished(&mut self, applied: Applied) {
         self.backlog = self.backlog.saturating_sub(applied.bytes);
         self.loading
@@ -143,6 +149,10 @@ impl Applier {
     pub(crate) fn serve(&mut self, cx: &mut Context) {
         if self.owes_urgent_job && self.deadline(cx.now).is_none() {
             self.give(cx, Committed::default());
+        }
+        // For a database, this job measures the free space and repeats what has not fitted.
+        if self.applied.database_free.is_some() {
+            self.unsaved_since.get_or_insert(cx.now);
         }
         if self
             .unsaved_since

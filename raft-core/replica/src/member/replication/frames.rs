@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use raft_core::{AppendEntries, LogIndex, LogPosition, NodeId};
+use raft_core::{AppendEntries, LogIndex, LogPosition, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
 use crate::member::admin::{MemberChange, Step};
@@ -58,6 +58,12 @@ pub(crate) enum Note {
     SnapshotSize { position: LogPosition, bytes: u64 },
     /// From a follower that has discarded its state: this entry is committed, because an earlier leader had a snapshot of it.
     Committed(LogPosition),
+    /// A member whose database is missing asks any peer for a snapshot that contains this entry. No older release gets this note.
+    NeedExport { at_least: LogPosition },
+    /// The peer is writing one.
+    ExportPending,
+    /// The peer offers one, and names its own term.
+    HaveExport { position: LogPosition, term: Term },
     /// Tells a former voter that it has been removed.
     #[serde(skip)]
     Removed,

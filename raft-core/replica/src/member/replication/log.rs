@@ -237,6 +237,13 @@ impl Log {
         self.tasks.push_back(LogTask::Measure);
     }
 
+    /// Call this after a database has grown, because it may share a quota with the log.
+    pub(crate) fn probe_again(&mut self) {
+        if let Probe::NoQuota { .. } = self.probe {
+            self.probe = Probe::UNTRIED;
+        }
+    }
+
     /// Whether the free space is known, after the latest change of other files.
     pub(crate) fn is_measured(&self) -> bool {
         let waits = self

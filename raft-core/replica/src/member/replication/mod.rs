@@ -35,15 +35,16 @@ use raft_core::{
     Action, AppendEntries, AppendResult, Leadership, LogAction, LogIndex, LogPosition, Message,
     Next, NodeId, Term,
 };
-use tracing::info;
+use tracing::{info, warn};
 
 use super::admin::{MemberChange, Step, Token};
-use super::context::{Contents, Context};
+use super::context::{Contents, Context, DatabaseState};
 use super::error::Failure;
 use super::io::{News, Notice};
 use super::jobs::state_writer::StateWriter;
 use super::jobs::{ApplyTask, Finished, ReadResult, Task};
 use super::leadership::LeadershipState;
+use super::markers::Marker;
 use super::membership::changes::{self, Changes};
 use super::membership::directory::Directory;
 use super::membership::healer::{Healer, RejoinRequests};
@@ -56,6 +57,7 @@ use super::startup::contents::LogContents;
 use super::status::health::Health;
 use crate::files::StoreError;
 use crate::files::disk_identity::DiskIdentity;
+use crate::files::snapshots::Kind;
 use alarm::Alarm;
 use applier::Applier;
 use batching::Batching;
@@ -90,7 +92,12 @@ pub(crate) struct Replication {
 }
 
 impl Replication {
-    pub(crate) fn new(cx: &Context, stored: LogContents, seed: u64) -> Replication {
+    pub(crate) fn new(cx: &mut Context, stored: LogContents, seed: u64) -> Replication {
+        cx.database = stored.database;
+        if cx.database.is_missing() {
+            let remedy = "none: the node fetches a copy from another member";
+            warn!(event = "database_missing", node = cx.id.0, remedy);
+        }
         let snapshot = stored.snapshot.as_ref();
         let given = snapshot.map_or(stored.entries.base(), |it| it.position);
         let mut directory = Directory::default();
@@ -100,18 +107,22 @@ impl Replication {
         for (after, command) in stored.entries.commands(given.index) {
             directory.write(after, [command]);
         }
+        let mut applier = Applier::new(given, stored.applied);
+        if let Some(snapshot) = snapshot.filter(|_| stored.needs_import) {
+            applier.load(cx, snapshot);
+        }
         Replication {
             log: Log::new(stored.entries.last(), stored.commit, stored.free),
             send_queues: SendQueues::default(),
             batching: Batching::default(),
             alarm: Alarm::default(),
-            applier: Applier::new(given, stored.applied),
+            applier,
             replay: Replay::default(),
             requests: Requests::new(stored.checks, seed),
             healer: Healer::default(),
             links: Links::default(),
             reads: Reads::new(seed >> 1),
-            snapshots: Snapshots::new(stored.snapshot, stored.applied.size),
+            snapshots: Snapshots::new(cx, stored.snapshot, stored.applied.size),
             space: Space::default(),
             directory,
             changes: Changes::default(),
@@ -175,6 +186,9 @@ impl Replication {
                 self.directory.commit(position.index);
                 self.directory.follow_members(cx);
                 self.replay = Replay::default();
+                if cx.database.is_missing() && snapshot.kind != Kind::Checkpoint {
+                    cx.database = DatabaseState::Present;
+                }
                 self.applier.load(cx, &snapshot);
                 self.snapshots.installed(snapshot);
             }
@@ -201,11 +215,42 @@ impl Replication {
             let after = self.applier.given().index;
             let bytes = self.applier.commit(cx, &self.log, through);
             self.log.release(cx, through.index);
-            self.directory.commit(through.index);
+            // After an import, a database gets entries a second time.
+            if !self.directory.is_committed(through.index) {
+                self.directory.commit(through.index);
+            }
             self.snapshots.committed(cx, after, bytes);
             if through.term == cx.state().current_term() {
                 self.requests.committed(bytes);
             }
+        }
+    }
+
+    /// Imports the export that was fetched for a missing database, once the member has passed its position. The log stays as it is.
+    fn restore_database(&mut self, cx: &mut Context) {
+        let given = self.applier.given();
+        if !self.replay.is_under_way()
+            && let Some(export) = self.snapshots.receiver.take_export(cx, given)
+        {
+            let (node, index) = (cx.id.0, export.position.index.0);
+            info!(event = "snapshot_installed", node, index);
+            cx.mark(Marker::DatabaseRestored);
+            cx.database = DatabaseState::Present;
+            self.applier.rewind(cx, &export);
+            self.snapshots.installed(export);
+            self.replay = Replay::default();
+            self.replay.committed(given);
+        }
+    }
+
+    /// Responds to a member whose database is missing.
+    pub(crate) fn offer_export(&mut self, cx: &mut Context, to: NodeId, at_least: LogPosition) {
+        if cx.is_joining() || cx.database.is_missing() || !self.snapshots.has_state() {
+            return;
+        }
+        if self.applier.given().index >= at_least.index {
+            self.snapshots
+                .offer_export(cx, &mut self.links, to, at_least);
         }
     }
 
@@ -220,7 +265,8 @@ impl Replication {
     pub(crate) fn submit(&mut self, cx: &Context, bytes: Bytes, is_checked: bool) {
         self.applier.hurry(cx);
         // A session's first request names the initial state, so it must wait for the snapshot that is about to replace that state.
-        if !cx.is_joining() && self.snapshots.has_state() && !self.is_removed() {
+        let has_state = self.snapshots.has_state() && !cx.database.is_missing();
+        if !cx.is_joining() && has_state && !self.is_removed() {
             self.requests.push(cx, Request { bytes, is_checked });
         }
     }
@@ -312,7 +358,7 @@ impl Replication {
                 self.snapshots.receiver.is_arriving(cx, peer);
                 send_queues::send_keepalive(cx, peer);
             }
-            LinkEvent::Receiving => {}
+            LinkEvent::Receiving => self.snapshots.receiver.is_arriving(cx, peer),
             LinkEvent::Blocked(cause) => self.health.set_blocked(peer, cause),
             LinkEvent::Called(address) => self.directory.called(peer, address),
         }
@@ -342,6 +388,9 @@ impl Replication {
                 }
             }
             Finished::Applied(applied) => {
+                if applied.database_free == Some(0) {
+                    cx.mark(Marker::DatabaseOutOfSpace);
+                }
                 self.applier.finished(applied);
                 self.snapshots
                     .compaction
@@ -397,6 +446,7 @@ impl Replication {
         self.served_at = cx.now;
         self.directory.follow_members(cx);
         self.follow_leader(cx);
+        self.restore_database(cx);
         self.apply(cx);
         let time = self.requests.cluster_time(cx, &self.applier);
         self.alarm.serve(cx, self.applier.applied().alarm, time);
@@ -430,6 +480,10 @@ impl Replication {
     fn usage(&mut self, cx: &Context) -> Usage {
         let mut usage = self.snapshots.usage(cx, &self.log);
         usage.growth += self.requests.uncommitted(cx) as u64;
+        // An entry may take twice its size in a database.
+        let unapplied = 2 * (self.applier.backlog() + self.requests.uncommitted(cx)) as u64;
+        let free = self.applier.applied().database_free;
+        usage.database_free = free.map(|it| it.saturating_sub(unapplied));
         // The growth is unknown until the log is replayed.
         if self.replay.is_under_way() && usage.cleanup == Cleanup::Done {
             usage.cleanup = Cleanup::Pending;

@@ -6,9 +6,10 @@ use std::time::Duration;
 use raft_core::{LogIndex, LogPosition};
 use tracing::{info, warn};
 
+use super::exports::Exports;
 use crate::files::StoreError;
-use crate::files::snapshots::{CheckImage, Snapshot};
-use crate::image::ChunkWriter;
+use crate::files::snapshots::{CheckImage, Kind, Snapshot};
+use crate::image::empty_image;
 use crate::member::context::Context;
 use crate::member::jobs::{ApplyTask, ImageTask, Task};
 use crate::member::markers::Marker;
@@ -38,6 +39,8 @@ pub(crate) struct Compaction {
     is_requested: bool,
     state_size: StateSize,
     previous: Timing,
+    /// `None` unless the state machine is a database.
+    exports: Option<Exports>,
 }
 
 #[derive(Default)]
@@ -67,6 +70,8 @@ enum Reason {
     /// The newest snapshot or the log is corrupt, while the state in memory is intact.
     Corruption,
     FollowerRequest,
+    /// A checkpoint must replace an export that nobody needs.
+    ExportUnused,
     /// The state is much smaller than its files.
     Shrunk,
     LowSpace,
@@ -112,6 +117,53 @@ fn cause(error: &StoreError) -> String {
 }
 
 impl Compaction {
+    pub(super) fn new(cx: &Context) -> Compaction {
+        Compaction {
+            exports: cx.uses_database().then(Exports::default),
+            ..Compaction::default()
+        }
+    }
+
+    /// The snapshot that is offered to other members.
+    pub(super) fn sendable(&self) -> Option<&Snapshot> {
+        self.exports
+            .as_ref()
+            .map_or(self.newest(), Exports::current)
+    }
+
+    pub(super) fn cannot_export(&self) -> bool {
+        self.exports
+            .as_ref()
+            .map_or(self.has_failed(), Exports::has_failed)
+    }
+
+    /// Whether the newest snapshot of a database has its data.
+    pub(super) fn holds_export(&self) -> bool {
+        let newest = self.newest.as_ref().filter(|it| !it.is_placeholder());
+        self.exports.is_some() && newest.is_some_and(|it| it.kind != Kind::Checkpoint)
+    }
+
+    /// Returns the export of a database if it must stay on disk.
+    pub(super) fn keep_export(
+        &mut self,
+        cx: &Context,
+        in_use: impl Iterator<Item = LogPosition>,
+    ) -> Option<LogPosition> {
+        let exports = self.exports.as_mut()?;
+        exports.release_unless_used(cx, in_use);
+        Some(exports.current()?.position)
+    }
+
+    /// The unit in which entries are [kept](super::retention) for followers. A follower must be able to import an export and catch up
+    /// before they are deleted, however often a checkpoint is written meanwhile.
+    pub(super) fn retained_interval(&self, cx: &Context) -> u64 {
+        let limits = cx.settings.limits;
+        match &self.exports {
+            Some(exports) => limits.log.max(exports.size().saturating_mul(2)),
+            None => limits.log_after(self.length()),
+        }
+    }
+
     /// The newest snapshot, unless it is corrupt or discarded.
     pub(crate) fn newest(&self) -> Option<&Snapshot> {
         self.newest
@@ -172,12 +224,22 @@ impl Compaction {
         size.shrunk_at = pays.then(|| size.shrunk_at.unwrap_or(cx.now));
     }
 
-    pub(super) fn request(&mut self) {
-        self.is_requested = true;
+    pub(super) fn request(&mut self, cx: &Context) {
+        match &mut self.exports {
+            Some(exports) => exports.request(cx),
+            None => self.is_requested = true,
+        }
     }
 
     /// Whether a disk could hold the state. `None` if only a new snapshot can tell, which is then requested.
     pub(crate) fn fits_into(&mut self, cx: &Context, capacity: u64) -> Option<bool> {
+        if self.exports.is_some() {
+            let needed = self
+                .state_size
+                .now
+                .saturating_add(cx.settings.limits.reserve().whole());
+            return Some(needed <= capacity);
+        }
         let fits = |size| cx.settings.limits.reserve().could_hold(capacity, size);
         let may_speculate = self.may_speculate(cx);
         // The entries after a snapshot may all have made the state larger, or smaller.
@@ -218,9 +280,12 @@ impl Compaction {
         position: LogPosition,
         error: &StoreError,
     ) {
-        if self.newest().is_some_and(|it| it.position == position) {
+        if self.sendable().is_some_and(|it| it.position == position) {
             cx.mark(Marker::CorruptSnapshotReplaced);
-            self.condition = Condition::Corrupt;
+            match &mut self.exports {
+                Some(exports) => exports.withdraw(),
+                None => self.condition = Condition::Corrupt,
+            }
             let remedy = "check the disk; this member writes a new snapshot";
             warn!(
                 event = "snapshot_damaged",
@@ -251,6 +316,11 @@ impl Compaction {
             .map_or(Condition::Intact, Condition::Discarded);
         self.newest = Some(snapshot);
         self.growth = growth;
+        let holds_export = self.holds_export();
+        if let (Some(exports), Some(newest), true) = (&mut self.exports, &self.newest, holds_export)
+        {
+            exports.add(newest);
+        }
         match &mut self.state {
             State::Writing(attempt) => attempt.is_retry = false,
             state => *state = State::Idle,
@@ -261,7 +331,10 @@ impl Compaction {
     /// snapshots at the same time, every majority would be slow.
     fn interval(&self, cx: &Context) -> u64 {
         let members = cx.state().membership();
-        let limit = cx.settings.limits.log_after(self.length());
+        let limit = match self.exports {
+            Some(_) => cx.settings.limits.log,
+            None => cx.settings.limits.log_after(self.length()),
+        };
         let earlier = members.iter().filter(|id| *id < cx.id).count() as u64;
         limit - limit / 4 / members.iter().count().max(1) as u64 * earlier
     }
@@ -283,6 +356,10 @@ impl Compaction {
         let covered = self.position().unwrap_or_default().index;
         if self.awaits().is_some() {
             Some(Reason::Discarding)
+        } else if self.exports.as_ref().is_some_and(Exports::is_requested) {
+            Some(Reason::FollowerRequest)
+        } else if self.holds_export() && self.sendable().is_none() {
+            Some(Reason::ExportUnused)
         } else if self.condition == Condition::Corrupt || self.unreadable > covered {
             Some(Reason::Corruption)
         } else if size
@@ -302,7 +379,7 @@ impl Compaction {
     }
 
     /// Whether a snapshot as of `position` can begin, and would differ from the newest one.
-    fn can_begin(&self, cx: &Context, position: LogPosition) -> bool {
+    fn can_begin(&self, cx: &Context, position: LogPosition, reason: Reason) -> bool {
         let is_ready = match self.state {
             State::Idle => true,
             State::Writing(_) => false,
@@ -310,11 +387,14 @@ impl Compaction {
         };
         let has_state =
             !cx.is_joining() && !self.newest.as_ref().is_some_and(Snapshot::is_placeholder);
-        is_ready
-            && has_state
-            && self
-                .newest()
-                .is_none_or(|it| it.position.index < position.index)
+        let changes_kind = match reason {
+            Reason::FollowerRequest => self.exports.is_some() && self.sendable().is_none(),
+            _ => reason == Reason::ExportUnused,
+        };
+        let is_later = self
+            .newest()
+            .is_none_or(|it| it.position.index < position.index);
+        is_ready && has_state && !cx.database.is_missing() && (is_later || changes_kind)
     }
 
     /// Asks the state machine for an image as of `position`, the last entry that it was given.
@@ -325,13 +405,28 @@ impl Compaction {
         directory: &Directory,
         position: LogPosition,
     ) {
-        let reason = self.due(cx, space).filter(|_| self.can_begin(cx, position));
+        let reason = self
+            .due(cx, space)
+            .filter(|it| self.can_begin(cx, position, *it));
         self.is_requested = false;
         let Some(reason) = reason else {
             return;
         };
         let Some(members) = cx.state().members_at(position.index).cloned() else {
             return;
+        };
+        let kind = match (&mut self.exports, reason) {
+            (None, _) | (_, Reason::Discarding) => Kind::Image,
+            (Some(_), Reason::FollowerRequest) => Kind::Export,
+            (Some(exports), _) => {
+                match reason {
+                    // A follower that has no space for it may have enough for a new one.
+                    Reason::Shrunk => exports.withdraw(),
+                    Reason::ExportUnused => cx.mark(Marker::ExportDeleted),
+                    _ => {}
+                }
+                Kind::Checkpoint
+            }
         };
         self.state = State::Writing(Attempt {
             snapshot: Snapshot {
@@ -340,6 +435,7 @@ impl Compaction {
                 directory: directory.store(),
                 length: 0,
                 awaits: self.awaits(),
+                kind,
             },
             covers: self.growth,
             frees_space: false,
@@ -348,8 +444,9 @@ impl Compaction {
             is_retry: self.has_failed(),
         });
         if reason == Reason::Discarding {
-            let empty: WriteImage = Box::new(|to| ChunkWriter::new(to)?.finish());
-            self.image_taken(cx, empty, |_| Ok(()));
+            self.image_taken(cx, empty_image(), |_| Ok(()));
+        } else if kind == Kind::Checkpoint {
+            cx.run(Task::Apply(ApplyTask::Checkpoint));
         } else {
             cx.run(Task::Apply(ApplyTask::TakeImage));
         }
@@ -373,6 +470,20 @@ impl Compaction {
         let State::Writing(attempt) = std::mem::take(&mut self.state) else {
             return None;
         };
+        if let (Some(exports), Kind::Export) = (&mut self.exports, attempt.snapshot.kind) {
+            let is_first_failure = !exports.has_failed();
+            exports.attempt_ended(cx, written.is_ok(), cx.since(attempt.began));
+            // Only its transfer fails. Checkpoints still compact the log.
+            if let Err(error) = &written {
+                cx.mark(Marker::ExportFailed);
+                if is_first_failure {
+                    let remedy =
+                        "free space for a copy of the database; another member waits for it";
+                    warn!(event = "export_failed", node = cx.id.0, %error, remedy);
+                }
+                return None;
+            }
+        }
         self.previous = Timing {
             ended: cx.now,
             took: cx.since(attempt.began),

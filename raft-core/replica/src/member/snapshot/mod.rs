@@ -3,6 +3,8 @@
 //! | module | decides |
 //! |---|---|
 //! | [`compaction`] | when this member takes a snapshot |
+//! | [`exports`] | how long a snapshot with the data of a database is kept |
+//! | [`missing`] | which member is asked for it when a database is lost |
 //! | [`retention`] | which entries are deleted afterwards |
 //! | [`pruning`] | which older snapshots are deleted |
 //! | [`send`], [`receive`] | how a snapshot gets from the leader to a follower |
@@ -15,17 +17,20 @@
 //!   cannot lead until it has installed one.
 
 pub(super) mod compaction;
+mod exports;
+pub(super) mod missing;
 mod pruning;
 pub(super) mod receive;
 mod retention;
 pub(super) mod send;
 
-use raft_core::{AppendEntries, Event, LogIndex, LogPosition, NodeId};
+use raft_core::{AppendEntries, Event, LogIndex, LogPosition, NodeId, Term};
 
-use super::context::Context;
+use super::context::{Context, DatabaseState};
 use super::identity::divergence::may_accept_snapshot;
 use super::jobs::Finished;
 use super::membership::directory::Directory;
+use super::plausibility::accepts_term;
 use super::replication::applier::Applier;
 use super::replication::frames::Note;
 use super::replication::links::Links;
@@ -35,6 +40,7 @@ use super::space::policy::{Cleanup, Level, Role, Usage};
 use crate::files::StoreError;
 use crate::files::snapshots::Snapshot;
 use compaction::Compaction;
+use missing::ExportSearch;
 use pruning::Pruning;
 use receive::Receiver;
 use retention::Retention;
@@ -49,6 +55,7 @@ pub(crate) struct Snapshots {
     pub(crate) compaction: Compaction,
     pub(crate) sender: Sender,
     pub(crate) receiver: Receiver,
+    pub(crate) search: ExportSearch,
     retention: Retention,
     pruning: Pruning,
     /// The latest reliable measurement of [`Usage::capacity`].
@@ -60,8 +67,13 @@ pub(crate) struct Snapshots {
 }
 
 impl Snapshots {
-    pub(crate) fn new(newest: Option<Snapshot>, state_size: Option<u64>) -> Snapshots {
+    pub(crate) fn new(
+        cx: &Context,
+        newest: Option<Snapshot>,
+        state_size: Option<u64>,
+    ) -> Snapshots {
         let mut snapshots = Snapshots {
+            compaction: Compaction::new(cx),
             receiver: Receiver::new(newest.clone()),
             ..Snapshots::default()
         };
@@ -124,12 +136,41 @@ impl Snapshots {
         at_least: LogPosition,
     ) {
         if space.peers.is_full(to) {
-            let newest = self.compaction.newest().map(|it| (it.position, it.length));
+            let newest = self
+                .compaction
+                .sendable()
+                .map(|it| (it.position, it.length));
             let (position, bytes) = newest.unwrap_or_default();
             links.send_note(cx, to, Note::SnapshotSize { position, bytes });
         }
         self.sender
             .offer(cx, links, &mut self.compaction, to, at_least);
+    }
+
+    pub(crate) fn offer_export(
+        &mut self,
+        cx: &mut Context,
+        links: &mut Links,
+        to: NodeId,
+        at_least: LogPosition,
+    ) {
+        self.sender
+            .offer_export(cx, links, &mut self.compaction, to, at_least);
+    }
+
+    pub(crate) fn export_offered(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        position: LogPosition,
+        term: Term,
+    ) {
+        self.search.responded(from);
+        if missing::restores_database(cx, position) && accepts_term(cx, from, term) {
+            // The export commits its entries here, and a leader of an earlier term may not have them.
+            cx.node.raise_term(term);
+            self.receiver.offered(cx, from, position);
+        }
     }
 
     pub(crate) fn send(&mut self, cx: &Context, to: NodeId, position: LogPosition, offset: u64) {
@@ -166,8 +207,15 @@ impl Snapshots {
     /// The core asks for a snapshot only if the leader has deleted the entries. This covers the followers that cannot use them.
     pub(crate) fn tick(&mut self, cx: &mut Context, links: &mut Links, space: &Space) {
         self.receiver.expire(cx);
+        if let DatabaseState::Missing { needs } = cx.database
+            && self.receiver.may_begin(cx)
+        {
+            self.search.ask(cx, links, needs);
+        }
         let mut at_least = cx.state().last_log();
-        let cannot_compact = space.is_full() && self.compaction.has_failed();
+        // A checkpoint nearly always fits, but it does not make a database smaller.
+        let cannot_compact =
+            space.is_full() && (self.compaction.has_failed() || cx.uses_database());
         let is_too_slow = self.early_snapshots >= MAX_EARLY_SNAPSHOTS;
         let lags = self.leader_commit > at_least.index;
         let needs_snapshot = !self.has_state() || lags && (cannot_compact || is_too_slow);
@@ -202,7 +250,10 @@ impl Snapshots {
                 };
                 let is_early = space.level() >= Level::Compact;
                 self.early_snapshots = self.early_snapshots.saturating_add(is_early.into());
-                let interval = cx.settings.limits.log_after(self.compaction.length());
+                if cx.uses_database() {
+                    log.probe_again();
+                }
+                let interval = self.compaction.retained_interval(cx);
                 self.retention.snapshot_written(cx, &attempt, interval);
                 if attempt.snapshot.is_placeholder() {
                     let position = attempt.snapshot.position;
@@ -255,11 +306,13 @@ impl Snapshots {
     /// Starts to delete the snapshots that nobody uses. Call this before [`usage`](Self::usage).
     pub(crate) fn prune(&mut self, cx: &mut Context, applier: &Applier) {
         if let Some(newest) = self.compaction.position() {
-            let in_use = self
-                .sender
-                .pinned()
-                .chain(applier.loading().iter().copied());
-            self.pruning.serve(cx, newest, in_use);
+            let in_use = || {
+                self.sender
+                    .pinned()
+                    .chain(applier.loading().iter().copied())
+            };
+            let export = self.compaction.keep_export(cx, in_use());
+            self.pruning.serve(cx, newest, in_use().chain(export));
         }
     }
 
@@ -275,7 +328,9 @@ impl Snapshots {
             let at_most = measured.saturating_add(snapshot + self.compaction.growth());
             self.capacity = self.capacity.map(|known| known.min(at_most));
         }
-        let keeps_files = self.retention.keeps_any() || self.pruning.keeps_older_snapshot();
+        let keeps_files = self.retention.keeps_any()
+            || self.pruning.keeps_older_snapshot()
+            || self.compaction.holds_export();
         let awaits_probe = log.is_quota_outdated(cx) && !self.is_storing();
         let cleanup = if self.compaction.has_failed() || log.is_blocked() {
             Cleanup::Failed
@@ -289,7 +344,12 @@ impl Snapshots {
             capacity: self.capacity.unwrap_or(u64::MAX),
             free: log.free(),
             log: log.bytes(),
-            snapshot,
+            // The policy keeps twice this much free. For a database, that is a margin for its own overhead.
+            snapshot: match cx.uses_database() {
+                true => cx.settings.limits.reserve().whole() / 2,
+                false => snapshot,
+            },
+            database_free: None,
             growth: self.compaction.growth(),
             unsynced,
             waiting: 0,
@@ -320,8 +380,10 @@ impl Snapshots {
         let Some(offer) = self.receiver.offer() else {
             return;
         };
-        let is_settled =
-            self.is_settled(log) && log.unsynced() == 0 && applier.loading().is_empty();
+        // An import without space never ends, but a later export may be smaller.
+        let is_loading =
+            !applier.loading().is_empty() && applier.applied().database_free != Some(0);
+        let is_settled = self.is_settled(log) && log.unsynced() == 0 && !is_loading;
         if space.level() >= Level::Compact && !is_settled {
             return;
         }
@@ -332,6 +394,7 @@ impl Snapshots {
         let usage = space.usage();
         let is_tight = log.free() < size.saturating_add(usage.reserve.deletions(Role::Leader));
         if is_tight
+            && !cx.uses_database()
             && self.has_state()
             && is_beyond_log(cx, offer.position)
             && usage.could_hold(size)

@@ -10,9 +10,10 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{AppendEntries, Event, LogPosition, NodeId};
+use raft_core::{Action, AppendEntries, Event, LogAction, LogPosition, NodeId};
 use tracing::warn;
 
+use super::missing::restores_database;
 use crate::files::StoreError;
 use crate::files::snapshots::Snapshot;
 use crate::member::context::Context;
@@ -46,6 +47,8 @@ pub(crate) struct Receiver {
     join_position: LogPosition,
     /// Complete snapshots that the core may install.
     complete: Vec<Snapshot>,
+    /// A complete snapshot for a missing database. The core does not install it, because the log has its last entry.
+    export: Option<Snapshot>,
 }
 
 enum State {
@@ -106,7 +109,7 @@ enum PartialFile {
 }
 
 fn is_needed(cx: &Context, snapshot: LogPosition) -> bool {
-    cx.is_joining() || snapshot.index > cx.state().commit()
+    cx.is_joining() || snapshot.index > cx.state().commit() || restores_database(cx, snapshot)
 }
 
 impl Receiver {
@@ -146,8 +149,9 @@ impl Receiver {
         }
     }
 
-    fn may_begin(&self, cx: &Context) -> bool {
+    pub(super) fn may_begin(&self, cx: &Context) -> bool {
         matches!(self.state, State::Idle { retry_at } if retry_at <= cx.now)
+            && self.export.is_none()
     }
 
     /// Asks for a snapshot, unless one is on its way. The core repeats this call until the snapshot is there.
@@ -249,7 +253,7 @@ impl Receiver {
     pub(super) fn offered(&mut self, cx: &Context, from: NodeId, position: LogPosition) {
         let is_valid = is_possible_snapshot(cx, position)
             && position >= cx.gate.since()
-            && cx.state().leader() == Some(from);
+            && (cx.state().leader() == Some(from) || restores_database(cx, position));
         if is_valid && is_needed(cx, position) && self.may_begin(cx) {
             let size = self
                 .announced
@@ -369,8 +373,12 @@ impl Receiver {
                 self.timeouts = 0;
                 self.failures = 0;
                 let members = Box::new(snapshot.members.clone());
-                cx.step(Event::SnapshotReceived { position, members });
-                if cx.state().log().is_some_and(|log| log.base() == position) {
+                let installs =
+                    |it: &Action| matches!(it, Action::Log(LogAction::InstallSnapshot { .. }));
+                let actions = cx.step(Event::SnapshotReceived { position, members });
+                if !actions.iter().any(installs) && restores_database(cx, position) {
+                    self.export = Some(snapshot);
+                } else if cx.state().log().is_some_and(|log| log.base() == position) {
                     self.complete.push(snapshot);
                 }
             }
@@ -383,6 +391,13 @@ impl Receiver {
                 warn!(event = "snapshot_not_received", node = cx.id.0, %error);
             }
         }
+    }
+
+    /// Takes the export for a missing database, once the entries up to `given` include it.
+    pub(crate) fn take_export(&mut self, cx: &Context, given: LogPosition) -> Option<Snapshot> {
+        self.export
+            .take_if(|it| !restores_database(cx, it.position));
+        self.export.take_if(|it| it.position.index <= given.index)
     }
 
     /// Takes the snapshot that the core installs, and forgets earlier ones.

@@ -34,6 +34,15 @@ struct Upload {
     position: LogPosition,
     expires: Duration,
     state: State,
+    purpose: Purpose,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Purpose {
+    /// A follower needs entries that the leader has deleted.
+    CatchUp,
+    /// Any member has [lost its database](super::missing). Its log says nothing about the transfer, so only silence ends it.
+    MissingDatabase,
 }
 
 enum State {
@@ -107,17 +116,48 @@ impl Sender {
         if let Some(&Upload { position, .. }) = resumable {
             return links.send_note(cx, to, Note::HaveSnapshot { position });
         }
-        let newest = compaction.newest();
+        let newest = compaction.sendable();
         let newest =
             newest.filter(|it| it.position >= at_least && self.is_safe_for(cx, to, &it.members));
         let Some(position) = newest.map(|it| it.position) else {
-            return compaction.request();
+            // The export that this follower cannot use may take the space of the one that it needs.
+            if cx.uses_database()
+                && upload.is_some_and(|it| !matches!(it.state, State::Sending { .. }))
+            {
+                self.uploads.remove(&to);
+            }
+            return compaction.request(cx);
         };
         // The request may be older than the stream that is being sent.
         if !upload.is_some_and(|it| matches!(it.state, State::Sending { .. })) {
-            self.pin(cx, to, position, State::Pinned);
+            self.pin(cx, to, position, State::Pinned, Purpose::CatchUp);
         }
         links.send_note(cx, to, Note::HaveSnapshot { position });
+    }
+
+    /// As [`offer`](Self::offer), on any member and for a peer whose database is missing.
+    pub(super) fn offer_export(
+        &mut self,
+        cx: &mut Context,
+        links: &mut Links,
+        compaction: &mut Compaction,
+        to: NodeId,
+        at_least: LogPosition,
+    ) {
+        let export = compaction.sendable().map(|it| it.position);
+        let Some(position) = export.filter(|it| it.index >= at_least.index) else {
+            compaction.request(cx);
+            if !compaction.cannot_export() {
+                links.send_note(cx, to, Note::ExportPending);
+            }
+            return;
+        };
+        let upload = self.uploads.get(&to);
+        if !upload.is_some_and(|it| matches!(it.state, State::Sending { .. })) {
+            self.pin(cx, to, position, State::Pinned, Purpose::MissingDatabase);
+        }
+        let term = cx.state().current_term();
+        links.send_note(cx, to, Note::HaveExport { position, term });
     }
 
     /// A node without a log refuses a snapshot that lists it as a voter, because it must then have lost its disk. A snapshot from
@@ -139,7 +179,7 @@ impl Sender {
         position: LogPosition,
         offset: u64,
     ) {
-        let newest = compaction.newest().map(|it| it.position);
+        let newest = compaction.sendable().map(|it| it.position);
         if self.pinned().chain(newest).any(|it| it == position) {
             self.attempts += 1;
             let state = State::Sending {
@@ -147,11 +187,22 @@ impl Sender {
                 offset,
                 step: Step::SendHeader,
             };
-            self.pin(cx, to, position, state);
+            let purpose = self
+                .uploads
+                .get(&to)
+                .map_or(Purpose::CatchUp, |it| it.purpose);
+            self.pin(cx, to, position, state, purpose);
         }
     }
 
-    fn pin(&mut self, cx: &Context, to: NodeId, position: LogPosition, state: State) {
+    fn pin(
+        &mut self,
+        cx: &Context,
+        to: NodeId,
+        position: LogPosition,
+        state: State,
+        purpose: Purpose,
+    ) {
         let expires = cx.now + PIN_TIMEOUT;
         self.uploads.insert(
             to,
@@ -159,6 +210,7 @@ impl Sender {
                 position,
                 expires,
                 state,
+                purpose,
             },
         );
     }
@@ -167,6 +219,9 @@ impl Sender {
     pub(crate) fn serve(&mut self, cx: &mut Context, links: &mut Links) {
         let base = cx.state().log().map_or(LogIndex(0), |log| log.base().index);
         self.uploads.retain(|id, upload| {
+            if upload.purpose == Purpose::MissingDatabase {
+                return upload.expires > cx.now;
+            }
             let progress = cx.progress(*id).filter(|it| !it.lost_entries);
             if progress.is_some() && cx.is_in_touch(*id) {
                 upload.expires = cx.now + PIN_TIMEOUT;
@@ -252,7 +307,8 @@ impl Sender {
     }
 
     pub(crate) fn leadership_lost(&mut self) {
-        self.uploads.clear();
+        self.uploads
+            .retain(|_, it| it.purpose == Purpose::MissingDatabase);
         self.with_log.clear();
     }
 }

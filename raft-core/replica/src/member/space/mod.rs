@@ -14,6 +14,9 @@
 //! A *deletion* is a command that [shrinks](crate::StateMachine::shrinks) the state. The invariant is that a small deletion can be
 //! committed as long as it leaves R/32 free on a majority, and that some space stays free for votes.
 //!
+//! A [`Database`](crate::Database) needs no space for snapshots, and what it stores lowers the capacity. Its disk is full when less than 2R
+//! is left for the log, or when a batch has not fitted.
+//!
 //! [`policy`] computes the level and the decision about each entry from sizes alone. The snapshot module measures them, this file acts on the
 //! result, and [`peers`] tracks which other members are full. A quota or a lack of inodes only lowers the measured free space;
 //! see [`probe`]. The document `disk-space.md` describes the same for operators.

@@ -122,6 +122,8 @@ pub(crate) struct Usage {
     pub(crate) cleanup: Cleanup,
     /// Whether something that the member must store has just failed to fit: entries, a request or the leader's snapshot.
     pub(crate) has_overflowed: bool,
+    /// By how much a database can grow after it has applied the log, if the free space does not show that.
+    pub(crate) database_free: Option<u64>,
 }
 
 impl Usage {
@@ -141,7 +143,8 @@ impl Usage {
         let state_fits = self.spare() >= reserve.whole();
         let is_certain = self.cleanup != Cleanup::Pending || previous == Level::Full;
         let cannot_compact = self.cleanup == Cleanup::Failed && headroom < reserve.compact();
-        if self.has_overflowed || cannot_compact || !state_fits && is_certain {
+        let is_database_full = !self.database_has(reserve.whole());
+        if self.has_overflowed || is_database_full || cannot_compact || !state_fits && is_certain {
             Level::Full
         } else if headroom < reserve.throttle(Role::Leader) {
             Level::Throttle
@@ -166,15 +169,20 @@ impl Usage {
             true => 2 * reserve.deletions(Role::Leader),
             false => reserve.deletions(role),
         };
-        if self.headroom(bytes) >= reserve.throttle(role) {
+        let fits_database = self.database_has(2 * (reserve.throttle(role) + bytes));
+        if self.headroom(bytes) >= reserve.throttle(role) && fits_database {
             Decision::Accept
-        } else if will_free_space {
+        } else if will_free_space && fits_database {
             Decision::Wait
         } else if self.free >= bytes + must_stay_free {
             Decision::AcceptIfEssential
         } else {
             Decision::Reject
         }
+    }
+
+    fn database_has(&self, bytes: u64) -> bool {
+        self.database_free.is_none_or(|free| free >= bytes)
     }
 
     /// The size of the log and the newest snapshot.

@@ -9,6 +9,7 @@ use crate::files::disk_identity::DiskIdentity;
 use crate::files::disk_record::DiskRecord;
 use crate::files::snapshots::Snapshot;
 use crate::log::Outline;
+use crate::member::context::DatabaseState;
 use crate::member::jobs::Applied;
 
 pub(crate) struct DiskContents {
@@ -30,6 +31,9 @@ pub(crate) struct LogContents {
     /// An entry that was committed before the start.
     pub(crate) commit: LogPosition,
     pub(crate) applied: Applied,
+    pub(crate) database: DatabaseState,
+    /// Whether the database has yet to import the snapshot.
+    pub(crate) needs_import: bool,
     pub(crate) free: u64,
     pub(crate) checks: RequestChecks,
 }
@@ -40,9 +44,15 @@ impl LogContents {
         LogContents {
             entries: Outline::new(initial_members),
             snapshot: None,
+            database: match self.database {
+                DatabaseState::None => DatabaseState::None,
+                DatabaseState::Present | DatabaseState::Missing { .. } => DatabaseState::Present,
+            },
+            needs_import: false,
             commit: LogPosition::default(),
             applied: Applied {
                 through: LogIndex(0),
+                database_free: None,
                 ..self.applied
             },
             ..*self

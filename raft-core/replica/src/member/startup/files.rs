@@ -162,6 +162,12 @@ impl Opening {
         Some((self.state.disk_identity()?.clone(), self.dir.path("")))
     }
 
+    /// Whether this start creates the log of a node that has run without one.
+    pub(crate) fn creates_first_log(&self) -> bool {
+        matches!(self.log, Some(UnopenedLog::New(_, Some(_))))
+            && self.state.voters.as_deref() != Some(&[])
+    }
+
     /// The disk record with which the member will run.
     pub(crate) fn read_record(&mut self, joins: bool) -> Result<DiskRecord, StoreError> {
         if matches!(self.log, Some(UnopenedLog::Read(_)))

@@ -18,6 +18,7 @@
 //! [`recover`] is the offline tool for a cluster that has lost its majority.
 
 pub(super) mod contents;
+mod database;
 pub(super) mod files;
 pub(super) mod log_files;
 mod mode;
@@ -39,7 +40,7 @@ use super::jobs::machine::Machine;
 use super::settings::{Settings, Start};
 use super::turn::Member;
 use crate::files::disk_record::DiskRecord;
-use crate::files::snapshots::{Snapshot, Snapshots};
+use crate::files::snapshots::{Kind, Snapshot, Snapshots};
 use crate::files::{Dir, StoreError, founding, log_end, segments};
 use crate::log::Outline;
 use crate::{Caller, Replica, StateMachine, Storage};
@@ -110,7 +111,10 @@ pub fn open_with_backup<S: Storage>(
     if snapshot.is_some() {
         machine.replica.set_disk(Some(record.disk.0));
     }
-    machine.bind(&record);
+    // An empty node must not take its database for that of a disk which later joins under the same id.
+    if !machine.replica.is_database() || files.mode != StartMode::Empty {
+        machine.bind(&record);
+    }
     let caller = Caller::new(
         id,
         &machine.replica,
@@ -125,8 +129,14 @@ pub fn open_with_backup<S: Storage>(
     let commit = log_end::read(&*dir)?
         .map(|(_, commit)| commit)
         .filter(|it| entries.position(it.index) == Some(*it));
+    // What a database has applied is committed. The member must know that before it exports the database at an earlier position.
+    let applied = Some(machine.replica.position())
+        .filter(|it| machine.replica.is_database() && entries.position(it.index) == Some(*it));
+    let (database, needs_import) = database::state(&machine, &entries, snapshot.as_ref());
     let log = LogContents {
-        commit: commit.unwrap_or_default(),
+        commit: commit.max(applied).unwrap_or_default(),
+        database,
+        needs_import,
         entries,
         snapshot,
         applied: machine.progress(),
@@ -144,12 +154,7 @@ pub fn open_with_backup<S: Storage>(
         },
         rng,
     )?;
-    if member.settings().start == Start::Auto
-        && member.settings().peers.keys().all(|peer| *peer == id)
-        && member.state().membership().peers_of(id).next().is_some()
-    {
-        return Err(Refusal::AutoWithoutPeers.into());
-    }
+    check_members(&member, database.is_missing())?;
     machine.stop_signal = member.stop_signal.clone();
     Ok(Parts {
         member,
@@ -157,6 +162,22 @@ pub fn open_with_backup<S: Storage>(
         machine,
         caller,
     })
+}
+
+fn check_members(member: &Member, is_database_missing: bool) -> Result<(), Refusal> {
+    let (settings, members) = (member.settings(), member.state().membership());
+    let id = settings.config.id();
+    if settings.start == Start::Auto
+        && settings.peers.keys().all(|peer| *peer == id)
+        && members.peers_of(id).next().is_some()
+    {
+        return Err(Refusal::AutoWithoutPeers);
+    }
+    // After a recovery, its first handshake would retire the members that still have the data.
+    if is_database_missing && members.voters().eq([id]) {
+        return Err(Refusal::OnlyVoterWithoutDatabase);
+    }
+    Ok(())
 }
 
 /// The contents of a data directory.
@@ -209,24 +230,44 @@ fn read<S: Storage>(
     if backup.is_some() && !bootstraps {
         return Err(Refusal::BackupWithoutBootstrap.into());
     }
-    if backup.is_some() && machine.replica.has_begun() {
+    if backup.is_some() && machine.replica.is_used() {
         return Err(Refusal::BackupOverData.into());
     }
-    if files.mode == StartMode::Empty && machine.replica.has_begun() {
+    if files.mode == StartMode::Empty && machine.replica.is_used() {
         // A state machine on disk has outlived the directory.
         return Err(StoreError::Absent(files.state.path()).into());
     }
     let record = files.read_record(entries.is_joining() && !bootstraps)?;
-    let has_saved_here = check_owner(machine, &record, &**dir)?;
+    let snapshot = match machine.replica.is_database() {
+        true => database::read(dir, machine, (&files, &record, &entries), backup)?,
+        false => read_state(dir, machine, (&mut files, &record, &entries), backup)?,
+    };
+    Ok(Stored {
+        files,
+        record,
+        entries,
+        snapshot,
+    })
+}
+
+/// Loads the newest snapshot and returns it, or else the initial state.
+fn read_state<S: Storage>(
+    dir: &Arc<dyn Dir>,
+    machine: &mut Machine<S>,
+    (files, record, entries): (&mut Opening, &DiskRecord, &Outline<Bytes>),
+    backup: Option<(&mut dyn Read, Duration)>,
+) -> Result<Option<Snapshot>, OpenError> {
+    let bootstraps = files.mode.may_bootstrap();
+    let has_saved_here = check_owner(machine, record, &**dir)?;
     // A new disk id must not reach the state machine's files before it is durable.
     if files.new_record.is_none() || record.awaits_state {
-        machine.bind(&record);
+        machine.bind(record);
     }
     if files.new_record.is_some() {
         machine.replica.set_disk(None);
     }
     let saved = machine.replica.applied();
-    let snapshot = load(machine, &Snapshots(Arc::clone(dir)), &entries)?;
+    let snapshot = load(machine, &Snapshots(Arc::clone(dir)), entries)?;
     // A crash may have come between the arrival of a snapshot and its install.
     let installed = snapshot
         .as_ref()
@@ -258,12 +299,7 @@ fn read<S: Storage>(
             .map_err(Refusal::InitialState)?;
         files.initial_state = Some((image, |image| Replica::<S>::check_image(image)));
     }
-    Ok(Stored {
-        files,
-        record,
-        entries,
-        snapshot,
-    })
+    Ok(snapshot)
 }
 
 /// Refuses a state machine on disk that belongs to another data directory. Returns whether its progress names this one.
@@ -275,14 +311,19 @@ fn check_owner<S: Storage>(
     let own = record.disk.0;
     match machine.replica.disk() {
         Some(other) if other != own && machine.replica.has_begun() && !record.awaits_state => {
-            Err(OpenError::State(std::io::Error::other(format!(
-                "its files belong to a data directory with the disk id {other:016x}, but {} has the disk id {own:016x}; \
-                 pass the files that belong to this directory, or move them away, and the node rebuilds them",
-                dir.path("").display()
-            ))))
+            Err(foreign_state(other, record, dir))
         }
         disk => Ok(disk == Some(own)),
     }
+}
+
+fn foreign_state(other: u64, record: &DiskRecord, dir: &dyn Dir) -> OpenError {
+    OpenError::State(std::io::Error::other(format!(
+        "its files belong to a data directory with the disk id {other:016x}, but {} has the disk id {:016x}; \
+         pass the files that belong to this directory, or move them away, and the node rebuilds them",
+        dir.path("").display(),
+        record.disk.0
+    )))
 }
 
 /// Reads the state file of a member without a log, which only elects. Its voters are this member and [`Settings::peers`].
@@ -320,6 +361,9 @@ fn load<S: Storage>(
     let mut unreadable = None;
     for position in snapshots.reaching(entries.base())? {
         let snapshot = snapshots.header(position)?;
+        if snapshot.kind == Kind::Checkpoint {
+            return Err(Refusal::CheckpointWithoutDatabase.into());
+        }
         if snapshot.is_placeholder() {
             return unreadable.map_or(Ok(Some(snapshot)), |error| Err(OpenError::State(error)));
         }

@@ -33,6 +33,13 @@ pub(super) enum Refusal {
          restore a backup"
     )]
     SurvivorWithoutState,
+    #[error(
+        "the database is missing or outdated, and this node is the only voter: put the database back, recover another member, or \
+         restore a backup"
+    )]
+    OnlyVoterWithoutDatabase,
+    #[error("the data directory belongs to a `Database`: pass the state in an `OnDisk`")]
+    CheckpointWithoutDatabase,
     #[error("the node has not received the log of its cluster yet: choose another survivor")]
     SurvivorWithoutLog,
 }

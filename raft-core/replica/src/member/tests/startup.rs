@@ -205,6 +205,7 @@ fn an_unreadable_snapshot_blocks_no_start_while_the_log_has_its_entries() {
         directory: Vec::new(),
         length: 0,
         awaits: None,
+        kind: Default::default(),
     };
     let empty =
         Box::new(|to: &mut dyn std::io::Write| crate::image::ChunkWriter::new(to)?.finish());

@@ -143,7 +143,10 @@ impl Member {
             cx.gate.is_fenced(*id) || cx.progress(*id).is_some_and(|it| it.lost_entries)
         };
         LogStatus {
-            waits_for: log.admission.waits_for(cx, &log.replication.directory),
+            waits_for: log
+                .admission
+                .waits_for(cx, &log.replication.directory)
+                .or_else(|| log.replication.snapshots.search.status(cx)),
             lost: cx
                 .state()
                 .membership()

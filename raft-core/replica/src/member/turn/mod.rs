@@ -27,7 +27,7 @@ use super::jobs::machine::StopSignal;
 use super::jobs::state_writer::StateWriter;
 use super::jobs::{Done, Finished};
 use super::leadership::LeadershipState;
-use super::leadership::candidacy::wait_for_overdue_sync;
+use super::leadership::candidacy::{wait_for_database, wait_for_overdue_sync};
 use super::packet::{Channel, LinkOrder, Peer};
 use super::random::Random;
 use super::replication::Replication;
@@ -152,7 +152,7 @@ impl Member {
             Box::new(WithLog {
                 admission: Admission::new(&mut cx, identity, record, &state_writer, admission_seed),
                 empty_log: log.emptied(None),
-                replication: Replication::new(&cx, log, replication_seed),
+                replication: Replication::new(&mut cx, log, replication_seed),
             })
         });
         let mut member = Member {
@@ -233,9 +233,13 @@ impl Member {
         log.is_none_or(|log| log.admission.disk_identity().is_admitted())
     }
 
-    /// A member that is paused, unfit or about to stop votes, but does not campaign.
+    /// A member that is paused, unfit, about to stop or waiting for its database votes, but does not campaign.
     fn may_campaign(&self) -> bool {
-        !self.is_paused && self.is_fit && self.drain == Drain::NotStarted
+        let awaits_database = |it: &Replication| it.awaits_database(&self.cx);
+        !self.is_paused
+            && self.is_fit
+            && self.drain == Drain::NotStarted
+            && !self.replication().is_some_and(awaits_database)
     }
 
     fn replication(&self) -> Option<&Replication> {
@@ -273,6 +277,7 @@ impl Member {
                 self.serve_core()
                     || self.serve_driver()
                     || self.raise_term()
+                    || self.follow_database()
                     || self.serve_timer()
                     || self.serve_admission()
                     || self.serve_input(phase)
@@ -339,6 +344,21 @@ impl Member {
     fn raise_term(&mut self) -> bool {
         let log = self.log.as_ref();
         log.is_some_and(|log| log.replication.raise_term(&mut self.cx))
+    }
+
+    /// Pauses the core while the database is missing or being imported.
+    fn follow_database(&mut self) -> bool {
+        if !self.cx.uses_database() {
+            return false;
+        }
+        wait_for_database(&mut self.cx);
+        let event = match (self.may_campaign(), self.cx.state().paused()) {
+            (false, false) => Event::Pause,
+            (true, true) => Event::Resume,
+            _ => return false,
+        };
+        self.cx.step(event);
+        true
     }
 
     fn serve_timer(&mut self) -> bool {

@@ -1,0 +1,223 @@
+//! Runs the jobs on a state machine that is a [`Database`](crate::Database).
+//!
+//! These invariants hold:
+//!
+//! - Nobody learns of a batch before it is committed. A client's next query would otherwise miss its own write.
+//! - A snapshot is written only after a sync that covers it, because it lets the member delete entries and older snapshots.
+//! - Work that finds no space is rolled back, and waits in the [`Backlog`] together with all later work. If the member stopped instead,
+//!   members with equal disks would all fail on the same entry for ever.
+//! - A database that is missing applies nothing. The member gives it those entries again after an import.
+
+use std::collections::VecDeque;
+use std::io;
+
+use raft_core::LogPosition;
+
+use super::machine::{Machine, Outcomes};
+use super::{Applied, ApplyTask, Committed, Finished, Renew};
+use crate::files::disk_record::DiskRecord;
+use crate::files::is_full;
+use crate::files::snapshots::{Kind, Snapshot};
+use crate::image::empty_image;
+use crate::member::error::Failure;
+use crate::{ApplyError, Outcome, Replica, Storage, WriteImage};
+
+/// The work that waits for free space. The member limits the size of its entries, because they still count as not applied.
+#[derive(Default)]
+pub(super) struct Backlog {
+    import: Option<Snapshot>,
+    batches: VecDeque<Committed>,
+}
+
+impl Backlog {
+    pub(super) fn is_empty(&self) -> bool {
+        self.import.is_none() && self.batches.is_empty()
+    }
+
+    fn push(&mut self, batch: Committed) {
+        match self.batches.back_mut() {
+            Some(last) if batch.entries.is_empty() => {
+                last.through = last.through.max(batch.through);
+                last.members = batch.members.or(last.members.take());
+            }
+            _ => self.batches.push_back(batch),
+        }
+    }
+}
+
+fn size(batch: &Committed) -> usize {
+    batch.entries.iter().map(|(_, entry)| entry.len()).sum()
+}
+
+/// Whether an operation has found the space that it needs.
+fn has_fitted(result: io::Result<()>) -> Result<bool, Failure> {
+    match result {
+        Ok(()) => Ok(true),
+        Err(error) if is_full(&error) => Ok(false),
+        Err(error) => Err(Failure::State(error)),
+    }
+}
+
+impl<S: Storage> Machine<S> {
+    pub(super) fn carry_out_on_database(
+        &mut self,
+        task: ApplyTask,
+        outcomes: &mut Outcomes<S::Answer>,
+    ) -> Result<Finished, Failure> {
+        let (was_blocked, alarm) = (!self.backlog.is_empty(), self.alarm());
+        let (mut bytes, mut is_awaited, mut may_retry) = (0, was_blocked, true);
+        match task {
+            ApplyTask::TakeImage => return self.take_snapshot(Kind::Export),
+            ApplyTask::Checkpoint => return self.take_snapshot(Kind::Checkpoint),
+            ApplyTask::Save if self.stop_signal.is_raised() => {
+                has_fitted(self.replica.sync())?;
+                return Ok(Finished::Nothing);
+            }
+            ApplyTask::Save => {}
+            ApplyTask::Entries(batch) => {
+                is_awaited |= batch.is_awaited;
+                may_retry = !was_blocked;
+                self.backlog.push(batch);
+            }
+            ApplyTask::Load(snapshot) => {
+                is_awaited = true;
+                // The snapshot includes them.
+                bytes = self.backlog.batches.drain(..).map(|it| size(&it)).sum();
+                self.backlog.import = Some(snapshot);
+            }
+        }
+        if may_retry {
+            bytes += self.work_off_backlog(outcomes)?;
+        }
+        let progress = self.progress();
+        let is_alarm_earlier = progress
+            .alarm
+            .is_some_and(|new| alarm.is_none_or(|old| new < old));
+        Ok(Finished::Applied(Applied {
+            bytes,
+            is_awaited: is_awaited || is_alarm_earlier || !self.backlog.is_empty(),
+            ..progress
+        }))
+    }
+
+    /// Returns the size of the entries that it has finished.
+    fn work_off_backlog(&mut self, outcomes: &mut Outcomes<S::Answer>) -> Result<usize, Failure> {
+        if let Some(snapshot) = self.backlog.import.take() {
+            if !has_fitted(self.import(&snapshot))? {
+                self.backlog.import = Some(snapshot);
+                return Ok(0);
+            }
+            outcomes.is_reloaded = true;
+        }
+        let mut bytes = 0;
+        while let Some(batch) = self.backlog.batches.pop_front() {
+            if self.replica.has_contents() && !self.apply_batch(&batch, &mut outcomes.list)? {
+                self.backlog.batches.push_front(batch);
+                break;
+            }
+            bytes += size(&batch);
+        }
+        Ok(bytes)
+    }
+
+    /// Whether the database has all entries up to this one.
+    pub(crate) fn contains(&self, position: LogPosition) -> bool {
+        self.replica.has_contents() && self.replica.position().index >= position.index
+    }
+
+    fn import(&mut self, snapshot: &Snapshot) -> io::Result<()> {
+        if !self.contains(snapshot.position) {
+            if snapshot.kind == Kind::Checkpoint {
+                // It has no data, so the database stays missing.
+                return Ok(());
+            }
+            let image = self.snapshots.image(snapshot.position);
+            self.replica
+                .import(image.map_err(io::Error::other)?, snapshot.position)?;
+        }
+        self.replica.sync()?;
+        self.continue_after(snapshot);
+        Ok(())
+    }
+
+    /// Returns false if the batch has found no space, and was rolled back.
+    fn apply_batch(
+        &mut self,
+        batch: &Committed,
+        outcomes: &mut Vec<Outcome<S::Answer>>,
+    ) -> Result<bool, Failure> {
+        let (mut uncommitted, mut through) = (Vec::new(), batch.through);
+        let mut result = Ok(());
+        for (position, entry) in &batch.entries {
+            match self.replica.apply(*position, entry) {
+                Ok(applied) => uncommitted.extend(applied),
+                Err(ApplyError::Database { kind, reason }) => {
+                    result = Err(io::Error::new(kind, reason));
+                    break;
+                }
+                Err(error) => {
+                    // The batch stays open, so its connection shows changes that are not committed.
+                    self.is_intact = false;
+                    return Err(self.refuse(error));
+                }
+            }
+            if self.stop_signal.is_raised() {
+                through = *position;
+                break;
+            }
+        }
+        if result.is_ok() && (self.replica.has_unsaved_commands() || !self.contains(through)) {
+            result = self.replica.commit(through);
+        }
+        if result.is_err() {
+            let rolled_back = self.replica.roll_back();
+            self.is_intact = rolled_back.is_ok();
+            has_fitted(result)?;
+            return rolled_back.map(|()| false).map_err(Failure::State);
+        }
+        uncommitted.iter().for_each(|outcome| self.report(outcome));
+        outcomes.append(&mut uncommitted);
+        self.through = self.through.max(through.index);
+        if let Some(members) = &batch.members {
+            self.members = members.iter().collect();
+        }
+        Ok(true)
+    }
+
+    /// A lack of space fails only this snapshot.
+    fn take_snapshot(&mut self, kind: Kind) -> Result<Finished, Failure> {
+        let is_current = self.backlog.is_empty() && self.replica.has_contents();
+        let image = match is_current && has_fitted(self.replica.sync())? {
+            false => Err(io::ErrorKind::StorageFull.into()),
+            true if kind == Kind::Checkpoint => {
+                return Ok(Finished::ImageTaken(empty_image(), |_| Ok(())));
+            }
+            true => self.replica.image(),
+        };
+        let image: WriteImage = match image {
+            Ok(image) => image,
+            Err(error) if is_full(&error) => Box::new(|_| Err(error)),
+            Err(error) => return Err(Failure::State(error)),
+        };
+        Ok(Finished::ImageTaken(image, |image| {
+            Replica::<S>::check_image(image)
+        }))
+    }
+
+    /// Writes the disk id into the database of an initial member, which has just called [`bind`](Self::bind).
+    pub(super) fn store_disk_id(&mut self, record: DiskRecord) -> Result<Finished, Failure> {
+        self.backlog = Backlog::default();
+        if record.awaits_state {
+            return Ok(Finished::Renewed);
+        }
+        if !self.replica.has_contents() {
+            let error = "the database was lost during the bootstrap: restore its initial state, and start the node again";
+            return Err(Failure::State(io::Error::other(error)));
+        }
+        if has_fitted(self.replica.save().map(drop))? {
+            return Ok(Finished::Renewed);
+        }
+        self.replica.roll_back().map_err(Failure::State)?;
+        Ok(Finished::NoSpaceToRenew(Renew::Bind(record)))
+    }
+}

@@ -1,0 +1,94 @@
+//! Finds an export for a member whose database is missing.
+//!
+//! Such a member still has its log, so it votes and stores entries as before. It cannot lead, but it may have the longest log and thereby
+//! keep all others from being elected. So it asks every member in turn, not only the leader:
+//!
+//! 1. It sends `NeedExport` in each election timeout. A peer that can help responds with `ExportPending`, and later with `HaveExport`.
+//! 2. It accepts an export whose last entry is in its log, and [downloads](super::receive) it.
+//! 3. It imports the export, and applies the later entries from its log.
+//!
+//! If it lags so far that it needs the leader's snapshot anyway, that ends the search too.
+
+use raft_core::{LogPosition, NodeId};
+
+use crate::member::context::{Context, DatabaseState};
+use crate::member::replication::frames::Note;
+use crate::member::replication::links::Links;
+
+/// After this many requests without a response, the next peer is asked.
+const MAX_UNANSWERED: u32 = 3;
+/// A peer that responds gets this many election timeouts for its export. That doubles each time, because the database may be large.
+const FIRST_PATIENCE: u32 = 8;
+const MAX_DOUBLINGS: u32 = 12;
+
+#[derive(Default)]
+pub(crate) struct ExportSearch {
+    peer: Option<NodeId>,
+    /// The requests to that peer, and those since its latest response.
+    requests: u32,
+    unanswered: u32,
+    doublings: u32,
+    /// How many peers in a row have not responded.
+    silent_peers: usize,
+}
+
+/// Whether the log has this entry.
+pub(super) fn holds(cx: &Context, position: LogPosition) -> bool {
+    let log = cx.state().log();
+    log.and_then(|log| log.term_at(position.index)) == Some(position.term)
+}
+
+/// Whether an export lets a member with a missing database continue with its log.
+pub(super) fn restores_database(cx: &Context, export: LogPosition) -> bool {
+    matches!(cx.database, DatabaseState::Missing { needs } if export.index >= needs.index)
+        && holds(cx, export)
+}
+
+impl ExportSearch {
+    /// Call this in each election timeout without a download.
+    pub(super) fn ask(&mut self, cx: &mut Context, links: &mut Links, at_least: LogPosition) {
+        let is_silent = self.unanswered >= MAX_UNANSWERED;
+        let is_slow = self.requests >= FIRST_PATIENCE << self.doublings;
+        if self.peer.is_none() || is_silent || is_slow {
+            // Earlier releases send no history in their handshakes, and do not know the request.
+            let can_export = |id: &NodeId| {
+                let handshake = cx.handshakes.get(id);
+                handshake.is_some_and(|(it, _)| it.history.is_some())
+            };
+            let peers = || cx.state().membership().peers_of(cx.id).filter(can_export);
+            let next = peers().filter(|id| Some(*id) > self.peer).min();
+            *self = ExportSearch {
+                peer: next.or_else(|| peers().min()),
+                requests: 0,
+                unanswered: 0,
+                doublings: MAX_DOUBLINGS.min(self.doublings + u32::from(is_slow)),
+                silent_peers: self.silent_peers.saturating_add(is_silent.into()),
+            };
+        }
+        if let Some(peer) = self.peer {
+            self.requests += 1;
+            self.unanswered += 1;
+            links.send_note(cx, peer, Note::NeedExport { at_least });
+        }
+    }
+
+    pub(crate) fn responded(&mut self, from: NodeId) {
+        if self.peer == Some(from) {
+            self.unanswered = 0;
+            self.silent_peers = 0;
+        }
+    }
+
+    /// What the member waits for, for the operator.
+    pub(crate) fn status(&self, cx: &Context) -> Option<String> {
+        let peers = cx.state().membership().peers_of(cx.id).count();
+        let text = match self.peer.is_some() && self.silent_peers < peers {
+            true => "the database is missing, and this node is fetching a copy from another member",
+            false => {
+                "the database is missing, and no reachable member offers a copy: start a member that has one and free space for its \
+                 export, put the database back, or restore a backup"
+            }
+        };
+        cx.database.is_missing().then(|| text.to_owned())
+    }
+}

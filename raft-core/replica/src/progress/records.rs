@@ -1,0 +1,163 @@
+//! The progress as a [`Database`](crate::Database) stores it. It is written with every batch, so each session has a record of its own,
+//! and a commit writes only those that have changed.
+//!
+//! The record [`HEAD`] is a [`Progress`] without sessions. It has them only if a [`Storage`](crate::Storage) implementation saved it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use raft_core::{LogIndex, LogPosition};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::{Progress, SessionState};
+use crate::outcome::SessionId;
+use crate::{StateMachine, value};
+
+/// The other keys are session ids. Those are log indexes, which begin at 1.
+const HEAD: u64 = 0;
+
+/// Serializes a value, and verifies that the next start can read it.
+fn record<T: Serialize + DeserializeOwned>(value: &T) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    value::write(&mut bytes, value)?;
+    value::read::<T>(&*bytes).map_err(value::not_read_back)?;
+    Ok(bytes)
+}
+
+impl<A: Clone + Serialize + DeserializeOwned> SessionState<A> {
+    /// A result that cannot be serialized must not prevent the commit. Its command is recorded as having run.
+    fn to_record(&self) -> io::Result<Vec<u8>> {
+        record(self).or_else(|_| {
+            let mut session = self.clone();
+            for (number, answer) in self.answers.iter() {
+                if record(answer).is_err() {
+                    session.answers.remove(number);
+                    session.lost.insert(number);
+                }
+            }
+            record(&session).or_else(|_| {
+                // Only the session around it has made a result too deep.
+                session.lost.extend(self.answers.iter().map(|it| it.0));
+                session.answers.remove_below(u64::MAX);
+                record(&session)
+            })
+        })
+    }
+}
+
+impl<A: Clone + Serialize + DeserializeOwned> Progress<A> {
+    /// `None` if there are no records.
+    pub(crate) fn from_records<S: StateMachine>(
+        mut records: BTreeMap<u64, Vec<u8>>,
+    ) -> io::Result<Option<Self>> {
+        let Some(head) = records.remove(&HEAD) else {
+            let error = "the database has lost a part of its progress: move it away, and the node rebuilds it";
+            return match records.is_empty() {
+                true => Ok(None),
+                false => Err(io::Error::new(io::ErrorKind::InvalidData, error)),
+            };
+        };
+        let mut progress = Self::read::<S>(&*head)?;
+        progress.track_all_sessions();
+        for (key, session) in records {
+            let id = SessionId(LogIndex(key));
+            progress.sessions.insert(id, value::read(&*session)?);
+        }
+        Ok(Some(progress))
+    }
+
+    /// Counts the present sessions as changed, and keeps track of further changes.
+    pub(crate) fn track_all_sessions(&mut self) {
+        self.changed = Some(self.sessions.keys().copied().collect());
+    }
+
+    /// The head, and the records of the changed sessions.
+    pub(crate) fn changed_records(
+        &self,
+        through: LogPosition,
+        disk: Option<u64>,
+    ) -> io::Result<BTreeMap<u64, Option<Vec<u8>>>> {
+        let head = Progress::<A> {
+            known: self.known.clone(),
+            sessions: BTreeMap::new(),
+            changed: None,
+            through: Some(through),
+            disk,
+            ..*self
+        };
+        let mut records = BTreeMap::from([(HEAD, Some(record(&head)?))]);
+        for id in self.changed.iter().flatten() {
+            let session = self.sessions.get(id).map(SessionState::to_record);
+            records.insert(id.0.0, session.transpose()?);
+        }
+        Ok(records)
+    }
+
+    pub(crate) fn records_stored(&mut self) {
+        self.changed = Some(BTreeSet::new());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::files::tests::Text;
+
+    /// It can be written, but not read.
+    #[derive(Clone, Debug, PartialEq, Serialize, serde::Deserialize)]
+    enum Answer {
+        Fine,
+        #[serde(skip_deserializing)]
+        Unreadable,
+    }
+
+    fn open_session(progress: &mut Progress<Answer>, index: u64) -> SessionId {
+        progress.applied.index = LogIndex(index);
+        progress.open_session(index, None);
+        SessionId(LogIndex(index))
+    }
+
+    fn commit(progress: &mut Progress<Answer>) -> BTreeMap<u64, Option<Vec<u8>>> {
+        let records = progress.changed_records(progress.applied, None).unwrap();
+        progress.records_stored();
+        records
+    }
+
+    #[test]
+    fn a_commit_writes_only_the_sessions_that_have_changed() {
+        let mut progress = Progress::new();
+        progress.track_all_sessions();
+        let sessions = [1, 2, 3].map(|index| open_session(&mut progress, index));
+        assert!(commit(&mut progress).into_keys().eq(0..=3));
+        progress.advance(Duration::from_secs(3_000));
+        progress.touch_session(sessions[1], 0);
+        assert!(commit(&mut progress).into_keys().eq([0, 2]));
+        progress.advance(Duration::from_secs(4_000));
+        let deleted = commit(&mut progress)
+            .into_iter()
+            .filter(|it| it.1.is_none());
+        assert!(deleted.map(|it| it.0).eq([1, 3]));
+    }
+
+    #[test]
+    fn an_unreadable_result_is_stored_as_lost_and_prevents_an_image_until_it_is_released() {
+        let mut progress = Progress::new();
+        progress.track_all_sessions();
+        let id = open_session(&mut progress, 1);
+        let answers = &mut progress.touch_session(id, 0).unwrap().answers;
+        answers.insert(1, Answer::Unreadable);
+        answers.insert(2, Answer::Fine);
+        let records = commit(&mut progress).into_iter();
+        let records = records.map(|(key, it)| (key, it.unwrap())).collect();
+        let read = Progress::<Answer>::from_records::<Text>(records);
+        let mut read = read.unwrap().unwrap();
+        assert!(read.sessions[&id].lost.iter().eq(&[1]));
+        assert!(read.sessions[&id].answers.iter().eq([(2, &Answer::Fine)]));
+        assert!(read.write().is_err());
+        read.touch_session(id, 2);
+        assert!(read.write().is_ok());
+    }
+}
