@@ -1,5 +1,7 @@
 //! Tests a user's state machine under faults. See [`check`].
 
+mod database;
+
 use core::fmt;
 use core::ops::Range;
 use core::time::Duration;
@@ -16,6 +18,7 @@ use crate::random::{Chance, Random, Stream};
 use crate::time::Time;
 use crate::timeline::{Recorder, Recording};
 use crate::world::Observer;
+pub use database::check_database;
 
 /// The time between two commands.
 const COMMAND_INTERVAL: Duration = Duration::from_millis(75);

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use raft_replica::files::{Dir, File};
 
 use super::content::Content;
+use super::database::Stored;
 use crate::random::Random;
 
 /// The simulated disk of a member. Clones refer to the same disk.
@@ -40,6 +41,7 @@ struct Volume {
     /// The process is dead from this call on, so later calls have no effect.
     fatal_call: Option<u64>,
     has_injected_error: bool,
+    database: Stored,
     random: Random,
 }
 
@@ -203,6 +205,7 @@ impl SimDir {
             failing_call: None,
             fatal_call: None,
             has_injected_error: false,
+            database: Stored::default(),
             random,
         })))
     }
@@ -223,6 +226,17 @@ impl SimDir {
 
     fn volume(&self) -> MutexGuard<'_, Volume> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The contents of the [simulated database](super::database) on this disk.
+    pub(super) fn with_database<T>(&self, work: impl FnOnce(&mut Stored) -> T) -> T {
+        work(&mut self.volume().database)
+    }
+
+    /// The space that is really free, if the capacity is a quota.
+    pub(super) fn free_in_quota(&self) -> Option<u64> {
+        let volume = self.volume();
+        volume.is_capacity_hidden.then(|| volume.free())
     }
 
     fn handle(&self, number: u64) -> Box<dyn File> {
@@ -347,6 +361,9 @@ impl SimDir {
             content.users = content.users + count(&names) - count(&volume.names);
             content.cut_power((!loses_all).then_some(&mut volume.random));
         }
+        volume
+            .database
+            .cut_power((!loses_all).then_some(&mut volume.random));
         volume.stable_names = names.clone();
         volume.names = names;
         volume.sweep();

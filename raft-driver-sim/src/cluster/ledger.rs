@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use super::members::{Cluster, hash};
 use super::setup::Setup;
-use crate::world::Observer;
 
 /// A map of values, with a count and a hash of all applied commands.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,21 +60,18 @@ impl Ledger {
     ///
     /// The setup is invalid.
     pub fn cluster(setup: &Setup, seed: u64) -> Result<Cluster<'static, Ledger>, ConfigError> {
-        Ledger::observed(setup, seed, None)
-    }
-
-    pub(super) fn observed<'a>(
-        setup: &Setup,
-        seed: u64,
-        observer: Option<&'a mut dyn Observer>,
-    ) -> Result<Cluster<'a, Ledger>, ConfigError> {
-        let mut cluster = Cluster::new(setup, seed, |_| Ledger::default(), observer)?;
+        let mut cluster = Cluster::new(setup, seed, |_| Ledger::default(), None)?;
         cluster.compare_by(|replica| Ok(replica.state().digest()));
         Ok(cluster)
     }
 
     pub(super) fn digest(&self) -> u64 {
         self.chain ^ self.bytes() as u64
+    }
+
+    /// Makes this ledger differ from all that commands can produce.
+    pub(super) fn tamper(&mut self) {
+        self.chain = hash(&self.chain);
     }
 
     /// How many commands have been applied.

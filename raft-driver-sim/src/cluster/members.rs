@@ -11,6 +11,7 @@ use raft_replica::member::{
 };
 use raft_replica::{CommandError, Outcome, Refusal, Replica, Storage, Ticket};
 
+use super::dir::SimDir;
 use super::failure::{Failure, Promise};
 use super::host::{LANES, LaneItem};
 use super::hosts::{Hosts, Process};
@@ -18,6 +19,8 @@ use super::setup::Setup;
 use crate::time::Time;
 use crate::world::Observer;
 
+/// Creates the state machine for a machine, given its node id and its disk.
+type Open<'a, S> = Box<dyn FnMut(NodeId, NodeId, &SimDir) -> S + 'a>;
 type Digest<'a, S> = Box<dyn FnMut(&Replica<S>) -> Result<u64, String> + 'a>;
 
 /// A simulated cluster whose members run the state machine `S`. The [module documentation](super) has an example. Faults are injected with
@@ -29,7 +32,7 @@ pub struct Cluster<'a, S: Storage> {
     members: Vec<Option<Inline<S>>>,
     /// The files of each member's lanes.
     disks: Vec<Option<[Disk; LANES.len()]>>,
-    open: Box<dyn FnMut(NodeId) -> S + 'a>,
+    open: Open<'a, S>,
     digest: Digest<'a, S>,
     outcomes: Vec<Outcome<S::Answer>>,
     /// The lane of the job that the latest step has run.
@@ -79,14 +82,28 @@ impl<'a, S: Storage> Cluster<'a, S> {
     pub fn new(
         setup: &Setup,
         seed: u64,
-        open: impl FnMut(NodeId) -> S + 'a,
+        mut open: impl FnMut(NodeId) -> S + 'a,
+        observer: Option<&'a mut dyn Observer>,
+    ) -> Result<Self, ConfigError> {
+        Cluster::on_disks(
+            setup,
+            seed,
+            Box::new(move |node, _, _| open(node)),
+            observer,
+        )
+    }
+
+    pub(super) fn on_disks(
+        setup: &Setup,
+        seed: u64,
+        open: Open<'a, S>,
         observer: Option<&'a mut dyn Observer>,
     ) -> Result<Self, ConfigError> {
         let mut cluster = Cluster {
             hosts: Hosts::new(setup, seed, observer)?,
             members: (0..setup.nodes()).map(|_| None).collect(),
             disks: (0..setup.nodes()).map(|_| None).collect(),
-            open: Box::new(open),
+            open,
             digest: Box::new(|replica| Ok(hash(&image_of(replica)?))),
             outcomes: Vec::new(),
             last_lane: None,
@@ -118,7 +135,8 @@ impl<'a, S: Storage> Cluster<'a, S> {
         );
         let mut opened = None;
         let survives = self.hosts.survives(node, None, &mut || {
-            let (state, random) = ((self.open)(node), Box::new(random.clone()));
+            let state = (self.open)(node, settings.config.id(), &dir);
+            let random = Box::new(random.clone());
             opened = Some(Inline::open(
                 settings.clone(),
                 dir.clone(),

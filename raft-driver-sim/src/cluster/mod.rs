@@ -24,8 +24,10 @@
 //! ```
 
 mod agreement;
+mod any_ledger;
 mod applied;
 mod content;
+mod database;
 mod dir;
 mod failure;
 mod faults;

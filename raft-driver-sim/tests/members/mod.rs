@@ -5,6 +5,7 @@ mod dir;
 mod healing;
 mod helpers;
 mod limits;
+mod on_disk;
 mod outages;
 mod quotas;
 mod readiness;

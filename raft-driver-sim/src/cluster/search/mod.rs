@@ -24,7 +24,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use raft_replica::Storage;
 
-use super::{Cluster, Failure, Ledger, Write};
+use super::any_ledger::AnyLedger;
+use super::{Cluster, Failure, SimDir, Write};
 use crate::CheckFailure;
 use crate::random::{Random, Stream};
 use crate::timeline::Recorder;
@@ -65,7 +66,9 @@ pub fn check_every_fault<S: Storage + Clone>(
     initial: S,
     command: impl Fn(&mut Random) -> S::Command,
 ) -> Result<(), CheckFailure> {
-    Search::all().try_for_each(|search| search.run_with(initial.clone(), &command).map(drop))
+    Search::all()
+        .filter(|it| !it.scenario.has_database)
+        .try_for_each(|search| search.run_with(initial.clone(), &command).map(drop))
 }
 
 /// The search of one scenario. By default each run has one fault, of any kind.
@@ -95,7 +98,7 @@ pub struct Coverage {
 
 /// A state machine under test.
 struct Subject<'a, S: Storage> {
-    initial: &'a dyn Fn() -> S,
+    initial: &'a dyn Fn(&SimDir) -> S,
     commands: Commands<'a, S>,
     /// Compares states more quickly than by their images.
     digest: Option<fn(&S) -> u64>,
@@ -179,7 +182,7 @@ impl Search {
         Ok(Search { plan, ..self }.faults(0))
     }
 
-    /// Searches with a [`Ledger`] as the state machine.
+    /// Searches with a [`Ledger`](super::Ledger) as the state machine. The `database-` scenarios keep it in a simulated database.
     ///
     /// # Errors
     ///
@@ -191,9 +194,9 @@ impl Search {
             write
         };
         self.search(&Subject {
-            initial: &Ledger::default,
+            initial: &|dir| AnyLedger::open(dir, self.scenario.has_database),
             commands: &command,
-            digest: Some(Ledger::digest),
+            digest: Some(|it| it.ledger().digest()),
         })
     }
 
@@ -209,7 +212,7 @@ impl Search {
     ) -> Result<Coverage, CheckFailure> {
         let random = |number| Random::new(super::hash(&(self.seed, number)), Stream::Script);
         self.search(&Subject {
-            initial: &|| initial.clone(),
+            initial: &|_| initial.clone(),
             commands: &|number, _| command(&mut random(number)),
             digest: None,
         })
@@ -257,7 +260,8 @@ impl Search {
         observer: Option<&'a mut dyn Observer>,
     ) -> Run<'a, S> {
         let (setup, initial) = (self.scenario.setup(), subject.initial);
-        let mut cluster = Cluster::new(&setup, self.seed, move |_| initial(), observer)
+        let open = Box::new(move |_, _, dir: &SimDir| initial(dir));
+        let mut cluster = Cluster::on_disks(&setup, self.seed, open, observer)
             .expect("every scenario has a valid setup");
         if let Some(digest) = subject.digest {
             cluster.compare_by(move |replica| Ok(digest(replica.state())));

@@ -5,13 +5,14 @@
 use core::time::Duration;
 
 use raft_core::NodeId;
+use raft_replica::member::Lane;
 
 use super::fault::Nodes;
-use super::outages::Outage::{self, Down, Full, Paused, SlowDisks, Split};
+use super::outages::Outage::{self, Down, Full, Paused, SlowDisks, Split, Stalled};
 use crate::cluster::Setup;
 use Step::{
-    Add, Begin, Burst, Compact, CopyDirectory, End, Lead, Recover, Remove, RestoreCopy, Settle,
-    Shrink, Stop, Submit, Wait, Wipe, Write,
+    Add, Begin, Burst, Compact, CopyDirectory, DeleteDatabase, End, Lead, Recover, Remove,
+    RestoreCopy, Settle, Shrink, Stop, Submit, Wait, Wipe, Write,
 };
 
 /// The election timeout of all scenarios.
@@ -47,6 +48,8 @@ pub(super) enum Step {
     CopyDirectory(NodeId),
     /// Stops a node, and replaces its data directory with that copy.
     RestoreCopy(NodeId),
+    /// Restarts a node without its database, as soon as the cluster can survive that.
+    DeleteDatabase(NodeId),
     /// Limits the disk of a node to this many bytes, until the scenario ends.
     Shrink(NodeId, u64),
     /// Cuts the power of all nodes, recovers the one with the longest log, and gives the others empty disks.
@@ -70,6 +73,7 @@ pub(super) struct Scenario {
     pub(super) nodes: (usize, usize),
     /// How many bytes of entries cause a snapshot.
     log_limit: u64,
+    pub(super) has_database: bool,
     /// Faults are injected during `steps` only, but may last through `after`.
     pub(super) before: &'static [Step],
     pub(super) steps: &'static [Step],
@@ -95,9 +99,17 @@ const RUNNING: Scenario = Scenario {
     name: "",
     nodes: (3, 0),
     log_limit: 8_000,
+    has_database: false,
     before: &[Lead(A), Write(A, SMALL), Write(B, SMALL)],
     steps: &[],
     after: &[],
+};
+
+/// The same with databases, and with a log that is compacted often.
+const ON_DATABASES: Scenario = Scenario {
+    log_limit: SHORT_LOG,
+    has_database: true,
+    ..RUNNING
 };
 
 pub(super) const SCENARIOS: &[Scenario] = &[
@@ -142,6 +154,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         before: &[Lead(A), Write(A, SMALL)],
         steps: &[Add(D), Remove(C)],
         after: &[Compact(LARGE)],
+        ..RUNNING
     },
     Scenario {
         name: "healing",
@@ -227,6 +240,52 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "recovery",
         steps: &[Write(A, SMALL), Recover, Write(A, SMALL), Settle],
         ..RUNNING
+    },
+    Scenario {
+        name: "database-bootstrap",
+        before: &[],
+        steps: &[Write(A, LARGE), Settle],
+        ..ON_DATABASES
+    },
+    Scenario {
+        name: "database-export",
+        before: &[Lead(A), Write(A, SMALL), Begin(Down(C)), Compact(LARGE)],
+        steps: &[End(Down(C)), Write(A, LARGE), Settle],
+        ..ON_DATABASES
+    },
+    // Only the node without a database has the last write, so nobody can lead until it has an export from a follower.
+    Scenario {
+        name: "database-lost",
+        before: &[
+            Lead(A),
+            Compact(LARGE),
+            Settle,
+            Begin(Down(C)),
+            Write(A, SMALL),
+            Begin(Down(A)),
+        ],
+        steps: &[DeleteDatabase(B), End(Down(C)), Wait(8), Write(C, SMALL)],
+        ..ON_DATABASES
+    },
+    Scenario {
+        name: "database-full",
+        has_database: true,
+        steps: &[
+            Begin(Stalled(B, Lane::Apply)),
+            Write(A, LARGE),
+            Begin(Full(B)),
+            End(Stalled(B, Lane::Apply)),
+            Write(A, SMALL),
+            Wait(1),
+            End(Full(B)),
+            Settle,
+        ],
+        ..RUNNING
+    },
+    Scenario {
+        name: "database-recovery",
+        steps: &[Write(A, LARGE), Recover, Write(A, SMALL), Settle],
+        ..ON_DATABASES
     },
 ];
 

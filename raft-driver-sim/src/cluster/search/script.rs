@@ -13,6 +13,7 @@ use raft_replica::member::{self, Admin, MemberChange, OpenError, Reply, Token, W
 use super::outages::{Outage, Until};
 use super::run::{Run, TICK};
 use super::scenarios::{Step, T};
+use crate::cluster::database::Stored;
 use crate::cluster::{Crash, Failure, Promise, address};
 use crate::random::{Random, Stream};
 use crate::time::Time;
@@ -67,7 +68,7 @@ impl Step {
         match self {
             Step::Lead(_) => Promise::Elects,
             Step::Add(_) | Step::Remove(_) => Promise::ChangesMembers,
-            Step::Wipe(_) => Promise::Heals,
+            Step::Wipe(_) | Step::DeleteDatabase(_) => Promise::Heals,
             Step::Settle => Promise::CatchesUp,
             Step::Stop(_) => Promise::Runs,
             _ => Promise::Answers,
@@ -100,10 +101,11 @@ impl<S: Storage> Run<'_, S> {
                 return Ok(Some("the wait is not over".to_owned()));
             }
             Step::Wait(_) => {}
-            Step::Wipe(node) if !self.may_wipe(node) => {
+            Step::Wipe(node) | Step::DeleteDatabase(node) if !self.may_wipe(node) => {
                 return Ok(Some(format!("nodes {:?} have not healed", self.wiped)));
             }
             Step::Wipe(node) => self.wipe(node),
+            Step::DeleteDatabase(node) => self.delete_database(node),
             Step::CopyDirectory(node) => self.copy = Some(self.cluster.disk(node).copy()),
             Step::RestoreCopy(node) => self.restore_copy(node),
             Step::Submit(node, bytes) => {
@@ -132,6 +134,14 @@ impl<S: Storage> Run<'_, S> {
 
     fn begin(&mut self, outage: Outage) {
         self.outages.begin(&mut self.cluster, outage, Until::Step);
+    }
+
+    fn delete_database(&mut self, node: NodeId) {
+        self.cluster.crash(node, Crash::Kill);
+        self.cluster
+            .disk(node)
+            .with_database(|it| *it = Stored::deleted());
+        self.wiped.insert(node);
     }
 
     fn restore_copy(&mut self, node: NodeId) {

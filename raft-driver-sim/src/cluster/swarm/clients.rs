@@ -11,7 +11,8 @@ use raft_replica::{CommandError, Outcome, Ticket};
 
 use super::plan::MAX_PENDING_COMMANDS;
 use super::stops::Stop;
-use crate::cluster::{Cluster, Failure, Ledger, Promise, Receipt, Write};
+use crate::cluster::any_ledger::AnyLedger;
+use crate::cluster::{Cluster, Failure, Promise, Receipt, Write};
 
 #[derive(Default)]
 pub(super) struct Clients {
@@ -47,7 +48,7 @@ struct Command {
 type Broken = (Promise, String);
 
 impl Clients {
-    fn client(&mut self, cluster: &Cluster<'_, Ledger>, node: NodeId) -> &mut Client {
+    fn client(&mut self, cluster: &Cluster<'_, AnyLedger>, node: NodeId) -> &mut Client {
         let (client, starts) = (
             self.by_node.entry(node).or_default(),
             cluster.counts(node).starts,
@@ -64,19 +65,19 @@ impl Clients {
     /// The request to stop the node's current process, if there was one.
     pub(super) fn stop(
         &mut self,
-        cluster: &Cluster<'_, Ledger>,
+        cluster: &Cluster<'_, AnyLedger>,
         node: NodeId,
     ) -> &mut Option<Stop> {
         &mut self.client(cluster, node).stop
     }
 
-    pub(super) fn is_idle(&mut self, cluster: &Cluster<'_, Ledger>, node: NodeId) -> bool {
+    pub(super) fn is_idle(&mut self, cluster: &Cluster<'_, AnyLedger>, node: NodeId) -> bool {
         self.client(cluster, node).commands.is_empty()
     }
 
     pub(super) fn write(
         &mut self,
-        cluster: &mut Cluster<'_, Ledger>,
+        cluster: &mut Cluster<'_, AnyLedger>,
         node: NodeId,
         mut write: Write,
     ) {
@@ -94,7 +95,7 @@ impl Clients {
         }
     }
 
-    pub(super) fn read(&mut self, cluster: &mut Cluster<'_, Ledger>, node: NodeId) {
+    pub(super) fn read(&mut self, cluster: &mut Cluster<'_, AnyLedger>, node: NodeId) {
         let (count, token) = (self.count, cluster.begin_read(node));
         self.client(cluster, node)
             .reads
@@ -109,7 +110,7 @@ impl Clients {
     /// Makes the clients of a member stop waiting for their commands.
     pub(super) fn abandon(
         &mut self,
-        cluster: &mut Cluster<'_, Ledger>,
+        cluster: &mut Cluster<'_, AnyLedger>,
         node: NodeId,
     ) -> Result<(), Failure> {
         for (ticket, id) in std::mem::take(&mut self.client(cluster, node).commands) {
@@ -124,7 +125,7 @@ impl Clients {
     /// Checks what a member has applied and returned in its turn.
     pub(super) fn observe(
         &mut self,
-        cluster: &mut Cluster<'_, Ledger>,
+        cluster: &mut Cluster<'_, AnyLedger>,
         node: NodeId,
     ) -> Result<(), Broken> {
         for outcome in cluster.outcomes() {
@@ -142,7 +143,7 @@ impl Clients {
             && let Some(result) = cluster.member(node).and_then(|it| it.read(token))
         {
             self.client(cluster, node).reads.pop_front();
-            let Ok(count) = result.map(Ledger::count) else {
+            let Ok(count) = result.map(|it| it.ledger().count()) else {
                 continue;
             };
             if count < began_after {
@@ -160,7 +161,7 @@ impl Clients {
     /// Only a caller that stops reports an unknown outcome with a ticket. That is right if the node was removed.
     fn check_stop(
         &mut self,
-        cluster: &Cluster<'_, Ledger>,
+        cluster: &Cluster<'_, AnyLedger>,
         node: NodeId,
         id: u64,
         result: &Result<Receipt, CommandError>,

@@ -38,12 +38,14 @@ impl Run<'_> {
             let text = format!("node {node} cannot be recovered: {error}");
             return Err(self.cluster.broken(Promise::Runs, text));
         }
+        self.databases = Default::default();
         self.old_copies.discard();
         self.replace_others(&survivor);
         self.expect_first_response(node)
     }
 
-    /// The member with the longest log. `None` if a voter with an intact disk reports no position, because it has no state.
+    /// The member with the longest log. `None` if a voter with an intact disk reports no position, because it has no state, or if
+    /// that member may have no database.
     fn choose_survivor(&self) -> Option<Survivor> {
         let mut survivors = Vec::new();
         for node in self.operator.members() {
@@ -53,7 +55,8 @@ impl Run<'_> {
                 Err(_) => return None,
             }
         }
-        survivors.into_iter().max_by_key(|it| (it.last, it.id))
+        let longest = survivors.into_iter().max_by_key(|it| (it.last, it.id));
+        longest.filter(|it| !self.databases.lost.contains(&it.id))
     }
 
     /// Only a confirmed recovery changes the files.

@@ -12,7 +12,8 @@ use super::dice::Dice;
 use super::plan::{Disks, ENTRY_OVERHEAD};
 use super::run::{CRASHES, Run};
 use super::step::{
-    Check, Fault, File, Lasting, Load, Loss, Network, Slowness, Step, Syncs, Target, Transfer,
+    Check, DatabaseFault, Fault, File, Lasting, Load, Loss, Network, Slowness, Step, Syncs, Target,
+    Transfer,
 };
 use crate::cluster::Failure;
 use crate::cluster::host::LANES;
@@ -91,6 +92,9 @@ impl<'r, 'a> Draw<'r, 'a> {
             }
             if self.run.plan.heals() && self.dice.one_in(4) {
                 self.old_copy(other)?;
+            }
+            if self.run.plan.has_database(node) && self.dice.one_in(8) {
+                self.database_fault(node, other)?;
             }
             if self.dice.one_in(20) {
                 self.begin_change()?;
@@ -177,6 +181,19 @@ impl<'r, 'a> Draw<'r, 'a> {
             },
             fault,
         )
+    }
+
+    fn database_fault(&mut self, node: NodeId, other: NodeId) -> Result<(), Failure> {
+        let fault = self.dice.pick(&[
+            DatabaseFault::Copy,
+            DatabaseFault::Copy,
+            DatabaseFault::RestoreCopy,
+            DatabaseFault::RestoreCopy,
+            DatabaseFault::Delete,
+            DatabaseFault::Foreign(other),
+            DatabaseFault::WipeDirectory(other),
+        ]);
+        self.run.perform(Step::Database(node, fault))
     }
 
     /// Restores a copy if it can, or else takes one of this node. So some copies are only a moment old, and others many phases.

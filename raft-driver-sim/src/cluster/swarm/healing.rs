@@ -209,6 +209,9 @@ impl Run<'_> {
     /// A replacement disk that cannot hold the state never becomes a voter, so the operator deletes data. That needs a majority, which full
     /// disks and lost ones together may prevent. Then only larger disks help.
     fn make_space(&mut self, has_tried_deleting: bool) {
+        if has_tried_deleting {
+            self.make_space_for_exports();
+        }
         for node in self.operator.members() {
             let log = self
                 .cluster

@@ -6,7 +6,7 @@ use raft_core::NodeId;
 use raft_replica::member::Cause;
 
 use super::majority::MAX_SNAPSHOTS_PER_LEADER;
-use super::plan::{Disks, ENTRY_OVERHEAD};
+use super::plan::{Disks, ENTRY_OVERHEAD, State};
 use super::run::{Phase, Run};
 use super::step::{Check, Load};
 use crate::cluster::{Crash, Failure, Promise, Write};
@@ -27,11 +27,15 @@ impl Run<'_> {
         }
         if self.phase == Phase::Faults && self.plan.disks == Disks::TooSmall {
             // A member whose disk cannot hold the state counts as faulty, so the state shrinks before other faults begin.
+            if !self.databases.lost.is_empty() {
+                self.make_space_for_exports();
+            }
             self.repair_all();
             self.elect()?;
             self.delete_all()?;
             self.catch_up(QUIET_LOAD)?;
         }
+        self.expect_databases()?;
         self.repair_all();
         self.phase = Phase::Recovering;
         Ok(())
@@ -165,6 +169,9 @@ impl Run<'_> {
                 .member(node)
                 .and_then(|it| it.member().stats().log);
             let is_stuck = log.is_some_and(|log| !log.has_room) && it.plan.small_disk_on.is_some();
+            // Nor can one that lags while the leader's database is too large to be exported.
+            let is_stuck =
+                is_stuck || it.plan.disks == Disks::TooSmall && it.plan.state != State::InMemory;
             let node = it.leader().filter(|_| is_stuck).unwrap_or(node);
             (!it.has_responded(node, write))
                 .then(|| format!("node {node} has not completed {name}"))
@@ -294,7 +301,7 @@ impl Run<'_> {
                 .into_iter()
                 .filter_map(|id| it.cluster.member(id));
             members
-                .map(|it| it.machine().replica().state().bytes())
+                .map(|it| it.machine().replica().state().ledger().bytes())
                 .max()
         };
         let before = largest_state(self);

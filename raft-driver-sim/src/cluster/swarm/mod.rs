@@ -11,6 +11,7 @@
 //! ```
 
 mod clients;
+mod databases;
 mod dice;
 mod disaster;
 mod draw;
@@ -102,7 +103,7 @@ impl Swarm {
     }
 
     fn with_dice(seed: u64, mut dice: Dice) -> Self {
-        let (plan, steps) = (Plan::draw(&mut dice), Vec::new());
+        let (plan, steps) = (Plan::draw(&mut dice, seed), Vec::new());
         Swarm {
             script: Script { seed, plan, steps },
             dice: Some(dice),

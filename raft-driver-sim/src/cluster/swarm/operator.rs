@@ -4,7 +4,8 @@ use raft_core::NodeId;
 use raft_replica::member::{Admin, MemberChange, Reply, Start, Step, Token};
 
 use super::dice::Dice;
-use crate::cluster::{Cluster, Ledger, address};
+use crate::cluster::any_ledger::AnyLedger;
+use crate::cluster::{Cluster, address};
 
 pub(super) struct Operator {
     /// The voters before the pending change.
@@ -18,7 +19,7 @@ pub(super) struct Operator {
 }
 
 impl Operator {
-    pub(super) fn new(cluster: &Cluster<'_, Ledger>) -> Self {
+    pub(super) fn new(cluster: &Cluster<'_, AnyLedger>) -> Self {
         let (voters, spares) = cluster
             .node_ids()
             .take(cluster.setup.founders + cluster.setup.spares)
@@ -60,7 +61,7 @@ impl Operator {
         self.voters.contains(&node) && self.can_spare(faulty) && is_minority(faulty, &rest)
     }
 
-    pub(super) fn add(&mut self, cluster: &mut Cluster<'_, Ledger>, dice: &mut Dice) {
+    pub(super) fn add(&mut self, cluster: &mut Cluster<'_, AnyLedger>, dice: &mut Dice) {
         if let Some(id) = self.spares.pop() {
             self.change = Some(MemberChange::Add(id, address(id)));
             self.start(cluster, dice, id);
@@ -77,7 +78,7 @@ impl Operator {
     }
 
     /// Checks the latest reply, and retries the pending change at this node.
-    pub(super) fn ask(&mut self, cluster: &mut Cluster<'_, Ledger>, node: NodeId) {
+    pub(super) fn ask(&mut self, cluster: &mut Cluster<'_, AnyLedger>, node: NodeId) {
         if self.asked.and_then(|token| cluster.reply(token)) == Some(Reply::Step(Step::Done)) {
             self.voters = self.next_voters();
             self.finished += 1;
@@ -92,7 +93,12 @@ impl Operator {
     }
 
     /// Starts a node, often with a corrected list of peers.
-    pub(super) fn start(&self, cluster: &mut Cluster<'_, Ledger>, dice: &mut Dice, node: NodeId) {
+    pub(super) fn start(
+        &self,
+        cluster: &mut Cluster<'_, AnyLedger>,
+        dice: &mut Dice,
+        node: NodeId,
+    ) {
         if cluster.view(node).is_some() {
             return;
         }

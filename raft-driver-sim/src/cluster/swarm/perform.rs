@@ -7,7 +7,7 @@ use raft_replica::member::MemberChange;
 use super::plan::Disks;
 use super::run::{Phase, Run};
 use super::slow::MAX_SYNC_PERCENT;
-use super::step::{Check, Slowness, Step, Syncs, Target};
+use super::step::{Check, DatabaseFault, Slowness, Step, Syncs, Target};
 use super::syntax;
 use crate::cluster::Failure;
 
@@ -38,6 +38,7 @@ impl Run<'_> {
             Step::Loss(node, loss) => self.lose_disk(node, loss),
             Step::CopyDirectory(node) => self.copy_directory(node),
             Step::OldCopy(node, delay) => self.restore_copy(node, delay)?,
+            Step::Database(node, fault) => self.change_database(node, fault)?,
             Step::Upgrade(node) => self.upgrade(node),
             Step::KeepTwin(node) => self.remove_twin(node, true),
             Step::RiskMajority => self.risk_majority(),
@@ -74,6 +75,7 @@ impl Run<'_> {
                     && self.may_lose_disk(node)
                     && operator.change != Some(MemberChange::Remove(node))
             }
+            Step::Database(node, fault) => self.may_change_database(node, fault),
             Step::Upgrade(node) => {
                 self.machines().contains(&node) && self.cluster.host(node).drops_handshakes
             }
@@ -121,7 +123,8 @@ impl Run<'_> {
             Step::Network(fault) => fault,
             Step::Loss(_, fault) => fault,
             Step::Lasting(_, fault) => fault,
-            Step::OldCopy(..) | Step::Upgrade(_) | Step::Recover(_) => &step,
+            Step::Database(_, DatabaseFault::Copy) => return,
+            Step::Database(..) | Step::OldCopy(..) | Step::Upgrade(_) | Step::Recover(_) => &step,
             _ => return,
         };
         let mut kind = format!("{fault:?}");
@@ -136,6 +139,7 @@ fn is_disruptive(step: Step) -> bool {
         step,
         Step::Wait(_)
             | Step::CopyDirectory(_)
+            | Step::Database(_, DatabaseFault::Copy)
             | Step::AddMember
             | Step::RemoveMember(_)
             | Step::RequestChange(_)

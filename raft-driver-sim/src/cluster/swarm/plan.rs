@@ -26,6 +26,7 @@ pub(super) struct Plan {
     /// Machines for new members. Without any, the membership never changes.
     pub(super) spares: usize,
     pub(super) healing: Healing,
+    pub(super) state: State,
     pub(super) disks: Disks,
     /// The only node that has such a disk, if the others have ample ones.
     pub(super) small_disk_on: Option<u64>,
@@ -64,6 +65,16 @@ pub(super) enum Healing {
     AfterUpgrade,
 }
 
+/// Where the members keep their ledgers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum State {
+    InMemory,
+    Database,
+    /// Only the nodes with even ids have a database.
+    Mixed,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Disks {
@@ -80,6 +91,7 @@ impl Default for Plan {
             initial_members: 3,
             spares: 0,
             healing: Healing::Off,
+            state: State::InMemory,
             disks: Disks::Ample,
             small_disk_on: None,
             has_quota: false,
@@ -104,8 +116,9 @@ impl Default for Plan {
 }
 
 impl Plan {
-    /// Draws each feature independently of the others. Only the sizes depend on the disks, which must be able to fill up.
-    pub(super) fn draw(dice: &mut Dice) -> Plan {
+    /// Draws each feature independently of the others. Only the sizes depend on the disks, which must be able to fill up. The
+    /// seed itself decides about databases, so that a campaign can select them.
+    pub(super) fn draw(dice: &mut Dice, seed: u64) -> Plan {
         use Disks::{Ample, Small, TooSmall};
         use Healing::{AfterUpgrade, FromBootstrap};
 
@@ -115,6 +128,11 @@ impl Plan {
             initial_members: dice.pick(&[1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5]),
             spares: dice.pick(&[4, 0]),
             healing: dice.pick(&[healing, Healing::Off, Healing::Off]),
+            state: match seed % 16 {
+                3 | 7 | 11 => State::Database,
+                15 => State::Mixed,
+                _ => State::InMemory,
+            },
             disks,
             small_disk_on: None,
             has_quota: false,
@@ -232,6 +250,10 @@ impl Plan {
         Conditions::delay(delay / 10..=delay)
     }
 
+    pub(super) fn has_database(&self, node: NodeId) -> bool {
+        self.state == State::Database || self.state == State::Mixed && node.0.is_multiple_of(2)
+    }
+
     pub(super) fn heals(&self) -> bool {
         self.healing != Healing::Off
     }
@@ -318,6 +340,6 @@ impl Plan {
         let limits = self.limits();
         (limits.log_after(snapshot) * 7 / 2 + self.queues()) * 4 / 3
             + limits.segment()
-            + (1 + members) * snapshot
+            + (1 + members + u64::from(self.state != State::InMemory)) * snapshot
     }
 }

@@ -8,6 +8,7 @@ use raft_core::NodeId;
 use raft_replica::member::Admin;
 
 use super::clients::Clients;
+use super::databases::Databases;
 use super::dice::Dice;
 use super::majority::Minority;
 use super::old_copies::OldCopies;
@@ -16,7 +17,8 @@ use super::plan::{ENTRY_OVERHEAD, Healing, Plan};
 use super::script::Script;
 use super::step::{Load, Step};
 use super::totals::Totals;
-use crate::cluster::{Cluster, Crash, Failure, Ledger, Promise, Write};
+use crate::cluster::any_ledger::AnyLedger;
+use crate::cluster::{Cluster, Crash, Failure, Promise, Write};
 use crate::time::Time;
 use crate::world::Observer;
 
@@ -33,7 +35,7 @@ pub(super) enum Phase {
 }
 
 pub(super) struct Run<'a> {
-    pub(super) cluster: Cluster<'a, Ledger>,
+    pub(super) cluster: Cluster<'a, AnyLedger>,
     pub(super) plan: Plan,
     /// Decides the details that a step leaves open.
     pub(super) dice: Dice,
@@ -50,6 +52,7 @@ pub(super) struct Run<'a> {
     pub(super) victims: Vec<NodeId>,
     pub(super) twins: Vec<NodeId>,
     pub(super) old_copies: OldCopies,
+    pub(super) databases: Databases,
     pub(super) is_majority_at_risk: bool,
     /// The disk id of each voter when the cluster was last complete.
     pub(super) disks: BTreeMap<NodeId, u64>,
@@ -68,7 +71,9 @@ pub(super) struct Run<'a> {
 impl<'a> Run<'a> {
     pub(super) fn new(script: &Script, observer: Option<&'a mut dyn Observer>) -> Self {
         let (plan, seed) = (script.plan.clone(), script.seed);
-        let mut cluster = Ledger::observed(&plan.setup(), seed, observer)
+        let kinds = plan.clone();
+        let is_database = move |id| kinds.has_database(id);
+        let mut cluster = AnyLedger::cluster(&plan.setup(), seed, is_database, observer)
             .expect("every valid plan has a valid setup");
         for node in cluster.node_ids() {
             cluster.set_drops_hellos(node, plan.healing == Healing::AfterUpgrade);
@@ -93,6 +98,7 @@ impl<'a> Run<'a> {
             victims: Vec::new(),
             twins: Vec::new(),
             old_copies: OldCopies::default(),
+            databases: Databases::default(),
             disks: BTreeMap::new(),
             healed: 0,
             markers: (&[], 0),
@@ -253,7 +259,11 @@ impl<'a> Run<'a> {
             self.plan.state() + self.empty_snapshot(),
             self.operator.members(),
         );
-        for &node in &members {
+        // Without its database, a member cannot compact its log.
+        for &node in members
+            .iter()
+            .filter(|id| !self.databases.lost.contains(id))
+        {
             let memory = self
                 .cluster
                 .member(node)

@@ -22,6 +22,7 @@ pub(super) enum Step {
     CopyDirectory(NodeId),
     /// Restarts a node from that copy, if a peer can tell that it is old. That peer is cut off for this long.
     OldCopy(NodeId, Duration),
+    Database(NodeId, DatabaseFault),
     /// Restarts a node that behaved like a release without handshakes.
     Upgrade(NodeId),
     /// The twin's disk replaces that of this node, and the twin is switched off.
@@ -137,6 +138,18 @@ pub(super) enum Loss {
     /// Like `Twin`, but an existing twin keeps its disk.
     Reroute(u64),
     CrashInHealing(Crash, Lane, u64),
+}
+
+/// All but `Copy` restart the node. Only a minority loses its data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DatabaseFault {
+    Copy,
+    RestoreCopy,
+    Delete,
+    /// The database has the progress of this other node, and rows that do not belong to this cluster.
+    Foreign(NodeId),
+    /// The data directory is emptied. The node keeps its database if it is named here, and gets a foreign one otherwise.
+    WipeDirectory(NodeId),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,7 +6,8 @@ use raft_core::NodeId;
 use raft_replica::member::{Lane, Work};
 
 use super::step::{
-    Check, Fault, File, Lasting, Load, Loss, Network, Slowness, Step, Syncs, Target, Transfer,
+    Check, DatabaseFault, Fault, File, Lasting, Load, Loss, Network, Slowness, Step, Syncs, Target,
+    Transfer,
 };
 use crate::cluster::Crash;
 use crate::scenario::Span;
@@ -69,6 +70,7 @@ syntax! {
         (Step::Loss(node, loss)) = ["node" node loss],
         (Step::CopyDirectory(node)) = ["node" node "copy-directory"],
         (Step::OldCopy(node, delay)) = ["node" node "restore-copy" "witness-after" delay],
+        (Step::Database(node, fault)) = ["node" node "database" fault],
         (Step::Upgrade(node)) = ["node" node "upgrade"],
         (Step::KeepTwin(node)) = ["node" node "keep-twin"],
         (Step::RiskMajority) = ["risk-majority"],
@@ -131,6 +133,13 @@ syntax! {
         (Loss::Twin(senders)) = ["new-twin" "for-senders" senders],
         (Loss::Reroute(senders)) = ["twin" "for-senders" senders],
         (Loss::CrashInHealing(crash, lane, calls)) = ["while-healing" crash "in-job" lane "after-calls" calls],
+    }
+    DatabaseFault {
+        (DatabaseFault::Copy) = ["copy"],
+        (DatabaseFault::RestoreCopy) = ["restore-copy"],
+        (DatabaseFault::Delete) = ["delete"],
+        (DatabaseFault::Foreign(other)) = ["foreign" "like" other],
+        (DatabaseFault::WipeDirectory(other)) = ["beside-empty-directory" "like" other],
     }
     Lasting {
         (Lasting::Down(crash)) = ["down" "after" crash],

@@ -30,10 +30,11 @@ fn every_pair_of_features_is_drawn() {
             plan.spares > 0,
             plan.prefers_node_0,
             plan.large_write() > 0,
+            plan.state != plan::State::InMemory,
         ]
     };
     let drawn: Vec<_> = (0..500).map(features).collect();
-    for a in 0..5 {
+    for a in 0..6 {
         for b in 0..a {
             assert!(drawn.iter().any(|it| it[a] && it[b]), "{a} and {b}");
         }

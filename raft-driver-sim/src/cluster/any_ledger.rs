@@ -1,0 +1,104 @@
+//! The state machine of the swarm and of the search. One type serves for both kinds of ledger, so that a cluster can mix them, and so
+//! that the simulator is not compiled twice.
+
+use std::io::{self, Read};
+
+use raft_core::{ConfigError, NodeId};
+use raft_replica::{At, OnDisk, StateMachine, Storage, Transactions, WriteImage};
+
+use super::database::SimDatabase;
+use super::dir::SimDir;
+use super::ledger::{Ledger, Receipt, Write};
+use super::members::Cluster;
+use super::setup::Setup;
+use crate::world::Observer;
+
+#[derive(Debug)]
+pub(super) enum AnyLedger {
+    InMemory(Ledger),
+    Database(Box<OnDisk<SimDatabase>>),
+}
+
+impl AnyLedger {
+    pub(super) fn open(dir: &SimDir, is_database: bool) -> AnyLedger {
+        match is_database {
+            true => AnyLedger::Database(Box::new(OnDisk::new(SimDatabase::open(dir)))),
+            false => AnyLedger::InMemory(Ledger::default()),
+        }
+    }
+
+    pub(super) fn cluster<'a>(
+        setup: &Setup,
+        seed: u64,
+        is_database: impl Fn(NodeId) -> bool + 'a,
+        observer: Option<&'a mut dyn Observer>,
+    ) -> Result<Cluster<'a, AnyLedger>, ConfigError> {
+        let open = move |_, id, dir: &SimDir| AnyLedger::open(dir, is_database(id));
+        let mut cluster = Cluster::on_disks(setup, seed, Box::new(open), observer)?;
+        cluster.compare_by(|replica| Ok(replica.state().ledger().digest()));
+        Ok(cluster)
+    }
+
+    /// What a reader sees.
+    pub(super) fn ledger(&self) -> &Ledger {
+        match self {
+            AnyLedger::InMemory(ledger) => ledger,
+            AnyLedger::Database(database) => database.ledger(),
+        }
+    }
+}
+
+impl StateMachine for AnyLedger {
+    type Command = Write;
+    type Answer = Receipt;
+
+    fn apply(&mut self, command: Write, at: &At) -> Receipt {
+        match self {
+            AnyLedger::InMemory(ledger) => ledger.apply(command, at),
+            AnyLedger::Database(database) => database.apply(command, at),
+        }
+    }
+
+    fn shrinks(command: &Write) -> bool {
+        Ledger::shrinks(command)
+    }
+
+    fn size_hint(&self) -> Option<u64> {
+        self.ledger().size_hint()
+    }
+}
+
+impl Storage for AnyLedger {
+    fn image(&self) -> io::Result<WriteImage> {
+        self.ledger().image()
+    }
+
+    fn restore(&mut self, image: &mut dyn Read) -> io::Result<()> {
+        match self {
+            AnyLedger::InMemory(ledger) => ledger.restore(image),
+            AnyLedger::Database(database) => database.restore(image),
+        }
+    }
+
+    fn check(image: &mut dyn Read) -> io::Result<()> {
+        Ledger::check(image)
+    }
+
+    fn fingerprint(&self) -> io::Result<Option<u64>> {
+        self.ledger().fingerprint()
+    }
+
+    fn database(&self) -> Option<&dyn Transactions<Write, Receipt>> {
+        match self {
+            AnyLedger::InMemory(_) => None,
+            AnyLedger::Database(database) => database.database(),
+        }
+    }
+
+    fn database_mut(&mut self) -> Option<&mut dyn Transactions<Write, Receipt>> {
+        match self {
+            AnyLedger::InMemory(_) => None,
+            AnyLedger::Database(database) => database.database_mut(),
+        }
+    }
+}

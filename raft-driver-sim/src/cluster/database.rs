@@ -1,0 +1,228 @@
+//! A simulated [`Database`] that holds a [`Ledger`].
+//!
+//! Its contents are part of a [`SimDir`], and fall back to an earlier commit at a power cut. A file of the same size stands for them on
+//! that disk. Each operation writes or syncs it, so the database takes space, fails and dies like the member's own files.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+
+use raft_replica::files::{Dir, File};
+use raft_replica::{At, Database, StateMachine, Storage, WriteImage};
+
+use super::dir::SimDir;
+use super::ledger::{Ledger, Receipt, Write};
+use crate::random::Random;
+
+const FILE: &str = "database";
+
+type Changes = BTreeMap<u64, Option<Vec<u8>>>;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+struct Contents {
+    ledger: Ledger,
+    progress: BTreeMap<u64, Vec<u8>>,
+}
+
+#[derive(Clone, Debug)]
+enum Commit {
+    Batch(Vec<(Write, At)>, Changes),
+    Replace(Contents),
+}
+
+/// What a database has written.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Stored {
+    synced: Contents,
+    unsynced: Vec<Commit>,
+}
+
+impl Contents {
+    fn redo(&mut self, commit: Commit) {
+        match commit {
+            Commit::Replace(contents) => *self = contents,
+            Commit::Batch(commands, changes) => {
+                for (command, at) in commands {
+                    self.ledger.apply(command, &at);
+                }
+                for (key, record) in changes {
+                    match record {
+                        Some(record) => self.progress.insert(key, record),
+                        None => self.progress.remove(&key),
+                    };
+                }
+            }
+        }
+    }
+}
+
+impl Stored {
+    /// A database that was deleted. It does not even have the cluster's initial state.
+    pub(super) fn deleted() -> Stored {
+        Stored::default().with_other_rows()
+    }
+
+    /// The same progress, with contents that no member of this cluster ever has.
+    pub(super) fn with_other_rows(&self) -> Stored {
+        let mut synced = self.committed();
+        synced.ledger.tamper();
+        Stored {
+            synced,
+            unsynced: Vec::new(),
+        }
+    }
+
+    pub(super) fn has_same_contents(&self, other: &Stored) -> bool {
+        self.committed() == other.committed()
+    }
+
+    fn committed(&self) -> Contents {
+        let mut contents = self.synced.clone();
+        for commit in self.unsynced.iter().cloned() {
+            contents.redo(commit);
+        }
+        contents
+    }
+
+    fn sync(&mut self) {
+        for commit in self.unsynced.drain(..) {
+            self.synced.redo(commit);
+        }
+    }
+
+    /// Loses the commits since the last sync. If `random` is given, some of the earlier ones survive.
+    pub(super) fn cut_power(&mut self, random: Option<&mut Random>) {
+        let count = self.unsynced.len() as u64;
+        let kept = random.filter(|_| count > 0).map(|it| it.below(count + 1));
+        self.unsynced.truncate(kept.unwrap_or(0) as usize);
+        self.sync();
+    }
+}
+
+/// The connection of one process.
+#[derive(Debug)]
+pub(super) struct SimDatabase {
+    dir: SimDir,
+    /// What readers see.
+    committed: Contents,
+    /// The ledger with the current batch, and the commands of that batch.
+    working: Ledger,
+    batch: Vec<(Write, At)>,
+}
+
+impl SimDatabase {
+    pub(super) fn open(dir: &SimDir) -> SimDatabase {
+        let committed = dir.with_database(|it| it.committed());
+        let database = SimDatabase {
+            dir: dir.clone(),
+            working: committed.ledger.clone(),
+            committed,
+            batch: Vec::new(),
+        };
+        // The contents may have been replaced. An error shows again at the next write.
+        let _ = database.resize(database.working.bytes());
+        database
+    }
+
+    pub(super) fn ledger(&self) -> &Ledger {
+        &self.committed.ledger
+    }
+
+    fn file(&self) -> io::Result<Box<dyn File>> {
+        self.dir.open(FILE).or_else(|_| self.dir.create(FILE))
+    }
+
+    fn resize(&self, bytes: usize) -> io::Result<()> {
+        let file = self.file()?;
+        let length = file.length()?;
+        match bytes.checked_sub(length as usize) {
+            Some(growth @ 1..) => file.write_at(length, &vec![0; growth]),
+            _ => file.truncate(bytes as u64),
+        }
+    }
+
+    fn store(&self, commit: Commit) {
+        self.dir.with_database(|it| it.unsynced.push(commit));
+    }
+}
+
+impl Database for SimDatabase {
+    type Command = Write;
+    type Answer = Receipt;
+
+    fn apply(&mut self, command: Write, at: &At) -> io::Result<Receipt> {
+        self.batch.push((command.clone(), *at));
+        let receipt = self.working.apply(command, at);
+        self.resize(self.working.bytes())?;
+        Ok(receipt)
+    }
+
+    fn commit(&mut self, progress: &Changes) -> io::Result<()> {
+        self.resize(self.working.bytes())?;
+        let commit = Commit::Batch(std::mem::take(&mut self.batch), progress.clone());
+        self.committed.redo(commit.clone());
+        self.store(commit);
+        Ok(())
+    }
+
+    fn rollback(&mut self) -> io::Result<()> {
+        self.batch.clear();
+        self.working = self.committed.ledger.clone();
+        match self.resize(self.working.bytes()) {
+            // The batch has freed space that another process has taken.
+            Err(error) if error.kind() != io::ErrorKind::Other => Ok(()),
+            result => result,
+        }
+    }
+
+    fn sync(&mut self) -> io::Result<()> {
+        let file = self.file()?;
+        file.sync()?;
+        self.dir.with_database(Stored::sync);
+        Ok(())
+    }
+
+    fn progress(&self) -> io::Result<BTreeMap<u64, Vec<u8>>> {
+        Ok(self.committed.progress.clone())
+    }
+
+    fn export(&self) -> io::Result<WriteImage> {
+        self.ledger().image()
+    }
+
+    /// A crash in the middle leaves a database without progress.
+    fn import(
+        &mut self,
+        export: &mut dyn Read,
+        progress: &BTreeMap<u64, Vec<u8>>,
+    ) -> io::Result<()> {
+        let mut contents = Contents {
+            ledger: Ledger::default(),
+            progress: progress.clone(),
+        };
+        contents.ledger.restore(export)?;
+        self.resize(0)?;
+        self.store(Commit::Replace(Stored::deleted().synced));
+        self.resize(contents.ledger.bytes())
+            .inspect_err(|_| drop(self.resize(0)))?;
+        self.store(Commit::Replace(contents.clone()));
+        self.working = contents.ledger.clone();
+        self.committed = contents;
+        Ok(())
+    }
+
+    fn fingerprint(&self) -> io::Result<Option<u64>> {
+        Storage::fingerprint(self.ledger())
+    }
+
+    fn free_space(&self) -> Option<u64> {
+        self.dir.free_in_quota()
+    }
+
+    fn size_hint(&self) -> Option<u64> {
+        self.ledger().size_hint()
+    }
+
+    fn shrinks(command: &Write) -> bool {
+        Ledger::shrinks(command)
+    }
+}

@@ -1,0 +1,125 @@
+//! Databases that are deleted, restored from an old copy, or mixed up, while their data directories stay.
+//!
+//! A node that loses its database has lost the only copy of its compacted entries, so it counts as a [victim](super::healing).
+
+use std::collections::BTreeMap;
+
+use raft_core::NodeId;
+
+use super::run::Run;
+use super::step::DatabaseFault;
+use crate::cluster::database::Stored;
+use crate::cluster::{Crash, Failure, Promise};
+
+/// How many election timeouts a member has to get its database back. Its first choice of a peer may have no space for an export.
+const RESTORE_TIMEOUTS: u32 = 60;
+
+#[derive(Default)]
+pub(super) struct Databases {
+    copies: BTreeMap<NodeId, Stored>,
+    /// The nodes whose databases may be missing.
+    pub(super) lost: Vec<NodeId>,
+}
+
+impl Run<'_> {
+    pub(super) fn may_change_database(&self, node: NodeId, fault: DatabaseFault) -> bool {
+        let victims = [&self.victims[..], &[node]].concat();
+        let may_lose = self.operator.voters.contains(&node)
+            && self.plan.has_database(node)
+            && !self.may_be_bootstrapping()
+            && self.operator.can_spare(&victims);
+        may_lose
+            && match fault {
+                DatabaseFault::Copy | DatabaseFault::Delete => true,
+                DatabaseFault::RestoreCopy => self.databases.copies.contains_key(&node),
+                DatabaseFault::Foreign(other) => other != node && self.machines().contains(&other),
+                DatabaseFault::WipeDirectory(other) => {
+                    self.may_lose_disk(node) && self.machines().contains(&other)
+                }
+            }
+    }
+
+    pub(super) fn change_database(
+        &mut self,
+        node: NodeId,
+        fault: DatabaseFault,
+    ) -> Result<(), Failure> {
+        let stored = |it: &Self, id| it.cluster.disk(id).with_database(|it| it.clone());
+        let replacement = match fault {
+            DatabaseFault::Copy => {
+                self.databases.copies.insert(node, stored(self, node));
+                return Ok(());
+            }
+            DatabaseFault::Delete => Stored::deleted(),
+            DatabaseFault::RestoreCopy => self.databases.copies[&node].clone(),
+            DatabaseFault::WipeDirectory(other) if other == node => stored(self, node),
+            DatabaseFault::Foreign(other) | DatabaseFault::WipeDirectory(other) => {
+                stored(self, other).with_other_rows()
+            }
+        };
+        self.cluster.crash(node, Crash::Kill);
+        if let DatabaseFault::WipeDirectory(_) = fault {
+            self.upgrade(node);
+            self.wipe(node);
+        }
+        self.add_victim(node);
+        self.databases.lost.push(node);
+        self.put_database(node, replacement.clone());
+        self.start_beside(node, &replacement)
+    }
+
+    fn put_database(&self, node: NodeId, stored: Stored) {
+        self.cluster.disk(node).with_database(|it| *it = stored);
+    }
+
+    /// A start may refuse the database, but must then leave it as it is. The operator deletes it.
+    fn start_beside(&mut self, node: NodeId, database: &Stored) -> Result<(), Failure> {
+        let may_stop = std::mem::replace(&mut self.cluster.host_mut(node).may_stop, true);
+        self.start(node);
+        self.cluster.host_mut(node).may_stop = may_stop;
+        if self.cluster.view(node).is_some() {
+            return Ok(());
+        }
+        let error = self.cluster.error(node).unwrap_or_default();
+        let disk = self.cluster.disk(node);
+        if error.contains("disk id") && !disk.with_database(|it| it.has_same_contents(database)) {
+            let text = format!("node {node} has changed a database that it has refused");
+            return Err(self.cluster.broken(Promise::Durable, text));
+        }
+        self.put_database(node, Stored::deleted());
+        self.start(node);
+        Ok(())
+    }
+
+    /// A database that takes more than half of its disk cannot be exported. If the member that waits for it is needed for a deletion,
+    /// only larger disks help.
+    pub(super) fn make_space_for_exports(&mut self) {
+        for node in self.operator.members() {
+            if self.plan.has_database(node) {
+                self.cluster.disk(node).set_capacity(u64::MAX);
+            }
+        }
+    }
+
+    /// All members have their databases again.
+    pub(super) fn expect_databases(&mut self) -> Result<(), Failure> {
+        if self.databases.lost.is_empty() {
+            return Ok(());
+        }
+        self.repair_all();
+        self.wait(Promise::CatchesUp, RESTORE_TIMEOUTS, &mut |it| {
+            let mut healthy = it.healthy().into_iter();
+            let node =
+                healthy.find(|id| it.databases.lost.contains(id) && it.applied(*id).0 == 0)?;
+            Some(format!("node {node} has no database"))
+        })?;
+        // A node that is being removed may never get one.
+        let healthy = self.healthy();
+        self.databases.lost.retain(|id| !healthy.contains(id));
+        self.databases
+            .lost
+            .retain(|id| self.operator.voters.contains(id));
+        self.victims.clone_from(&self.databases.lost);
+        Ok(())
+    }
+}
