@@ -249,7 +249,10 @@ impl Context {
             Some(wait.max(follower.samples.latest_part_after(since)))
         };
         let timeout = self.election_timeout();
-        let own = self.usual_sync().min(MAX_OWN_SYNC_TIMEOUTS * timeout);
+        let own = self
+            .usual_sync()
+            .max(self.steady_sync())
+            .min(MAX_OWN_SYNC_TIMEOUTS * timeout);
         let uncompared = UNCOMPARED_STALL_TIMEOUTS * timeout + SYNCS_PER_JOB * own;
         let Some(others) = self.latency_without_leader(latency) else {
             return uncompared;
