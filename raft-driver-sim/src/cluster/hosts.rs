@@ -283,7 +283,11 @@ impl<'a> Hosts<'a> {
 
     /// Records that a member failed to start or exited by itself. This is a failure unless a fault explains it.
     pub(super) fn exited(&mut self, node: NodeId, error: String) {
+        // A removed member cannot heal in the same process, so it exits when it learns that its disk was replaced.
+        let is_replaced = error.contains("another disk has replaced it")
+            && self.view(node).is_some_and(|view| view.removed);
         if !self.disk(node).take_injected_error()
+            && !is_replaced
             && !self.disk(node).is_damaged()
             && !self.host(node).may_stop
         {
