@@ -11,6 +11,8 @@ use crate::cluster::{Crash, Failure, Promise};
 
 /// How many election timeouts of a wait may pass without a leader.
 const LEADERLESS_TIMEOUTS: u32 = 30;
+/// After all disks have been slow, a leader may take a hang for a long job for this much longer.
+const SLOW_DISK_TIMEOUTS: u32 = 60;
 /// The limit of each wait, including the time in which data flows.
 const MAX_WAIT_TIMEOUTS: u32 = 600;
 /// A member measures its disk and repeats a failed write once a second.
@@ -149,10 +151,13 @@ impl Run<'_> {
         let limit = timeout * timeouts + HOUSEKEEPING;
         let (mut idle, mut before, mut leaderless) = (Duration::ZERO, Vec::new(), Duration::ZERO);
         self.note(format!("waiting for {invariant:?}"));
+        let were_all_slow = self.faults.contains_key("SlowSyncsOfAll");
+        let leaderless_timeouts =
+            LEADERLESS_TIMEOUTS + if were_all_slow { SLOW_DISK_TIMEOUTS } else { 0 };
         while let Some(text) = missing(self) {
             let waited = self.cluster.now().since(began);
             if idle > limit
-                || leaderless > timeout * LEADERLESS_TIMEOUTS + HOUSEKEEPING
+                || leaderless > timeout * leaderless_timeouts + HOUSEKEEPING
                 || waited > timeout * MAX_WAIT_TIMEOUTS
             {
                 return Err(self.cluster.broken(
