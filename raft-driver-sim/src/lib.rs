@@ -32,7 +32,7 @@
 //! The simulation is deterministic: a seed produces the same run on any machine, so even a rare failure can be reproduced. A
 //! [`CheckFailure`] contains a recording of the failed run, which [`timeline`] can draw as an interactive HTML page.
 //!
-//! Use [`check_database`] for a database, and [`check_on_disk`] for other files. [`check_every_fault`] replaces random faults with a
+//! Use [`check_on_disk`] for a state machine that stores its own state on disk. [`check_every_fault`] replaces random faults with a
 //! systematic search, which injects each kind of fault at each point of a few short scenarios. To script faults yourself, use [`cluster`].
 //!
 //! # Simulating the Raft core alone
@@ -88,7 +88,9 @@ pub use cluster::search::check_every_fault;
 pub use former::*;
 pub use linearizable::{NotLinearizable, Operation, linearizable};
 pub use random::{Chance, Random, Stream};
-pub use replicated::{CheckFailure, check, check_database, check_on_disk};
+#[doc(hidden)]
+pub use replicated::check_database;
+pub use replicated::{CheckFailure, check, check_on_disk};
 pub use settings::{Conditions, DiskOptions, LogOptions, Settings, Syncing};
 pub use time::{LocalTime, Time};
 pub use world::{ClockRate, Entry, Observation, ObservedFault, Observer, Stats, Trace, World};

@@ -132,7 +132,8 @@ pub enum ApplyError {
         /// The initial member whose state the log is based on.
         member: NodeId,
     },
-    /// A [`Database`](crate::Database) has returned an error instead of a result.
+    /// A [`Database`](crate::Database) has returned an error instead of a result. Not a stable interface.
+    #[doc(hidden)]
     #[error("the database has failed: {reason}")]
     Database {
         /// The kind of the error.

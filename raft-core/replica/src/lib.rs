@@ -77,7 +77,7 @@
 //! transfer can resume at [`checked_length`].
 //!
 //! A state machine that implements `Clone` and serde's traits is kept in memory, and gets images automatically. One that keeps its
-//! state in a transactional database implements [`Database`], and needs no copy of its data. For other files, implement [`Storage`].
+//! state on disk implements [`Storage`].
 //!
 //! # Types
 //!
@@ -148,8 +148,7 @@ mod value;
 
 pub use caller::{Caller, MAX_COMMAND};
 #[doc(hidden)]
-pub use database::Transactions;
-pub use database::{Database, OnDisk};
+pub use database::{Database, OnDisk, Transactions};
 pub use error::{ApplyError, CommandError, Refusal};
 pub use fencing::term_after_loss;
 pub use image::{IMAGE_CHUNK, check_image, checked_length};

@@ -15,6 +15,8 @@ use crate::settings::Conditions;
 pub(super) const ENTRY_OVERHEAD: u64 = 200;
 /// How many commands of one member are pending at a time.
 pub(super) const MAX_PENDING_COMMANDS: usize = 3;
+/// From this seed on, the members keep their state in databases.
+pub(super) const FIRST_DATABASE_SEED: u64 = 1_000_000;
 /// The log limit on small disks. Their reserve must hold a few entries and votes.
 const SMALL_DISK_LOG: u64 = 1 << 15;
 
@@ -128,10 +130,10 @@ impl Plan {
             initial_members: dice.pick(&[1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5]),
             spares: dice.pick(&[4, 0]),
             healing: dice.pick(&[healing, Healing::Off, Healing::Off]),
-            state: match seed % 16 {
-                3 | 7 | 11 => State::Database,
-                15 => State::Mixed,
-                _ => State::InMemory,
+            state: match seed % 4 {
+                _ if seed < FIRST_DATABASE_SEED => State::InMemory,
+                0 => State::Mixed,
+                _ => State::Database,
             },
             disks,
             small_disk_on: None,
