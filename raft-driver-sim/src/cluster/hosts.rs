@@ -284,8 +284,8 @@ impl<'a> Hosts<'a> {
     /// Records that a member failed to start or exited by itself. This is a failure unless a fault explains it.
     pub(super) fn exited(&mut self, node: NodeId, error: String) {
         // A removed member cannot heal in the same process, so it exits when it learns that its disk was replaced.
-        let is_replaced = error.contains("another disk has replaced it")
-            && self.view(node).is_some_and(|view| view.removed);
+        let is_replaced =
+            error.contains("another disk has replaced it") && self.host(node).was_removed;
         if !self.disk(node).take_injected_error()
             && !is_replaced
             && !self.disk(node).is_damaged()
@@ -445,6 +445,7 @@ impl<'a> Hosts<'a> {
 
     fn publish(&mut self, node: NodeId, view: View) {
         self.host_mut(node).view = Some(view);
+        self.host_mut(node).was_removed |= view.removed;
         if let Err(explanation) = self.safety.published(node, self.host(node).disk, &view) {
             self.fail(Promise::OneLeader, explanation);
         }
