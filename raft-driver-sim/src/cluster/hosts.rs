@@ -286,7 +286,11 @@ impl<'a> Hosts<'a> {
         // A removed member cannot heal in the same process, so it exits when it learns that its disk was replaced.
         let is_replaced =
             error.contains("another disk has replaced it") && self.host(node).was_removed;
+        // Only a start without a log must write the disk record, and a new node needs space for its first files.
+        let cannot_begin =
+            self.view(node).is_none() && error.starts_with("cannot write disk: no storage space");
         if !self.disk(node).take_injected_error()
+            && !cannot_begin
             && !is_replaced
             && !self.disk(node).is_damaged()
             && !self.host(node).may_stop
