@@ -280,7 +280,7 @@ mod tests {
             (
                 json!({ "members": [{ "id": 0, "votes": true, "lacks": 7, "caught_up": false }] }),
                 [0, 0],
-                "not ready: 7 committed entries",
+                "not ready: it lags 7 entries",
             ),
             (
                 json!({ "members": [{ "id": 2, "votes": true, "lacks": 7, "caught_up": false }] }),
