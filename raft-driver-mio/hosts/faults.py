@@ -136,19 +136,15 @@ def replayed(cluster, leader):
 def disk_full(cluster, leader):
     cluster.fill(leader.host)
     yield
-    # The member ends when it cannot record the next term. Until then it frees room of its own.
-    for _ in range(10):
+    # The member stores each new term in space that it has set aside.
+    for _ in range(3):
         cluster.fill(leader.host)
         active = wait_until("an instance is active", cluster.ledger.active)
         (other,) = cluster.ids.keys() - {leader.host, active.host}
         check(cluster.ask(active.host, "transfer", str(cluster.ids[other])) is not None, "the transfer was refused")
         wait_until("the successor is active", lambda: (now := cluster.ledger.active()) and now.host == other)
-        if cluster.members[leader.host].poll() is not None:
-            break
-    status = cluster.ended(leader.host)
-    check(status == 125, f"a member whose disk is full ended with status {status}")
+    check(cluster.members[leader.host].poll() is None, "a member whose disk is full has exited")
     cluster.make_room(leader.host)
-    cluster.start(leader.host)
 
 
 def short_of_room(cluster, host):
