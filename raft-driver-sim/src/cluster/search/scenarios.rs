@@ -217,7 +217,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         ],
         ..RUNNING
     },
-    // The third write makes the leader give way.
+    // The third write makes the leader transfer leadership.
     Scenario {
         name: "slow-leader",
         before: &[

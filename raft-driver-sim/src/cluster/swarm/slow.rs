@@ -18,7 +18,7 @@ const RESPONSE_TIMEOUTS: u32 = 20;
 const RESPONSE_SYNCS: u32 = 80;
 /// A slow leader may delay commands for this many election timeouts. By default, this is 10 s.
 const SLOW_LEADER_TIMEOUTS: u32 = 20;
-/// A leader waits longer before it gives way again, unless it has been healthy for this long.
+/// A leader waits longer before its next transfer, unless it has been healthy for this long.
 const HEALTHY_TENURE: Duration = Duration::from_secs(12);
 /// Longer than a preferred voter needs to get the leadership back.
 const STABLE_TIMEOUTS: u32 = 30;

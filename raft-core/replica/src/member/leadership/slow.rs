@@ -5,7 +5,7 @@
 //!
 //! A transfer interrupts the leader's work, so it needs evidence that it will help: the slowness must last for seconds, and the
 //! followers must have shown that they are much faster. If the slowness comes with the leadership itself, each member waits twice as
-//! long before it gives way again.
+//! long before its next transfer.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -61,7 +61,7 @@ pub(crate) struct SlowLeader {
     lagging: BTreeMap<NodeId, Duration>,
     /// Since when this leader has shown no sign of slowness.
     healthy_since: Duration,
-    /// When this member last gave way, and how long it waits from then.
+    /// When this member last transferred leadership for slowness, and how long it waits from then.
     pause: Option<(Duration, Duration)>,
 }
 
@@ -159,7 +159,7 @@ impl SlowLeader {
             .then_some(Reason::StateMachine)
     }
 
-    /// The fastest voter that does not share the leader's problem, unless this member has given way too recently.
+    /// The fastest voter that does not share the leader's problem, unless the previous transfer is too recent.
     pub(super) fn successor(
         &self,
         cx: &Context,
