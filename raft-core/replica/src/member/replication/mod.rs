@@ -18,6 +18,7 @@ pub(super) mod applier;
 mod batch_delay;
 mod batching;
 pub(super) mod frames;
+mod inputs;
 mod inspect;
 pub(super) mod links;
 pub(super) mod log;
@@ -30,32 +31,27 @@ mod send_queues;
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use raft_core::{
-    Action, AppendEntries, AppendResult, Leadership, LogAction, LogIndex, LogPosition, Message,
-    Next, NodeId, Term,
+    Action, AppendEntries, Leadership, LogAction, LogIndex, Message, Next, NodeId, Term,
 };
 use tracing::{info, warn};
 
-use super::admin::{MemberChange, Step, Token};
+use super::admin::{MemberChange, Step};
 use super::context::{Contents, Context, DatabaseState};
 use super::error::Failure;
 use super::io::{News, Notice};
 use super::jobs::state_writer::StateWriter;
-use super::jobs::{ApplyTask, Finished, ReadResult, Task};
+use super::jobs::{ApplyTask, Task};
 use super::leadership::LeadershipState;
 use super::markers::Marker;
 use super::membership::changes::{self, Changes};
 use super::membership::directory::Directory;
 use super::membership::healer::{Healer, RejoinRequests};
-use super::packet::LinkEvent;
-use super::plausibility::accepts_term;
 use super::snapshot::Snapshots;
 use super::space::Space;
 use super::space::policy::{Cleanup, Usage};
 use super::startup::contents::LogContents;
 use super::status::health::Health;
-use crate::files::StoreError;
 use crate::files::disk_identity::DiskIdentity;
 use crate::files::snapshots::Kind;
 use alarm::Alarm;
@@ -64,9 +60,8 @@ use batching::Batching;
 use links::Links;
 use log::Log;
 use reads::Reads;
-use recent::Chunk;
 use replay::Replay;
-use requests::{Request, Requests};
+use requests::Requests;
 use send_queues::SendQueues;
 
 /// The components that depend on the log. They are replaced together when the member starts over as a new disk.
@@ -243,192 +238,11 @@ impl Replication {
         }
     }
 
-    /// Responds to a member whose database is missing.
-    pub(crate) fn offer_export(&mut self, cx: &mut Context, to: NodeId, at_least: LogPosition) {
-        if cx.is_joining() || cx.database.is_missing() || !self.snapshots.has_state() {
-            return;
-        }
-        if self.applier.given().index >= at_least.index {
-            self.snapshots
-                .offer_export(cx, &mut self.links, to, at_least);
-        }
-    }
-
     fn send_entries(&mut self, cx: &mut Context, to: NodeId, message: AppendEntries) {
         for message in self.batching.pass(cx, to, message).into_iter().flatten() {
             self.send_queues
                 .send(cx, &mut self.links, &mut self.log, to, message);
         }
-    }
-
-    /// Accepts a request of a client on this node.
-    pub(crate) fn submit(&mut self, cx: &Context, bytes: Bytes, is_checked: bool) {
-        self.applier.hurry(cx);
-        // A session's first request names the initial state, so it must wait for the snapshot that is about to replace that state.
-        let has_state = self.snapshots.has_state() && !cx.database.is_missing();
-        if !cx.is_joining() && has_state && !self.is_removed() {
-            self.requests.push(cx, Request { bytes, is_checked });
-        }
-    }
-
-    /// Accepts a linearizable read of a client on this node.
-    pub(crate) fn read(&mut self, cx: &Context, token: Token) {
-        self.applier.hurry(cx);
-        if !self.is_removed() {
-            self.reads.add(token);
-        }
-    }
-
-    /// Accepts a request that a follower has forwarded. If this member is not the leader, the client retries with the right one.
-    pub(crate) fn receive_request(&mut self, cx: &Context, from: NodeId, bytes: Bytes) {
-        self.batching.hurry(cx, from);
-        if cx.leads() {
-            let is_checked = false;
-            self.requests.push(cx, Request { bytes, is_checked });
-        }
-    }
-
-    pub(crate) fn begin_read_for(&mut self, cx: &Context, follower: NodeId, request: u64) {
-        self.batching.hurry(cx, follower);
-        self.reads.begin_for(cx, follower, request);
-    }
-
-    pub(crate) fn receive_entries(
-        &mut self,
-        cx: &mut Context,
-        from: NodeId,
-        message: AppendEntries,
-        contents: Contents,
-    ) {
-        if !accepts_term(cx, from, message.term) {
-            return;
-        }
-        let bytes = contents.iter().flatten().map(|it| it.len() as u64).sum();
-        let usage = self.usage(cx);
-        // A member without its state is admitted only messages from which it stores nothing, so it needs no space for them.
-        let is_admitted = self.snapshots.admit_entries(cx, &self.space, &message)
-            && (!self.snapshots.has_state()
-                || self.space.admit_entries(cx, usage, &message, bytes));
-        match is_admitted {
-            true => cx.receive(from, Message::AppendEntries(message), contents),
-            false => send_queues::send_keepalive(cx, from),
-        }
-    }
-
-    /// Sees each message that the core has accepted.
-    pub(crate) fn message_accepted(&mut self, cx: &mut Context, from: NodeId, message: &Message) {
-        let result = match message {
-            Message::AppendEntriesResponse(response) => response.result,
-            Message::RequestPreVote(_) | Message::RequestVote(_) => {
-                return self.directory.notify_if_removed(cx, &mut self.links, from);
-            }
-            Message::Heartbeat(_) if cx.sync_wait() > cx.election_timeout() / 2 => {
-                return send_queues::send_keepalive(cx, from);
-            }
-            _ => return,
-        };
-        cx.latencies.follower_responded(from, result, cx.now);
-        self.snapshots.sender.follower_responded(cx, from, result);
-        self.batching.follower_responded(cx, from);
-        // The core offers no snapshot to a voter that has lost its disk. This one shows that node its loss, so that it stops or heals.
-        if result == AppendResult::NoBase && cx.votes(from) == Some(true) {
-            self.snapshots.offer(
-                cx,
-                &mut self.links,
-                &self.space,
-                from,
-                LogPosition::default(),
-            );
-        }
-    }
-
-    pub(crate) fn link_changed(&mut self, cx: &mut Context, peer: NodeId, event: LinkEvent) {
-        let is_leader = cx.state().leader() == Some(peer);
-        match event {
-            LinkEvent::Room(channel, credit) => self.links.grant(cx, peer, channel, credit),
-            LinkEvent::Broken => {
-                self.links.broken(peer);
-                self.snapshots.sender.link_broken(peer);
-                if is_leader {
-                    self.retry_requests(cx);
-                }
-            }
-            LinkEvent::Receiving if is_leader => {
-                self.health.stream_received(cx, peer);
-                self.snapshots.receiver.is_arriving(cx, peer);
-                send_queues::send_keepalive(cx, peer);
-            }
-            LinkEvent::Receiving => self.snapshots.receiver.is_arriving(cx, peer),
-            LinkEvent::Blocked(cause) => self.health.set_blocked(peer, cause),
-            LinkEvent::Called(address) => self.directory.called(peer, address),
-        }
-    }
-
-    pub(crate) fn finished(
-        &mut self,
-        cx: &mut Context,
-        state_writer: &mut StateWriter,
-        leadership: &mut LeadershipState,
-        finished: Finished,
-    ) -> Result<(), Failure> {
-        match finished {
-            Finished::Log(mut result) => {
-                if let Some(read) = result.read.take() {
-                    self.entries_read(cx, *read)?;
-                }
-                let syncs = self.log.syncs().count;
-                self.log.finished(cx, state_writer, result);
-                if self.log.syncs().count > syncs {
-                    let took = Duration::from_secs_f64(self.log.syncs().last);
-                    cx.synced(took);
-                    if took > cx.settings.config.heartbeat_interval() {
-                        cx.adapt_timeouts();
-                    }
-                    leadership.log_synced(cx, self, took);
-                }
-            }
-            Finished::Applied(applied) => {
-                if applied.database_free == Some(0) {
-                    cx.mark(Marker::DatabaseOutOfSpace);
-                }
-                self.applier.finished(applied);
-                self.snapshots
-                    .compaction
-                    .set_state_size(applied.size.unwrap_or(0));
-                self.requests.cluster_time(cx, &self.applier);
-            }
-            finished => self.snapshots.job_finished(
-                cx,
-                &mut self.log,
-                &mut self.links,
-                &self.space,
-                finished,
-            ),
-        }
-        Ok(())
-    }
-
-    /// Old entries were read from disk. A snapshot can replace unreadable ones only if they have been applied.
-    fn entries_read(&mut self, cx: &Context, read: ReadResult) -> Result<(), Failure> {
-        let (request, first) = (read.request, read.request.first);
-        let is_deleted = cx.state().log().is_some_and(|it| first <= it.base().index);
-        let entries = match read.entries {
-            Ok(entries) => entries,
-            Err(_) if is_deleted || request.last > self.log.entries().after() => Vec::new(),
-            Err(error) if first <= self.applier.given().index => {
-                self.snapshots.entry_is_corrupt(cx, first, &error);
-                Vec::new()
-            }
-            Err(error @ StoreError::LogDamaged(..)) => return Err(Failure::Lost(error)),
-            Err(error) => return Err(Failure::Log(std::io::Error::other(error))),
-        };
-        match request.follower {
-            Some(follower) => self
-                .send_queues
-                .entries_read(follower, Chunk { first, entries }),
-            None => self.log.hold_for_replay(Chunk { first, entries }),
-        }
-        Ok(())
     }
 
     /// When [`serve`](Self::serve) is due even without an input.

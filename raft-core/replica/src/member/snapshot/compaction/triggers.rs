@@ -1,0 +1,113 @@
+//! When a member takes a snapshot of its own state. [`Compaction::due`] lists all triggers.
+
+use std::time::Duration;
+
+use raft_core::LogPosition;
+
+use super::{Compaction, Condition, Exports, State};
+use crate::files::snapshots::Snapshot;
+use crate::member::context::Context;
+use crate::member::space::Space;
+use crate::member::space::policy::{Cleanup, Level};
+
+/// How long a snapshot waits after the state has shrunk, because more deletions may follow.
+const SHRINK_DELAY: Duration = Duration::from_secs(1);
+/// The shortest pause after a failed attempt.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// An attempt that is unlikely to help follows the previous one after at least this time, and after this many times its duration.
+const SPECULATIVE_DELAY: Duration = Duration::from_secs(3);
+const SPECULATIVE_FACTOR: u32 = 10;
+
+/// Why a snapshot is due.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Reason {
+    /// A placeholder must replace the state.
+    Discarding,
+    /// The newest snapshot or the log is corrupt, while the state in memory is intact.
+    Corruption,
+    FollowerRequest,
+    /// A checkpoint must replace an export that nobody needs.
+    ExportUnused,
+    /// The state is much smaller than its files.
+    Shrunk,
+    LowSpace,
+    LogSize,
+}
+
+impl Compaction {
+    /// Whether an attempt that is unlikely to help may follow the previous one.
+    pub(super) fn may_speculate(&self, cx: &Context) -> bool {
+        cx.since(self.previous.ended)
+            >= SPECULATIVE_DELAY.max(SPECULATIVE_FACTOR * self.previous.took)
+    }
+
+    /// The growth of the log at which a snapshot is due. It differs between members by up to a quarter: if all of them wrote their
+    /// snapshots at the same time, every majority would be slow.
+    fn interval(&self, cx: &Context) -> u64 {
+        let members = cx.state().membership();
+        let limit = match self.exports {
+            Some(_) => cx.settings.limits.log,
+            None => cx.settings.limits.log_after(self.length()),
+        };
+        let earlier = members.iter().filter(|id| *id < cx.id).count() as u64;
+        limit - limit / 4 / members.iter().count().max(1) as u64 * earlier
+    }
+
+    /// The reason to take a snapshot now, if there is one.
+    pub(super) fn due(&self, cx: &Context, space: &Space) -> Option<Reason> {
+        let (size, rested) = (&self.state_size, cx.since(self.previous.ended));
+        let may_speculate = self.may_speculate(cx);
+        let frees_space = match space.level() {
+            Level::Normal => false,
+            Level::Compact | Level::Throttle => true,
+            // Deletions may have made the state fit. The size is only a hint, so a snapshot is also tried now and then.
+            Level::Full => {
+                space.usage().waiting > 0
+                    || size.now < size.peak && rested >= SHRINK_DELAY
+                    || may_speculate
+            }
+        };
+        let covered = self.position().unwrap_or_default().index;
+        if self.awaits().is_some() {
+            Some(Reason::Discarding)
+        } else if self.exports.as_ref().is_some_and(Exports::is_requested) {
+            Some(Reason::FollowerRequest)
+        } else if self.holds_export() && self.sendable().is_none() {
+            Some(Reason::ExportUnused)
+        } else if self.condition == Condition::Corrupt || self.unreadable > covered {
+            Some(Reason::Corruption)
+        } else if size
+            .shrunk_at
+            .is_some_and(|at| cx.since(at) >= SHRINK_DELAY)
+        {
+            Some(Reason::Shrunk)
+        } else if self.is_requested {
+            Some(Reason::FollowerRequest)
+        } else if frees_space && space.usage().cleanup != Cleanup::Pending {
+            Some(Reason::LowSpace)
+        } else if self.growth >= self.interval(cx) && (may_speculate || !self.has_failed()) {
+            Some(Reason::LogSize)
+        } else {
+            None
+        }
+    }
+
+    /// Whether a snapshot as of `position` can begin, and would differ from the newest one.
+    pub(super) fn can_begin(&self, cx: &Context, position: LogPosition, reason: Reason) -> bool {
+        let is_ready = match self.state {
+            State::Idle => true,
+            State::Writing(_) => false,
+            State::Failed => cx.since(self.previous.ended) >= RETRY_DELAY.max(self.previous.took),
+        };
+        let has_state =
+            !cx.is_joining() && !self.newest.as_ref().is_some_and(Snapshot::is_placeholder);
+        let changes_kind = match reason {
+            Reason::FollowerRequest => self.exports.is_some() && self.sendable().is_none(),
+            _ => reason == Reason::ExportUnused,
+        };
+        let is_later = self
+            .newest()
+            .is_none_or(|it| it.position.index < position.index);
+        is_ready && has_state && !cx.database.is_missing() && (is_later || changes_kind)
+    }
+}

@@ -1,0 +1,134 @@
+//! The steps of a turn. Each returns whether it did anything, and [`Member::step`] decides their order.
+
+use raft_core::{Event, Timer};
+
+use super::drain::Drain;
+use super::{Member, Phase, WithLog};
+use crate::member::io::Notice;
+use crate::member::leadership::candidacy::wait_for_database;
+
+impl Member {
+    pub(super) fn serve_core(&mut self) -> bool {
+        let now = self.cx.now;
+        let Some(next) = self.cx.node.next_action(|| now) else {
+            return false;
+        };
+        self.needs_serving = true;
+        self.carry_out(next);
+        true
+    }
+
+    /// Publishes the view and the pending replies. Counts as a step only if it completes a shutdown.
+    pub(super) fn serve_driver(&mut self) -> bool {
+        self.publish();
+        for (token, reply) in self.leadership.take_replies() {
+            self.cx.notify(Notice::Reply(token, reply));
+        }
+        self.drain.expire(&self.cx);
+        if self.drain == Drain::Finished && self.leadership.has_ended(&self.cx) {
+            self.stop(Ok(()));
+        }
+        self.has_stopped
+    }
+
+    /// Moves to the term that a restored backup requires. This precedes all timers, so that no leader is elected in a term whose
+    /// fencing tokens were already used.
+    pub(super) fn raise_term(&mut self) -> bool {
+        let log = self.log.as_ref();
+        log.is_some_and(|log| log.replication.raise_term(&mut self.cx))
+    }
+
+    /// Pauses the core while the database is missing or being imported.
+    pub(super) fn follow_database(&mut self) -> bool {
+        if !self.cx.uses_database() {
+            return false;
+        }
+        wait_for_database(&mut self.cx);
+        let event = match (self.may_campaign(), self.cx.state().paused()) {
+            (false, false) => Event::Pause,
+            (true, true) => Event::Resume,
+            _ => return false,
+        };
+        self.cx.step(event);
+        true
+    }
+
+    pub(super) fn serve_timer(&mut self) -> bool {
+        // A leader that has been away must step down before it sends a heartbeat, which would interrupt the election of its successor,
+        // and show followers an old commit index as current.
+        let (now, deadlines) = (self.cx.now, self.cx.node.deadlines_mut());
+        if deadlines.get(Timer::Election).is_some_and(|due| due < now) {
+            deadlines.reschedule(Timer::Heartbeat, now);
+        }
+        if let Some(event) = self.cx.node.expire(self.cx.now) {
+            self.cx.step(event);
+            return true;
+        }
+        self.serve_tick(Phase::Running) || self.leadership.expire(&mut self.cx)
+    }
+
+    /// Does the periodic work, once in each election timeout.
+    pub(super) fn serve_tick(&mut self, phase: Phase) -> bool {
+        let cx = &mut self.cx;
+        if cx.now < self.next_tick {
+            return false;
+        }
+        self.next_tick = cx.now + cx.election_timeout();
+        if let Some(log) = &mut self.log {
+            log.admission.wake();
+        }
+        if phase == Phase::Running {
+            self.needs_serving = true;
+            if let Some(log) = &mut self.log {
+                log.replication.tick(cx);
+            }
+            let replication = self.log.as_ref().map(|log| &log.replication);
+            self.leadership.tick(cx, replication);
+        }
+        true
+    }
+
+    pub(super) fn serve_admission(&mut self) -> bool {
+        let cx = &mut self.cx;
+        let Some(log) = self.log.as_mut().filter(|log| log.admission.is_due(cx)) else {
+            return false;
+        };
+        log.update_admission();
+        let WithLog {
+            admission,
+            replication,
+            ..
+        } = &mut **log;
+        match admission.serve(cx, &mut self.state_writer, &mut replication.directory) {
+            Ok(None) if cx.leads() && !self.state_writer.is_writing() => replication.heal(
+                cx,
+                &self.leadership,
+                admission.disk_identity(),
+                &admission.rejoin_requests(cx),
+            ),
+            Ok(new) => self.replace_core(new),
+            Err(failure) => self.stop(Err(failure)),
+        }
+        true
+    }
+
+    pub(super) fn serve_input(&mut self, phase: Phase) -> bool {
+        let Some(input) = self.inbox.take(|input| phase.accepts(input)) else {
+            return false;
+        };
+        self.needs_serving = true;
+        if let Err(failure) = self.route(input, phase) {
+            self.stop(Err(failure));
+        }
+        true
+    }
+
+    pub(super) fn serve_replication(&mut self) -> bool {
+        let Some(log) = self.log.as_mut().filter(|_| self.needs_serving) else {
+            return false;
+        };
+        self.needs_serving = false;
+        log.replication.serve(&mut self.cx);
+        true
+    }
+}
