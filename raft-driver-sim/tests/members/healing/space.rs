@@ -103,6 +103,19 @@ fn a_small_replacement_is_admitted_when_it_has_grown_or_the_state_has_shrunk() {
     }
 }
 
+#[test]
+fn a_disk_is_not_removed_while_the_other_follower_cannot_catch_up() {
+    let mut hosts = bootstrapped(3, Start::Auto);
+    hosts.disk(B).set_capacity(STATE / 2);
+    overwrite(&mut hosts);
+    let volume = wipe(&mut hosts, C, Start::Auto);
+    pass(&mut hosts, 40);
+    hosts.crash(C, Crash::Kill);
+    hosts.swap_disk(C, volume);
+    hosts.start(C);
+    hosts.call(A, &Write::clear(), 20 * T).unwrap().unwrap();
+}
+
 /// The window that `healing.md` describes.
 #[test]
 fn a_removal_that_only_the_leader_has_stored_needs_the_third_voter() {

@@ -18,6 +18,7 @@ use crate::member::context::Context;
 use crate::member::leadership::contacts::Contacts;
 use crate::member::markers::Marker;
 use crate::member::snapshot::compaction::Compaction;
+use crate::member::space::Space;
 
 /// How many election timeouts the previous disk must be silent before it is removed.
 const SILENT_TIMEOUTS: u32 = 10;
@@ -70,7 +71,7 @@ impl Healer {
         &mut self,
         cx: &mut Context,
         directory: &mut Directory,
-        compaction: &mut Compaction,
+        (compaction, space): (&mut Compaction, &Space),
         contacts: &Contacts,
         disk_identity: &DiskIdentity,
         rejoin_requests: &RejoinRequests,
@@ -102,7 +103,11 @@ impl Healer {
             let request = rejoin_requests.get(id).copied();
             self.next_step(cx, contacts, *id, directory.incarnation(cx, *id)?, request)
         };
-        let is_possible = |change| cx.node.raft().check_change(change, None).is_ok();
+        // If a voter that lags is full, the removal is never committed, and the previous disk cannot help even if it returns.
+        let is_possible = |change| {
+            cx.node.raft().check_change(change, None).is_ok()
+                && !matches!(change, Change::Remove(id) if !space.peers.is_stored_without(cx, id))
+        };
         let steps = incarnations.all.keys().filter_map(next_step);
         let steps: Vec<_> = steps
             .filter(|it| it.change.is_none_or(is_possible))

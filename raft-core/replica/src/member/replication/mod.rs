@@ -393,7 +393,7 @@ impl Replication {
         self.healer.serve(
             cx,
             &mut self.directory,
-            &mut self.snapshots.compaction,
+            (&mut self.snapshots.compaction, &self.space),
             &leadership.contacts,
             disk_identity,
             rejoin_requests,
