@@ -29,7 +29,7 @@ fn run(seeds: impl IntoIterator<Item = u64>) -> Totals {
 
 #[test]
 fn random_clusters_keep_all_invariants() {
-    let totals = run((1..=7).chain([1_000_001]));
+    let totals = run(1..=8);
     // The faults have effects.
     assert!(
         totals.leaderships > 16 && totals.snapshots > 2 && totals.changes > 0,

@@ -103,7 +103,7 @@ impl Swarm {
     }
 
     fn with_dice(seed: u64, mut dice: Dice) -> Self {
-        let (plan, steps) = (Plan::draw(&mut dice, seed), Vec::new());
+        let (plan, steps) = (Plan::draw(&mut dice), Vec::new());
         Swarm {
             script: Script { seed, plan, steps },
             dice: Some(dice),

@@ -15,8 +15,6 @@ use crate::settings::Conditions;
 pub(super) const ENTRY_OVERHEAD: u64 = 200;
 /// How many commands of one member are pending at a time.
 pub(super) const MAX_PENDING_COMMANDS: usize = 3;
-/// From this seed on, the members keep their state in databases.
-pub(super) const FIRST_DATABASE_SEED: u64 = 1_000_000;
 /// The log limit on small disks. Their reserve must hold a few entries and votes.
 const SMALL_DISK_LOG: u64 = 1 << 15;
 
@@ -118,11 +116,11 @@ impl Default for Plan {
 }
 
 impl Plan {
-    /// Draws each feature independently of the others. Only the sizes depend on the disks, which must be able to fill up. The
-    /// seed itself decides about databases, so that a campaign can select them.
-    pub(super) fn draw(dice: &mut Dice, seed: u64) -> Plan {
+    /// Draws each feature independently of the others. Only the sizes depend on the disks, which must be able to fill up.
+    pub(super) fn draw(dice: &mut Dice) -> Plan {
         use Disks::{Ample, Small, TooSmall};
         use Healing::{AfterUpgrade, FromBootstrap};
+        use State::{Database, InMemory, Mixed};
 
         let disks = dice.pick(&[Small, TooSmall, Ample, Ample, Ample, Ample, Ample, Ample]);
         let healing = dice.pick(&[FromBootstrap, FromBootstrap, AfterUpgrade]);
@@ -130,11 +128,7 @@ impl Plan {
             initial_members: dice.pick(&[1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5]),
             spares: dice.pick(&[4, 0]),
             healing: dice.pick(&[healing, Healing::Off, Healing::Off]),
-            state: match seed % 4 {
-                _ if seed < FIRST_DATABASE_SEED => State::InMemory,
-                0 => State::Mixed,
-                _ => State::Database,
-            },
+            state: dice.pick(&[InMemory, InMemory, InMemory, Database, Database, Mixed]),
             disks,
             small_disk_on: None,
             has_quota: false,

@@ -13,7 +13,7 @@ use super::dice::Dice;
 use super::majority::Minority;
 use super::old_copies::OldCopies;
 use super::operator::Operator;
-use super::plan::{ENTRY_OVERHEAD, Healing, Plan, State};
+use super::plan::{ENTRY_OVERHEAD, Healing, Plan};
 use super::script::Script;
 use super::step::{Load, Step};
 use super::totals::Totals;
@@ -304,14 +304,8 @@ impl<'a> Run<'a> {
             faults: self.faults.clone(),
             markers: (0..)
                 .zip(names)
-                .filter(|(_, name)| self.plan.state != State::InMemory || !needs_database(name))
                 .map(|(bit, name)| (*name, bits >> bit & 1))
                 .collect(),
         }
     }
-}
-
-/// Whether only a member with a database can reach this marker.
-fn needs_database(marker: &str) -> bool {
-    marker.starts_with("Database") || marker.starts_with("Export")
 }

@@ -33,10 +33,7 @@ fn every_pair_of_features_is_drawn() {
             plan.state != plan::State::InMemory,
         ]
     };
-    let drawn: Vec<_> = (plan::FIRST_DATABASE_SEED - 250..)
-        .take(500)
-        .map(features)
-        .collect();
+    let drawn: Vec<_> = (1..=500).map(features).collect();
     for a in 0..6 {
         for b in 0..a {
             assert!(drawn.iter().any(|it| it[a] && it[b]), "{a} and {b}");
