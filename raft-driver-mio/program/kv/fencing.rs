@@ -8,8 +8,8 @@ use raft_driver_mio::raft_replica::term_after_loss;
 use super::client::Client;
 use crate::ask::{Failure, UNREACHABLE};
 
-/// How long the members of a new cluster may take to agree on their store version.
-const VERSION_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the members of a new cluster may take to agree on their store version. That takes several syncs, which may be slow.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long they may take to elect a leader in the higher term.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
