@@ -88,9 +88,7 @@ pub use cluster::search::check_every_fault;
 pub use former::*;
 pub use linearizable::{NotLinearizable, Operation, linearizable};
 pub use random::{Chance, Random, Stream};
-#[doc(hidden)]
-pub use replicated::check_database;
-pub use replicated::{CheckFailure, check, check_on_disk};
+pub use replicated::{CheckFailure, check, check_database, check_on_disk};
 pub use settings::{Conditions, DiskOptions, LogOptions, Settings, Syncing};
 pub use time::{LocalTime, Time};
 pub use world::{ClockRate, Entry, Observation, ObservedFault, Observer, Stats, Trace, World};

@@ -22,9 +22,6 @@ use crate::{At, StateMachine, Storage, WriteImage};
 /// report a full disk, and try again. Any other error stops this member, and its next start repeats the work.
 ///
 /// Test an implementation with `raft_driver_sim::check_database`.
-///
-/// Not a stable interface, and its files are not a stable format.
-#[doc(hidden)]
 #[allow(clippy::missing_errors_doc, reason = "described above")]
 pub trait Database {
     /// A request to change the database.
@@ -103,9 +100,6 @@ pub trait Database {
 }
 
 /// Makes a [`Database`] a state machine, which any driver can replicate. Reads see the database through [`Deref`].
-///
-/// Not a stable interface.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct OnDisk<D>(D);
 

@@ -132,8 +132,7 @@ pub enum ApplyError {
         /// The initial member whose state the log is based on.
         member: NodeId,
     },
-    /// A [`Database`](crate::Database) has returned an error instead of a result. Not a stable interface.
-    #[doc(hidden)]
+    /// A [`Database`](crate::Database) has returned an error instead of a result.
     #[error("the database has failed: {reason}")]
     Database {
         /// The kind of the error.
