@@ -43,7 +43,7 @@ LAYERS = {
     "replica": (REPLICA + ["--test", "all"], ["replica::"]),
     "simulated-replica": (SIM + ["--test", "all"], ["replicated::"]),
     "lab-4": (SIM + ["--test", "all"], ["lab_4"]),
-    "member": (REPLICA + ["--test", "unit"], ["member::", "files::"]),
+    "member": (REPLICA + ["--test", "unit"], ["member::", "files::", "sequence::"]),
     "simulated-member": (SIM + ["--test", "all"], ["members::"]),
     "searched-member": (SIM + ["--test", "all"], ["search::"]),
     "figure2": (FUZZ, ["figure2"]),

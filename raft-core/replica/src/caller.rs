@@ -1,5 +1,7 @@
 //! The policy on top of a [`Session`]: when a member's commands are sent, retried and rejected.
 
+mod window;
+
 use std::time::Duration;
 
 use raft_core::NodeId;
@@ -7,15 +9,13 @@ use raft_core::NodeId;
 use crate::error::{CommandError, Refusal};
 use crate::outcome::{Outcome, SessionId, Ticket};
 use crate::replica::Replica;
-use crate::request::{Prepared, Request};
-use crate::session::{Sent, Session};
+use crate::request::{Prepared, Request, Submission};
+use crate::session::Session;
 use crate::{StateMachine, Storage};
+use window::Window;
 
 /// The maximum size of a command, in bytes.
 pub const MAX_COMMAND: usize = 5 << 20;
-
-/// The maximum number of requests in flight. While the window is full, new commands are batched into the next request.
-const MAX_IN_FLIGHT: usize = 4;
 
 /// The total size of pending commands, in bytes, at which [`Caller::has_room`] becomes false.
 const MAX_PENDING_BYTES: usize = 16 << 20;
@@ -38,15 +38,20 @@ const MAX_DOUBLINGS: u32 = 5;
 /// After each call that changes the caller, and at its [`deadline`](Caller::deadline), call [`request`](Caller::request) until it returns
 /// `None`, and send each request to the leader.
 ///
-/// Commands are applied in the order in which they were submitted, even if requests are lost, duplicated or delayed, because a request is
-/// sent only after the results of the previous one have arrived. A command can be overtaken only if it [allows
-/// that](Prepared::in_any_order), or if it is waiting for a newer [version](StateMachine::needs).
+/// Commands are applied in the order in which they were submitted, even if requests are lost, duplicated or delayed. A command can be
+/// overtaken only if it [allows that](Prepared::in_any_order), or if it is waiting for a newer [version](StateMachine::needs).
+///
+/// To keep that order, `request` returns nothing until the results of the previous request have arrived. A driver of a
+/// [`Member`](crate::member::Member) calls [`Input::from_caller`](crate::member::Input::from_caller) instead, which keeps several requests
+/// in flight, because the leader then checks their order.
 #[derive(Clone)]
 pub struct Caller<S: StateMachine> {
     session: Session<S>,
     member: NodeId,
     retry_timeout: Duration,
-    in_flight: Vec<Sent>,
+    window: Window,
+    /// Whether the leader checks the [order of requests](crate::sequence).
+    pub(crate) pipelines: bool,
     /// The retry timer. It also runs while the session waits to be opened, or for a version upgrade.
     retry_timer: Option<RetryTimer>,
     /// Each unsuccessful retry doubles the timeout, so that a slow link is not flooded with duplicates.
@@ -107,7 +112,8 @@ impl<S: StateMachine> Caller<S> {
             session,
             member,
             retry_timeout,
-            in_flight: Vec::new(),
+            window: Window::new(nonce),
+            pipelines: false,
             retry_timer: None,
             doublings: 0,
             can_upgrade: false,
@@ -171,31 +177,25 @@ impl<S: StateMachine> Caller<S> {
 
     /// Returns the next request for the leader. Call it until it returns `None`.
     pub fn request(&mut self, now: Duration) -> Option<Vec<u8>> {
+        // These bytes have no sequence number.
+        Some(self.next_submission(now, false)?.bytes.into())
+    }
+
+    pub(crate) fn next_submission(&mut self, now: Duration, pipelines: bool) -> Option<Submission> {
         if self.stop_reason.is_some() {
             return None;
         }
         if let Some(session) = self.predecessors.as_mut().and_then(Vec::pop) {
-            return Some(Request::closing(session));
+            return Some(Submission::unchecked(
+                Request::closing(session).into(),
+                None,
+            ));
         }
         if self.release_due().is_some_and(|due| due <= now) {
             self.release_results();
         }
         self.retry_if_late(now);
-        self.in_flight.retain_mut(|sent| self.session.awaits(sent));
-        // Wait for ordered commands to complete. If their request were lost and the next one arrived, they would be reordered.
-        if self.in_flight.len() >= MAX_IN_FLIGHT
-            || self.in_flight.iter().any(|sent| sent.keeps_order)
-        {
-            return None;
-        }
-        let (request, sent) = self.session.next_request()?;
-        self.in_flight.push(sent);
-        Some(request)
-    }
-
-    /// Whether the latest request is known to pass [`Replica::can_read`], so that this member can skip that check when it leads.
-    pub(crate) fn has_checked(&self) -> bool {
-        self.in_flight.last().is_some_and(|sent| !sent.needs_check)
+        self.window.next(&mut self.session, pipelines)
     }
 
     /// When [`request`](Caller::request) must be called next, to retry or to acknowledge the last results. `None` if neither is pending.
@@ -248,7 +248,7 @@ impl<S: StateMachine> Caller<S> {
     }
 
     fn send_again(&mut self) {
-        self.in_flight.clear();
+        self.window.clear();
         self.session.repeat();
         self.session.wants_empty_request = self.can_upgrade;
     }
@@ -355,7 +355,13 @@ impl<S: StateMachine> Caller<S> {
     /// The error from [`Session::abandon`], if the result has not arrived.
     pub fn abandon(&mut self, ticket: Ticket) -> Result<S::Answer, CommandError> {
         let result = self.answer(ticket);
-        result.unwrap_or_else(|| Err(self.session.abandon(ticket)))
+        let result = result.unwrap_or_else(|| Err(self.session.abandon(ticket)));
+        // If that request was lost, the leader drops all that follow it. Clients that keep giving up would also keep restarting the retry
+        // timer, so it cannot be relied on.
+        if self.window.has_gap(&self.session) {
+            self.send_again();
+        }
+        result
     }
 
     /// Reports that the disk of this member or of the leader is full. New commands are rejected for a second, or until the leader changes,

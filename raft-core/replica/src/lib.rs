@@ -140,6 +140,7 @@ mod outcome;
 mod progress;
 mod replica;
 mod request;
+mod sequence;
 mod session;
 mod stamp;
 mod state_machine;

@@ -2,6 +2,7 @@
 
 use std::marker::PhantomData;
 
+use bytes::Bytes;
 use raft_core::NodeId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -10,6 +11,7 @@ use crate::StateMachine;
 use crate::encoding::encode;
 use crate::error::Refusal;
 use crate::outcome::SessionId;
+use crate::sequence::Sequence;
 use crate::value::{self, Written};
 
 /// The approximate memory overhead of a pending command, in bytes.
@@ -90,6 +92,25 @@ impl<C: Serialize + DeserializeOwned> Request<C> {
     }
 }
 
+/// A serialized request on its way to the leader.
+#[derive(Debug)]
+pub(crate) struct Submission {
+    pub(crate) bytes: Bytes,
+    /// Whether the state machine of this process is known to be able to decode it.
+    pub(crate) is_checked: bool,
+    pub(crate) sequence: Option<Sequence>,
+}
+
+impl Submission {
+    pub(crate) fn unchecked(bytes: Bytes, sequence: Option<Sequence>) -> Submission {
+        Submission {
+            bytes,
+            is_checked: false,
+            sequence,
+        }
+    }
+}
+
 /// Whether all commands of a request [shrink](StateMachine::shrinks) the state.
 pub(crate) fn shrinks<S: StateMachine>(bytes: &[u8]) -> bool {
     let all = |request: Request<S::Command>| {
@@ -128,7 +149,7 @@ impl<S: StateMachine> Prepared<S> {
         })
     }
 
-    /// Allows later commands of a [`Caller`](crate::Caller) to run before this one, so that they need not wait for its result.
+    /// Allows later commands of a [`Caller`](crate::Caller) to run before this one, so that they do not depend on its arrival.
     #[must_use]
     pub fn in_any_order(mut self) -> Self {
         self.keeps_order = false;

@@ -67,6 +67,12 @@ pub(crate) struct Sent {
     pub(crate) needs_check: bool,
 }
 
+impl Sent {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.numbers.is_empty()
+    }
+}
+
 impl<S: StateMachine> Session<S> {
     /// Creates a session. `member` is the member that it belongs to, or `None` for an external client. `nonce` must be random.
     pub fn new(member: Option<NodeId>, nonce: u64) -> Self {

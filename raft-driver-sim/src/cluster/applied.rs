@@ -15,6 +15,8 @@ pub(crate) struct AppliedCommands {
     results: Vec<Vec<u8>>,
     /// The index in `results` of each command, by its session and sequence number.
     positions: BTreeMap<(SessionId, u64), usize>,
+    /// The position of the first command that was applied after a later one of its session.
+    pub(crate) overtaken: Option<usize>,
 }
 
 impl AppliedCommands {
@@ -48,7 +50,11 @@ impl AppliedCommands {
     ) -> Result<(), (Promise, String)> {
         let position = *self.positions.entry(command).or_insert(self.results.len());
         match self.results.get(position) {
-            None => self.results.push(result),
+            None => {
+                let mut later = self.positions.range(command..=(command.0, u64::MAX));
+                self.overtaken = self.overtaken.or(later.nth(1).map(|_| position));
+                self.results.push(result);
+            }
             Some(first) if *first == result => {}
             Some(_) => {
                 let text = format!(

@@ -50,6 +50,8 @@ pub enum Promise {
     ReportsHealth,
     /// If only the leader is slow, the latency of commands on the other members returns to normal.
     Latency,
+    /// A command that gets its result was applied before all later commands of the same process, unless it allows any order.
+    Ordered,
 }
 
 /// A violated invariant.

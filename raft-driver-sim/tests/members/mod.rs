@@ -7,6 +7,7 @@ mod helpers;
 mod limits;
 mod on_disk;
 mod outages;
+mod pipelining;
 mod quotas;
 mod readiness;
 mod slow;

@@ -35,7 +35,8 @@ impl Load {
                 event: LinkEvent::Receiving | LinkEvent::Blocked(Some(_)) | LinkEvent::Called(_),
                 ..
             } => (1, 0),
-            Input::Request(request) | Input::Checked(Checked(request)) => (0, request.len().max(1)),
+            Input::Request(request) => (0, request.len().max(1)),
+            Input::Checked(Checked(request)) => (0, request.bytes.len().max(1)),
             _ => (0, 0),
         };
         Load { datagrams, bytes }

@@ -11,6 +11,7 @@ use super::error::Failure;
 use super::jobs::{Done, Job};
 use super::packet::{LinkEvent, LinkOrder, Packet};
 use super::status::view::View;
+use crate::request::Submission;
 use crate::{Caller, Refusal, StateMachine};
 
 /// An event for [`Member::handle`](super::Member::handle).
@@ -43,21 +44,21 @@ pub enum Input {
     Admin(Token, Admin),
 }
 
-/// A request whose commands this process has already shown to be readable.
+/// A request with what its caller knows about it: whether its commands are readable, and which request it must follow.
 #[derive(Debug)]
-pub struct Checked(pub(crate) Bytes);
+pub struct Checked(pub(crate) Submission);
 
 impl Input {
-    /// The next [request](Caller::request) of this member's own caller. In this form, a leader need not read it again. During
-    /// an orderly stop, the last input is [`Admin::Drained`].
+    /// The next [request](Caller::request) of this member's own caller. In this form, a leader need not read it again, and several
+    /// requests with ordered commands can be in flight. During an orderly stop, the last input is [`Admin::Drained`].
     pub fn from_caller<S: StateMachine>(caller: &mut Caller<S>, now: Duration) -> Option<Input> {
         if caller.finish_drain() {
             return Some(Input::Admin(Token::default(), Admin::Drained));
         }
-        let request = caller.request(now)?.into();
-        Some(match caller.has_checked() {
+        let request = caller.next_submission(now, caller.pipelines)?;
+        Some(match request.is_checked || request.sequence.is_some() {
             true => Input::Checked(Checked(request)),
-            false => Input::Request(request),
+            false => Input::Request(request.bytes),
         })
     }
 }
@@ -126,6 +127,8 @@ pub enum News {
     Alarm(Duration),
     /// An [orderly stop](Admin::ShutDown) has begun.
     Stopping,
+    /// Whether the leader checks the order of requests, so that several can be in flight. Releases before 0.1.2 do not.
+    Pipelining(bool),
 }
 
 impl News {
@@ -137,6 +140,7 @@ impl News {
             News::Repeat => caller.repeat(),
             News::Full => caller.disk_is_full(now),
             News::Stopping => caller.drain(),
+            News::Pipelining(pipelines) => caller.pipelines = pipelines,
             News::Removed => caller.stop(Refusal::Removed),
         }
     }

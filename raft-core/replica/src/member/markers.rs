@@ -16,6 +16,8 @@ macro_rules! markers {
 }
 
 markers! {
+    // Requests.
+    PredecessorNotProposed,
     // Snapshots.
     DownloadResumed,
     DownloadOutdated,

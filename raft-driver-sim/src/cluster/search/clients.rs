@@ -1,7 +1,8 @@
 //! The commands and reads of a run, and the check of their history for any state machine.
 //!
 //! Commands are ordered by when they were first applied on any node. The history is linearizable if each response matches a distinct
-//! command that was applied after the request, and each read sees every entry that any node had applied when the read began.
+//! command that was applied after the request, and each read sees every entry that any node had applied when the read began. The
+//! commands of one session must also be applied in the order of their numbers.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -26,6 +27,8 @@ pub(super) struct Clients {
     matched: BTreeSet<usize>,
     /// Whether the state machine submits commands of its own, in which case more commands are applied than clients submitted.
     has_alarms: bool,
+    /// Whether a command may be overtaken, because it was abandoned, waits for a version, or makes way for a deletion.
+    may_reorder: bool,
     /// The last request that any node has applied.
     applied: LogIndex,
 }
@@ -68,6 +71,7 @@ impl Clients {
         node: NodeId,
         command: &S::Command,
     ) {
+        self.may_reorder |= S::needs(command) > 1 || S::shrinks(command);
         if let Ok(ticket) = cluster.propose(node, command) {
             let command = Command {
                 number: self.submitted,
@@ -81,6 +85,7 @@ impl Clients {
 
     /// Stops waiting for the commands on a node. They may still run.
     pub(super) fn abandon<S: Storage>(&mut self, cluster: &mut Cluster<'_, S>, node: NodeId) {
+        self.may_reorder = true;
         let client = self.by_node.entry(node).or_default();
         if let Some(member) = cluster.member_mut(node) {
             for ticket in std::mem::take(&mut client.commands).into_keys() {
@@ -122,6 +127,12 @@ impl Clients {
         if runs > allowed && !self.has_alarms {
             let text = format!("{runs} commands have run, but only {allowed} were accepted");
             return Err((Promise::ExactlyOnce, text));
+        }
+        if let Some(position) = self.history.overtaken
+            && !(self.may_reorder || self.has_alarms)
+        {
+            let text = format!("command {position} has run after a later one of its session");
+            return Err((Promise::Ordered, text));
         }
         self.observe_reads(cluster, node)
     }

@@ -112,6 +112,21 @@ const ON_DATABASES: Scenario = Scenario {
     ..RUNNING
 };
 
+/// Ordered commands in separate requests, from the leader and from a follower. The second half meets a change of the leader.
+const PIPELINE: &[Step] = &[
+    Submit(B, SMALL),
+    Submit(A, SMALL),
+    Submit(B, SMALL),
+    Submit(A, SMALL),
+    Write(B, SMALL),
+    Submit(B, SMALL),
+    Submit(A, SMALL),
+    Lead(C),
+    Submit(B, SMALL),
+    Submit(A, SMALL),
+    Settle,
+];
+
 pub(super) const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "bootstrap",
@@ -129,6 +144,11 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             End(Down(A)),
             Settle,
         ],
+        ..RUNNING
+    },
+    Scenario {
+        name: "pipeline",
+        steps: PIPELINE,
         ..RUNNING
     },
     // With five nodes, a deposed leader can keep a follower that still accepts it as the leader.
@@ -281,6 +301,11 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             Settle,
         ],
         ..RUNNING
+    },
+    Scenario {
+        name: "database-pipeline",
+        steps: PIPELINE,
+        ..ON_DATABASES
     },
     Scenario {
         name: "database-recovery",

@@ -1,18 +1,21 @@
 //! The commands and reads of clients on all members, and the check of their history.
 //!
 //! A ledger numbers its commands. So a history is linearizable if each command has exactly one number, and each operation sees all commands
-//! that had been applied anywhere when it began.
+//! that had been applied anywhere when it began. The same numbers show whether the commands of one process kept their order.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use raft_core::NodeId;
 use raft_replica::member::Token;
-use raft_replica::{CommandError, Outcome, Ticket};
+use raft_replica::{CommandError, Outcome, Prepared, Ticket};
 
 use super::plan::MAX_PENDING_COMMANDS;
 use super::stops::Stop;
 use crate::cluster::any_ledger::AnyLedger;
 use crate::cluster::{Cluster, Failure, Promise, Receipt, Write};
+
+/// One command in this many allows later ones to overtake it.
+const ANY_ORDER_ONE_IN: u64 = 5;
 
 #[derive(Default)]
 pub(super) struct Clients {
@@ -40,6 +43,9 @@ struct Client {
 }
 
 struct Command {
+    /// The node, and how often it had been started.
+    process: (NodeId, u32),
+    keeps_order: bool,
     began_after: u64,
     ran_as: Option<u64>,
     is_refused: bool,
@@ -83,11 +89,21 @@ impl Clients {
     ) {
         write.0 = self.commands.len() as u64;
         let client = self.client(cluster, node);
-        if client.commands.len() < MAX_PENDING_COMMANDS
-            && let Ok(ticket) = cluster.propose(node, &write)
-        {
+        if client.commands.len() >= MAX_PENDING_COMMANDS {
+            return;
+        }
+        let keeps_order = !(write.0 + 1).is_multiple_of(ANY_ORDER_ONE_IN);
+        let mut prepared = Prepared::new(&write).expect("a write can be serialized");
+        if !keeps_order {
+            prepared = prepared.in_any_order();
+        }
+        let now = cluster.local_time(node);
+        if let Some(Ok(ticket)) = cluster.member_mut(node).map(|it| it.submit(prepared, now)) {
             client.commands.insert(ticket, write.0);
+            let process = (node, client.starts);
             self.commands.push(Command {
+                process,
+                keeps_order,
                 began_after: self.count,
                 ran_as: None,
                 is_refused: false,
@@ -198,6 +214,21 @@ impl Clients {
         }
     }
 
+    /// A command that ends without a result may run late, so only the others are checked.
+    fn check_order(&self, Receipt { id, count }: Receipt) -> Result<(), Broken> {
+        let command = &self.commands[id as usize];
+        let has_overtaken = |it: &Command| {
+            it.process == command.process && it.ran_as.is_some_and(|theirs| theirs < count)
+        };
+        match self.commands[id as usize..].iter().position(has_overtaken) {
+            Some(later) if command.keeps_order => Err((
+                Promise::Ordered,
+                format!("command {} has overtaken command {id}", id + later as u64),
+            )),
+            _ => Ok(()),
+        }
+    }
+
     fn completed(
         &mut self,
         node: NodeId,
@@ -212,7 +243,8 @@ impl Clients {
             )),
             Ok(receipt) => {
                 self.have_responded.insert(node);
-                self.ran(receipt)
+                self.ran(receipt)?;
+                self.check_order(receipt)
             }
             Err(CommandError::Refused(_)) => {
                 command.is_refused = true;

@@ -81,6 +81,11 @@ impl<'r, 'a> Draw<'r, 'a> {
             let nodes = self.run.machines();
             let (node, other) = (self.dice.pick(&nodes), self.dice.pick(&nodes));
             let kind = self.dice.below(FAULT_KINDS);
+            // These requests meet the earlier faults, and are still in flight at the next one.
+            if self.dice.one_in(4) {
+                let fault = Fault::Pipeline(self.dice.one_in(8));
+                self.run.perform(Step::Fault(Target::Node(other), fault))?;
+            }
             if self.run.plan.heals() && self.dice.one_in(4) {
                 self.run.perform(Step::Upgrade(node))?;
                 self.loss()?;

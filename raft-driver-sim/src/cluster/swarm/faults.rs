@@ -99,6 +99,21 @@ impl Run<'_> {
             }
             Fault::DeleteAll => self.clients.write(cluster, node, Write::clear()),
             Fault::ClientsLeave => self.clients.abandon(cluster, node)?,
+            Fault::Pipeline(is_mixed) => self.pipeline(node, is_mixed)?,
+        }
+        Ok(())
+    }
+
+    /// A full disk or a full queue drops some commands of a mixed pipeline, and would accept the later ones.
+    fn pipeline(&mut self, node: NodeId, is_mixed: bool) -> Result<(), Failure> {
+        let mut writes = [0; 3].map(Write::pad);
+        if is_mixed {
+            writes[0] = Write::pad(self.plan.large_write() as usize);
+            writes[2] = Write::clear();
+        }
+        for write in writes {
+            self.clients.write(&mut self.cluster, node, write);
+            self.pass(Duration::ZERO)?;
         }
         Ok(())
     }

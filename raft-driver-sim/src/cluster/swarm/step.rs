@@ -104,6 +104,8 @@ pub(super) enum Fault {
     LargeWrite,
     DeleteAll,
     ClientsLeave,
+    /// Commands in separate requests that are in flight together. The first is large and the last is a deletion, if this is true.
+    Pipeline(bool),
 }
 
 /// The duration of each sync, in percent of the election timeout.

@@ -126,6 +126,8 @@ syntax! {
         (Fault::LargeWrite) = ["large-write"],
         (Fault::DeleteAll) = ["delete-all"],
         (Fault::ClientsLeave) = ["clients-leave"],
+        (Fault::Pipeline(false)) = ["pipeline"],
+        (Fault::Pipeline(true)) = ["mixed-pipeline"],
     }
     Loss {
         (Loss::Wipe) = ["wipe"],

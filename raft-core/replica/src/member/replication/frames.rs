@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::member::admin::{MemberChange, Step};
 use crate::member::context::Contents;
 use crate::member::status::cause::Cause;
+use crate::sequence::Sequence;
 
 /// Up to this size, the parts of a frame are copied into one.
 const SMALL: usize = 16 << 10;
@@ -21,8 +22,8 @@ pub(crate) const MAX_ENTRIES: usize = 4096;
 pub(crate) enum Frame {
     /// Entries for a follower.
     Entries(AppendEntries, Contents),
-    /// A request of a member's session, for the leader to propose.
-    Request(Bytes),
+    /// A request of a member's session, for the leader to propose. Only a leader of 0.1.2 or later gets one with a sequence number.
+    Request(Bytes, Option<Sequence>),
     /// A control message.
     Note(Note),
 }
@@ -78,7 +79,7 @@ pub(crate) enum Note {
 /// Release 0.1.0 resets its stream on an unknown note, but ignores a read index that it has not requested. So later notes without
 /// fields are encoded as a [`Note::ReadIndexIs`] for this request id, with their position in the list below as the index.
 const NEVER_ASKED: u64 = u64::MAX;
-static LATER_NOTES: [Note; 7] = [
+static LATER_NOTES: [Note; 8] = [
     Note::Removed,
     Note::FollowerIsFull,
     Note::CannotCommit(Cause::NoStream),
@@ -86,6 +87,7 @@ static LATER_NOTES: [Note; 7] = [
     Note::CannotCommit(Cause::DiskFull),
     Note::CannotCommit(Cause::EntriesLost),
     Note::CannotCommit(Cause::Stalled),
+    Note::CannotCommit(Cause::StreamBreaks),
 ];
 
 impl Note {
@@ -117,6 +119,7 @@ enum Head {
     Entries(AppendEntries, Vec<u32>),
     Request,
     Note(Note),
+    NumberedRequest(Sequence),
 }
 
 impl Frame {
@@ -132,7 +135,10 @@ impl Frame {
                 let sizes = entries.iter().map(size).collect();
                 (Head::Entries(*message, sizes), &**entries)
             }
-            Frame::Request(request) => (Head::Request, &[Some(request.clone())][..]),
+            Frame::Request(request, sequence) => (
+                sequence.map_or(Head::Request, Head::NumberedRequest),
+                &[Some(request.clone())][..],
+            ),
             Frame::Note(note) => (Head::Note(note.wrapped()), none),
         };
         // Encoding fails only for a sequence of unknown length, and there is none.
@@ -158,7 +164,10 @@ impl Frame {
         let (head, content) = postcard::take_from_bytes::<Head>(frame).ok()?;
         let mut content = frame.slice_ref(content);
         let frame = match head {
-            Head::Request => return Some(Frame::Request(content)),
+            Head::Request => return Some(Frame::Request(content, None)),
+            Head::NumberedRequest(sequence) => {
+                return Some(Frame::Request(content, Some(sequence)));
+            }
             Head::Note(note) => Frame::Note(note.unwrapped()),
             Head::Entries(_, sizes) if sizes.len() > MAX_ENTRIES => return None,
             Head::Entries(message, sizes) => {
@@ -270,8 +279,16 @@ mod tests {
             leader_commit: LogIndex(8),
             compacted: false,
         };
-        let others: [(Frame, &[u8]); 2] = [
-            (Frame::Request("a".into()), &[1, 97]),
+        let sequence = Sequence {
+            number: 300,
+            follows: true,
+        };
+        let others: [(Frame, &[u8]); 3] = [
+            (Frame::Request("a".into(), None), &[1, 97]),
+            (
+                Frame::Request("a".into(), Some(sequence)),
+                &[3, 172, 2, 1, 97],
+            ),
             (
                 Frame::Entries(message, vec![None, Some("a".into())]),
                 &[0, 5, 6, 2, 3, 9, 3, 2, 0, 8, 0, 2, 0, 2, 97],
@@ -313,7 +330,7 @@ mod tests {
             assert_eq!(Frame::decode(&[&*bytes, b"x"].concat().into()), None);
         }
         for frame in [
-            Frame::Request(Bytes::from_static(b"request")),
+            Frame::Request(Bytes::from_static(b"request"), None),
             Frame::Note(Note::ReadIndex { request: 7 }),
         ] {
             assert_eq!(Frame::decode(&joined(&frame)), Some(frame));

@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use raft_core::{AppendEntries, AppendResult, LogPosition, Message, NodeId};
 
 use super::recent::Chunk;
-use super::requests::Request;
 use super::{Replication, send_queues};
 use crate::files::StoreError;
 use crate::member::admin::Token;
@@ -18,6 +16,7 @@ use crate::member::leadership::LeadershipState;
 use crate::member::markers::Marker;
 use crate::member::packet::LinkEvent;
 use crate::member::plausibility::accepts_term;
+use crate::request::Submission;
 
 impl Replication {
     /// Responds to a member whose database is missing.
@@ -32,12 +31,12 @@ impl Replication {
     }
 
     /// Accepts a request of a client on this node.
-    pub(crate) fn submit(&mut self, cx: &Context, bytes: Bytes, is_checked: bool) {
+    pub(crate) fn submit(&mut self, cx: &Context, request: Submission) {
         self.applier.hurry(cx);
         // A session's first request names the initial state, so it must wait for the snapshot that is about to replace that state.
         let has_state = self.snapshots.has_state() && !cx.database.is_missing();
         if !cx.is_joining() && has_state && !self.is_removed() {
-            self.requests.push(cx, Request { bytes, is_checked });
+            self.requests.push(cx, cx.id, request);
         }
     }
 
@@ -50,11 +49,10 @@ impl Replication {
     }
 
     /// Accepts a request that a follower has forwarded. If this member is not the leader, the client retries with the right one.
-    pub(crate) fn receive_request(&mut self, cx: &Context, from: NodeId, bytes: Bytes) {
+    pub(crate) fn receive_request(&mut self, cx: &Context, from: NodeId, request: Submission) {
         self.batching.hurry(cx, from);
         if cx.leads() {
-            let is_checked = false;
-            self.requests.push(cx, Request { bytes, is_checked });
+            self.requests.push(cx, from, request);
         }
     }
 

@@ -259,6 +259,7 @@ impl Replication {
     pub(crate) fn serve(&mut self, cx: &mut Context) {
         self.served_at = cx.now;
         self.directory.follow_members(cx);
+        self.requests.announce_pipelining(cx);
         self.follow_leader(cx);
         self.restore_database(cx);
         self.apply(cx);

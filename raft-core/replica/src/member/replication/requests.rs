@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use bytes::Bytes;
+use raft_core::NodeId;
 
 use super::applier::Applier;
 use super::frames::Frame;
@@ -11,23 +11,22 @@ use super::links::Links;
 use super::log::Log;
 use crate::member::context::Context;
 use crate::member::invariants::{MAX_RECOUNTED, Violation, ensure};
+use crate::member::io::{News, Notice};
+use crate::member::markers::Marker;
 use crate::member::packet::Channel;
 use crate::member::random::Random;
 use crate::member::space::{Space, Verdict};
 use crate::member::startup::contents::RequestChecks;
+use crate::request::Submission;
+use crate::sequence::Proposed;
 use crate::stamp::{Clock, Stamp};
 
 /// How many requests share a proposal at most.
 const MAX_PROPOSED: usize = 256;
 
-pub(super) struct Request {
-    pub(super) bytes: Bytes,
-    /// Whether the state machine is known to be able to decode it.
-    pub(super) is_checked: bool,
-}
-
 pub(crate) struct Requests {
-    waiting: VecDeque<Request>,
+    /// Each request, with the member whose caller has sent it.
+    waiting: VecDeque<(NodeId, Submission)>,
     bytes: usize,
     /// The size of this leader's entries that are not committed yet.
     uncommitted: usize,
@@ -35,6 +34,16 @@ pub(crate) struct Requests {
     clock: Clock,
     random: Random,
     checks: RequestChecks,
+    proposed: Proposed,
+    /// What the caller was last told about the leader.
+    pipelines: Option<bool>,
+}
+
+/// Whether a leader knows [sequence numbers](crate::sequence).
+fn checks_order(cx: &Context, leader: NodeId) -> bool {
+    // Earlier releases send no history in their handshakes.
+    let handshake = cx.handshakes.get(&leader);
+    leader == cx.id || handshake.is_some_and(|(it, _)| it.history.is_some())
 }
 
 impl Requests {
@@ -46,6 +55,8 @@ impl Requests {
             clock: Clock::new(Duration::ZERO),
             random: Random::new(seed),
             checks,
+            proposed: Proposed::default(),
+            pipelines: None,
         }
     }
 
@@ -54,25 +65,25 @@ impl Requests {
     }
 
     pub(crate) fn check(&self) -> Result<(), Violation> {
-        let sizes = self.waiting.iter().map(|request| request.bytes.len());
+        let sizes = self.waiting.iter().map(|(_, request)| request.bytes.len());
         ensure(
             self.waiting.len() > MAX_RECOUNTED || sizes.sum::<usize>() == self.bytes,
             "the byte counter of the requests matches their queue",
         )
     }
 
-    pub(super) fn push(&mut self, cx: &Context, request: Request) {
+    pub(super) fn push(&mut self, cx: &Context, from: NodeId, request: Submission) {
         // The client retries a request that is dropped here.
         if self.bytes < cx.settings.limits.backlog && !request.bytes.is_empty() {
             self.bytes += request.bytes.len();
-            self.waiting.push_back(request);
+            self.waiting.push_back((from, request));
         }
     }
 
-    fn pop(&mut self) -> Option<Request> {
-        let request = self.waiting.pop_front()?;
+    fn pop(&mut self) -> Option<(NodeId, Submission)> {
+        let (from, request) = self.waiting.pop_front()?;
         self.bytes -= request.bytes.len();
-        Some(request)
+        Some((from, request))
     }
 
     pub(crate) fn clear(&mut self) {
@@ -99,6 +110,15 @@ impl Requests {
         self.uncommitted = self.uncommitted.saturating_sub(bytes);
     }
 
+    /// Tells the caller whether it may pipeline ordered commands, whenever that changes.
+    pub(crate) fn announce_pipelining(&mut self, cx: &mut Context) {
+        if let Some(pipelines) = cx.state().leader().map(|leader| checks_order(cx, leader))
+            && self.pipelines.replace(pipelines) != Some(pipelines)
+        {
+            cx.notify(Notice::Caller(News::Pipelining(pipelines)));
+        }
+    }
+
     pub(crate) fn forward(&mut self, cx: &mut Context, links: &mut Links) {
         let Some(leader) = cx.state().leader().filter(|leader| *leader != cx.id) else {
             // The clients retry with the next leader.
@@ -106,9 +126,15 @@ impl Requests {
         };
         while !self.waiting.is_empty()
             && links.request_credit(cx, leader, Channel::Ordered)
-            && let Some(request) = self.pop()
+            && let Some((_, request)) = self.pop()
         {
-            links.send_frame(cx, leader, &Frame::Request(request.bytes));
+            let sequence = match request.sequence {
+                sequence if checks_order(cx, leader) => sequence,
+                // The caller has yet to learn of this leader, which would propose the request even without its predecessor.
+                Some(sequence) if sequence.follows => continue,
+                _ => None,
+            };
+            links.send_frame(cx, leader, &Frame::Request(request.bytes, sequence));
         }
     }
 
@@ -123,11 +149,17 @@ impl Requests {
         if cx.node.raft().proposal_refusal().is_some() {
             return;
         }
+        let term = cx.state().current_term();
         let (mut contents, before) = (Vec::new(), self.uncommitted);
         while contents.len() < MAX_PROPOSED
             && self.uncommitted.max(applier.backlog()) < cx.settings.limits.uncommitted
-            && let Some(request) = self.pop()
+            && let Some((from, request)) = self.pop()
         {
+            if (request.sequence).is_some_and(|it| !self.proposed.allows(term, from, it)) {
+                // The caller sends it again, together with its predecessor.
+                cx.mark(Marker::PredecessorNotProposed);
+                continue;
+            }
             let (batched, bytes) = ((self.uncommitted - before) as u64, request.bytes.len());
             let is_deletion = || (self.checks.shrinks)(&request.bytes);
             match space.admit_request(cx, log, batched, bytes as u64, is_deletion) {
@@ -135,7 +167,7 @@ impl Requests {
                 Verdict::Reject => continue,
                 Verdict::Wait => {
                     self.bytes += bytes;
-                    self.waiting.push_front(request);
+                    self.waiting.push_front((from, request));
                     break;
                 }
             }
@@ -152,10 +184,13 @@ impl Requests {
             let entry = stamp.entry(&request.bytes);
             self.uncommitted += entry.len();
             contents.push(Some(entry.into()));
+            if let Some(sequence) = request.sequence {
+                self.proposed.record(term, from, sequence);
+            }
         }
-        if !contents.is_empty() {
-            // This can fail only if the log has run out of indexes.
-            let _ = cx.propose(contents);
+        // This can fail only if the log has run out of indexes.
+        if !contents.is_empty() && cx.propose(contents).is_err() {
+            self.proposed = Proposed::default();
         }
     }
 }

@@ -18,6 +18,7 @@ use crate::member::plausibility::accepts_term;
 use crate::member::replication::Replication;
 use crate::member::replication::frames::{Frame, Note};
 use crate::member::status::trailer::Trailer;
+use crate::request::Submission;
 
 impl Member {
     pub(super) fn route(&mut self, input: Input, phase: Phase) -> Result<(), Failure> {
@@ -35,9 +36,11 @@ impl Member {
                 }
             }
             (Input::Request(_) | Input::Checked(_), _) if !is_admitted => {}
-            (Input::Request(request), Some(replication)) => replication.submit(cx, request, false),
+            (Input::Request(request), Some(replication)) => {
+                replication.submit(cx, Submission::unchecked(request, None))
+            }
             (Input::Checked(Checked(request)), Some(replication)) => {
-                replication.submit(cx, request, true);
+                replication.submit(cx, request);
             }
         }
         Ok(())
@@ -95,7 +98,9 @@ impl Member {
                 Some(Frame::Entries(message, contents)) => {
                     replication.receive_entries(cx, from, message, contents);
                 }
-                Some(Frame::Request(request)) => replication.receive_request(cx, from, request),
+                Some(Frame::Request(bytes, sequence)) => {
+                    replication.receive_request(cx, from, Submission::unchecked(bytes, sequence));
+                }
                 Some(Frame::Note(note)) => {
                     route_note(cx, replication, &mut self.leadership, from, note);
                 }

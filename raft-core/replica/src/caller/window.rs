@@ -1,0 +1,71 @@
+//! A caller's requests in flight: how many there may be, and how they are [numbered](crate::sequence) to keep their order.
+
+use crate::StateMachine;
+use crate::request::Submission;
+use crate::sequence::Sequence;
+use crate::session::{Sent, Session};
+
+/// The maximum number of requests in flight. While the window is full, new commands are batched into the next request.
+const MAX_IN_FLIGHT: usize = 4;
+
+#[derive(Clone)]
+pub(super) struct Window {
+    in_flight: Vec<InFlight>,
+    /// The number of the latest request that has one.
+    number: u64,
+}
+
+#[derive(Clone)]
+struct InFlight {
+    sent: Sent,
+    is_numbered: bool,
+}
+
+impl Window {
+    /// `nonce` must be random.
+    pub(super) fn new(nonce: u64) -> Window {
+        Window {
+            in_flight: Vec::new(),
+            number: nonce,
+        }
+    }
+
+    /// Call this together with [`Session::repeat`].
+    pub(super) fn clear(&mut self) {
+        self.in_flight.clear();
+    }
+
+    /// Takes the session's next request, if it may be sent now. `pipelines` says whether the leader checks the numbers.
+    pub(super) fn next<S: StateMachine>(
+        &mut self,
+        session: &mut Session<S>,
+        pipelines: bool,
+    ) -> Option<Submission> {
+        self.in_flight.retain_mut(|it| session.awaits(&mut it.sent));
+        // Either all of these are numbered, or there is only one.
+        let ordered = self.in_flight.iter().find(|it| it.sent.keeps_order);
+        // Without that check, a request would overtake an earlier one that is lost.
+        let must_wait = ordered.is_some_and(|it| !pipelines || !it.is_numbered);
+        if must_wait || self.in_flight.len() >= MAX_IN_FLIGHT {
+            return None;
+        }
+        let follows = ordered.is_some();
+        let (bytes, sent) = session.next_request()?;
+        let is_numbered = pipelines && !sent.is_empty() && (follows || sent.keeps_order);
+        self.number = self.number.wrapping_add(is_numbered.into());
+        let number = self.number;
+        let submission = Submission {
+            bytes: bytes.into(),
+            is_checked: !sent.needs_check,
+            sequence: is_numbered.then_some(Sequence { number, follows }),
+        };
+        self.in_flight.push(InFlight { sent, is_numbered });
+        Some(submission)
+    }
+
+    /// Call this after a command was abandoned. Returns whether that has emptied a numbered request while others are in flight.
+    pub(super) fn has_gap<S: StateMachine>(&mut self, session: &Session<S>) -> bool {
+        let is_emptied = |it: &mut InFlight| it.is_numbered && !session.awaits(&mut it.sent);
+        self.in_flight.len() > 1 && self.in_flight.iter_mut().any(is_emptied)
+    }
+}

@@ -1,0 +1,136 @@
+//! Several requests with ordered commands are in flight, and a lost one is never overtaken.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft_core::NodeId;
+use raft_driver_sim::cluster::{Ledger, Setup, Write};
+use raft_replica::Ticket;
+use raft_replica::member::{Admin, Lane};
+
+use super::helpers::{Nodes, T, VOTERS, bootstrap, leader, log_status, others, run_until, write};
+
+/// A cluster in which every node has a session. Returns the leader and a follower.
+fn settled(mut cluster: Nodes) -> (Nodes, [NodeId; 2]) {
+    for node in VOTERS {
+        write(&mut cluster, node);
+    }
+    cluster.run_for(10 * T).unwrap();
+    let (leader, _) = leader(&mut cluster);
+    (cluster, [leader, others(leader)[0]])
+}
+
+/// Proposes a command, and lets the node send it in a request of its own.
+fn send(cluster: &mut Nodes, node: NodeId, write: Write) -> Ticket {
+    let ticket = cluster.propose(node, &write).unwrap();
+    cluster.run_for(Duration::ZERO).unwrap();
+    ticket
+}
+
+#[track_caller]
+fn assert_run_in_order(cluster: &mut Nodes, node: NodeId, tickets: &[Ticket]) {
+    let mut results = BTreeMap::new();
+    run_until(cluster, |it| {
+        results.extend(std::iter::from_fn(|| it.next_answer(node)));
+        tickets.iter().all(|ticket| results.contains_key(ticket))
+    });
+    let counts = Vec::from_iter(tickets.iter().map(|it| results[it].unwrap().count));
+    assert!(counts.is_sorted(), "{counts:?}");
+}
+
+/// The number of entries that four commands take if each is proposed before the previous one has its result.
+fn entries_for_four_commands(cluster: &mut Nodes, node: NodeId) -> u64 {
+    let (leader, _) = leader(cluster);
+    let before = log_status(cluster, leader).last.0;
+    let tickets = [0; 4].map(|bytes| send(cluster, node, Write::pad(bytes)));
+    assert_run_in_order(cluster, node, &tickets);
+    log_status(cluster, leader).last.0 - before
+}
+
+#[test]
+fn a_request_does_not_wait_for_the_results_of_the_previous_one() {
+    for which in 0..2 {
+        let (mut cluster, nodes) = settled(bootstrap(&Setup::default()));
+        assert_eq!(entries_for_four_commands(&mut cluster, nodes[which]), 4);
+    }
+}
+
+/// The nodes 0 and 1 run this release, and node 2 an older one.
+fn mixed(leader: NodeId) -> Nodes {
+    let mut cluster = Ledger::cluster(&Setup::default(), 1).unwrap();
+    cluster.set_drops_hellos(VOTERS[2], true);
+    let (mut cluster, [first, _]) = settled(cluster);
+    if first != leader {
+        cluster.admin(first, Admin::Transfer(Some(leader)));
+    }
+    cluster.run_for(10 * T).unwrap();
+    assert_eq!(cluster.leader(), Some(leader));
+    cluster
+}
+
+#[test]
+fn only_the_release_of_the_leader_decides_whether_requests_are_pipelined() {
+    for (leader, entries) in [(VOTERS[1], 4), (VOTERS[2], 2)] {
+        let mut cluster = mixed(leader);
+        assert_eq!(entries_for_four_commands(&mut cluster, VOTERS[0]), entries);
+    }
+}
+
+#[test]
+fn the_order_survives_a_transfer_to_an_older_release() {
+    let mut cluster = mixed(VOTERS[1]);
+    cluster.admin(VOTERS[1], Admin::Transfer(Some(VOTERS[2])));
+    let mut tickets = Vec::new();
+    for _ in 0..100 {
+        tickets.push(send(&mut cluster, VOTERS[0], Write::pad(0)));
+        cluster.run_for(Duration::from_millis(1)).unwrap();
+    }
+    assert_run_in_order(&mut cluster, VOTERS[0], &tickets);
+    assert_eq!(cluster.leader(), Some(VOTERS[2]));
+}
+
+/// A cluster whose leader has dropped a request of one node, because its queue was full. It has space again.
+fn after_a_drop(which: usize) -> (Nodes, NodeId, Ticket) {
+    let mut setup = Setup::default();
+    setup.limits.backlog = 1_000;
+    setup.limits.uncommitted = 1_000;
+    let (mut cluster, nodes) = settled(bootstrap(&setup));
+    let stall = |cluster: &mut Nodes, is_stalled| {
+        for node in VOTERS {
+            cluster.set_stalled(node, Lane::Log, is_stalled);
+        }
+        cluster.run_for(T / 10).unwrap();
+    };
+    stall(&mut cluster, true);
+    for _ in 0..2 {
+        send(&mut cluster, nodes[1 - which], Write::pad(2_000));
+        cluster.run_for(T / 20).unwrap();
+    }
+    let dropped = send(&mut cluster, nodes[which], Write::pad(0));
+    cluster.run_for(T / 20).unwrap();
+    stall(&mut cluster, false);
+    cluster.run_for(T / 2).unwrap();
+    let member = cluster.member_mut(nodes[which]).unwrap();
+    assert_eq!(member.take_answer(dropped), None);
+    (cluster, nodes[which], dropped)
+}
+
+#[test]
+fn no_request_overtakes_one_that_the_leader_has_dropped() {
+    for which in 0..2 {
+        let (mut cluster, node, dropped) = after_a_drop(which);
+        let [second, third] = [0; 2].map(|bytes| send(&mut cluster, node, Write::pad(bytes)));
+        assert_run_in_order(&mut cluster, node, &[dropped, second, third]);
+    }
+}
+
+#[test]
+fn abandoning_a_dropped_request_releases_those_behind_it() {
+    let (mut cluster, node, dropped) = after_a_drop(0);
+    let second = send(&mut cluster, node, Write::pad(0));
+    let member = cluster.member_mut(node).unwrap();
+    member.abandon(dropped).unwrap_err();
+    cluster.run_for(T / 2).unwrap();
+    let result = cluster.member_mut(node).unwrap().take_answer(second);
+    assert!(matches!(result, Some(Ok(_))), "{result:?}");
+}
