@@ -2,12 +2,23 @@
 
 use std::io::{self, Read, Write};
 
+use rmp_serde::config::BytesMode;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// Encodes a value with its field names, so that a newer version can read what an older one wrote.
 pub(crate) fn encode_to(to: &mut impl Write, value: &impl Serialize) -> io::Result<()> {
     rmp_serde::encode::write_named(to, value).map_err(io::Error::other)
+}
+
+/// Like [`encode_to`], but a `Vec<u8>` or a slice of bytes becomes a binary string instead of a list of numbers.
+///
+/// The decoder of every release reads a binary string as a list where the type asks for one. Inside a tagged or untagged enum or a flattened
+/// struct, serde buffers the value before it knows the type, and then rejects it or picks another variant. So verify the result.
+pub(crate) fn encode_compact_to(to: &mut impl Write, value: &impl Serialize) -> io::Result<()> {
+    let serializer = rmp_serde::Serializer::new(to).with_struct_map();
+    let mut serializer = serializer.with_bytes(BytesMode::ForceIterables);
+    value.serialize(&mut serializer).map_err(io::Error::other)
 }
 
 pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {

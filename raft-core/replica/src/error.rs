@@ -34,7 +34,9 @@ pub enum Refusal {
     #[error("too many commands wait: try again later")]
     Busy,
     /// The command exceeds the size limit.
-    #[error("it has {size} bytes, and at most {limit} are possible")]
+    #[error(
+        "it has {size} bytes, and at most {limit} are possible: split it, or use `serde_bytes` for binary data inside `tag`, `untagged` or `flatten`"
+    )]
     TooLarge {
         /// The size of the command in bytes.
         size: usize,

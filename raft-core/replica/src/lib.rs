@@ -91,12 +91,17 @@
 //! | a 128-bit integer inside one of those | [`Refusal::NotReadable`] | images fail |
 //! | nested lists, maps, structs and variants | up to 256 levels, then [`Refusal::TooDeep`] | up to 2,048 levels, then images fail |
 //!
+//! A `Vec<u8>` in a command takes one byte per element. Inside `tag`, `untagged` or `flatten`, and in a state or a result, it is a list
+//! of numbers, which is up to twice as large and slow to encode. Mark such a field with `#[serde(with = "serde_bytes")]`, which is the
+//! fastest form everywhere.
+//!
 //! Rejecting a command does not affect other commands. While images fail, the log cannot be compacted and keeps growing.
 //!
 //! # When types change
 //!
 //! Entries and images store field names, so a new binary can read old data if each new field has `#[serde(default)]`. Never remove a
-//! field from a command or change its meaning. To rename one, use `#[serde(alias)]`.
+//! field from a command or change its meaning. To rename one, use `#[serde(alias)]`. If you move a `Vec<u8>` into a flattened struct,
+//! read it with `serde_bytes`, which accepts both of its forms.
 //!
 //! An old binary cannot run a *new command*, meaning a new variant or a command that uses a new field, and it never applies only part
 //! of one. As the leader, it does not propose the request, so the sender's clients get no results. As a follower, it stops with

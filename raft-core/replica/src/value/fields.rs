@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 
 use super::walk::Field;
 use super::{Written, fingerprint_in};
-use crate::encoding::{encode, encode_to};
+use crate::encoding::{encode, encode_compact_to, encode_to};
 
 /// Encoded replacement values that no real command is expected to contain.
 const SENTINEL_NUMBER: &[u8] = b"\xcb\x41\x23\x45\x67\x89\xab\xcd\xef";
@@ -135,9 +135,11 @@ impl Write for Expected<'_> {
     }
 }
 
+/// Whether these bytes are an encoding of the value, with either form of a `Vec<u8>`.
 pub(super) fn is_written_as(value: &impl Serialize, bytes: &[u8]) -> bool {
-    let mut rest = Expected(bytes);
-    encode_to(&mut rest, value).is_ok() && rest.0.is_empty()
+    let (mut compact, mut plain) = (Expected(bytes), Expected(bytes));
+    encode_compact_to(&mut compact, value).is_ok() && compact.0.is_empty()
+        || encode_to(&mut plain, value).is_ok() && plain.0.is_empty()
 }
 
 /// Returns the name of a field or variant, at `depth` or deeper, that is in `bytes` but was ignored when they were decoded as `read`.

@@ -4,6 +4,9 @@
 //! The *plain form* is MessagePack with named fields. It cannot represent `Some(None)`, and serde cannot read its compact `IpAddr` inside a
 //! tagged enum. A state or result with such a value is stored as a [`Tree`] instead. A command with one is rejected, because older members
 //! read only the plain form.
+//!
+//! In a command, a `Vec<u8>` is a binary string if that reads back, and a list of numbers otherwise. In a state it is always a list, because
+//! a state may be too large for that test.
 
 mod fields;
 mod fingerprint;
@@ -15,7 +18,7 @@ use std::io::{self, Read, Write};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::encoding::{decode, encode_to};
+use crate::encoding::{decode, encode_compact_to, encode_to};
 use crate::error::Refusal;
 
 pub(crate) use fields::{SignificantFields, depth, ignored_part};
@@ -53,11 +56,19 @@ pub(crate) fn write_command<C: Serialize + DeserializeOwned>(
         WalkError::Other(_) => Refusal::NotWritable,
     })?;
     let mut bytes = Vec::with_capacity(128);
-    encode_to(&mut bytes, command).map_err(|_| Refusal::NotWritable)?;
-    let read: C = rmp_serde::from_slice(&bytes).map_err(|_| Refusal::NotReadable)?;
-    if Walk::new(MAX_STATE_DEPTH).fold(&read).ok() != Some(fingerprint) {
-        return Err(Refusal::NotReadable);
-    }
+    let read_back = |bytes: &[u8]| {
+        let read: C = rmp_serde::from_slice(bytes).ok()?;
+        (Walk::new(MAX_STATE_DEPTH).fold(&read).ok() == Some(fingerprint)).then_some(read)
+    };
+    let compact = encode_compact_to(&mut bytes, command).ok();
+    let read = match compact.and_then(|()| read_back(&bytes)) {
+        Some(read) => read,
+        None => {
+            bytes.clear();
+            encode_to(&mut bytes, command).map_err(|_| Refusal::NotWritable)?;
+            read_back(&bytes).ok_or(Refusal::NotReadable)?
+        }
+    };
     Ok(Written {
         is_exact: fields::is_written_as(&read, &bytes),
         bytes,

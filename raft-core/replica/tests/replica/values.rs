@@ -265,6 +265,63 @@ fn older_releases_read_new_requests_and_their_entries_keep_their_meaning() {
 }
 
 #[test]
+fn bytes_in_a_command_are_compact_where_older_releases_read_them_back() {
+    /// Also checks that the decoder of the older releases, and this one, read the same value.
+    fn is_compact<T: Value>(value: T) -> bool {
+        let request = request_of(vec![value.clone()]);
+        let old: OldRequest<Vec<T>> = rmp_serde::from_slice(&request).unwrap();
+        assert_eq!(old.commands, [(1, vec![value])]);
+        assert_eq!(unknown_part::<T>(&request), None);
+        request.len() < 1_500
+    }
+    values! {
+        #[serde(untagged)]
+        enum TextFirst { Text(String), Bytes(Vec<u8>) }
+        #[serde(untagged)]
+        enum Number { Small(u8), Large(u64) }
+        struct Id(u8);
+    }
+    // As a list, each of these bytes takes two. They are also valid text.
+    let bytes = || "ä".repeat(500).into_bytes();
+    assert!(is_compact(bytes()));
+    assert!(is_compact(Field {
+        value: Some(bytes().into_boxed_slice())
+    }));
+    assert!(is_compact(BTreeMap::from([(bytes(), Vec::<u8>::new())])));
+    assert!(!is_compact(Tagged::With { value: bytes() }));
+    assert!(!is_compact(Untagged::Value(bytes())));
+    assert!(!is_compact(flat(bytes())));
+    assert!(!is_compact(TextFirst::Bytes(bytes())));
+    assert!(!is_compact(Vec::from_iter(bytes().into_iter().map(Id))));
+    assert!(!is_compact(Vec::from_iter(bytes().into_iter().map(Some))));
+    let numbers = bytes().into_iter().map(Number::Small);
+    assert!(!is_compact(Vec::from_iter(
+        numbers.chain([Number::Large(300)])
+    )));
+}
+
+#[test]
+fn an_unknown_field_with_bytes_is_not_ignored() {
+    values! { struct WithData { worker: u8, data: Vec<u8> } }
+    let request = |data| request_of(vec![WithData { worker: 1, data }]);
+    assert_eq!(unknown_part::<Take>(&request(vec![0])).unwrap(), "data");
+    assert_eq!(unknown_part::<Take>(&request(Vec::new())), None);
+}
+
+#[test]
+fn four_megabytes_fit_into_a_command_or_the_error_names_the_remedy() {
+    fn submit<T: Value>(value: T) -> Result<(), Refusal> {
+        let mut member = super::caller::Member::bootstrap(1, Stack(Vec::<T>::new()));
+        let command = Prepared::new(&vec![value])?;
+        member.caller.submit(command, Duration::ZERO).map(drop)
+    }
+    let value = vec![200_u8; 4_000_000];
+    assert_eq!(submit(value.clone()), Ok(()));
+    let error = submit(Tagged::With { value }).unwrap_err().to_string();
+    assert!(error.contains("serde_bytes"), "{error}");
+}
+
+#[test]
 fn equal_initial_states_have_one_fingerprint_in_every_release() {
     fn of<T: Value>(value: T) -> u64 {
         Stack(vec![value]).fingerprint().unwrap().unwrap()
