@@ -8,117 +8,173 @@
 //!
 //! Then type page names. The counts survive `kill -9` of all members.
 
+use std::collections::BTreeMap;
 use std::error::Error;
+use std::fmt;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Read};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use raft_driver_mio::raft_core::NodeId;
-use raft_driver_mio::raft_replica::{At, StateMachine, Storage, WriteImage};
+use raft_driver_mio::raft_replica::{At, Database, OnDisk, WriteImage};
 use raft_driver_mio::{Settings, replicate};
-use redb::{Database, ReadableTable, TableDefinition, WriteTransaction};
+use redb::{Durability, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
+use serde::Deserializer;
+use serde::de::{self, SeqAccess, Visitor};
 
 const VISITS: TableDefinition<&str, u64> = TableDefinition::new("visits");
-/// How far the log was applied.
-const PROGRESS: TableDefinition<(), &[u8]> = TableDefinition::new("progress");
+/// The member's progress.
+const RECORDS: TableDefinition<u64, &[u8]> = TableDefinition::new("records");
+/// The progress of an earlier version of this program, which implemented `Storage`.
+const SAVED: TableDefinition<(), &[u8]> = TableDefinition::new("progress");
 
-/// All commands since the last `save` share one transaction, so a crash rolls them back together. They are then replayed from the log.
-struct Visits {
-    database: Database,
-    transaction: Mutex<Option<WriteTransaction>>,
+pub(crate) struct Visits {
+    batch: Option<WriteTransaction>,
+    database: redb::Database,
+}
+
+/// redb must be reopened after an I/O error, so even a full disk is reported as an error that stops the member.
+fn attempt<T>(work: impl FnOnce() -> Result<T, Box<dyn Error + Send + Sync>>) -> io::Result<T> {
+    work().map_err(io::Error::other)
 }
 
 impl Visits {
-    fn open(path: &Path) -> Result<Visits, redb::Error> {
-        let database = Database::create(path)?;
-        let transaction = Mutex::new(Some(database.begin_write()?));
+    pub(crate) fn open(path: &Path) -> Result<Visits, redb::Error> {
+        let database = redb::Database::create(path)?;
+        let setup = database.begin_write()?;
+        setup.open_table(VISITS)?;
+        let mut records = setup.open_table(RECORDS)?;
+        if let Some(saved) = setup.open_table(SAVED)?.remove(())? {
+            records.insert(0, saved.value())?;
+        }
+        drop(records);
+        setup.commit()?;
         Ok(Visits {
+            batch: None,
             database,
-            transaction,
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<WriteTransaction>> {
-        let transaction = self.transaction.lock();
-        transaction.unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Runs `work` in the open transaction.
-    fn within<T>(
-        &self,
-        work: impl FnOnce(&WriteTransaction) -> Result<T, redb::Error>,
-    ) -> io::Result<T> {
-        let transaction = self.lock();
-        let transaction = transaction.as_ref();
-        let transaction = transaction.ok_or_else(|| io::Error::other("the last save failed"))?;
-        work(transaction).map_err(io::Error::other)
-    }
-
-    fn all(&self) -> io::Result<Vec<(String, u64)>> {
-        self.within(|transaction| {
-            let mut all = Vec::new();
-            for entry in transaction.open_table(VISITS)?.iter()? {
-                let (page, count) = entry?;
-                all.push((page.value().to_owned(), count.value()));
-            }
-            Ok(all)
-        })
+    /// Takes the transaction of the current batch, or begins one.
+    fn take_batch(&mut self) -> Result<WriteTransaction, redb::TransactionError> {
+        self.batch
+            .take()
+            .map_or_else(|| self.database.begin_write(), Ok)
     }
 }
 
-impl StateMachine for Visits {
+impl Database for Visits {
     type Command = String;
     type Answer = u64;
 
-    fn apply(&mut self, page: String, _: &At) -> u64 {
-        let count = self.within(|transaction| {
-            let mut visits = transaction.open_table(VISITS)?;
+    fn apply(&mut self, page: String, _: &At) -> io::Result<u64> {
+        attempt(|| {
+            let batch = self.take_batch()?;
+            let mut visits = self.batch.insert(batch).open_table(VISITS)?;
             let count = visits.get(&*page)?.map_or(0, |count| count.value()) + 1;
             visits.insert(&*page, count)?;
             Ok(count)
-        });
-        // A panic stops the member. The command stays in the log, and is applied after a restart.
-        count.expect("a working disk")
+        })
+    }
+
+    fn commit(&mut self, progress: &BTreeMap<u64, Option<Vec<u8>>>) -> io::Result<()> {
+        attempt(|| {
+            let mut batch = self.take_batch()?;
+            let mut records = batch.open_table(RECORDS)?;
+            for (key, record) in progress {
+                match record {
+                    Some(record) => records.insert(key, &record[..])?,
+                    None => records.remove(key)?,
+                };
+            }
+            drop(records);
+            // The log is durable, and a restart replays it.
+            batch.set_durability(Durability::None)?;
+            Ok(batch.commit()?)
+        })
+    }
+
+    fn rollback(&mut self) -> io::Result<()> {
+        attempt(|| Ok(self.batch.take().map_or(Ok(()), WriteTransaction::abort)?))
+    }
+
+    /// A durable commit includes all earlier ones.
+    fn sync(&mut self) -> io::Result<()> {
+        attempt(|| Ok(self.database.begin_write()?.commit()?))
+    }
+
+    fn progress(&self) -> io::Result<BTreeMap<u64, Vec<u8>>> {
+        attempt(|| {
+            let records = self.database.begin_read()?.open_table(RECORDS)?;
+            let records = records
+                .iter()?
+                .map(|it| it.map(|(key, it)| (key.value(), it.value().to_vec())));
+            Ok(records.collect::<Result<_, _>>()?)
+        })
+    }
+
+    /// Writes a JSON array of pages and their counts. The read transaction pins them.
+    fn export(&self) -> io::Result<WriteImage> {
+        let visits = attempt(|| Ok(self.database.begin_read()?.open_table(VISITS)?))?;
+        Ok(Box::new(move |to| {
+            to.write_all(b"[")?;
+            for (index, row) in visits.iter().map_err(io::Error::other)?.enumerate() {
+                let (page, count) = row.map_err(io::Error::other)?;
+                to.write_all(if index == 0 { b"" } else { b"," })?;
+                serde_json::to_writer(&mut *to, &(page.value(), count.value()))?;
+            }
+            to.write_all(b"]")
+        }))
+    }
+
+    fn import(
+        &mut self,
+        export: &mut dyn Read,
+        progress: &BTreeMap<u64, Vec<u8>>,
+    ) -> io::Result<()> {
+        attempt(|| {
+            let import = self.database.begin_write()?;
+            import.delete_table(VISITS)?;
+            import.delete_table(RECORDS)?;
+            let mut rows = serde_json::Deserializer::from_reader(export);
+            rows.deserialize_seq(InsertInto(import.open_table(VISITS)?))?;
+            let mut records = import.open_table(RECORDS)?;
+            for (key, record) in progress {
+                records.insert(key, &record[..])?;
+            }
+            drop(records);
+            Ok(import.commit()?)
+        })
+    }
+
+    fn fingerprint(&self) -> io::Result<Option<u64>> {
+        attempt(|| {
+            let mut hasher = DefaultHasher::new();
+            for row in self.database.begin_read()?.open_table(VISITS)?.iter()? {
+                let (page, count) = row?;
+                (page.value(), count.value()).hash(&mut hasher);
+            }
+            Ok(Some(hasher.finish()))
+        })
     }
 }
 
-impl Storage for Visits {
-    fn image(&self) -> io::Result<WriteImage> {
-        let all = self.all()?;
-        Ok(Box::new(move |to| Ok(serde_json::to_writer(to, &all)?)))
+/// Inserts the rows of an export one by one, so that they need not fit in memory.
+struct InsertInto<'a>(redb::Table<'a, &'static str, u64>);
+
+impl<'de> Visitor<'de> for InsertInto<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("pages and their counts")
     }
 
-    fn restore(&mut self, image: &mut dyn Read) -> io::Result<()> {
-        let all: Vec<(String, u64)> = serde_json::from_reader(image)?;
-        self.within(|transaction| {
-            transaction.delete_table(VISITS)?;
-            let mut visits = transaction.open_table(VISITS)?;
-            for (page, count) in &all {
-                visits.insert(&**page, count)?;
-            }
-            Ok(())
-        })
-    }
-
-    fn save(&mut self, progress: &[u8]) -> io::Result<bool> {
-        self.within(|transaction| {
-            transaction.open_table(PROGRESS)?.insert((), progress)?;
-            Ok(())
-        })?;
-        if let Some(transaction) = self.lock().take() {
-            transaction.commit().map_err(io::Error::other)?;
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut rows: A) -> Result<(), A::Error> {
+        while let Some((page, count)) = rows.next_element::<(String, u64)>()? {
+            self.0.insert(&*page, count).map_err(de::Error::custom)?;
         }
-        let next = self.database.begin_write().map_err(io::Error::other)?;
-        *self.lock() = Some(next);
-        Ok(true)
-    }
-
-    fn saved(&self) -> io::Result<Option<Vec<u8>>> {
-        self.within(|transaction| {
-            let progress = transaction.open_table(PROGRESS)?;
-            Ok(progress.get(())?.map(|saved| saved.value().to_vec()))
-        })
+        Ok(())
     }
 }
 
@@ -140,7 +196,8 @@ pub(crate) fn run(id: u64, host: IpAddr) -> Result<(), Box<dyn Error>> {
     // A real application should take this from the operator: a member that lost its files must not bootstrap again.
     settings.first_start = !dir.exists();
     std::fs::create_dir_all(&dir)?;
-    let visits = replicate(settings, Visits::open(&dir.join("visits.redb"))?)?;
+    let database = Visits::open(&dir.join("visits.redb"))?;
+    let visits = replicate(settings, OnDisk::new(database))?;
     println!("type the name of a page");
     for page in std::io::stdin().lines() {
         let page = page?;

@@ -1,0 +1,215 @@
+//! Runs the examples as a user would: three processes, with page names on standard input.
+#![cfg(feature = "replication")]
+
+#[path = "../../examples/database.rs"]
+mod database;
+mod storage;
+#[path = "../../examples/visits.rs"]
+mod visits;
+
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::{Child, ChildStdout, Command, Stdio};
+use std::time::Duration;
+
+use raft_driver_mio::raft_core::{LogIndex, NodeId, Term};
+use raft_driver_mio::raft_replica::{At, Database, OnDisk};
+use raft_driver_mio::{Settings, replicate};
+use tempfile::TempDir;
+
+use crate::common::Subnet;
+
+/// Passes the example's name and the node id to a member process.
+const MEMBER: &str = "TEST_MEMBER";
+/// Its address.
+const HOST: &str = "TEST_HOST";
+
+/// The entry point of the member processes that other tests start. Run as an ordinary test, it does nothing.
+#[test]
+fn member() {
+    let (Ok(member), Ok(host)) = (std::env::var(MEMBER), std::env::var(HOST)) else {
+        return;
+    };
+    let (example, id) = member.split_once('-').expect("a number");
+    let (id, host) = (
+        id.parse().expect("a number"),
+        host.parse().expect("an address"),
+    );
+    let ended = match example {
+        "visits" => visits::run(id, host),
+        "storage" => storage::run(id, host),
+        _ => database::run(id, host),
+    };
+    ended.expect("no error");
+}
+
+struct Member {
+    process: Child,
+    output: BufReader<ChildStdout>,
+}
+
+impl Member {
+    fn start(example: &str, id: u64, subnet: &Subnet, directory: &Path) -> Member {
+        let mut command = Command::new(std::env::current_exe().expect("a path"));
+        command
+            .args(["--exact", "examples::member", "--nocapture"])
+            .env(MEMBER, format!("{example}-{id}"))
+            .env(HOST, subnet.host(1).to_string())
+            .current_dir(directory)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped());
+        let mut process = command.spawn().expect("it runs");
+        let output = BufReader::new(process.stdout.take().expect("a pipe"));
+        Member { process, output }
+    }
+
+    /// Enters a page name, and returns the response.
+    fn visit(&mut self, page: &str) -> String {
+        let input = self.process.stdin.as_mut().expect("a pipe");
+        writeln!(input, "{page}").expect("a reader");
+        let mut lines = self.output.by_ref().lines().map_while(Result::ok);
+        let response = lines.find(|line| line.starts_with(page));
+        response.expect("a response")
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        // As `kill -9` does.
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+fn start_all(example: &str, subnet: &Subnet, directory: &TempDir) -> Vec<Member> {
+    let start = |id| Member::start(example, id, subnet, directory.path());
+    (1..=3).map(start).collect()
+}
+
+#[test]
+fn three_members_count_visits() {
+    let subnet = Subnet::claim();
+    let directory = TempDir::new().expect("a directory");
+    let mut members = start_all("visits", &subnet, &directory);
+    assert!(
+        members[0]
+            .visit("home")
+            .contains("has 1 visits. There are 1 pages")
+    );
+    assert!(members[1].visit("home").contains("has 2 visits"));
+    drop(members.remove(2));
+    assert!(
+        members[0]
+            .visit("news")
+            .contains("has 1 visits. There are 2 pages")
+    );
+}
+
+/// Visits a page 20 times, through all members. A command that ran twice, or was lost, changes the count.
+fn count_on(members: &mut [Member], count: &mut usize) {
+    for _ in 0..20 {
+        *count += 1;
+        let response = members[*count % 3].visit("home");
+        assert_eq!(response, format!("home has {count} visits"));
+    }
+}
+
+fn survives_the_death_of_all_members(example: &str) {
+    let (subnet, mut count) = (Subnet::claim(), 0);
+    let directory = TempDir::new().expect("a directory");
+    for _ in 0..3 {
+        count_on(&mut start_all(example, &subnet, &directory), &mut count);
+    }
+}
+
+#[test]
+fn a_database_survives_the_death_of_all_members() {
+    survives_the_death_of_all_members("database");
+}
+
+#[test]
+fn a_storage_survives_the_death_of_all_members() {
+    survives_the_death_of_all_members("storage");
+}
+
+#[test]
+fn members_switch_from_a_storage_to_a_database_one_at_a_time() {
+    let (subnet, mut count) = (Subnet::claim(), 0);
+    let directory = TempDir::new().expect("a directory");
+    let mut members = start_all("storage", &subnet, &directory);
+    count_on(&mut members, &mut count);
+    for id in 1..=3 {
+        drop(members.remove(0));
+        members.push(Member::start("database", id, &subnet, directory.path()));
+        count_on(&mut members, &mut count);
+    }
+    drop(members.remove(0));
+    let file = directory.path().join("database-1/visits.redb");
+    std::fs::remove_file(file).expect("the database");
+    members.push(Member::start("database", 1, &subnet, directory.path()));
+    count_on(&mut members, &mut count);
+}
+
+struct Place(TempDir);
+
+impl Default for Place {
+    fn default() -> Place {
+        Place(TempDir::new().expect("a directory"))
+    }
+}
+
+fn open(place: &mut Place) -> database::Visits {
+    database::Visits::open(&place.0.path().join("visits.redb")).expect("a database")
+}
+
+#[test]
+fn the_example_keeps_the_rules_of_a_database() {
+    let page = |random: &mut raft_driver_sim::Random| format!("page {}", random.below(5));
+    raft_driver_sim::check_database(open, page, 0..1).expect("no broken rule");
+}
+
+#[test]
+fn a_member_keeps_no_copy_of_its_database() {
+    const PAGE: usize = 10_000;
+    const MAX_LOG: u64 = 1 << 18;
+    let (subnet, mut place) = (Subnet::claim(), Place::default());
+    let (dir, address) = (place.0.path().join("raft"), (subnet.host(1), 7401));
+    let mut settings = Settings::new("copy", NodeId(1), SocketAddr::from(address), &dir);
+    (settings.alone, settings.first_start, settings.max_log) = (true, true, MAX_LOG);
+    let (index, term, time) = (LogIndex(0), Term(0), Duration::ZERO);
+    let at = At {
+        index,
+        term,
+        time,
+        seed: 0,
+        version: 1,
+    };
+    let mut initial = open(&mut place);
+    initial.apply("x".repeat(10 * PAGE), &at).expect("a disk");
+    initial.commit(&BTreeMap::new()).expect("a disk");
+    let visits = replicate(settings, OnDisk::new(initial)).expect("a member");
+    let sizes = |folder| {
+        let files = dir.join(folder).read_dir().expect("a folder").flatten();
+        files
+            .filter_map(|it| Some(it.metadata().ok()?.len()))
+            .collect::<Vec<_>>()
+    };
+    let mut pages = (0..).map(|page| format!("{page:0PAGE$}"));
+    while sizes("snapshots").iter().all(|size| *size == 0) {
+        visits
+            .propose(pages.next().expect("a page"))
+            .expect("a leader");
+    }
+    visits.abort();
+    visits.join().expect("no error");
+    // The initial state would be in the file `founding`.
+    for folder in ["", "snapshots"] {
+        let sizes = sizes(folder);
+        assert!(
+            sizes.iter().all(|size| *size < 5 * PAGE as u64),
+            "{sizes:?}"
+        );
+    }
+}
