@@ -1,0 +1,435 @@
+//! What the SQL of a client can and cannot do.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft_driver_mio::raft_core::{LogIndex, Term};
+use raft_driver_mio::raft_replica::{At, Database};
+use raft_driver_sim::{Random, check_database};
+use raft_sqlite::{Answer, Command, Sqlite};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+const SCHEMA: [&str; 5] = [
+    "CREATE TABLE IF NOT EXISTS t(k INTEGER PRIMARY KEY, v)",
+    "CREATE TABLE IF NOT EXISTS strict(k UNIQUE ON CONFLICT ROLLBACK, parent REFERENCES t)",
+    "CREATE TABLE IF NOT EXISTS log(id DEFAULT (random()), at DEFAULT CURRENT_TIMESTAMP, v)",
+    "CREATE TRIGGER IF NOT EXISTS audit AFTER INSERT ON t BEGIN INSERT INTO log(v) VALUES(new.v); END",
+    "CREATE TRIGGER IF NOT EXISTS veto AFTER INSERT ON t WHEN new.v = 13 BEGIN SELECT RAISE(ROLLBACK, 'unlucky'); END",
+];
+const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)";
+
+fn command(statements: &[&str]) -> Command {
+    Command {
+        statements: statements
+            .iter()
+            .map(|it| (it.to_string(), vec![]))
+            .collect(),
+        unix_time: 1_000_000_000,
+        max_steps: 20_000,
+    }
+}
+
+struct Place(TempDir);
+
+impl Default for Place {
+    fn default() -> Place {
+        Place(TempDir::new().unwrap())
+    }
+}
+
+struct Db(Sqlite, Place);
+
+impl Db {
+    fn new() -> Db {
+        let place = Place::default();
+        let mut db = Db(Sqlite::open(place.0.path()).unwrap(), place);
+        db.apply(&SCHEMA).unwrap();
+        db.commit();
+        db
+    }
+
+    fn run(&mut self, command: Command, seed: u64) -> Answer {
+        let (index, term, time) = (LogIndex(1), Term(1), Duration::ZERO);
+        let at = At {
+            index,
+            term,
+            time,
+            seed,
+            version: 1,
+        };
+        self.0
+            .apply(command, &at)
+            .expect("a client must not cause a failure of the host")
+    }
+
+    fn apply(&mut self, statements: &[&str]) -> Answer {
+        self.run(command(statements), 7)
+    }
+
+    fn commit(&mut self) {
+        self.0.commit(&[(1, Some(vec![1]))].into()).unwrap();
+    }
+
+    fn query(&self, sql: &str) -> Result<Value, String> {
+        let answer = self.0.reader().unwrap().query(&command(&[sql]), 7);
+        answer.unwrap().map(|it| it.rows.into())
+    }
+}
+
+/// Each command fails with this text in its error. The batch around it is as if it had never run.
+#[track_caller]
+fn assert_refused(reason: &str, commands: &[&[&str]]) {
+    let (mut db, mut untouched) = (Db::new(), Db::new());
+    for statements in commands {
+        let before = db.query("SELECT * FROM t");
+        db.apply(&["INSERT INTO t(v) VALUES(random())"]).unwrap();
+        let error = db.apply(statements).expect_err(statements[0]);
+        assert!(error.contains(reason), "{statements:?}: {error}");
+        assert_eq!(
+            db.query("SELECT * FROM t"),
+            before,
+            "{statements:?} has committed"
+        );
+        db.commit();
+        untouched
+            .apply(&["INSERT INTO t(v) VALUES(random())"])
+            .unwrap();
+        untouched.commit();
+        assert_eq!(
+            db.0.fingerprint().unwrap(),
+            untouched.0.fingerprint().unwrap(),
+            "{statements:?}"
+        );
+        assert_eq!(db.0.progress().unwrap(), BTreeMap::from([(1, vec![1])]));
+    }
+}
+
+/// As [`assert_refused`], for single statements, which must also fail as queries.
+#[track_caller]
+fn assert_refused_everywhere(reason: &str, statements: &[&str]) {
+    let commands: Vec<_> = statements.iter().map(std::slice::from_ref).collect();
+    assert_refused(reason, &commands);
+    let db = Db::new();
+    for sql in statements {
+        db.query(sql).expect_err(sql);
+    }
+}
+
+#[test]
+fn a_client_cannot_end_the_transaction() {
+    let statements = [
+        "COMMIT",
+        "end",
+        "ROLLBACK",
+        "BEGIN",
+        "SAVEPOINT command",
+        "RELEASE command",
+        "/* select */ COMMIT",
+        "; COMMIT",
+        "",
+    ];
+    assert_refused_everywhere("must begin with", &statements);
+    assert_refused_everywhere("Multiple statements", &["SELECT 1; COMMIT"]);
+    assert_refused("unlucky", &[&["INSERT INTO t(v) VALUES(1), (13)"]]);
+    assert_refused(
+        "UNIQUE",
+        &[
+            &["INSERT INTO strict(k) VALUES(1), (1)"],
+            &["INSERT OR ROLLBACK INTO t VALUES(0, 0), (0, 0)"],
+        ],
+    );
+    // It would fail the commit.
+    assert_refused(
+        "`initially`",
+        &[&["CREATE TABLE c(k REFERENCES t DEFERRABLE INITIALLY DEFERRED)"]],
+    );
+}
+
+#[test]
+fn a_failed_command_leaves_no_change() {
+    assert_refused("UNIQUE", &[&["INSERT OR FAIL INTO t VALUES(0, 0), (0, 0)"]]);
+    assert_refused("FOREIGN KEY", &[&["INSERT INTO strict VALUES(1, 999)"]]);
+    assert_refused(
+        "no such table",
+        &[&["DELETE FROM t", "DROP TABLE log", "SELECT * FROM log"]],
+    );
+    assert_refused(
+        "mismatch",
+        &[&["DELETE FROM t", "INSERT INTO t VALUES('a', 1)"]],
+    );
+    assert_refused("parameters", &[&["DELETE FROM t", "SELECT ?"]]);
+}
+
+#[test]
+fn a_client_cannot_touch_the_progress() {
+    assert_refused_everywhere(
+        "is not allowed",
+        &[
+            "DELETE FROM raft_progress",
+            "SELECT * FROM main.\"RAFT_progress\"",
+            "SELECT key FROM (SELECT 1 AS key) NATURAL JOIN [raft_progress]",
+            "ALTER TABLE raft_progress RENAME TO other",
+            "CREATE TRIGGER spy AFTER INSERT ON 'raft_progress' BEGIN DELETE FROM t; END",
+            "SELECT data FROM sqlite_dbpage",
+            "UPDATE sqlite_dbpage SET data = zeroblob(4096)",
+        ],
+    );
+}
+
+#[test]
+fn a_client_cannot_reach_other_files() {
+    let other = Place::default();
+    let file = other.0.path().join("other").display().to_string();
+    let (attach, vacuum) = (
+        format!("ATTACH '{file}' AS other"),
+        format!("VACUUM INTO '{file}'"),
+    );
+    assert_refused_everywhere("must begin with", &[&attach, &vacuum]);
+    assert_refused_everywhere("Multiple statements", &[&format!("SELECT 1; {attach}")]);
+    assert_refused_everywhere(
+        "load_extension()",
+        &[&format!("SELECT load_extension('{file}')")],
+    );
+    assert_refused_everywhere("fts3_tokenizer()", &["SELECT fts3_tokenizer('simple')"]);
+    assert_refused_everywhere("not authorized", &["CREATE VIRTUAL TABLE v USING fts5(a)"]);
+    assert_eq!(other.0.path().read_dir().unwrap().count(), 0);
+}
+
+#[test]
+fn the_state_of_a_connection_or_a_file_is_out_of_reach() {
+    assert_refused_everywhere(
+        "not deterministic",
+        &[
+            "SELECT changes()",
+            "SELECT total_changes()",
+            "SELECT last_insert_rowid()",
+            "SELECT randomblob(4)",
+        ],
+    );
+    assert_refused(
+        "not deterministic",
+        &[&[
+            "CREATE TABLE d(a DEFAULT (randomblob(4)))",
+            "INSERT INTO d DEFAULT VALUES",
+        ]],
+    );
+    assert_refused_everywhere(
+        "is not allowed",
+        &[
+            "PRAGMA foreign_keys = OFF",
+            "SELECT 1; PRAGMA foreign_keys = OFF",
+            "SELECT * FROM pragma_database_list",
+            "SELECT count(*) FROM dbstat",
+        ],
+    );
+    assert_refused(
+        "`sqlite_`",
+        &[
+            &["SELECT sqlite_version()"],
+            &["SELECT rootpage FROM sqlite_schema"],
+        ],
+    );
+    assert_refused_everywhere("must begin with", &["EXPLAIN SELECT * FROM t", "ANALYZE"]);
+    assert_refused_everywhere(
+        "not authorized",
+        &[
+            "CREATE TEMP TABLE x(a)",
+            "CREATE TABLE temp.x(a)",
+            "CREATE TEMP VIEW x AS SELECT 1",
+            "CREATE TEMP TRIGGER x AFTER INSERT ON t BEGIN SELECT 1; END",
+            "CREATE TRIGGER temp.x AFTER INSERT ON main.t BEGIN SELECT 1; END",
+        ],
+    );
+}
+
+#[test]
+fn the_clock_and_the_time_zone_are_out_of_reach() {
+    assert_refused_everywhere(
+        "CURRENT_TIMESTAMP",
+        &[
+            "SELECT date()",
+            "SELECT time('NOW')",
+            "SELECT datetime('n' || 'ow' || char(0) || 'x')",
+            "SELECT julianday(CAST('now' AS BLOB))",
+            "SELECT unixepoch('subsec')",
+            "SELECT strftime('%s')",
+            "SELECT strftime('%s', 'subsecond')",
+            "SELECT timediff('2020-01-01', 'now')",
+            "SELECT datetime('2020-01-01', 'localtime')",
+            "SELECT datetime('2020-01-01', '+1 day', 'utc')",
+        ],
+    );
+    assert_refused(
+        "CURRENT_TIMESTAMP",
+        &[&[
+            "CREATE TABLE d(a DEFAULT (date('now')))",
+            "INSERT INTO d DEFAULT VALUES",
+        ]],
+    );
+    assert_refused(
+        "non-deterministic",
+        &[
+            &["CREATE INDEX i ON t(v || CURRENT_TIME)"],
+            &["CREATE INDEX i ON t(v + random())"],
+        ],
+    );
+}
+
+#[test]
+fn sqlite_makes_no_random_choice() {
+    assert_refused(
+        "largest rowid",
+        &[
+            &["INSERT INTO t VALUES(9223372036854775807, 0), (NULL, 0)"],
+            &["UPDATE log SET rowid = 9223372036854775807 WHERE rowid = 1"],
+        ],
+    );
+    assert_refused(
+        "`autoincrement`",
+        &[&["CREATE TABLE a(k INTEGER PRIMARY KEY AUTOINCREMENT)"]],
+    );
+    assert_refused(
+        "same name",
+        &[&["CREATE TABLE d AS SELECT 1 a, 1 a, 1 a, 1 a, 1 a, 1 a"]],
+    );
+}
+
+#[test]
+fn statements_have_limits() {
+    let (count, insert) = (
+        format!("{ENDLESS} SELECT count(*) FROM n"),
+        format!("{ENDLESS} INSERT INTO log(v) SELECT i FROM n"),
+    );
+    assert_refused_everywhere("interrupted", &[&count]);
+    assert_refused("interrupted", &[&[&insert]]);
+    assert_refused_everywhere("too big", &["SELECT length(zeroblob(20000000))"]);
+    assert_refused_everywhere("1 MiB", &["SELECT hex(zeroblob(600000))"]);
+}
+
+#[test]
+fn a_restart_changes_no_result() {
+    let mut db = Db::new();
+    // The steps of earlier runs do not count, although the statement is cached.
+    let counting = format!("{ENDLESS} SELECT count(*) FROM (SELECT i FROM n LIMIT 100)");
+    (0..50).for_each(|_| _ = db.apply(&[&counting]).unwrap());
+    db.apply(&["SELECT v FROM log", "ALTER TABLE log RENAME v TO w"])
+        .unwrap();
+    db.commit();
+    let warm = db.apply(&["SELECT v FROM log"]).unwrap_err();
+    let Db(sqlite, place) = db;
+    drop(sqlite);
+    let mut db = Db(Sqlite::open(place.0.path()).unwrap(), place);
+    assert_eq!(db.apply(&["SELECT v FROM log"]).unwrap_err(), warm);
+}
+
+#[test]
+fn random_numbers_and_the_time_come_from_the_command() {
+    let mut db = Db::new();
+    let mut random = |seed| {
+        db.run(command(&["SELECT random(), random()"]), seed)
+            .unwrap()
+            .rows
+    };
+    assert_eq!(random(1), random(1));
+    assert_ne!(random(1), random(2));
+    assert_ne!(random(1)[0][0], random(1)[0][1]);
+    let sql = "INSERT INTO log DEFAULT VALUES RETURNING at, CURRENT_TIME, date(CURRENT_DATE, '+1 day'), unixepoch(at, 'subsec')";
+    let output = db.apply(&[sql]).unwrap();
+    assert_eq!(
+        output.rows,
+        [json!([
+            "2001-09-09 01:46:40",
+            "01:46:40",
+            "2001-09-10",
+            1e9
+        ])]
+    );
+    assert_eq!(output.changes, 1);
+}
+
+#[test]
+fn ordinary_sql_works() {
+    let mut db = Db::new();
+    db.apply(&[
+        "INSERT INTO t VALUES(1, '2020-01-01')",
+        "CREATE INDEX by_day ON t(date(v))",
+        "ALTER TABLE t ADD COLUMN w NOT NULL DEFAULT 1 CHECK (w > 0)",
+        "ALTER TABLE log RENAME TO history",
+        "CREATE VIEW numbers AS SELECT value FROM json_each('[1, 2]')",
+        "DROP TABLE strict",
+    ])
+    .unwrap();
+    let mut values = command(&[]);
+    let parameters = json!([null, true, -5, 0.5, "pragma", [1]])
+        .as_array()
+        .unwrap()
+        .clone();
+    values
+        .statements
+        .push(("SELECT ?, ?, ?, ?, ?, ?, x'01ff'".into(), parameters));
+    assert_eq!(
+        db.run(values, 0).unwrap().rows,
+        [json!([null, 1, -5, 0.5, "pragma", "[1]", [1, 255]])]
+    );
+    assert_eq!(db.query("SELECT * FROM t"), Ok(json!([])));
+    db.commit();
+    assert_eq!(
+        db.query("SELECT * FROM t"),
+        Ok(json!([[1, "2020-01-01", 1]]))
+    );
+    assert_eq!(
+        db.query("SELECT name FROM sqlite_schema WHERE type = 'view'"),
+        Ok(json!([["numbers"]]))
+    );
+}
+
+#[test]
+fn a_query_and_an_export_outlive_an_import() {
+    let (mut db, mut export) = (Db::new(), Vec::new());
+    db.0.export().unwrap()(&mut export).unwrap();
+    db.apply(&["INSERT INTO t VALUES(1, 1)"]).unwrap();
+    db.commit();
+    let (old, reader, pinned) = (
+        db.0.fingerprint().unwrap(),
+        db.0.reader().unwrap(),
+        db.0.export().unwrap(),
+    );
+
+    db.0.import(&mut &[7; 5000][..], &BTreeMap::new())
+        .unwrap_err();
+    assert_eq!(
+        db.1.0.path().read_dir().unwrap().count(),
+        3,
+        "the database, its WAL and their index"
+    );
+    assert_eq!(db.0.fingerprint().unwrap(), old);
+
+    db.0.import(&mut &export[..], &BTreeMap::new()).unwrap();
+    assert_eq!(db.1.0.path().read_dir().unwrap().count(), 3);
+    assert_eq!(db.query("SELECT k FROM t"), Ok(json!([])));
+    let answer = reader.query(&command(&["SELECT k FROM t"]), 0).unwrap();
+    assert_eq!(answer.unwrap().rows, [json!([1])]);
+    export.clear();
+    pinned(&mut export).unwrap();
+    db.0.import(&mut &export[..], &BTreeMap::new()).unwrap();
+    assert_eq!(db.0.fingerprint().unwrap(), old);
+}
+
+#[test]
+fn it_keeps_the_rules_of_a_database() {
+    let open = |place: &mut Place| Sqlite::open(place.0.path()).unwrap();
+    let generate = |random: &mut Random| {
+        let (k, v) = (random.below(20), random.below(20));
+        let sql = match random.below(8) {
+            0 => format!("INSERT INTO strict VALUES({v}, {k})"),
+            1 => format!("DELETE FROM t WHERE k = {k} RETURNING v"),
+            2 => format!("DELETE FROM log WHERE random() % 4 = 0 OR v = {v}"),
+            3 => "DROP TABLE strict".into(),
+            _ => format!("INSERT INTO t VALUES({k}, {v}) ON CONFLICT DO UPDATE SET v = v + 1"),
+        };
+        command(&[&SCHEMA[..], &[&sql]].concat())
+    };
+    let seeds = std::env::var("SQLITE_TEST_SEEDS").map_or(1, |it| it.parse().unwrap());
+    check_database(open, generate, 0..seeds).unwrap();
+}
