@@ -16,6 +16,8 @@ const ALLOWED: &str = "select with values insert replace update delete create dr
 /// SQL cannot name a table without spelling it out. A deferred constraint (`initially`) would fail
 /// the commit of the whole batch, and an exhausted `autoincrement` looks like a full disk.
 const RESERVED: &str = "raft_progress dbpage dbstat pragma initially autoincrement";
+/// The step limit does not cover compiling, which can take quadratic time.
+const MAX_SQL: usize = 64 << 10;
 const MAX_VALUE: i32 = 16 << 20;
 const MAX_RESULT: usize = 1 << 20;
 
@@ -135,6 +137,9 @@ fn refuse<T>(reason: &str) -> Result<T> {
 
 /// Checks the text of a statement. rusqlite refuses a second statement after it.
 pub(crate) fn first_word(sql: &str, writes: bool) -> Result<&'static str> {
+    if sql.len() > MAX_SQL {
+        return refuse("a statement is longer than 64 KiB: pass its values as parameters");
+    }
     let sql = sql.trim_start().to_ascii_lowercase();
     // SQLite's own tables describe the file, whose layout differs between members.
     let mut reserved = RESERVED.split(' ').chain(writes.then_some("sqlite_"));

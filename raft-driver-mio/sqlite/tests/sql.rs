@@ -1,10 +1,12 @@
 //! What the SQL of a client can and cannot do.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use raft_driver_mio::raft_core::{LogIndex, Term};
-use raft_driver_mio::raft_replica::{At, Database};
+use raft_driver_mio::raft_core::{LogIndex, NodeId, Term};
+use raft_driver_mio::raft_replica::{At, Database, OnDisk};
+use raft_driver_mio::{Replicated, Settings, replicate, restore};
 use raft_driver_sim::{Random, check_database};
 use raft_sqlite::{Answer, Command, Sqlite};
 use serde_json::{Value, json};
@@ -303,6 +305,7 @@ fn statements_have_limits() {
     );
     assert_refused_everywhere("interrupted", &[&count]);
     assert_refused("interrupted", &[&[&insert]]);
+    assert_refused_everywhere("64 KiB", &[&format!("SELECT '{}'", "x".repeat(70_000))]);
     assert_refused_everywhere("too big", &["SELECT length(zeroblob(20000000))"]);
     assert_refused_everywhere("1 MiB", &["SELECT hex(zeroblob(600000))"]);
 }
@@ -414,6 +417,29 @@ fn a_query_and_an_export_outlive_an_import() {
     pinned(&mut export).unwrap();
     db.0.import(&mut &export[..], &BTreeMap::new()).unwrap();
     assert_eq!(db.0.fingerprint().unwrap(), old);
+}
+
+#[test]
+fn a_backup_bootstraps_a_new_cluster() {
+    let place = Place::default();
+    let path = |name: &str| place.0.path().join(name);
+    let open = |name| OnDisk::new(Sqlite::open(&path(name).join("db")).unwrap());
+    let settings = |name| {
+        let address = SocketAddr::from(([127, 0, 0, 1], 0));
+        let mut settings = Settings::new(name, NodeId(1), address, path(name).join("raft"));
+        (settings.alone, settings.first_start) = (true, true);
+        settings
+    };
+    let insert = |db: &Replicated<OnDisk<Sqlite>>| {
+        let insert = [SCHEMA[0], "INSERT INTO t(v) VALUES(0) RETURNING k"];
+        db.propose(command(&insert)).unwrap().unwrap().rows
+    };
+    let old = replicate(settings("old"), open("old")).unwrap();
+    assert_eq!(insert(&old), [json!([1])]);
+    old.backup(path("backup")).unwrap();
+    assert_eq!(insert(&old), [json!([2])]);
+    let new = restore(settings("new"), open("new"), path("backup")).unwrap();
+    assert_eq!(insert(&new), [json!([2])]);
 }
 
 #[test]
