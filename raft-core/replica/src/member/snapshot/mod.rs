@@ -214,8 +214,10 @@ impl Snapshots {
         }
         let mut at_least = cx.state().last_log();
         // A checkpoint nearly always fits, but it does not make a database smaller.
-        let cannot_compact =
-            space.is_full() && (self.compaction.has_failed() || cx.uses_database());
+        let has_failed = self.compaction.has_failed() || cx.uses_database();
+        // Without entries since the newest snapshot there is no attempt that could fail.
+        let is_compact = self.compaction.growth() == 0 && space.usage().waiting > 0;
+        let cannot_compact = space.is_full() && (has_failed || is_compact);
         let is_too_slow = self.early_snapshots >= MAX_EARLY_SNAPSHOTS;
         let lags = self.leader_commit > at_least.index;
         let needs_snapshot = !self.has_state() || lags && (cannot_compact || is_too_slow);
