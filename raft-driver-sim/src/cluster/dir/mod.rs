@@ -238,6 +238,11 @@ impl SimDir {
         volume.is_capacity_hidden.then(|| volume.free())
     }
 
+    /// The bytes that can be written, whatever the disk reports.
+    pub(super) fn available(&self) -> u64 {
+        self.volume().free()
+    }
+
     /// The total size of all files, including removed ones that are still open. Files in `aside/` take space on the disk, but are not
     /// counted here, because they stay until that space is needed.
     pub fn used(&self) -> u64 {

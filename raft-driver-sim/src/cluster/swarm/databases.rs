@@ -101,6 +101,19 @@ impl Run<'_> {
         }
     }
 
+    /// Whether a majority needs a member that waits for an export, for which the leader has no space.
+    pub(super) fn majority_awaits_export(&self) -> Option<bool> {
+        let id = self.leader().filter(|id| self.plan.has_database(*id))?;
+        let leader = self.cluster.member(id)?;
+        let export = leader.machine().replica().state().ledger().bytes() as u64;
+        let fits = export + self.plan.limits().segment() <= self.cluster.disk(id).available();
+        let base = leader.member().state().log()?.base().index;
+        let voters = || self.operator.voters.iter().copied();
+        let keeping_up = voters().filter(|it| self.applied(*it) >= self.applied(id));
+        let has_majority = 2 * keeping_up.count() > voters().count();
+        Some(!fits && !has_majority && voters().any(|it| self.last(it) < base))
+    }
+
     /// All members have their databases again.
     pub(super) fn expect_databases(&mut self) -> Result<(), Failure> {
         if self.databases.lost.is_empty() {

@@ -163,6 +163,9 @@ impl Run<'_> {
         let healthy = self.healthy();
         let node = self.dice.pick(&healthy);
         self.wait(Promise::Answers, RESPONSE_TIMEOUTS, &mut |it| {
+            if it.majority_awaits_export() == Some(true) {
+                it.make_space_for_exports();
+            }
             // A follower whose disk cannot hold the state applies nothing, so it cannot open a session.
             let log = it
                 .cluster

@@ -45,7 +45,7 @@ impl Run<'_> {
             .map_or(LogIndex(0), |it| it.machine().applied())
     }
 
-    fn last(&self, node: NodeId) -> LogIndex {
+    pub(super) fn last(&self, node: NodeId) -> LogIndex {
         self.cluster
             .member(node)
             .map_or(LogIndex(0), |it| it.member().state().last_log().index)
