@@ -45,6 +45,12 @@ fn random_clusters_keep_all_invariants() {
 }
 
 #[test]
+fn a_follower_whose_disk_a_snapshot_has_filled_asks_for_a_smaller_one() {
+    let swarm = Swarm::from_script(include_str!("scripts/full-after-snapshot.toml"));
+    swarm.unwrap().run(None).1.unwrap();
+}
+
+#[test]
 fn a_run_repeats_and_has_a_timeline() {
     let swarm = Swarm::from_choices(&[70; 40]);
     let recording = swarm.record();
