@@ -23,8 +23,10 @@ pub(super) struct Agreement {
 }
 
 impl Agreement {
+    /// The last entry that any member has treated as committed. A leader's core is further, because it counts entries that it has yet to
+    /// sync. It acts on that only after the sync, so a crash can still undo it.
     pub(super) fn commit(&self) -> LogIndex {
-        self.commit
+        self.terms.keys().next_back().copied().unwrap_or_default()
     }
 
     /// Restarts the comparison for a new process. A disk that a test has prepared may hold entries that no leader of this run committed.

@@ -59,7 +59,7 @@ impl Health {
         self.last = self.last.max(member.state().last_log().index);
     }
 
-    /// Call this at the end of each turn, with the highest commit index of any leader. A status is expensive, so only some are checked.
+    /// Call this at the end of each turn, with the cluster's commit index. A status is expensive, so only some are checked.
     pub(super) fn check(
         &mut self,
         now: Time,
