@@ -109,7 +109,7 @@ impl Run<'_> {
         let fits = export + self.plan.limits().segment() <= self.cluster.disk(id).available();
         let base = leader.member().state().log()?.base().index;
         let voters = || self.operator.voters.iter().copied();
-        let keeping_up = voters().filter(|it| self.applied(*it) >= self.applied(id));
+        let keeping_up = voters().filter(|it| self.last(*it) >= self.last(id));
         let has_majority = 2 * keeping_up.count() > voters().count();
         Some(!fits && !has_majority && voters().any(|it| self.last(it) < base))
     }
