@@ -195,7 +195,20 @@ impl Log {
     }
 
     /// Deletes entries from the disk, because a snapshot on stable storage holds them.
+    ///
+    /// This replaces a deletion that is still waiting. On a slow disk, they would otherwise queue up in front of the writes without limit.
     pub(crate) fn delete(&mut self, through: LogPosition, members: Membership, is_urgent: bool) {
+        let is_deletion = |task: &LogTask| matches!(task, LogTask::Delete { .. });
+        let waiting = self.tasks.iter().position(is_deletion);
+        let earlier = waiting.and_then(|place| self.tasks.remove(place));
+        let is_urgent = is_urgent
+            || matches!(
+                earlier,
+                Some(LogTask::Delete {
+                    is_urgent: true,
+                    ..
+                })
+            );
         self.tasks.push_back(LogTask::Delete {
             through,
             members,
@@ -234,6 +247,7 @@ impl Log {
 
     /// Call this after other files have changed.
     pub(crate) fn measure_again(&mut self) {
+        self.tasks.retain(|task| !matches!(task, LogTask::Measure));
         self.tasks.push_back(LogTask::Measure);
     }
 
