@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 
 use raft_core::trace::What;
 use raft_core::{ConfigError, LogIndex, Membership, NodeId, Term};
+use raft_replica::files::StoreError;
 use raft_replica::member::{
-    Input, Lane, LinkOrder, Member, Notice, Output, Packet, Reply, Settings, Start, Token, View,
+    self, Input, Lane, LinkOrder, Member, Notice, Output, Packet, Reply, Settings, Start, Token,
+    View,
 };
 
 use super::agreement::Agreement;
@@ -281,17 +283,22 @@ impl<'a> Hosts<'a> {
         }
     }
 
+    /// A removed member cannot heal in the same process, so it exits when it learns that its node id has a new incarnation.
+    fn stopped(&mut self, node: NodeId, failure: &member::Failure) {
+        let is_unfit = matches!(failure, member::Failure::Lost(StoreError::Unfit(..)));
+        match is_unfit && self.host(node).was_removed {
+            true => self.host_mut(node).error = Some(failure.to_string()),
+            false => self.exited(node, failure.to_string()),
+        }
+    }
+
     /// Records that a member failed to start or exited by itself. This is a failure unless a fault explains it.
     pub(super) fn exited(&mut self, node: NodeId, error: String) {
-        // A removed member cannot heal in the same process, so it exits when it learns that its disk was replaced.
-        let is_replaced =
-            error.contains("another disk has replaced it") && self.host(node).was_removed;
         // Only a start without a log must write the disk record, and a new node needs space for its first files.
         let cannot_begin =
             self.view(node).is_none() && error.starts_with("cannot write disk: no storage space");
         if !self.disk(node).take_injected_error()
             && !cannot_begin
-            && !is_replaced
             && !self.disk(node).is_damaged()
             && !self.host(node).may_stop
         {
@@ -351,8 +358,8 @@ impl<'a> Hosts<'a> {
                 Output::Notice(notice) => self.notice(node, notice),
                 Output::Stop(result) => {
                     self.hosts[index].is_stopping = true;
-                    if let Err(error) = result {
-                        self.exited(node, error.to_string());
+                    if let Err(failure) = result {
+                        self.stopped(node, &failure);
                     }
                 }
                 Output::Wait(_) if self.hosts[index].has_finished() => {
