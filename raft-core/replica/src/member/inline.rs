@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raft_core::NodeId;
 use rand_core::Rng;
 
 use super::admin::{Admin, MemberChange, Reply, Step, Token};
@@ -44,7 +45,7 @@ pub struct Inline<S: StateMachine> {
 /// An unfinished membership change.
 struct PendingChange {
     token: Token,
-    change: MemberChange,
+    request: Admin,
     /// When to request its next step.
     due: Duration,
 }
@@ -250,16 +251,36 @@ impl<S: Storage> Inline<S> {
     /// Adds or removes a member. Each heartbeat interval takes a step and produces a [`Reply::Step`] with this token, until the change is
     /// done or refused. A further call replaces this one, and needs another token. To remove this member, ask another one.
     pub fn change_members(&mut self, token: Token, change: MemberChange) {
+        self.begin_change(token, Admin::ChangeMembers(change));
+    }
+
+    /// As [`change_members`](Inline::change_members), to add a read replica: a member that serves clients, but stays a learner.
+    #[doc(alias = "read_replica")]
+    pub fn add_learner(&mut self, token: Token, id: NodeId, address: String) {
+        self.begin_change(token, Admin::AddLearner(id, address));
+    }
+
+    /// As [`change_members`](Inline::change_members), to make a read replica a voter.
+    pub fn promote(&mut self, token: Token, id: NodeId) {
+        self.begin_change(token, Admin::Promote(id));
+    }
+
+    fn begin_change(&mut self, token: Token, request: Admin) {
         self.change = Some(PendingChange {
             token,
-            change,
+            request,
             due: Duration::ZERO,
         });
     }
 
     /// Requests the next step of the change, or returns the time until it is due.
     fn continue_change(&mut self, now: &dyn Fn() -> Duration) -> Option<Duration> {
-        let Some(PendingChange { token, change, due }) = &mut self.change else {
+        let Some(PendingChange {
+            token,
+            request,
+            due,
+        }) = &mut self.change
+        else {
             return Some(Duration::MAX);
         };
         let now = now();
@@ -267,8 +288,7 @@ impl<S: Storage> Inline<S> {
             return Some(*due - now);
         }
         *due = now + self.member.settings().config.heartbeat_interval();
-        self.member
-            .handle(Input::Admin(*token, Admin::ChangeMembers(change.clone())));
+        self.member.handle(Input::Admin(*token, request.clone()));
         None
     }
 

@@ -49,6 +49,8 @@ markers! {
     // Membership changes.
     LeaderAskedToRemoveItself,
     RemovalWaitsForFollowers,
+    ReadReplicaPromoted,
+    ReadReplicaHealed,
     // Bootstrap and healing.
     BootstrapOutranked,
     DiskGivenUp,

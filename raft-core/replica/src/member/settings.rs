@@ -1,6 +1,6 @@
 //! The settings of a member.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use raft_core::{Config, LogPosition, NodeId};
@@ -21,6 +21,9 @@ pub struct Settings {
     pub address: Option<String>,
     /// The addresses of other members. They override those in the log. At bootstrap, these are the other initial members.
     pub peers: BTreeMap<NodeId, String>,
+    /// The nodes, among the peers and this member, that are or will be read replicas. They take no part in a bootstrap. This setting
+    /// changes no role: only [`Admin::AddLearner`](super::Admin::AddLearner) makes a node a read replica.
+    pub learners: BTreeSet<NodeId>,
     /// Checks the address of a member that is to be added. The error is a text for the operator.
     pub check_address: fn(&str) -> Result<(), String>,
     /// Whether a member without peers may become a cluster of one, if its state file is too old to name the voters.
@@ -48,7 +51,7 @@ pub struct Settings {
 pub enum Start {
     /// Suits every start of a member with a log. The member restarts from its files. Without any, it bootstraps a cluster if all
     /// [peers](Settings::peers) are empty too. If its files are missing, damaged or outdated, it rejoins the running cluster as a
-    /// replacement disk. The peers and this member must be a majority of the members.
+    /// replacement disk. The peers and this member must be a majority of the voters.
     Auto,
     /// The very first start of an initial member, which bootstraps the cluster. Never use it for a member that has lost its files.
     #[doc(alias = "bootstrap")]
@@ -70,6 +73,7 @@ impl Settings {
             start,
             address: None,
             peers: BTreeMap::new(),
+            learners: BTreeSet::new(),
             check_address: |_| Ok(()),
             alone: false,
             take_back: Vec::new(),

@@ -62,7 +62,8 @@ impl Announcer {
         let is_new_identity = cx.since(*self.identity_announced.get_or_insert(cx.now)) < period;
         let requests = broadcasts || cx.since(self.last_request) >= heartbeat;
         // Each handshake of a learner makes the leader check whether it can be promoted.
-        let awaits_vote = !local.votes && !directory.is_removed();
+        let stays_learner = directory.is_read_replica(cx, cx.id) && !local.asks_to_join();
+        let awaits_vote = !local.votes && !stays_learner && !directory.is_removed();
         let awaited_leader = cx.committed_terms.awaited_leader.take();
         let cluster_id = local.disk_identity.effective_cluster_id();
         let mut is_urgent = awaits_vote;

@@ -19,7 +19,7 @@ use crate::member::settings::{Settings, Start};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Handshake {
     pub(crate) disk_identity: DiskIdentity,
-    /// The sender and the peers in its settings, if it runs with `Start::Auto`.
+    /// The sender and the peers in its settings, except those that it lists as read replicas, if it runs with `Start::Auto`.
     pub(crate) configured_ids: Option<BTreeSet<NodeId>>,
     /// Whether the sender asks the leader to assign its node id to its disk.
     pub(crate) asks_to_join: bool,
@@ -113,11 +113,12 @@ pub(crate) fn configured_ids(settings: &Settings) -> Option<BTreeSet<NodeId>> {
             .keys()
             .copied()
             .chain([settings.config.id()])
+            .filter(|id| !settings.learners.contains(id))
             .collect()
     })
 }
 
-/// Whether the configured nodes are a majority of the members. If not, they could bootstrap a second cluster after losing their disks.
-pub(crate) fn is_majority(configured_ids: &BTreeSet<NodeId>, members: &BTreeSet<NodeId>) -> bool {
-    2 * configured_ids.intersection(members).count() > members.len()
+/// Whether the configured nodes are a majority of the voters. If not, they could bootstrap a second cluster after losing their disks.
+pub(crate) fn is_majority(configured_ids: &BTreeSet<NodeId>, voters: &BTreeSet<NodeId>) -> bool {
+    2 * configured_ids.intersection(voters).count() > voters.len()
 }

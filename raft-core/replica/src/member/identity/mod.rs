@@ -28,7 +28,7 @@
 //!
 //! 1. A handshake reports only what is on stable storage, so no crash can take it back.
 //! 2. A node bootstraps only when *all* configured nodes are empty and report the same bootstrap record. These nodes are a majority of the
-//!    members, so a wiped minority cannot start a second cluster.
+//!    voters, so a wiped minority cannot start a second cluster.
 //! 3. The incarnation of a node id rises only while that id is not a member, and a disk is admitted only after its incarnation is
 //!    committed. So no membership contains two disks of one id, and no other leader can give the same incarnation to another disk.
 //! 4. A member counts votes and acknowledgements only from the incarnation in its own log. So a member that lags cannot take the
@@ -338,7 +338,9 @@ impl Admission {
     fn check_local_state(&self, cx: &Context, directory: &Directory) -> Option<Decision> {
         let local = local_node(cx, &self.disk_identity);
         if self.disk_identity.status == DiskStatus::Empty {
-            return local.bootstrap(&configured_ids(&cx.settings)?, &cx.handshakes);
+            // A read replica is not on its own list. It waits until a cluster admits it.
+            let configured = configured_ids(&cx.settings).filter(|ids| ids.contains(&cx.id))?;
+            return local.bootstrap(&configured, &cx.handshakes);
         }
         let has_peers = cx.state().membership().peers_of(cx.id).next().is_some();
         let latest = directory.latest_incarnations().filter(|_| has_peers);

@@ -34,7 +34,7 @@ impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Reason::ForeignPeer(id) => write!(f, "node {id} belongs to a separately bootstrapped cluster: {CHOOSE_CLUSTER}"),
-            Reason::CatchingUp => f.write_str("this node is receiving the log, and will vote when it has caught up"),
+            Reason::CatchingUp => f.write_str("this node is receiving the log, and will vote when it has caught up unless it is a read replica"),
             Reason::Rejoining => f.write_str("this node has asked to rejoin, and will be admitted when its previous disk has been silent \
                  for long enough, if this disk has space for the state"),
             Reason::NotAMember(id) => write!(f, "the cluster has no member {id}: add it with raft add"),
@@ -91,15 +91,21 @@ pub(super) fn reason(cx: &Context, own: &DiskIdentity, directory: &Directory) ->
         );
     }
     if own.status == DiskStatus::Lost
+        || cx.settings.learners.contains(&cx.id)
         || find(&|it| it.disk_identity.status != DiskStatus::Empty).is_some()
     {
         return Some(Reason::NoLeader);
     }
-    if let Some(id) = find(&|it| it.configured_ids != configured_ids(&cx.settings)) {
-        return Some(Reason::OtherPeerList(id));
+    // A node that is not listed, such as a read replica, has no say in the bootstrap.
+    let configured = configured_ids(&cx.settings)?;
+    let lists_others = |(id, (it, _)): &(&NodeId, &(Handshake, Duration))| {
+        configured.contains(id) && it.configured_ids.as_ref() != Some(&configured)
+    };
+    if let Some((id, _)) = recent.clone().find(lists_others) {
+        return Some(Reason::OtherPeerList(*id));
     }
     let is_silent = |id: &NodeId| *id != cx.id && recent.clone().all(|(sender, _)| sender != id);
-    let silent = cx.settings.peers.keys().copied().find(is_silent);
+    let silent = configured.iter().copied().find(is_silent);
     Some(silent.map_or(Reason::Bootstrapping, Reason::SilentPeer))
 }
 
@@ -110,7 +116,8 @@ fn is_catching_up(cx: &Context, own: &DiskIdentity, directory: &Directory) -> bo
             .is_some_and(|it| it.origin != Origin::Bootstrap);
     // After a restart, a voter learns only from a leader that its promotion is committed.
     let is_leaderless_voter = cx.known_leader().is_none() && cx.votes(cx.id) == Some(true);
-    is_new && !is_leaderless_voter && !directory.is_promoted(cx) && !directory.is_removed()
+    let has_its_role = directory.is_promoted(cx) || directory.is_read_replica(cx, cx.id);
+    is_new && !is_leaderless_voter && !has_its_role && !directory.is_removed()
 }
 
 /// Logs each condition once, when it begins.
@@ -153,10 +160,11 @@ impl Warnings {
             );
         }
         let is_short = !cx.is_joining()
-            && configured_ids(&cx.settings)
-                .is_some_and(|ids| !is_majority(&ids, &directory.node_ids(cx)));
+            && configured_ids(&cx.settings).is_some_and(|ids| {
+                ids.contains(&cx.id) && !is_majority(&ids, &directory.voter_ids(cx))
+            });
         if is_short && !self.has_short_peer_list {
-            let remedy = "list all members as peers: the listed nodes would bootstrap a second cluster if they lost their disks";
+            let remedy = "list all voters as peers: the listed nodes would bootstrap a second cluster if they lost their disks";
             warn!(event = "short_peer_list", node = cx.id.0, remedy);
         }
         self.has_short_peer_list = is_short;

@@ -3,16 +3,21 @@
 //! A request names its goal, and the operator's tool repeats it until the goal is reached. Each repetition makes the leader take the next
 //! step, so no member has to remember an unfinished change across a crash or an election. A follower forwards the request.
 
-use raft_core::{Change, ChangeRefusal, Event, NodeId};
+use std::convert::identity;
+
+use raft_core::{Change, ChangeRefusal, Event, NodeId, ProposalRefusal};
 
 use super::directory::Directory;
-use super::incarnations::{Incarnation, Leaving, Origin};
+use super::goal::Goal;
+use super::incarnations::{Incarnation, Leaving, Origin, Purpose};
+use super::learners;
 use super::record::Update;
 use crate::files::disk_identity::DiskId;
-use crate::member::admin::{MemberChange, Step, TransferError};
+use crate::member::admin::{Step, TransferError};
 use crate::member::context::Context;
 use crate::member::identity::handshake::{configured_ids, is_majority};
 use crate::member::leadership::LeadershipState;
+use crate::member::leadership::contacts::Contacts;
 use crate::member::markers::Marker;
 use crate::member::packet::Channel;
 use crate::member::replication::frames::{Frame, Note};
@@ -21,7 +26,7 @@ use crate::member::space::Space;
 
 /// A follower's part: it forwards requests to the leader, and keeps the latest response.
 #[derive(Default)]
-pub(crate) struct Changes(Option<(MemberChange, Step)>);
+pub(crate) struct Changes(Option<(Goal, Step)>);
 
 fn waiting(text: &str) -> Step {
     Step::Waiting(text.to_owned())
@@ -33,16 +38,38 @@ impl Changes {
         cx: &mut Context,
         links: &mut Links,
         directory: &Directory,
-        change: &MemberChange,
+        change: &Goal,
     ) -> Step {
         // A follower may lag, so only the leader can say that an id was never used.
-        if matches!(change, MemberChange::Known(id) if directory.known_ids(cx).contains(id)) {
+        if matches!(change, Goal::Known(id) if directory.known_ids(cx).contains(id)) {
             return Step::Done;
         }
         let Some(leader) = cx.known_leader() else {
             return waiting(
                 "no leader is known: start a majority of the voters, and see raft status",
             );
+        };
+        if let Err(step) = learners::check_forwarding(cx, leader, change) {
+            return step;
+        }
+        let is_done = match change {
+            Goal::Add(id, _) | Goal::Promote(id) => cx.votes(*id) == Some(true),
+            Goal::AddLearner(id, _) => {
+                cx.votes(*id).is_some() && directory.is_read_replica(cx, *id)
+            }
+            Goal::Remove(id) => cx.votes(*id).is_none(),
+            Goal::Known(_) => true,
+        };
+        // The leader's response to one repetition is returned with the next one.
+        let response = self.0.take().filter(|(goal, _)| goal == change);
+        let step = match response {
+            Some((_, Step::Done)) if !is_done => waiting("this member has not seen the change yet"),
+            Some((_, step @ Step::Waiting(_))) => step,
+            // The response to a further request would wait here, and be outdated when the operator tries again.
+            Some((_, last)) => return last,
+            None => waiting(
+                "this member has no response from the leader yet: if it lags or its disk is full, ask another member",
+            ),
         };
         // Do not queue the request behind a blocked link: the operator may have given up by the time it arrives.
         if links.request_credit(cx, leader, Channel::Ordered) {
@@ -52,34 +79,17 @@ impl Changes {
             };
             links.send_frame(cx, leader, &Frame::Note(note));
         }
-        let is_done = match change {
-            MemberChange::Add(id, _) => cx.votes(*id) == Some(true),
-            MemberChange::Remove(id) => cx.votes(*id).is_none(),
-            MemberChange::Known(_) => true,
-        };
-        // The leader's response to one repetition is returned with the next one.
-        match self
-            .0
-            .take()
-            .filter(|(leader_responded, _)| leader_responded == change)
-        {
-            Some((_, Step::Done)) if !is_done => waiting("this member has not seen the change yet"),
-            Some((_, step)) => step,
-            None => waiting(
-                "this member has no response from the leader yet: if it lags or its disk is full, ask another member",
-            ),
-        }
+        step
     }
 
-    pub(crate) fn leader_responded(&mut self, change: MemberChange, step: Step) {
+    pub(crate) fn leader_responded(&mut self, change: Goal, step: Step) {
         self.0 = Some((change, step));
     }
 }
 
-fn revision(cx: &Context, directory: &Directory, change: &MemberChange) -> u64 {
-    let (MemberChange::Add(id, _) | MemberChange::Remove(id) | MemberChange::Known(id)) = change;
+fn revision(cx: &Context, directory: &Directory, change: &Goal) -> u64 {
     directory
-        .incarnation(cx, *id)
+        .incarnation(cx, change.id())
         .map_or(0, |incarnation| incarnation.revision())
 }
 
@@ -90,14 +100,16 @@ pub(crate) fn respond(
     leadership: &mut LeadershipState,
     directory: &mut Directory,
     space: &Space,
-    change: MemberChange,
+    change: Goal,
     seen: u64,
 ) -> Note {
     let is_late = seen < revision(cx, directory, &change)
         && match change {
-            MemberChange::Add(id, _) => cx.votes(id).is_none(),
-            MemberChange::Remove(id) => !directory.was_removed(cx, id),
-            MemberChange::Known(_) => false,
+            Goal::Add(id, _) => cx.votes(id).is_none(),
+            Goal::Remove(id) => !directory.was_removed(cx, id),
+            Goal::Known(_) => false,
+            Goal::AddLearner(id, _) => !directory.is_read_replica(cx, id),
+            Goal::Promote(id) => cx.votes(id) != Some(true),
         };
     let step = match is_late {
         true => waiting("this member has not seen the latest change of that node: ask the leader"),
@@ -112,50 +124,64 @@ pub(crate) fn lead(
     leadership: &mut LeadershipState,
     directory: &mut Directory,
     space: &Space,
-    change: &MemberChange,
+    change: &Goal,
 ) -> Step {
     if cx.node.is_stalled(cx.now) {
         return waiting("the leader's disk is stalled");
     }
     let awaits_bootstrap_record =
         cx.gate.cluster_id().is_some() && directory.incarnations(cx).is_none();
-    if (awaits_bootstrap_record || !directory.is_settled(cx))
-        && !matches!(change, MemberChange::Known(_))
-    {
+    if (awaits_bootstrap_record || !directory.is_settled(cx)) && !matches!(change, Goal::Known(_)) {
         return refusal(ChangeRefusal::Pending);
+    }
+    if let Goal::Add(id, _) = change
+        && directory.is_read_replica(cx, *id)
+    {
+        return Step::Refused(format!(
+            "node {id} is a read replica: use raft promote to make it a voter, or raft add --learner to keep it one"
+        ));
     }
     if let Some(id) = member_with_short_peer_list(cx, directory, change) {
         return Step::Refused(format!(
-            "node {id} runs with --auto, and its peers would no longer be a majority of the members, so they could bootstrap \
-             a second cluster: list all present and future members there first"
+            "node {id} runs with --auto, and its peers would no longer be a majority of the voters, so they could bootstrap \
+             a second cluster: list all present and future voters there first"
         ));
     }
     match change {
-        MemberChange::Add(id, address) => add(cx, leadership, directory, *id, address),
-        MemberChange::Remove(id) if space.needs_voter(cx, *id) => waiting(
+        Goal::Add(id, address) => {
+            add(cx, &leadership.contacts, directory, *id, address).unwrap_or_else(identity)
+        }
+        Goal::AddLearner(id, address) => {
+            learners::add(cx, &leadership.contacts, directory, *id, address)
+                .unwrap_or_else(identity)
+        }
+        Goal::Promote(id) => learners::promote(cx, directory, *id).unwrap_or_else(identity),
+        Goal::Remove(id) if space.needs_voter(cx, *id) => waiting(
             "without this node, no majority has room on its disks: free the full disks, or delete data",
         ),
-        MemberChange::Remove(id) => remove(cx, leadership, directory, space, *id),
-        MemberChange::Known(id) if directory.known_ids(cx).contains(id) => Step::Done,
-        MemberChange::Known(id) => Step::Refused(format!(
+        Goal::Remove(id) => remove(cx, leadership, directory, space, *id),
+        Goal::Known(id) if directory.known_ids(cx).contains(id) => Step::Done,
+        Goal::Known(id) => Step::Refused(format!(
             "node {id} was never a member: raft members shows their ids"
         )),
     }
 }
 
-/// Finds a member with `Start::Auto` whose configured nodes would no longer be a majority after the change.
+/// Finds a member with `Start::Auto` whose configured nodes would no longer be a majority of the voters after the change.
 fn member_with_short_peer_list(
     cx: &Context,
     directory: &Directory,
-    change: &MemberChange,
+    change: &Goal,
 ) -> Option<NodeId> {
-    let before = directory.node_ids(cx);
-    let mut after = before.clone();
+    let before = directory.voter_ids(cx);
+    let (mut after, mut members) = (before.clone(), directory.node_ids(cx));
     match change {
-        MemberChange::Add(id, _) => after.insert(*id),
-        MemberChange::Remove(id) => after.remove(id),
-        MemberChange::Known(_) => return None,
+        Goal::Add(id, _) => after.insert(*id),
+        Goal::Promote(id) if members.contains(id) => after.insert(*id),
+        Goal::Remove(id) => members.remove(id) && after.remove(id),
+        Goal::Known(_) | Goal::AddLearner(..) | Goal::Promote(_) => return None,
     };
+    members.extend(&after);
     let list = |id| {
         if id == cx.id {
             configured_ids(&cx.settings)
@@ -163,18 +189,42 @@ fn member_with_short_peer_list(
             cx.handshakes.get(&id)?.0.configured_ids.clone()
         }
     };
-    after.iter().copied().find(|id| {
-        list(*id).is_some_and(|list| is_majority(&list, &before) && !is_majority(&list, &after))
+    members.into_iter().find(|id| {
+        // A node that is not on its own list never bootstraps.
+        let list = list(*id).filter(|list| list.contains(id));
+        list.is_some_and(|list| is_majority(&list, &before) && !is_majority(&list, &after))
     })
 }
 
+/// Like the other steps, this fails with the reason why it has changed nothing.
 fn add(
     cx: &mut Context,
-    leadership: &LeadershipState,
+    contacts: &Contacts,
     directory: &mut Directory,
     id: NodeId,
     address: &String,
-) -> Step {
+) -> Result<Step, Step> {
+    check_id(cx, directory, id, address)?;
+    match cx.votes(id) {
+        Some(true) => Ok(Step::Done),
+        Some(false) => {
+            learners::check_voter(cx, directory, id)?;
+            let change = Change::Promote(id);
+            let checked = cx.node.raft().check_change(change, None);
+            checked.map_err(|reason| not_caught_up(contacts, id, address, reason))?;
+            Ok(start_change(cx, change))
+        }
+        None => admit(cx, directory, id, address, Purpose::Voter),
+    }
+}
+
+/// Fails if another node has, or had, this id.
+pub(super) fn check_id(
+    cx: &Context,
+    directory: &Directory,
+    id: NodeId,
+    address: &String,
+) -> Result<(), Step> {
     let free_id = directory
         .known_ids(cx)
         .last()
@@ -187,46 +237,60 @@ fn add(
         && cx.votes(id).is_some()
         && addresses.get(&id).is_some_and(|used| used != address)
     {
-        return Step::Refused(format!(
+        return Err(Step::Refused(format!(
             "node {id} is a member at another address: choose another id, such as {free_id}, or remove that node first \
              if it does not vote yet"
-        ));
+        )));
     }
     // Without a cluster id there are no incarnations, so nothing would distinguish the new node from the removed one.
     if directory.incarnations(cx).is_none() && directory.was_removed(cx, id) {
-        return Step::Refused(format!(
+        return Err(Step::Refused(format!(
             "node {id} was removed: choose another id, such as {free_id}"
-        ));
+        )));
     }
-    let change = match cx.votes(id) {
-        Some(true) => return Step::Done,
-        Some(false) => Change::Promote(id),
-        None => match (cx.settings.check_address)(address) {
-            Ok(()) => Change::AddLearner(id),
-            Err(error) => return Step::Refused(error),
-        },
-    };
-    match cx.node.raft().check_change(change, None) {
-        Err(ChangeRefusal::Behind) if leadership.contacts.get(id).is_none() => {
-            return Step::Waiting(format!(
-                "node {id} at {address} has not responded: start it with --join (Start::Join) if it is not running"
-            ));
-        }
-        Err(reason) => return refusal(reason),
-        Ok(()) => {}
-    }
+    Ok(())
+}
+
+/// Makes a node that is not a member a learner.
+pub(super) fn admit(
+    cx: &mut Context,
+    directory: &mut Directory,
+    id: NodeId,
+    address: &String,
+    purpose: Purpose,
+) -> Result<Step, Step> {
+    (cx.settings.check_address)(address).map_err(Step::Refused)?;
+    let change = Change::AddLearner(id);
+    cx.node.raft().check_change(change, None).map_err(refusal)?;
     let incarnation = directory
         .incarnations(cx)
         .map(|_| match directory.incarnation(cx, id) {
             Some(last) if last.leaving.is_some() => last.successor(DiskId::NONE, Origin::Added),
             incarnation => incarnation.unwrap_or(Incarnation::new(0, DiskId::NONE, Origin::Added)),
         });
-    if change == Change::AddLearner(id)
-        && let Err(reason) = directory.propose_incarnation(cx, id, incarnation, Some(address))
-    {
-        return Step::Waiting(reason.to_string());
+    directory
+        .propose_purpose(cx, id, incarnation, Some(address), purpose)
+        .map_err(not_proposed)?;
+    Ok(start_change(cx, change))
+}
+
+pub(super) fn not_proposed(reason: ProposalRefusal) -> Step {
+    Step::Waiting(reason.to_string())
+}
+
+/// Explains why a new learner could not be promoted.
+pub(super) fn not_caught_up(
+    contacts: &Contacts,
+    id: NodeId,
+    address: &str,
+    reason: ChangeRefusal,
+) -> Step {
+    match reason {
+        ChangeRefusal::Behind if contacts.get(id).is_none() => Step::Waiting(format!(
+            "node {id} at {address} has not responded: start it with --join (Start::Join) if it is not running"
+        )),
+        _ => refusal(reason),
     }
-    start_change(cx, change)
 }
 
 fn remove(
@@ -288,7 +352,7 @@ fn remove(
     start_change(cx, change)
 }
 
-fn start_change(cx: &mut Context, change: Change) -> Step {
+pub(super) fn start_change(cx: &mut Context, change: Change) -> Step {
     cx.step(Event::ChangeMembers {
         change,
         since: None,
@@ -300,7 +364,7 @@ fn start_change(cx: &mut Context, change: Change) -> Step {
 }
 
 /// Most refusals of the core are temporary. The caller repeats the request anyway, so these texts do not ask for that.
-fn refusal(reason: ChangeRefusal) -> Step {
+pub(super) fn refusal(reason: ChangeRefusal) -> Step {
     match reason {
         ChangeRefusal::TooManyMembers | ChangeRefusal::LastVoter => {
             Step::Refused(reason.to_string())

@@ -13,7 +13,7 @@ use std::collections::{BTreeSet, VecDeque};
 use bytes::Bytes;
 use raft_core::{LogIndex, LogPosition, Membership, NodeId};
 
-use super::incarnations::{Incarnation, Incarnations, Leaving};
+use super::incarnations::{Incarnation, Incarnations, Leaving, Purpose};
 use super::record::{Addresses, Record, Update, read};
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
@@ -231,6 +231,33 @@ impl Directory {
             .filter(|id| !self.was_removed(cx, *id))
             .chain(cx.state().membership().iter())
             .collect()
+    }
+
+    /// Whether a node is a read replica, also while it waits for a replacement disk.
+    pub(crate) fn is_read_replica(&self, cx: &Context, id: NodeId) -> bool {
+        self.latest_incarnations()
+            .is_some_and(|it| it.read_replicas.contains(&id))
+            && cx.votes(id) != Some(true)
+            && !self.was_removed(cx, id)
+    }
+
+    pub(crate) fn has_read_replicas(&self, cx: &Context) -> bool {
+        let mut ids = self.node_ids(cx).into_iter();
+        ids.any(|id| self.is_read_replica(cx, id))
+    }
+
+    fn purpose(&self, cx: &Context, id: NodeId) -> Purpose {
+        match self.is_read_replica(cx, id) {
+            true => Purpose::ReadReplica,
+            false => Purpose::Voter,
+        }
+    }
+
+    /// The [node ids](Self::node_ids) that vote, or will vote without an operator's promotion.
+    pub(crate) fn voter_ids(&self, cx: &Context) -> BTreeSet<NodeId> {
+        let mut ids = self.node_ids(cx);
+        ids.retain(|id| !self.is_read_replica(cx, *id));
+        ids
     }
 
     /// Whether this node's promotion to voter is committed.

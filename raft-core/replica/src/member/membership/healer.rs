@@ -1,8 +1,10 @@
 //! The leader's part of self-healing: it commits the cluster id, and moves node ids to replacement disks.
 //!
 //! When a replacement disk asks to rejoin and the previous disk is silent, the leader takes three steps. It removes the node id, adds it
-//! again as a learner of the next incarnation, and promotes it. Each step follows from the log and the repeated request, so any later
-//! leader can continue. The waiting times protect only availability: replacing a live disk is safe, because the removal needs a majority.
+//! again as a learner of the next incarnation, and promotes it unless it is a [read replica](super::learners). Each step follows from
+//! the log and the repeated request, so any later leader can continue.
+//!
+//! The waiting times protect only availability: replacing a live disk is safe, because the removal needs a majority.
 //! So does the check that the replacement can hold the state: the previous disk may still return, and the replacement would never vote.
 
 use std::collections::BTreeMap;
@@ -101,7 +103,7 @@ impl Healer {
         };
         let next_step = |id: &NodeId| {
             let request = rejoin_requests.get(id).copied();
-            self.next_step(cx, contacts, *id, directory.incarnation(cx, *id)?, request)
+            self.next_step(cx, contacts, directory, *id, request)
         };
         // If a voter that lags is full, the removal is never committed, and the previous disk cannot help even if it returns.
         let is_possible = |change| {
@@ -153,21 +155,28 @@ impl Healer {
         &self,
         cx: &Context,
         contacts: &Contacts,
+        directory: &Directory,
         id: NodeId,
-        mut incarnation: Incarnation,
         request: Option<RejoinRequest>,
     ) -> Option<HealingStep> {
+        let mut incarnation = directory.incarnation(cx, id)?;
+        let is_read_replica = directory.is_read_replica(cx, id);
+        // No leader of any release promotes an incarnation of this origin by itself.
+        let origin = match is_read_replica {
+            true => Origin::Added,
+            false => Origin::Healed,
+        };
         let replacement = request.filter(|it| it.heals).map(|it| it.disk);
         let is_healing = incarnation.origin == Origin::Healed;
         let is_other_disk = replacement.is_some_and(|disk| !incarnation.admits(disk));
         let change = match (cx.votes(id), incarnation.leaving) {
             (_, Some(Leaving::Removed)) => return None,
             (_, Some(Leaving::Vacated)) => {
-                incarnation = incarnation.successor(replacement?, Origin::Healed);
+                incarnation = incarnation.successor(replacement?, origin);
                 Some(Change::AddLearner(id))
             }
             // An earlier leader has written the incarnation, but not the addition.
-            (None, _) if is_healing => Some(Change::AddLearner(id)),
+            (None, _) if is_healing || is_read_replica => Some(Change::AddLearner(id)),
             (Some(false), _) if incarnation.is_unassigned() => {
                 incarnation.disk = request?.disk;
                 None
@@ -214,6 +223,9 @@ impl Healer {
                 "seat_healed"
             }
             Some(Change::AddLearner(_)) | None => {
+                if change.is_some() && directory.is_read_replica(cx, id) {
+                    cx.mark(Marker::ReadReplicaHealed);
+                }
                 self.assigned.insert(id, cx.now);
                 "seat_given"
             }

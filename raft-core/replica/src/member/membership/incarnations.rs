@@ -3,7 +3,7 @@
 //! An incarnation is the time during which one disk holds a node id. Its number rises only while the id is not a member. So the core never
 //! deals with two disks of one id at a time, and can call both by that id.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{LogPosition, Membership, NodeId};
 use serde::{Deserialize, Serialize};
@@ -16,6 +16,17 @@ pub(crate) struct Incarnations {
     pub(crate) bootstrap: BootstrapRecord,
     /// The latest incarnation of each node id. Removed ids stay, because their numbers must not repeat.
     pub(crate) all: BTreeMap<NodeId, Incarnation>,
+    /// The node ids that are marked as [read replicas](super::learners). The mark of a removed id has no effect. Releases before 0.1.2 do
+    /// not read this far.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) read_replicas: BTreeSet<NodeId>,
+}
+
+/// What a member is meant to be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Voter,
+    ReadReplica,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,7 +43,7 @@ pub(crate) struct Incarnation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Origin {
     Bootstrap,
-    /// An operator has added it, and promotes it.
+    /// An operator has added it, or it belongs to a read replica. Only an operator promotes it.
     Added,
     /// A leader has assigned it to a replacement disk, and any leader promotes it.
     Healed,
@@ -109,16 +120,29 @@ impl Incarnations {
         {
             incarnation.leaving.get_or_insert(Leaving::Vacated);
         }
+        // The survivor of a recovery is a voter, whatever it was before.
+        let mut read_replicas = before.map_or_else(BTreeSet::new, |it| it.read_replicas.clone());
+        read_replicas.retain(|id| members.voters().all(|voter| voter != *id));
         Incarnations {
             cluster_id,
             bootstrap,
             all,
+            read_replicas,
         }
     }
 
-    pub(crate) fn with(&self, id: NodeId, incarnation: Incarnation) -> Incarnations {
+    pub(crate) fn with(
+        &self,
+        id: NodeId,
+        incarnation: Option<Incarnation>,
+        purpose: Purpose,
+    ) -> Incarnations {
         let mut incarnations = self.clone();
-        incarnations.all.insert(id, incarnation);
+        incarnations.all.extend(incarnation.map(|it| (id, it)));
+        match purpose {
+            Purpose::Voter => incarnations.read_replicas.remove(&id),
+            Purpose::ReadReplica => incarnations.read_replicas.insert(id),
+        };
         incarnations
     }
 

@@ -6,7 +6,8 @@
 //!
 //! - [`directory`] follows them through appends, truncations and snapshots, and keeps the transport's list of peers. [`record`] and
 //!   [`incarnations`] define their content.
-//! - [`changes`] carries out an operator's `add` and `remove`.
+//! - [`changes`] carries out an operator's `add` and `remove`. Each request names its [`goal`].
+//! - [`learners`] adds and promotes read replicas.
 //! - [`healer`] replaces a lost disk without an operator.
 //!
 //! These invariants hold:
@@ -18,6 +19,8 @@
 
 pub(super) mod changes;
 pub(super) mod directory;
+pub(super) mod goal;
 pub(super) mod healer;
 pub(super) mod incarnations;
+mod learners;
 pub(super) mod record;

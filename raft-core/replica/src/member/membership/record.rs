@@ -36,7 +36,7 @@ pub(crate) struct Update {
     pub(crate) incarnations: Option<Incarnations>,
 }
 
-/// Reads a value whose last two fields may be missing, because earlier releases did not write them. They are then empty.
+/// Reads a value whose last one or two fields may be missing, because they are empty or earlier releases did not write them.
 pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     postcard::from_bytes(&[bytes, &[0, 0]].concat()).ok()
 }

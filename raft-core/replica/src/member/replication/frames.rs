@@ -6,8 +6,9 @@ use bytes::Bytes;
 use raft_core::{AppendEntries, LogIndex, LogPosition, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
-use crate::member::admin::{MemberChange, Step};
+use crate::member::admin::Step;
 use crate::member::context::Contents;
+use crate::member::membership::goal::Goal;
 use crate::member::status::cause::Cause;
 use crate::sequence::Sequence;
 
@@ -44,9 +45,9 @@ pub(crate) enum Note {
     /// The disk of the leader, or of too many voters, is full.
     Full,
     /// A follower forwards a membership change.
-    Change(MemberChange),
+    Change(Goal),
     /// The leader's response to it.
-    ChangeIs(MemberChange, Step),
+    ChangeIs(Goal, Step),
     /// Asks for the members' addresses. A joining node may know only one.
     FindMembers,
     /// The response to [`Note::FindMembers`].
@@ -54,7 +55,7 @@ pub(crate) enum Note {
     /// The response to [`Note::Full`] of a follower that could take over.
     HasSpace,
     /// [`Note::Change`] in a cluster that has a cluster id, with the age of the node's incarnation in the sender's log.
-    ChangeAt(MemberChange, u64),
+    ChangeAt(Goal, u64),
     /// The size of an offered snapshot. Only a follower that has sent [`Note::FollowerIsFull`] gets it, so no older release does.
     SnapshotSize { position: LogPosition, bytes: u64 },
     /// From a follower that has discarded its state: this entry is committed, because an earlier leader had a snapshot of it.
@@ -224,19 +225,16 @@ mod tests {
             ),
             (Note::Full, &[2, 5]),
             (
-                Note::Change(MemberChange::Add(id, "a".into())),
+                Note::Change(Goal::Add(id, "a".into())),
                 &[2, 6, 0, 4, 1, 97],
             ),
+            (change_is(Goal::Remove(id), Step::Done), &[2, 7, 1, 4, 0]),
             (
-                change_is(MemberChange::Remove(id), Step::Done),
-                &[2, 7, 1, 4, 0],
-            ),
-            (
-                change_is(MemberChange::Known(id), Step::Waiting("a".into())),
+                change_is(Goal::Known(id), Step::Waiting("a".into())),
                 &[2, 7, 2, 4, 1, 1, 97],
             ),
             (
-                change_is(MemberChange::Known(id), Step::Refused("a".into())),
+                change_is(Goal::Known(id), Step::Refused("a".into())),
                 &[2, 7, 2, 4, 2, 1, 97],
             ),
             (Note::FindMembers, &[2, 8]),
@@ -245,10 +243,7 @@ mod tests {
                 &[2, 9, 1, 4, 1, 97],
             ),
             (Note::HasSpace, &[2, 10]),
-            (
-                Note::ChangeAt(MemberChange::Remove(id), 3),
-                &[2, 11, 1, 4, 3],
-            ),
+            (Note::ChangeAt(Goal::Remove(id), 3), &[2, 11, 1, 4, 3]),
             (
                 Note::Removed,
                 &[2, 1, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1, 0],
@@ -262,6 +257,14 @@ mod tests {
             .into_iter()
             .for_each(|(note, bytes)| has_bytes(Frame::Note(note), bytes));
         assert_eq!(*bulk_header(position, 300), [3, 9, 172, 2]);
+    }
+
+    #[test]
+    fn golden_bytes_of_changes_of_read_replicas() {
+        let note = |goal| Frame::Note(Note::ChangeAt(goal, 2));
+        let add = Goal::AddLearner(NodeId(4), "a".into());
+        has_bytes(note(add), &[2, 11, 3, 4, 1, 97, 2]);
+        has_bytes(note(Goal::Promote(NodeId(4))), &[2, 11, 4, 4, 2]);
     }
 
     #[test]

@@ -36,7 +36,7 @@ use raft_core::{
 };
 use tracing::{info, warn};
 
-use super::admin::{MemberChange, Step};
+use super::admin::Step;
 use super::context::{Contents, Context, DatabaseState};
 use super::error::Failure;
 use super::io::{News, Notice};
@@ -46,6 +46,7 @@ use super::leadership::LeadershipState;
 use super::markers::Marker;
 use super::membership::changes::{self, Changes};
 use super::membership::directory::Directory;
+use super::membership::goal::Goal;
 use super::membership::healer::{Healer, RejoinRequests};
 use super::snapshot::Snapshots;
 use super::space::Space;
@@ -276,8 +277,13 @@ impl Replication {
         self.snapshots.prune(cx, &self.applier);
         let usage = self.usage(cx);
         self.space.update(cx, &mut self.links, usage);
-        self.snapshots
-            .serve(cx, &mut self.log, &self.space, &self.applier);
+        self.snapshots.serve(
+            cx,
+            &mut self.log,
+            &self.space,
+            &self.applier,
+            &self.directory,
+        );
         if !self.replay.is_under_way() {
             self.snapshots
                 .compact(cx, &self.space, &self.directory, self.applier.given());
@@ -352,7 +358,7 @@ impl Replication {
         &mut self,
         cx: &mut Context,
         leadership: &mut LeadershipState,
-        change: &MemberChange,
+        change: &Goal,
     ) -> Step {
         match cx.leads() {
             true => changes::lead(cx, leadership, &mut self.directory, &self.space, change),
@@ -368,7 +374,7 @@ impl Replication {
         cx: &mut Context,
         leadership: &mut LeadershipState,
         follower: NodeId,
-        change: MemberChange,
+        change: Goal,
         age: u64,
     ) {
         if cx.leads() {

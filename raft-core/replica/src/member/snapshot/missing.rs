@@ -56,9 +56,12 @@ impl ExportSearch {
                 handshake.is_some_and(|(it, _)| it.history.is_some())
             };
             let peers = || cx.state().membership().peers_of(cx.id).filter(can_export);
-            let next = peers().filter(|id| Some(*id) > self.peer).min();
+            // Voters come first, because a read replica may be far away.
+            let rank = |id: &NodeId| (cx.votes(*id) != Some(true), *id);
+            let later = peers().filter(|id| Some(rank(id)) > self.peer.as_ref().map(rank));
+            let next = later.min_by_key(rank);
             *self = ExportSearch {
-                peer: next.or_else(|| peers().min()),
+                peer: next.or_else(|| peers().min_by_key(rank)),
                 requests: 0,
                 unanswered: 0,
                 doublings: MAX_DOUBLINGS.min(self.doublings + u32::from(is_slow)),

@@ -369,13 +369,20 @@ impl Snapshots {
         log: &mut Log,
         space: &Space,
         applier: &Applier,
+        directory: &Directory,
     ) {
         self.compaction.watch_state_size(cx, space);
         if space.level() >= Level::Compact {
             self.pruning.delete_aside(cx);
         }
         self.receiver.clean_up(cx, space.is_full());
-        let followers = |cx: &Context| self.sender.follower_positions(cx);
+        // While requests wait for free space, no entry stays for a read replica.
+        let followers = |cx: &Context| {
+            let counts = |id: &NodeId| {
+                space.level() < Level::Throttle || !directory.is_read_replica(cx, *id)
+            };
+            self.sender.follower_positions(cx, counts)
+        };
         self.retention
             .trim(cx, log, space.level() >= Level::Compact, followers);
 

@@ -69,8 +69,12 @@ impl Sender {
         self.uploads.values().map(|upload| upload.position)
     }
 
-    /// The last entry that each follower has, or will have with its snapshot.
-    pub(super) fn follower_positions(&self, cx: &Context) -> Vec<LogIndex> {
+    /// The last entry that each follower that `counts` has, or will have with its snapshot.
+    pub(super) fn follower_positions(
+        &self,
+        cx: &Context,
+        counts: impl Fn(&NodeId) -> bool,
+    ) -> Vec<LogIndex> {
         let position = |id| {
             let progress = cx
                 .progress(id)
@@ -81,8 +85,10 @@ impl Sender {
                 SendMode::Snapshot => None,
             }
         };
-        let followers = cx.state().membership().peers_of(cx.id).filter_map(position);
-        followers.chain(self.pinned().map(|it| it.index)).collect()
+        let followers = cx.state().membership().peers_of(cx.id).filter(&counts);
+        let uploads = self.uploads.iter().filter(|(id, _)| counts(id));
+        let pinned = uploads.map(|(_, upload)| upload.position.index);
+        followers.filter_map(position).chain(pinned).collect()
     }
 
     pub(crate) fn follower_responded(&mut self, cx: &Context, from: NodeId, result: AppendResult) {

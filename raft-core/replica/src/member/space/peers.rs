@@ -76,8 +76,8 @@ impl Peers {
             .retain(|_, at| cx.leads() && cx.since(*at) < FULL_NOTE_LIFETIME);
         let members = cx.state().membership();
         let can_store = |id: &NodeId| !self.is_full(*id) && cx.is_in_touch(*id);
-        self.is_majority_full =
-            self.is_any_full() && members.voters().filter(can_store).count() < members.majority();
+        self.is_majority_full = members.voters().any(|id| self.is_full(id))
+            && members.voters().filter(can_store).count() < members.majority();
         if !is_full && !self.is_majority_full || cx.now < self.next_announcement {
             return;
         }

@@ -40,14 +40,17 @@ pub struct Opening {
     pub(crate) new_record: Option<DiskRecord>,
 }
 
-/// This member and the peers of its settings.
+/// This member and the peers of its settings, without the read replicas.
 pub(crate) fn voters(settings: &Settings) -> Result<Membership, OpenError> {
     let id = settings.config.id();
+    if settings.learners.contains(&id) {
+        return Err(Refusal::ReadReplicaBootstraps.into());
+    }
     let voters: Vec<NodeId> = settings
         .peers
         .keys()
         .copied()
-        .filter(|peer| *peer != id)
+        .filter(|peer| *peer != id && !settings.learners.contains(peer))
         .chain([id])
         .collect();
     Ok(Membership::new(&voters)?)

@@ -169,7 +169,7 @@ fn check_members(member: &Member, is_database_missing: bool) -> Result<(), Refus
     let id = settings.config.id();
     if settings.start == Start::Auto
         && settings.peers.keys().all(|peer| *peer == id)
-        && members.peers_of(id).next().is_some()
+        && members.voters().any(|voter| voter != id)
     {
         return Err(Refusal::AutoWithoutPeers);
     }

@@ -19,6 +19,11 @@ pub(super) enum Refusal {
          (Settings::peers), or with --alone (Settings::alone) if there are none"
     )]
     UnknownVoters,
+    #[error(
+        "learners: this node is listed as a read replica, so it cannot be an initial voter: start it with --auto or --join \
+         (Start::Auto, Start::Join), or take it out of --learners (Settings::learners)"
+    )]
+    ReadReplicaBootstraps,
     #[error("this state cannot bootstrap a cluster: {0}")]
     InitialState(io::Error),
     #[error("a backup can only bootstrap a new cluster: join or restart without it")]

@@ -183,6 +183,7 @@ impl Health {
             let mut member = MemberStatus {
                 id,
                 votes: cx.votes(id) == Some(true),
+                learner: directory.is_read_replica(cx, id),
                 address: addresses.remove(&id),
                 lacks: None,
                 caught_up: None,

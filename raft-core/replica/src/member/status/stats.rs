@@ -80,12 +80,12 @@ pub struct LogStatus {
 }
 
 impl LogStatus {
-    /// Whether the node with this id votes, can commit, and has [caught up](MemberStatus::caught_up). If that is unknown, it must lag by at
-    /// most 100 entries.
+    /// Whether the node with this id is a voter or a read replica, can commit, and has [caught up](MemberStatus::caught_up). If that is
+    /// unknown, it must lag by at most 100 entries.
     pub fn is_ready(&self, id: NodeId) -> bool {
         let is_up_to_date = |it: &MemberStatus| {
             let lags_little = it.lacks.is_some_and(|lag| lag <= FEW_ENTRIES);
-            it.id == id && it.votes && it.caught_up.unwrap_or(lags_little)
+            it.id == id && (it.votes || it.learner) && it.caught_up.unwrap_or(lags_little)
         };
         self.term_committed
             && !self.removed
@@ -104,6 +104,10 @@ pub struct MemberStatus {
     pub id: NodeId,
     /// Whether it votes. A new member first receives the log.
     pub votes: bool,
+    /// Whether it is a read replica: a member that serves clients, but does not vote until an operator promotes it.
+    #[serde(default)]
+    #[doc(alias = "read_replica")]
+    pub learner: bool,
     /// Where it listens, if this node knows.
     pub address: Option<String>,
     /// How many entries it has yet to store or apply. A follower knows this only for itself, and a leader for the members that have

@@ -34,7 +34,7 @@ pub(crate) struct FollowerReport {
 }
 
 /// Whether a peer sends and reads trailers. `None` until its handshake has arrived, which never happens with 0.1.0.
-pub(super) fn is_supported_by(cx: &Context, peer: NodeId) -> Option<bool> {
+pub(crate) fn is_supported_by(cx: &Context, peer: NodeId) -> Option<bool> {
     let (handshake, _) = cx.handshakes.get(&peer)?;
     Some(handshake.history.is_some())
 }

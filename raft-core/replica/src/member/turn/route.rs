@@ -13,6 +13,7 @@ use crate::member::io::{Checked, Input, Notice};
 use crate::member::jobs::{Done, Finished};
 use crate::member::leadership::LeadershipState;
 use crate::member::markers::Marker;
+use crate::member::membership::goal::Goal;
 use crate::member::packet::{Channel, LinkEvent, Packet};
 use crate::member::plausibility::accepts_term;
 use crate::member::replication::Replication;
@@ -189,13 +190,11 @@ impl Member {
     fn execute(&mut self, token: Token, admin: Admin) {
         let (cx, leadership) = (&mut self.cx, &mut self.leadership);
         match admin {
-            Admin::ChangeMembers(change) => {
-                let step = match &mut self.log {
-                    Some(log) => log.replication.change_members(cx, leadership, &change),
-                    None => Step::Refused("this node has no log".to_owned()),
-                };
-                cx.notify(Notice::Reply(token, Reply::Step(step)));
+            Admin::ChangeMembers(change) => self.change_members(token, &change.into()),
+            Admin::AddLearner(id, address) => {
+                self.change_members(token, &Goal::AddLearner(id, address))
             }
+            Admin::Promote(id) => self.change_members(token, &Goal::Promote(id)),
             Admin::Transfer(to) => {
                 let begun = leadership.transfer(cx, to);
                 leadership.reply(token, begun);
@@ -224,6 +223,15 @@ impl Member {
                 self.drain = Drain::Finished;
             }
         }
+    }
+
+    fn change_members(&mut self, token: Token, goal: &Goal) {
+        let (cx, leadership) = (&mut self.cx, &mut self.leadership);
+        let step = match &mut self.log {
+            Some(log) => log.replication.change_members(cx, leadership, goal),
+            None => Step::Refused("this node has no log".to_owned()),
+        };
+        cx.notify(Notice::Reply(token, Reply::Step(step)));
     }
 
     fn start_drain(&mut self) {

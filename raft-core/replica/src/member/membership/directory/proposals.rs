@@ -4,7 +4,7 @@ use raft_core::{LogIndex, LogPosition, NodeId, ProposalRefusal};
 
 use super::Directory;
 use crate::member::context::Context;
-use crate::member::membership::incarnations::{Incarnation, Incarnations};
+use crate::member::membership::incarnations::{Incarnation, Incarnations, Purpose};
 use crate::member::membership::record::Update;
 
 impl Directory {
@@ -49,9 +49,22 @@ impl Directory {
         incarnation: Option<Incarnation>,
         address: Option<&String>,
     ) -> Result<(), ProposalRefusal> {
+        self.propose_purpose(cx, id, incarnation, address, self.purpose(cx, id))
+    }
+
+    /// The same, and marks or unmarks the node as a read replica.
+    pub(crate) fn propose_purpose(
+        &mut self,
+        cx: &mut Context,
+        id: NodeId,
+        incarnation: Option<Incarnation>,
+        address: Option<&String>,
+        purpose: Purpose,
+    ) -> Result<(), ProposalRefusal> {
         let (before, mut addresses) = (self.incarnation(cx, id), self.addresses(cx));
         let mut incarnation = incarnation.filter(|incarnation| Some(*incarnation) != before);
-        if incarnation.is_none() && address.is_none_or(|address| self.stored(id) == Some(address)) {
+        let is_changed = incarnation.is_some() || purpose != self.purpose(cx, id);
+        if !is_changed && address.is_none_or(|address| self.stored(id) == Some(address)) {
             return Ok(());
         }
         if let Some(incarnation) = incarnation
@@ -73,8 +86,8 @@ impl Directory {
         );
         let incarnations = self
             .incarnations(cx)
-            .zip(incarnation)
-            .map(|(incarnations, incarnation)| incarnations.with(id, incarnation));
+            .filter(|_| is_changed)
+            .map(|incarnations| incarnations.with(id, incarnation, purpose));
         self.propose(
             cx,
             &Update {

@@ -64,3 +64,25 @@ fn a_truncation_takes_back_every_record_after_it() {
         assert_eq!(directory.stored(NodeId(1)).map(String::as_str), address);
     }
 }
+
+/// Releases before 0.1.2 stop reading where the marks begin.
+#[test]
+fn read_replicas_follow_the_released_bytes_of_the_incarnations() {
+    let mut incarnations = Incarnations {
+        cluster_id: 7,
+        bootstrap: Default::default(),
+        all: Default::default(),
+        read_replicas: BTreeSet::new(),
+    };
+    let released = b"\xc1\x00\x00\x01\x07\x00\x00";
+    for (purpose, marks) in [(Purpose::ReadReplica, &[1, 4][..]), (Purpose::Voter, &[])] {
+        incarnations = incarnations.with(NodeId(4), None, purpose);
+        let update = Update {
+            incarnations: Some(incarnations.clone()),
+            ..Update::default()
+        };
+        assert_eq!(update.encode(), [released, marks].concat());
+        let decoded = Update::decode(&update.encode()).unwrap();
+        assert_eq!(decoded.incarnations, update.incarnations);
+    }
+}

@@ -1,0 +1,152 @@
+//! Read replicas: members that stay learners until an operator promotes them.
+//!
+//! To the core, a read replica is an ordinary learner. What sets it apart from a node that is about to vote is a *mark* on its node id,
+//! which the log stores with the [incarnations](super::incarnations). So every later leader knows it, and it outlasts snapshots,
+//! replacement disks and recoveries. These invariants hold:
+//!
+//! - The mark is in the log before the node is a member, and leaves it before the node is a voter.
+//! - Only [`Goal::Promote`], an addition after a removal, or a recovery on the replica itself removes the mark.
+//!
+//! Releases before 0.1.2 ignore the marks, and a leader of such a release drops them. So the first mark waits until no member runs one,
+//! and no such node is made a voter afterwards.
+
+use raft_core::{Change, ChangeRefusal, NodeId};
+
+use super::changes::{self, not_proposed, refusal, start_change};
+use super::directory::Directory;
+use super::goal::Goal;
+use super::incarnations::{Leaving, Origin, Purpose};
+use crate::member::admin::Step;
+use crate::member::context::Context;
+use crate::member::leadership::contacts::Contacts;
+use crate::member::markers::Marker;
+use crate::member::status::trailer;
+
+/// Fails unless a peer is known to run a release with read replicas. `responds` is whether any message has come from it.
+fn check_release(cx: &Context, id: NodeId, responds: bool) -> Result<(), Step> {
+    match trailer::is_supported_by(cx, id) {
+        Some(true) => Ok(()),
+        // Only 0.1.0 responds without a handshake, and a cluster with an id has no such member.
+        None if !responds || cx.gate.cluster_id().is_some() => Err(Step::Waiting(format!(
+            "node {id} has not responded, and read replicas need 0.1.2 or later on all members: start that node, or remove it"
+        ))),
+        Some(false) | None => Err(older_release(id)),
+    }
+}
+
+fn older_release(id: NodeId) -> Step {
+    Step::Refused(format!(
+        "node {id} runs a release before 0.1.2, and read replicas need 0.1.2 or later on all members: upgrade that node first"
+    ))
+}
+
+/// Fails if the leader might not understand a goal.
+pub(super) fn check_forwarding(cx: &Context, leader: NodeId, goal: &Goal) -> Result<(), Step> {
+    match goal {
+        Goal::AddLearner(..) | Goal::Promote(_) => check_release(cx, leader, true),
+        Goal::Add(..) | Goal::Remove(_) | Goal::Known(_) => Ok(()),
+    }
+}
+
+/// Fails if a node would, as a leader, forget the cluster's read replicas.
+pub(super) fn check_voter(cx: &Context, directory: &Directory, id: NodeId) -> Result<(), Step> {
+    match trailer::is_supported_by(cx, id) {
+        Some(false) if directory.has_read_replicas(cx) => Err(older_release(id)),
+        _ => Ok(()),
+    }
+}
+
+/// The leader's next step in adding a read replica. It is done when the node has caught up, which shows that its address is right.
+pub(super) fn add(
+    cx: &mut Context,
+    contacts: &Contacts,
+    directory: &mut Directory,
+    id: NodeId,
+    address: &String,
+) -> Result<Step, Step> {
+    changes::check_id(cx, directory, id, address)?;
+    if !directory.is_read_replica(cx, id) {
+        check_new_mark(cx, contacts, directory, id)?;
+    }
+    if cx.votes(id).is_none() {
+        return changes::admit(cx, directory, id, address, Purpose::ReadReplica);
+    }
+    if !directory.is_read_replica(cx, id) {
+        // An unfinished addition or promotion has left this learner behind.
+        directory
+            .propose_purpose(cx, id, None, None, Purpose::ReadReplica)
+            .map_err(not_proposed)?;
+        return Ok(refusal(ChangeRefusal::Pending));
+    }
+    // The core checks the majority last, and that does not matter without a promotion.
+    match cx.node.raft().check_change(Change::Promote(id), None) {
+        Ok(()) | Err(ChangeRefusal::NoMajority) => Ok(Step::Done),
+        Err(reason) => Err(changes::not_caught_up(contacts, id, address, reason)),
+    }
+}
+
+fn check_new_mark(
+    cx: &Context,
+    contacts: &Contacts,
+    directory: &Directory,
+    id: NodeId,
+) -> Result<(), Step> {
+    let is_healing = directory
+        .incarnation(cx, id)
+        .is_some_and(|it| match it.leaving {
+            Some(leaving) => leaving == Leaving::Vacated,
+            None => it.origin == Origin::Healed,
+        });
+    if is_healing || cx.votes(id) == Some(true) {
+        return Err(Step::Refused(format!(
+            "node {id} is a voter: remove it, and add it again with an empty data directory"
+        )));
+    }
+    // After the first read replica, a silent member is no obstacle. It may be the one that the operator is replacing.
+    let needs_proof = !directory.has_read_replicas(cx);
+    let mut waiting = None;
+    for peer in cx.state().membership().peers_of(cx.id) {
+        match check_release(cx, peer, contacts.get(peer).is_some()) {
+            Err(step @ Step::Refused(_)) => return Err(step),
+            Err(step) if needs_proof && peer != id => waiting = Some(step),
+            _ => {}
+        }
+    }
+    // The marks are stored with the incarnations, which begin with the cluster id.
+    let has_no_place = directory.incarnations(cx).is_none();
+    let step = waiting.or(has_no_place.then(|| refusal(ChangeRefusal::Pending)));
+    step.map_or(Ok(()), Err)
+}
+
+/// The leader's next step in making a learner a voter.
+pub(super) fn promote(
+    cx: &mut Context,
+    directory: &mut Directory,
+    id: NodeId,
+) -> Result<Step, Step> {
+    let is_read_replica = directory.is_read_replica(cx, id);
+    match cx.votes(id) {
+        Some(true) => return Ok(Step::Done),
+        Some(false) => {}
+        None if directory.node_ids(cx).contains(&id) => {
+            return Err(Step::Waiting(format!(
+                "node {id} has to rejoin first: start it with --auto and an empty data directory"
+            )));
+        }
+        None => {
+            return Err(Step::Refused(format!(
+                "node {id} is not a member: raft members shows their ids"
+            )));
+        }
+    }
+    check_voter(cx, directory, id)?;
+    let change = Change::Promote(id);
+    cx.node.raft().check_change(change, None).map_err(refusal)?;
+    if is_read_replica {
+        directory
+            .propose_purpose(cx, id, None, None, Purpose::Voter)
+            .map_err(not_proposed)?;
+        cx.mark(Marker::ReadReplicaPromoted);
+    }
+    Ok(start_change(cx, change))
+}
