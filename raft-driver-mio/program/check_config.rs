@@ -153,8 +153,15 @@ fn describe(settings: &Settings, config: &Config, encrypted: bool) -> String {
 }
 
 fn voters(settings: &Settings) -> u32 {
-    let others = settings.peers.iter().filter(|(id, _)| *id != settings.id);
-    others.count() as u32 + 1
+    let others = settings
+        .peers
+        .iter()
+        .map(|(id, _)| id)
+        .filter(|id| **id != settings.id);
+    let voters = others
+        .chain([&settings.id])
+        .filter(|id| !settings.learners.contains(id));
+    (voters.count() as u32).max(1)
 }
 
 /// Describes how long there is no active leader after a crash. A new leader becomes active after `wait`.

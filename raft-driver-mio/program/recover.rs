@@ -14,6 +14,9 @@ use crate::member;
 /// If you can bring a majority back, do that instead. Run this on only one stopped node. If several survived, choose the one whose last log
 /// entry has the highest term, and then the highest index. The command removes all other members. Afterwards, start this node, and then
 /// start the others with --auto and empty data directories (or see raft add).
+///
+/// A read replica becomes a voter by this command. First add it to --peer on the other nodes, and take it out of --learners. Otherwise they
+/// would bootstrap a second cluster without it.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:

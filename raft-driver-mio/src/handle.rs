@@ -239,7 +239,27 @@ impl Handle {
     /// Start a new member with [`Settings::join`](crate::Settings::join). It catches up as a learner, and then becomes a voter.
     #[cfg(feature = "replication")]
     pub fn change_members(&self, change: MemberChange) -> Result<Step, Stopped> {
-        match self.ask(|reply| Command::Admin(Admin::ChangeMembers(change), reply))? {
+        self.step_of(Admin::ChangeMembers(change))
+    }
+
+    /// As [`change_members`](Handle::change_members), to add a read replica that listens at `address`. It serves reads and forwards
+    /// commands, but stays a learner until you [promote](Handle::promote) it. The change is done when the new member has caught up, and is
+    /// refused while a member runs a release before 0.1.2.
+    #[cfg(feature = "replication")]
+    #[doc(alias = "read_replica")]
+    pub fn add_learner(&self, id: NodeId, address: impl Into<String>) -> Result<Step, Stopped> {
+        self.step_of(Admin::AddLearner(id, address.into()))
+    }
+
+    /// As [`change_members`](Handle::change_members), to make a read replica a voter.
+    #[cfg(feature = "replication")]
+    pub fn promote(&self, id: NodeId) -> Result<Step, Stopped> {
+        self.step_of(Admin::Promote(id))
+    }
+
+    #[cfg(feature = "replication")]
+    fn step_of(&self, request: Admin) -> Result<Step, Stopped> {
+        match self.ask(|reply| Command::Admin(request, reply))? {
             Reply::Step(step) => Ok(step),
             _ => Err(Stopped),
         }

@@ -27,6 +27,10 @@ pub struct Settings {
     /// The other voters. The list may include this node, so that all nodes can share one list. The node then advertises its own entry
     /// instead of [`listen`](Settings::listen).
     pub peers: Vec<(NodeId, PeerAddress)>,
+    /// The [`peers`](Settings::peers), or this node, that are or will be read replicas. They take no part in a bootstrap, so all nodes can
+    /// share one list of peers. This changes no role: only [`Handle::add_learner`](crate::Handle::add_learner) makes a node a read replica.
+    #[cfg(feature = "replication")]
+    pub learners: Vec<NodeId>,
     /// Whether this is a single-node cluster. Such a node elects itself, so setting this on a node of a larger cluster would create a
     /// second leader. It is required if there are no peers, and an error otherwise.
     pub alone: bool,
@@ -36,7 +40,7 @@ pub struct Settings {
     /// Whether the node decides for itself how to start, so that every host can use the same settings at every start.
     ///
     /// A node with data restarts from it. An empty node bootstraps the cluster if all [`peers`](Settings::peers) are empty too, and
-    /// otherwise rejoins under its old id. `peers` must list all members.
+    /// otherwise rejoins under its old id. `peers` must list all voters.
     ///
     /// Only for [`replicate`](crate::replicate). [`first_start`](Settings::first_start) and [`join`](Settings::join) take precedence.
     #[cfg(feature = "replication")]
@@ -111,6 +115,8 @@ impl Settings {
             id,
             listen: listen.into(),
             peers: Vec::new(),
+            #[cfg(feature = "replication")]
+            learners: Vec::new(),
             alone: false,
             state_dir: state_dir.into(),
             #[cfg(feature = "replication")]
@@ -226,6 +232,7 @@ impl Settings {
         #[cfg(feature = "replication")]
         {
             member.limits.log = self.max_log;
+            member.learners = self.learners.iter().copied().collect();
         }
         member
     }

@@ -96,11 +96,11 @@ pub struct Status {
     /// The durations of the event loop's iterations.
     #[serde(default)]
     pub loop_seconds: Timings,
-    /// The number of voters, including this node.
+    /// The number of voters, including this node if it is one.
     #[serde(default)]
     pub voters: usize,
-    /// The number of voters, including this node, from which a datagram arrived within the last four election timeouts. Progress requires a
-    /// majority.
+    /// The number of voters, including this node if it is one, from which a datagram arrived within the last four election timeouts.
+    /// Progress requires a majority.
     #[serde(default)]
     pub voters_reachable: usize,
     /// How often the node has learned of a new leader.

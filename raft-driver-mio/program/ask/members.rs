@@ -1,4 +1,4 @@
-//! `raft members`, `raft add`, `raft remove` and `raft replace`.
+//! `raft members`, `raft add`, `raft promote`, `raft remove` and `raft replace`.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -23,7 +23,8 @@ const REPORT_DELAY: Duration = Duration::from_secs(1);
 
 /// Show the members of the cluster
 ///
-/// LACKS is the number of log entries by which a member lags, or `-` if it does not respond.
+/// ROLE is voter, joining, or learner for a read replica. LACKS is the number of log entries by which a member lags, or `-` if it does not
+/// respond.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
@@ -37,7 +38,7 @@ Example:
 pub(crate) struct MembersArgs {
     #[command(flatten)]
     target: Target,
-    /// Print one JSON array: id, votes, address, lacks
+    /// Print one JSON array: id, votes, learner, address, lacks
     #[arg(long)]
     json: bool,
 }
@@ -54,16 +55,16 @@ struct Change {
 
 /// Add a node to the cluster
 ///
-/// The new node catches up as a learner, and then becomes a voter. Start it with --join, before or after this command, and list the current
-/// members in its --peer option. You can run this command on any member.
+/// The new node catches up as a learner, and then becomes a voter, unless you pass --learner. Start it with --join, before or after this
+/// command, and list the current members in its --peer option. You can run this command on any member.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
-  0    the new node is a voter
+  0    the new node is a voter, or a read replica that has caught up
   1    the change was rejected
   3    the local node is not running
   78   --state-dir is missing, or the configuration file is invalid
-  124  the new node is not a voter after --timeout; standard error says why
+  124  the change is not done after --timeout; standard error says why
 
 Example (run the first command on any member, and the second on the new host):
   raft add 4=10.0.0.4:7400 --state-dir /var/lib/raft
@@ -72,6 +73,31 @@ pub(crate) struct AddArgs {
     /// An unused node id, and the address at which the other nodes reach the new one
     #[arg(value_name = "ID=HOST:PORT", value_parser = parse_peer)]
     node: Peer,
+    /// Add a read replica, which serves clients but does not vote until you run raft promote. All members must run 0.1.2 or later
+    #[arg(long)]
+    learner: bool,
+    #[command(flatten)]
+    change: Change,
+}
+
+/// Make a read replica a voter
+///
+/// The promotion waits until the node has caught up. You can run this command on any member.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Exit status:
+  0    the node is a voter
+  1    the change was rejected
+  3    the local node is not running
+  78   --state-dir is missing, or the configuration file is invalid
+  124  the node is not a voter after --timeout; standard error says why
+
+Example:
+  raft promote 4 --state-dir /var/lib/raft")]
+pub(crate) struct PromoteArgs {
+    /// Id of the read replica
+    #[arg(value_parser = parse_id)]
+    id: u64,
     #[command(flatten)]
     change: Change,
 }
@@ -101,7 +127,8 @@ pub(crate) struct RemoveArgs {
 
 /// Replace a node with a new one
 ///
-/// Adds the new node and then removes the old one, like raft add followed by raft remove. You can run this command on any member.
+/// Adds the new node and then removes the old one, like raft add followed by raft remove. A read replica is replaced by a read replica. You
+/// can run this command on any member.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status: as for raft add and raft remove
@@ -163,7 +190,12 @@ fn table(members: &[Member]) -> String {
         [
             member.id.to_string(),
             member.address.clone().unwrap_or_else(unknown),
-            if member.votes { "voter" } else { "joining" }.to_owned(),
+            match (member.votes, member.learner) {
+                (true, _) => "voter",
+                (false, true) => "learner",
+                (false, false) => "joining",
+            }
+            .to_owned(),
             member.lacks.map_or_else(unknown, |lag| lag.to_string()),
         ]
     };
@@ -179,13 +211,19 @@ fn table(members: &[Member]) -> String {
 }
 
 pub(crate) fn add(args: AddArgs) -> ExitCode {
-    super::exit("add", args.change.apply("add", [add_of(args.node)]))
+    let goal = Goal::add(args.node, args.learner);
+    super::exit("add", args.change.apply("add", [goal]))
+}
+
+pub(crate) fn promote(args: PromoteArgs) -> ExitCode {
+    let goal = Goal::promote(NodeId(args.id));
+    super::exit("promote", args.change.apply("promote", [goal]))
 }
 
 pub(crate) fn remove(args: RemoveArgs) -> ExitCode {
     let id = NodeId(args.id);
-    let changes = [MemberChange::Known(id), MemberChange::Remove(id)];
-    super::exit("remove", args.change.apply("remove", changes))
+    let goals = [Goal::known(id), Goal::remove(id)];
+    super::exit("remove", args.change.apply("remove", goals))
 }
 
 pub(crate) fn replace(args: ReplaceArgs) -> ExitCode {
@@ -194,41 +232,70 @@ pub(crate) fn replace(args: ReplaceArgs) -> ExitCode {
 
 fn replace_by_another(args: ReplaceArgs) -> Result<u8, Failure> {
     let old = NodeId(args.old);
+    let status = client::status(&args.change.target.state_dir()?)?;
+    let members = status.log.unwrap_or_default().members;
     if args.new.0 == old {
-        let status = client::status(&args.change.target.state_dir()?)?;
-        let members = status.log.into_iter().flat_map(|log| log.members);
-        let highest = members.map(|member| member.id).fold(old, NodeId::max);
+        let highest = members.iter().map(|it| it.id).fold(old, NodeId::max);
         let next = highest.0.saturating_add(1);
         let error = format!("a node that lost its state needs a new id, such as {next}");
         return Err(Failure::new(error, NO));
     }
-    let changes = [
-        MemberChange::Known(old),
-        add_of(args.new),
-        MemberChange::Remove(old),
+    // When the command is repeated, the old node may be gone already.
+    let find = |id| members.iter().find(|it| it.id == id);
+    let is_learner = find(old).or(find(args.new.0)).is_some_and(|it| it.learner);
+    let goals = [
+        Goal::known(old),
+        Goal::add(args.new, is_learner),
+        Goal::remove(old),
     ];
-    args.change.apply("replace", changes)
+    args.change.apply("replace", goals)
 }
 
-fn add_of((id, address): Peer) -> MemberChange {
-    MemberChange::Add(id, address.to_string())
+/// A request that is repeated until it is done, and what to print then.
+struct Goal(Request, String);
+
+impl Goal {
+    fn of(change: MemberChange, result: String) -> Goal {
+        Goal(Request::ChangeMembers { change }, result)
+    }
+
+    fn add((id, address): Peer, is_learner: bool) -> Goal {
+        let address = address.to_string();
+        match is_learner {
+            true => Goal(
+                Request::AddLearner { id, address },
+                format!("node {id} is a read replica\n"),
+            ),
+            false => Goal::of(
+                MemberChange::Add(id, address),
+                format!("node {id} is a voter\n"),
+            ),
+        }
+    }
+
+    fn promote(id: NodeId) -> Goal {
+        Goal(Request::Promote { id }, format!("node {id} is a voter\n"))
+    }
+
+    fn known(id: NodeId) -> Goal {
+        Goal::of(MemberChange::Known(id), String::new())
+    }
+
+    fn remove(id: NodeId) -> Goal {
+        Goal::of(
+            MemberChange::Remove(id),
+            format!("node {id} is not a member\n"),
+        )
+    }
 }
 
 impl Change {
-    fn apply(
-        &self,
-        command: &str,
-        changes: impl IntoIterator<Item = MemberChange>,
-    ) -> Result<u8, Failure> {
+    fn apply(&self, command: &str, goals: impl IntoIterator<Item = Goal>) -> Result<u8, Failure> {
         let state_dir = self.target.state_dir()?;
         let deadline = Instant::now().checked_add(self.timeout);
-        for change in changes {
-            repeat(command, &state_dir, &change, deadline)?;
-            crate::output::print(&match change {
-                MemberChange::Add(id, _) => format!("node {id} is a voter\n"),
-                MemberChange::Remove(id) => format!("node {id} is not a member\n"),
-                MemberChange::Known(_) => continue,
-            });
+        for Goal(request, result) in goals {
+            repeat(command, &state_dir, &request, deadline)?;
+            crate::output::print(&result);
         }
         Ok(0)
     }
@@ -238,14 +305,20 @@ impl Change {
 fn repeat(
     command: &str,
     state_dir: &Path,
-    change: &MemberChange,
+    request: &Request,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
     let (mut latest, mut since) = (String::new(), Instant::now());
     let mut reported = BTreeSet::new();
     loop {
-        let change = change.clone();
-        let response = client::ask(state_dir, &Request::ChangeMembers { change })?;
+        let response = match client::ask(state_dir, request) {
+            Err(AskError::Refused(error)) if error.contains("unknown variant") => {
+                let error = "this node runs a release before 0.1.2, and read replicas need 0.1.2 or later on all members: upgrade and \
+                    restart it first";
+                return Err(Failure::new(error.to_owned(), NO));
+            }
+            response => response?,
+        };
         let step = response.get("step").cloned().unwrap_or_default();
         match serde_json::from_value(step).map_err(|_| AskError::Incomprehensible)? {
             Step::Done => return Ok(()),

@@ -137,9 +137,13 @@ fn describe(status: &Status, all: bool) -> String {
     }
     if let Some(log) = &status.log {
         text += &format!("  log: {}\n", describe_log(log));
+        let own = log.members.iter().find(|it| it.id == status.node_id);
+        if own.is_some_and(|it| it.learner) {
+            text += "  this node is a read replica\n";
+        }
         if let Some(sentence) = &log.waits_for {
             text += &format!("  not ready: {sentence}\n");
-        } else if let Some(own) = log.members.iter().find(|it| it.id == status.node_id)
+        } else if let Some(own) = own
             && let (Some(false), Some(lag @ 1..)) = (own.caught_up, own.lacks)
         {
             text += &format!("  not ready: it lags {lag} entries behind the leader\n");
@@ -201,7 +205,11 @@ fn describe_member(log: &LogStatus, id: NodeId) -> String {
         None if log.members.is_empty() => String::new(),
         None => ", not a member".to_owned(),
         Some(member) => {
-            let joining = if member.votes { "" } else { ", joining" };
+            let role = match (member.votes, member.learner) {
+                (true, _) => "",
+                (false, true) => ", read replica",
+                (false, false) => ", joining",
+            };
             let lag = member.lacks.filter(|lag| *lag > 0);
             let lag = lag.map(|lag| format!(", lags by {lag} entries"));
             let behind = if member.caught_up == Some(false) {
@@ -211,7 +219,7 @@ fn describe_member(log: &LogStatus, id: NodeId) -> String {
             };
             let lost = log.lost.contains(&id).then_some(Cause::EntriesLost);
             let trouble = lost.or(member.trouble).map(|cause| format!(" ({cause})"));
-            joining.to_owned() + &lag.unwrap_or_default() + behind + &trouble.unwrap_or_default()
+            role.to_owned() + &lag.unwrap_or_default() + behind + &trouble.unwrap_or_default()
         }
     }
 }

@@ -43,6 +43,10 @@ pub(crate) struct Options {
     /// can share it. Required at the first start. After that, the log determines the membership, and this option only overrides addresses
     #[arg(long, value_name = "ID=HOST:PORT", value_parser = |text: &str| input::list(text, parse_peer), env = "RAFT_PEER")]
     peer: Vec<Box<[Peer]>>,
+    /// The nodes in --peer that are or will be read replicas. They take no part in a bootstrap. To make a node a read replica, run raft add
+    /// --learner
+    #[arg(long, value_name = "ID,ID", value_parser = |text: &str| input::list(text, parse_id), env = "RAFT_LEARNERS")]
+    learners: Vec<Box<[u64]>>,
     /// Bootstrap a single-node cluster. Never use this on the nodes of a larger cluster, because each would become a leader
     #[arg(long, env = "RAFT_ALONE")]
     alone: bool,
@@ -50,7 +54,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "DIR", env = "RAFT_STATE_DIR")]
     pub(crate) state_dir: Option<PathBuf>,
     /// Bootstrap, restart, or rejoin after losing the data directory, as needed, so that every start can use the same options. List all
-    /// members with --peer
+    /// voters with --peer
     #[arg(long, env = "RAFT_AUTO")]
     auto: bool,
     /// Bootstrap the cluster with the nodes in --peer, as an alternative to --auto. Use it only for this node's very first start: a node
@@ -147,6 +151,13 @@ impl Options {
         let state_dir = path::expand("state-dir", required(self.state_dir.as_ref(), "state-dir")?)?;
         let mut settings = Settings::new(self.cluster.clone(), id, listen, state_dir);
         settings.peers = peers;
+        settings.learners = self
+            .learners
+            .iter()
+            .flatten()
+            .copied()
+            .map(NodeId)
+            .collect();
         settings.alone = self.alone;
         settings.first_start = self.init;
         settings.join = self.join;

@@ -66,9 +66,14 @@ fn try_reload(node: &Handle, server: &Weak<Server>, before: &RawOptions) -> Resu
 /// Warns if --peer differs from the membership. The log determines the membership, but an operator may assume that --peer does.
 pub(super) fn warn_if_members_differ(node: &Handle, peers: &[Peer]) {
     let log = node.latest().log.unwrap_or_default();
-    let members: BTreeSet<NodeId> = log.members.iter().map(|member| member.id).collect();
     let mut named: BTreeSet<NodeId> = peers.iter().map(|(id, _)| *id).collect();
     named.insert(node.id());
+    // A read replica need not be listed.
+    let members = log
+        .members
+        .iter()
+        .filter(|it| !it.learner || named.contains(&it.id));
+    let members: BTreeSet<NodeId> = members.map(|member| member.id).collect();
     // A joining node does not know the membership yet, and --peer is optional after the first start.
     if !members.is_empty() && !peers.is_empty() && members != named {
         let list = |ids: &BTreeSet<NodeId>| {

@@ -28,6 +28,7 @@ pub struct File {
     #[serde(deserialize_with = "optional_address")]
     pub listen: Option<SocketAddr>,
     pub peer: Vec<String>,
+    pub learners: Vec<u64>,
     pub alone: bool,
     pub state_dir: Option<PathBuf>,
     pub key_file: Option<PathBuf>,

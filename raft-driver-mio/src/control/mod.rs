@@ -65,6 +65,20 @@ pub enum Request {
         /// The change.
         change: raft_replica::member::MemberChange,
     },
+    /// As [`ChangeMembers`](Request::ChangeMembers), to add a read replica.
+    #[cfg(feature = "replication")]
+    AddLearner {
+        /// Its node id.
+        id: NodeId,
+        /// Where the other members reach it.
+        address: String,
+    },
+    /// As [`ChangeMembers`](Request::ChangeMembers), to make a read replica a voter.
+    #[cfg(feature = "replication")]
+    Promote {
+        /// Its node id.
+        id: NodeId,
+    },
     /// Returns the [`Status`], with `ok`, immediately and after each change, one per line. A slow client may miss intermediate states, but
     /// always receives the latest one. The connection accepts no further requests.
     Watch,

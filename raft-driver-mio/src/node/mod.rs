@@ -282,6 +282,12 @@ impl Driver {
             Ok(Request::ChangeMembers { change }) => {
                 return self.respond_with_reply(Admin::ChangeMembers(change));
             }
+            #[cfg(feature = "replication")]
+            Ok(Request::AddLearner { id, address }) => {
+                return self.respond_with_reply(Admin::AddLearner(id, address));
+            }
+            #[cfg(feature = "replication")]
+            Ok(Request::Promote { id }) => return self.respond_with_reply(Admin::Promote(id)),
             Ok(Request::Isolate { on }) => self.execute(Command::Isolate(on)),
             Ok(Request::Pause) => _ = self.ask(Admin::SetPaused(true)),
             Ok(Request::Resume) => _ = self.ask(Admin::SetPaused(false)),

@@ -30,6 +30,7 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         state.membership().voters().any(|id| id == peer.id)
             && peer.is_heard_within(config.election_timeout() * 4, now.since_start())
     });
+    let votes = state.membership().voters().any(|id| id == config.id());
     let socket = &network.socket;
     Status {
         cluster: member.settings().cluster.clone(),
@@ -68,7 +69,7 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         sync_seconds: stats.sync_seconds,
         loop_seconds: turns,
         voters: state.membership().voters().count(),
-        voters_reachable: 1 + heard.count(),
+        voters_reachable: usize::from(votes) + heard.count(),
         leader_changes: stats.leader_changes,
         elections: stats.elections,
         log: stats.log,

@@ -44,6 +44,26 @@ fn change(member: &Replicated<Visits>, change: &MemberChange) {
 }
 
 #[test]
+fn a_read_replica_serves_clients_until_and_after_its_promotion() {
+    let (cluster, members) = three();
+    assert_eq!(members[0].propose("home".to_owned()), Ok(1));
+    let (replica, address) = join(&cluster, 4);
+    wait_until("it is added", || {
+        members[1].add_learner(NodeId(4), &address) == Ok(Step::Done)
+    });
+    assert_eq!(replica.propose("home".to_owned()), Ok(2));
+    assert_eq!(replica.read(|visits| visits.0["home"]), Ok(2));
+    let status = || replica.status().expect("a running node");
+    wait_until("it is ready", || status().is_ready());
+    assert_eq!(status().voters, 3);
+    assert!(status().voters_reachable <= 3);
+    wait_until("it is promoted", || {
+        replica.promote(NodeId(4)) == Ok(Step::Done)
+    });
+    assert_eq!(status().voters, 4);
+}
+
+#[test]
 fn a_member_joins_and_another_leaves() {
     let (cluster, members) = three();
     assert_eq!(members[0].propose("home".to_owned()), Ok(1));

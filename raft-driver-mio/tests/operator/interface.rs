@@ -13,10 +13,11 @@ use crate::common::hosts::{Hosts, Node, Process, raft, said};
 use crate::common::{PATIENCE, wait_until};
 
 /// Each release adds a list.
-const LISTS: [&str; 3] = [
+const LISTS: [&str; 4] = [
     include_str!("interface/first.txt"),
     include_str!("interface/second.txt"),
     include_str!("interface/third.txt"),
+    include_str!("interface/fourth.txt"),
 ];
 
 /// The owners and names in the lines `KIND OWNER: NAME NAME`.

@@ -221,3 +221,52 @@ fn a_survivor_continues_alone_and_others_join_it() {
     let _second = auto(&hosts, 2);
     wait_for_voters(&hosts, 4, &[1, 2, 4]);
 }
+
+#[test]
+fn a_read_replica_serves_the_store_heals_as_one_and_is_promoted() {
+    let hosts = Hosts::steady(4);
+    let store = |id| format!("--kv={}", hosts.address(id));
+    let start = |id| {
+        let mut command = raft(hosts.options(id));
+        command.args(["--auto", "--learners=4", &store(id), hosts.election_timeout]);
+        Node::spawn(command, id, hosts.state_dir(id))
+    };
+    let succeeds = |id, command: &[&str]| {
+        let (code, text, words) = hosts.ask(id, command);
+        assert_eq!(code, Some(0), "{words}");
+        text
+    };
+    let kv = |id, command: &[&str]| {
+        let (code, text, words) = said(raft(["kv"]).args(command).arg(store(id)));
+        assert_eq!(code, Some(0), "{words}");
+        text
+    };
+    // The voters bootstrap without the fourth node on their list.
+    let voting = [1, 2, 3].map(start);
+    leader(&voting);
+    let mut replica = start(4);
+    let fourth = format!("4={}", hosts.address(4));
+    let text = succeeds(2, &["add", "--learner", &fourth]);
+    assert_eq!(text, "node 4 is a read replica\n");
+    succeeds(4, &["wait", "--ready"]);
+    kv(4, &["set", "colour", "green"]);
+    assert_eq!(kv(1, &["get", "colour"]).trim(), "green");
+    let (code, _, words) = hosts.ask(1, &["add", &fourth]);
+    assert_eq!(code, Some(1), "{words}");
+    assert!(words.contains("raft promote"), "{words}");
+
+    replica.kill();
+    fs::remove_dir_all(hosts.state_dir(4)).expect("a directory");
+    let replica = start(4);
+    wait_until("it has healed", || {
+        replica.status().is_some_and(|it| it.is_ready())
+    });
+    assert_eq!(kv(4, &["get", "colour"]).trim(), "green");
+    assert_eq!(voters(&hosts, 4), [1, 2, 3]);
+    assert!(succeeds(4, &["members"]).contains("learner"));
+    assert!(succeeds(4, &["members", "--json"]).contains(r#""votes":false,"learner":true"#));
+    assert!(succeeds(4, &["status"]).contains("read replica"));
+
+    assert_eq!(succeeds(3, &["promote", "4"]), "node 4 is a voter\n");
+    wait_for_voters(&hosts, 4, &[1, 2, 3, 4]);
+}

@@ -98,7 +98,7 @@ fn ready(status: Option<&Status>) -> Response {
         return Response::json(false, &json!({ "ready": false }));
     };
     let me = log.members.iter().find(|it| it.id == status.node_id);
-    let joined = me.is_some_and(|me| me.votes);
+    let joined = me.is_some_and(|me| me.votes || me.learner);
     let lacks = me.and_then(|me| me.lacks);
     let ready = status.is_ready();
     let body = json!({
