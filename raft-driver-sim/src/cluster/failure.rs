@@ -52,6 +52,8 @@ pub enum Promise {
     Latency,
     /// A command that gets its result was applied before all later commands of the same process, unless it allows any order.
     Ordered,
+    /// A read replica becomes a voter only if the operator promotes it.
+    StaysLearner,
 }
 
 /// A violated invariant.

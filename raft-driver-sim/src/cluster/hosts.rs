@@ -43,7 +43,7 @@ pub struct Hosts<'a> {
     pub(super) names: Names,
     pub(super) waived: Vec<Promise>,
     pub(super) traffic: Traffic,
-    agreement: Agreement,
+    pub(super) agreement: Agreement,
     health: Health,
     observer: Option<&'a mut dyn Observer>,
     seed: u64,

@@ -39,7 +39,9 @@ pub(super) struct Run<'a, S: Storage> {
     pub(super) outages: Outages,
     /// The nodes that should be running.
     pub(super) members: BTreeSet<NodeId>,
-    /// The members whose disks were wiped, until they vote again.
+    /// Those among them that must not vote.
+    pub(super) learners: BTreeSet<NodeId>,
+    /// The members whose disks were wiped, until they are ready again.
     pub(super) wiped: BTreeSet<NodeId>,
     /// A copy of a data directory, and its disk id once it was restored. That disk must be replaced, so it does not count as a voter.
     pub(super) copy: Option<SimDir>,
@@ -77,6 +79,7 @@ impl<'a, S: Storage> Run<'a, S> {
             plan,
             clients: Clients::default(),
             outages: Outages::default(),
+            learners: BTreeSet::new(),
             wiped: BTreeSet::new(),
             copy: None,
             old_disk: None,
@@ -144,6 +147,7 @@ impl<'a, S: Storage> Run<'a, S> {
         while let Some(node) = self.cluster.step(until)? {
             let observed = self.clients.observe(&mut self.cluster, node);
             observed.map_err(|(invariant, text)| self.cluster.broken(invariant, text))?;
+            self.check_learners(node)?;
             let (index, calls) = (node.0 as usize, self.cluster.disk(node).calls());
             let new_calls = calls.saturating_sub(std::mem::replace(&mut self.calls[index], calls));
             if let Some(lane) = self.cluster.last_lane.filter(|_| self.has_points) {
@@ -159,6 +163,18 @@ impl<'a, S: Storage> Run<'a, S> {
         Ok(())
     }
 
+    fn check_learners(&self, node: NodeId) -> Result<(), Failure> {
+        let member = self.cluster.member(node).into_iter();
+        let mut voters = member.flat_map(|it| it.member().state().membership().voters());
+        match voters.find(|id| self.learners.contains(id)) {
+            Some(id) => {
+                let text = format!("the read replica {id} is a voter on node {node}");
+                Err(self.cluster.broken(Promise::StaysLearner, text))
+            }
+            None => Ok(()),
+        }
+    }
+
     fn tick(&mut self) {
         let now = self.cluster.now();
         self.next_tick = now + TICK;
@@ -166,7 +182,7 @@ impl<'a, S: Storage> Run<'a, S> {
         self.outages.end_if(&mut self.cluster, is_over);
         self.restart_members();
         for node in self.wiped.clone() {
-            if self.votes(node) {
+            if self.is_ready(node) {
                 self.wiped.remove(&node);
             }
         }
@@ -183,11 +199,13 @@ impl<'a, S: Storage> Run<'a, S> {
         }
     }
 
-    /// Whether a committed entry makes this node a voter, and it is in contact with a leader.
-    pub(super) fn votes(&self, node: NodeId) -> bool {
+    /// Whether a committed entry gives this node its role, and it is in contact with a leader.
+    pub(super) fn is_ready(&self, node: NodeId) -> bool {
         self.cluster.member(node).is_some_and(|it| {
             let (member, state) = (it.member(), it.member().state());
             state.membership().since() <= state.commit()
+                && (self.learners.contains(&node)
+                    || state.membership().voters().any(|id| id == node))
                 && member.disk() != self.old_disk
                 && member.stats().log.is_some_and(|log| log.is_ready(node))
         })

@@ -11,8 +11,8 @@ use super::fault::Nodes;
 use super::outages::Outage::{self, Down, Full, Paused, SlowDisks, Split, Stalled};
 use crate::cluster::Setup;
 use Step::{
-    Add, Begin, Burst, Compact, CopyDirectory, DeleteDatabase, End, Lead, Recover, Remove,
-    RestoreCopy, Settle, Shrink, Stop, Submit, Wait, Wipe, Write,
+    Add, AddLearner, Begin, Burst, Compact, CopyDirectory, DeleteDatabase, End, Lead, Promote,
+    Recover, Remove, RestoreCopy, Settle, Shrink, Stop, Submit, Wait, Wipe, Write,
 };
 
 /// The election timeout of all scenarios.
@@ -38,6 +38,10 @@ pub(super) enum Step {
     Lead(NodeId),
     /// Starts a spare node, and makes it a voter.
     Add(NodeId),
+    /// Starts a spare node, and makes it a read replica.
+    AddLearner(NodeId),
+    /// Makes a read replica a voter.
+    Promote(NodeId),
     /// Removes a node, and then turns it off.
     Remove(NodeId),
     /// Shuts a node down gracefully. It stays [`Down`].
@@ -58,7 +62,7 @@ pub(super) enum Step {
     End(Outage),
     /// Waits for this many election timeouts.
     Wait(u32),
-    /// Waits until all members vote and have applied the whole log, and all commands and reads have their responses.
+    /// Waits until all members have their roles and have applied the whole log, and all commands and reads have their responses.
     Settle,
     /// Ends all faults and outages.
     Repair,
@@ -179,6 +183,22 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "healing",
         steps: &[Wipe(C), Write(A, SMALL), Settle],
+        ..RUNNING
+    },
+    Scenario {
+        name: "read-replica",
+        nodes: (3, 1),
+        before: &[Lead(A), Write(A, SMALL)],
+        steps: &[AddLearner(D), Write(D, SMALL), Promote(D)],
+        ..RUNNING
+    },
+    // The replacement disk and the leaders learn from a snapshot that the node is a read replica.
+    Scenario {
+        name: "read-replica-healing",
+        nodes: (3, 1),
+        log_limit: SHORT_LOG,
+        before: &[Lead(A), Write(A, SMALL), AddLearner(D), Compact(LARGE)],
+        steps: &[Wipe(D), Settle],
         ..RUNNING
     },
     // Both peers have stored a later counter of the disk, so no single fault hides the old copy. Only the leader has the last write.

@@ -67,7 +67,9 @@ impl Step {
     pub(super) fn invariant(self) -> Promise {
         match self {
             Step::Lead(_) => Promise::Elects,
-            Step::Add(_) | Step::Remove(_) => Promise::ChangesMembers,
+            Step::Add(_) | Step::AddLearner(_) | Step::Promote(_) | Step::Remove(_) => {
+                Promise::ChangesMembers
+            }
             Step::Wipe(_) | Step::DeleteDatabase(_) => Promise::Heals,
             Step::Settle => Promise::CatchesUp,
             Step::Stop(_) => Promise::Runs,
@@ -88,6 +90,11 @@ impl<S: Storage> Run<'_, S> {
             Step::Compact(bytes) => return Ok(self.compact(bytes, progress)),
             Step::Lead(node) => return Ok(self.lead(node)),
             Step::Add(node) => return Ok(self.add(node, progress)),
+            Step::AddLearner(node) => return Ok(self.add_learner(node, progress)),
+            Step::Promote(node) => {
+                self.learners.remove(&node);
+                return Ok(self.change(Admin::Promote(node), progress));
+            }
             Step::Remove(node) => return Ok(self.remove(node, progress)),
             Step::Settle => return Ok(self.unsettled()),
             Step::Stop(node) if self.cluster.view(node).is_some() => {
@@ -247,11 +254,20 @@ impl<S: Storage> Run<'_, S> {
         if self.members.insert(node) {
             self.restart_members();
         }
-        self.change(MemberChange::Add(node, address(node)), progress)
+        let change = MemberChange::Add(node, address(node));
+        self.change(Admin::ChangeMembers(change), progress)
+    }
+
+    fn add_learner(&mut self, node: NodeId, progress: &mut Progress) -> Missing {
+        self.learners.insert(node);
+        if self.members.insert(node) {
+            self.restart_members();
+        }
+        self.change(Admin::AddLearner(node, address(node)), progress)
     }
 
     fn remove(&mut self, node: NodeId, progress: &mut Progress) -> Missing {
-        let missing = self.change(MemberChange::Remove(node), progress);
+        let missing = self.change(Admin::ChangeMembers(MemberChange::Remove(node)), progress);
         if missing.is_none() {
             self.members.remove(&node);
             self.wiped.remove(&node);
@@ -261,14 +277,14 @@ impl<S: Storage> Run<'_, S> {
         missing
     }
 
-    fn change(&mut self, change: MemberChange, progress: &mut Progress) -> Missing {
+    fn change(&mut self, change: Admin, progress: &mut Progress) -> Missing {
         let reply = progress.request.and_then(|it| self.cluster.reply(it));
         if reply == Some(Reply::Step(member::Step::Done)) {
             return None;
         }
         let missing = format!("{change:?} is not done: {reply:?}");
         if let Some(leader) = self.cluster.leader() {
-            progress.request = Some(self.cluster.admin(leader, Admin::ChangeMembers(change)));
+            progress.request = Some(self.cluster.admin(leader, change));
         }
         Some(missing)
     }
@@ -286,8 +302,8 @@ impl<S: Storage> Run<'_, S> {
         if let Some(node) = self.clients.waiting() {
             return Some(format!("a command or a read on node {node} still waits"));
         }
-        let node = self.members.iter().find(|id| !self.votes(**id))?;
-        Some(format!("node {node} is not a voter"))
+        let node = self.members.iter().find(|id| !self.is_ready(**id))?;
+        Some(format!("node {node} is not ready"))
     }
 
     /// The longest log holds every committed entry, because at most a minority of the disks was wiped.

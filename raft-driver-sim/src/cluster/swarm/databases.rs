@@ -24,7 +24,7 @@ pub(super) struct Databases {
 impl Run<'_> {
     pub(super) fn may_change_database(&self, node: NodeId, fault: DatabaseFault) -> bool {
         let victims = [&self.victims[..], &[node]].concat();
-        let may_lose = self.operator.voters.contains(&node)
+        let may_lose = self.operator.established().contains(&node)
             && self.plan.has_database(node)
             && !self.may_be_bootstrapping()
             && self.operator.can_spare(&victims);
@@ -131,7 +131,7 @@ impl Run<'_> {
         self.databases.lost.retain(|id| !healthy.contains(id));
         self.databases
             .lost
-            .retain(|id| self.operator.voters.contains(id));
+            .retain(|id| self.operator.established().contains(id));
         self.victims.clone_from(&self.databases.lost);
         Ok(())
     }

@@ -4,8 +4,9 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use raft_core::NodeId;
-use raft_replica::member::{MemberChange, OpenError, Survivor, recover};
+use raft_replica::member::{OpenError, Survivor, recover};
 
+use super::operator::Change;
 use super::plan::Disks;
 use super::run::{CRASHES, Run};
 use super::step::Load;
@@ -70,7 +71,7 @@ impl Run<'_> {
         Ok(found)
     }
 
-    /// The operator wipes all other machines. In a cluster that heals, the voters among them must rejoin by themselves.
+    /// The operator wipes all other machines. In a cluster that heals, the members among them must rejoin by themselves.
     fn replace_others(&mut self, survivor: &Survivor) {
         if std::mem::take(&mut self.is_majority_at_risk) {
             // Acknowledged writes and membership changes may be lost, and other entries take their indexes.
@@ -78,7 +79,9 @@ impl Run<'_> {
             self.clients.accept_loss();
             self.operator
                 .voters
-                .retain(|id| survivor.others.contains(id));
+                .retain(|id| survivor.others.contains(id) && !self.learners_since.contains_key(id));
+            // The survivor may not know who is a read replica by now.
+            self.operator.learners.clear();
             self.operator.spares.clear();
         }
         for node in self.node_ids() {
@@ -91,9 +94,13 @@ impl Run<'_> {
         let (operator, heals) = (&mut self.operator, self.plan.heals());
         let change = operator.cancel_change();
         operator.removed.clear();
-        operator
-            .voters
-            .retain(|id| heals && *id != survivor.id && change != Some(MemberChange::Remove(*id)));
+        // Either role is right for a node whose promotion was interrupted, so it stays off.
+        let returns = |id: &NodeId| {
+            let is_changing = [Change::Remove(*id), Change::Promote(*id)].map(Some);
+            heals && *id != survivor.id && !is_changing.contains(&change)
+        };
+        operator.voters.retain(returns);
+        operator.learners.retain(returns);
         operator.voters.insert(0, survivor.id);
         self.victims.retain(|_| heals);
     }

@@ -104,6 +104,9 @@ impl<'r, 'a> Draw<'r, 'a> {
             if self.dice.one_in(20) {
                 self.begin_change()?;
             }
+            if self.run.operator.learners.contains(&node) && self.dice.one_in(4) {
+                self.run.perform(Step::AddAgain(node, other))?;
+            }
             self.run.perform(Step::RequestChange(other))?;
             self.run.perform(Step::Wait(self.dice.up_to(pause)))?;
         }
@@ -203,7 +206,7 @@ impl<'r, 'a> Draw<'r, 'a> {
 
     /// Restores a copy if it can, or else takes one of this node. So some copies are only a moment old, and others many phases.
     fn old_copy(&mut self, node: NodeId) -> Result<(), Failure> {
-        let mut candidates = self.run.operator.voters.clone();
+        let mut candidates = self.run.operator.established();
         candidates.retain(|id| self.run.may_lose_disk(*id) && self.run.witness(*id).is_some());
         if candidates.is_empty() {
             return self.run.perform(Step::CopyDirectory(node));
@@ -215,7 +218,7 @@ impl<'r, 'a> Draw<'r, 'a> {
 
     fn loss(&mut self) -> Result<(), Failure> {
         let (dice, run) = (&mut self.dice, &mut *self.run);
-        let mut candidates = run.operator.voters.clone();
+        let mut candidates = run.operator.established();
         candidates.retain(|id| run.may_lose_disk(*id));
         if candidates.is_empty() {
             return Ok(());
@@ -249,11 +252,25 @@ impl<'r, 'a> Draw<'r, 'a> {
         let voters = &self.run.operator.voters;
         if self.run.plan.spares == 0 {
             Ok(())
+        } else if self.run.plan.has_learners && !self.dice.one_in(3) {
+            self.change_learners()
         } else if voters.len() as u64 <= 1 + self.dice.below(4) {
             self.run.perform(Step::AddMember)
         } else {
             self.run.perform(Step::RemoveMember(self.dice.pick(voters)))
         }
+    }
+
+    fn change_learners(&mut self) -> Result<(), Failure> {
+        let learners = &self.run.operator.learners;
+        let step = if learners.len() as u64 <= self.dice.below(3) {
+            Step::AddLearner
+        } else {
+            let node = self.dice.pick(learners);
+            self.dice
+                .pick(&[Step::Promote(node), Step::RemoveMember(node)])
+        };
+        self.run.perform(step)
     }
 
     fn recovery_phase(&mut self) -> Result<(), Failure> {
@@ -262,10 +279,16 @@ impl<'r, 'a> Draw<'r, 'a> {
                 self.run.perform(Step::KeepTwin(node))?;
             }
         }
+        if self.run.plan.has_learners && self.run.operator.learners.is_empty() {
+            self.run.perform(Step::EndFaults)?;
+            self.run.perform(Step::AddLearner)?;
+            let node = self.dice.pick(&self.run.healthy());
+            self.run.perform(Step::Expect(Check::Change(node)))?;
+        }
         // The lasting faults may begin while members catch up.
         let pause = self.dice.pick(&[0, 0, 1, 2]);
         self.choose_minority(pause)?;
-        for node in self.run.operator.voters.clone() {
+        for node in self.run.operator.established() {
             if self.run.plan.heals() && self.dice.one_in(2) {
                 self.run.perform(Step::CopyDirectory(node))?;
             }
@@ -316,7 +339,7 @@ impl<'r, 'a> Draw<'r, 'a> {
         run.perform(Step::EndFaults)?;
         run.perform(Step::Wait(run.plan.timeout() * pause))?;
         for _ in 0..dice.below(4) {
-            let any = dice.pick(&run.operator.voters);
+            let any = dice.pick(&run.operator.established());
             let node = run
                 .cluster
                 .leader()

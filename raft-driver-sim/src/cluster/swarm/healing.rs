@@ -4,8 +4,9 @@
 //! victim's node id with another disk.
 
 use raft_core::NodeId;
-use raft_replica::member::{Admin, MemberChange, Start};
+use raft_replica::member::{Admin, Start};
 
+use super::operator::Change;
 use super::plan::{Disks, Healing};
 use super::run::Run;
 use super::step::Loss;
@@ -21,7 +22,7 @@ const INTERVENTION_TIMEOUTS: u32 = 50;
 impl Run<'_> {
     pub(super) fn may_lose_disk(&self, node: NodeId) -> bool {
         let is_spared = || {
-            self.operator.voters.contains(&node)
+            self.operator.established().contains(&node)
                 && self
                     .operator
                     .can_spare(&[&self.victims[..], &[node]].concat())
@@ -135,7 +136,7 @@ impl Run<'_> {
         self.cluster.admin(node, Admin::SetAddresses(peers));
     }
 
-    /// Ends all faults and switches the twins off. The cluster must then get all its voters back by itself.
+    /// Ends all faults and switches the twins off. The cluster must then get all its members back by itself.
     pub(super) fn expect_healing(&mut self) -> Result<(), Failure> {
         // A disk that was replaced before it learned the cluster id waits for an operator.
         let keeps_twins = self.plan.healing == Healing::AfterUpgrade && self.disks.is_empty();
@@ -153,10 +154,8 @@ impl Run<'_> {
             self.cluster.disk(node).undo_damage();
             self.list_all_peers(node);
         }
-        let voters = self.operator.voters.iter();
-        let disks = voters
-            .map(|id| (*id, self.cluster.host(*id).disk))
-            .collect();
+        let members = self.operator.established().into_iter();
+        let disks = members.map(|id| (id, self.cluster.host(id).disk)).collect();
         for (node, before) in std::mem::replace(&mut self.disks, disks) {
             if self.disks.get(&node).is_some_and(|disk| *disk != before) {
                 self.healed += 1;
@@ -231,16 +230,14 @@ impl Run<'_> {
         let leader = self.cluster.member(self.leader()?)?.member();
         let is_ready = |id: &NodeId| {
             let member = self.cluster.member(*id)?.member();
-            let votes = leader
-                .state()
-                .membership()
-                .voters()
-                .any(|voter| voter == *id);
-            if !votes && self.operator.change == Some(MemberChange::Remove(*id)) {
+            let members = leader.state().membership();
+            let has_its_role = members.voters().any(|voter| voter == *id)
+                || self.operator.learners.contains(id) && members.slot_of(*id).is_some();
+            if !has_its_role && self.operator.change == Some(Change::Remove(*id)) {
                 return Some(true);
             }
             Some(
-                votes
+                has_its_role
                     && member.view().leader.is_some()
                     && member.identity()? == leader.identity()?
                     && member.stats().log?.waits_for.is_none(),
@@ -248,7 +245,7 @@ impl Run<'_> {
         };
         Some(
             self.operator
-                .voters
+                .established()
                 .iter()
                 .all(|id| is_ready(id) == Some(true)),
         )

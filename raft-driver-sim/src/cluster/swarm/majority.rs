@@ -3,8 +3,8 @@
 use core::time::Duration;
 
 use raft_core::{LogIndex, NodeId};
-use raft_replica::member::MemberChange;
 
+use super::operator::Change;
 use super::run::{Phase, Run};
 use super::step::{Lasting, Load};
 use crate::cluster::{Crash, Failure, Promise};
@@ -30,13 +30,17 @@ pub(super) struct Minority {
 }
 
 impl Run<'_> {
-    /// The voters without a fault, except one that is being removed.
+    /// The voters and read replicas without a fault, except one that is being removed.
     pub(super) fn healthy(&self) -> Vec<NodeId> {
         let operator = &self.operator;
         let is_healthy = |id: &NodeId| {
-            !self.minority.faulty.contains(id) && operator.change != Some(MemberChange::Remove(*id))
+            !self.minority.faulty.contains(id) && operator.change != Some(Change::Remove(*id))
         };
-        operator.voters.iter().copied().filter(is_healthy).collect()
+        operator
+            .established()
+            .into_iter()
+            .filter(is_healthy)
+            .collect()
     }
 
     pub(super) fn applied(&self, node: NodeId) -> LogIndex {

@@ -17,6 +17,7 @@ mod disaster;
 mod draw;
 mod faults;
 mod healing;
+mod learners;
 mod liveness;
 mod majority;
 mod old_copies;

@@ -7,10 +7,30 @@ use super::dice::Dice;
 use crate::cluster::any_ledger::AnyLedger;
 use crate::cluster::{Cluster, address};
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Change {
+    Add(NodeId),
+    AddLearner(NodeId),
+    Promote(NodeId),
+    Remove(NodeId),
+}
+
+impl Change {
+    pub(super) fn request(self) -> Admin {
+        match self {
+            Change::Add(id) => Admin::ChangeMembers(MemberChange::Add(id, address(id))),
+            Change::AddLearner(id) => Admin::AddLearner(id, address(id)),
+            Change::Promote(id) => Admin::Promote(id),
+            Change::Remove(id) => Admin::ChangeMembers(MemberChange::Remove(id)),
+        }
+    }
+}
+
 pub(super) struct Operator {
-    /// The voters before the pending change.
+    /// The voters and the read replicas before the pending change.
     pub(super) voters: Vec<NodeId>,
-    pub(super) change: Option<MemberChange>,
+    pub(super) learners: Vec<NodeId>,
+    pub(super) change: Option<Change>,
     /// The removed nodes that may not know it yet.
     pub(super) removed: Vec<NodeId>,
     pub(super) finished: u64,
@@ -26,6 +46,7 @@ impl Operator {
             .partition(|id| cluster.view(*id).is_some());
         Operator {
             voters,
+            learners: Vec::new(),
             change: None,
             removed: Vec::new(),
             finished: 0,
@@ -34,18 +55,27 @@ impl Operator {
         }
     }
 
-    /// The voters, and a node that is being added.
+    /// The voters and the read replicas.
+    pub(super) fn established(&self) -> Vec<NodeId> {
+        [&self.voters[..], &self.learners].concat()
+    }
+
+    /// The same, and a node that is being added.
     pub(super) fn members(&self) -> Vec<NodeId> {
-        let mut members = self.voters.clone();
-        if let Some(MemberChange::Add(id, _)) = self.change {
+        let mut members = self.established();
+        if let Some(Change::Add(id) | Change::AddLearner(id)) = self.change {
             members.push(id);
         }
         members
     }
 
     fn next_voters(&self) -> Vec<NodeId> {
-        let mut voters = self.members();
-        voters.retain(|id| self.change != Some(MemberChange::Remove(*id)));
+        let mut voters = self.voters.clone();
+        match self.change {
+            Some(Change::Add(id) | Change::Promote(id)) => voters.push(id),
+            Some(Change::Remove(id)) => voters.retain(|voter| *voter != id),
+            Some(Change::AddLearner(_)) | None => {}
+        }
         voters
     }
 
@@ -58,21 +88,28 @@ impl Operator {
     pub(super) fn can_remove(&self, node: NodeId, faulty: &[NodeId]) -> bool {
         let mut rest = self.voters.clone();
         rest.retain(|id| *id != node);
-        self.voters.contains(&node) && self.can_spare(faulty) && is_minority(faulty, &rest)
+        self.established().contains(&node) && self.can_spare(faulty) && is_minority(faulty, &rest)
     }
 
-    pub(super) fn add(&mut self, cluster: &mut Cluster<'_, AnyLedger>, dice: &mut Dice) {
+    pub(super) fn can_promote(&self, node: NodeId, faulty: &[NodeId]) -> bool {
+        let voters = [&self.voters[..], &[node]].concat();
+        self.learners.contains(&node) && self.can_spare(faulty) && is_minority(faulty, &voters)
+    }
+
+    /// Starts a spare node, and begins this change for it.
+    pub(super) fn add(
+        &mut self,
+        cluster: &mut Cluster<'_, AnyLedger>,
+        dice: &mut Dice,
+        change: fn(NodeId) -> Change,
+    ) {
         if let Some(id) = self.spares.pop() {
-            self.change = Some(MemberChange::Add(id, address(id)));
+            self.change = Some(change(id));
             self.start(cluster, dice, id);
         }
     }
 
-    pub(super) fn remove(&mut self, node: NodeId) {
-        self.change = Some(MemberChange::Remove(node));
-    }
-
-    pub(super) fn cancel_change(&mut self) -> Option<MemberChange> {
+    pub(super) fn cancel_change(&mut self) -> Option<Change> {
         self.asked = None;
         self.change.take()
     }
@@ -82,14 +119,17 @@ impl Operator {
         if self.asked.and_then(|token| cluster.reply(token)) == Some(Reply::Step(Step::Done)) {
             self.voters = self.next_voters();
             self.finished += 1;
-            if let Some(MemberChange::Remove(id)) = self.change.take() {
-                self.removed.push(id);
+            match self.change.take() {
+                Some(Change::AddLearner(id)) => self.learners.push(id),
+                Some(Change::Remove(id)) => self.removed.push(id),
+                _ => {}
             }
+            self.learners
+                .retain(|id| !self.voters.contains(id) && !self.removed.contains(id));
         }
         self.asked = self
             .change
-            .clone()
-            .map(|change| cluster.admin(node, Admin::ChangeMembers(change)));
+            .map(|change| cluster.admin(node, change.request()));
     }
 
     /// Starts a node, often with a corrected list of peers.

@@ -2,8 +2,7 @@
 
 use core::fmt::Debug;
 
-use raft_replica::member::MemberChange;
-
+use super::operator::Change;
 use super::plan::Disks;
 use super::run::{Phase, Run};
 use super::slow::MAX_SYNC_PERCENT;
@@ -43,8 +42,13 @@ impl Run<'_> {
             Step::KeepTwin(node) => self.remove_twin(node, true),
             Step::RiskMajority => self.risk_majority(),
             Step::Repair(node) => self.repair(node),
-            Step::AddMember => self.operator.add(&mut self.cluster, &mut self.dice),
-            Step::RemoveMember(node) => self.operator.remove(node),
+            Step::AddMember => self
+                .operator
+                .add(&mut self.cluster, &mut self.dice, Change::Add),
+            Step::AddLearner => self.add_learner(),
+            Step::Promote(node) => self.operator.change = Some(Change::Promote(node)),
+            Step::AddAgain(node, at) => _ = self.cluster.admin(at, Change::Add(node).request()),
+            Step::RemoveMember(node) => self.operator.change = Some(Change::Remove(node)),
             Step::RequestChange(node) => self.operator.ask(&mut self.cluster, node),
             Step::EndFaults => self.end_faults()?,
             Step::Lasting(node, fault) => self.inject_lasting(node, fault)?,
@@ -56,8 +60,6 @@ impl Run<'_> {
 
     fn is_possible(&self, step: Step) -> bool {
         let operator = &self.operator;
-        // Until the cluster has bootstrapped, its nodes list only the initial members.
-        let may_change = operator.change.is_none() && !self.may_be_bootstrapping();
         let is_live = !self.is_majority_at_risk;
         match step {
             Step::Wait(time) => !time.is_zero(),
@@ -67,13 +69,15 @@ impl Run<'_> {
                 .cluster
                 .leader()
                 .is_some_and(|it| self.may_inject(it, fault)),
-            Step::Loss(node, _) => operator.voters.contains(&node) && self.may_lose_disk(node),
+            Step::Loss(node, _) => {
+                operator.established().contains(&node) && self.may_lose_disk(node)
+            }
             Step::CopyDirectory(node) => self.may_copy(node),
             Step::OldCopy(node, _) => {
                 self.witness(node).is_some()
-                    && operator.voters.contains(&node)
+                    && operator.established().contains(&node)
                     && self.may_lose_disk(node)
-                    && operator.change != Some(MemberChange::Remove(node))
+                    && operator.change != Some(Change::Remove(node))
             }
             Step::Database(node, fault) => self.may_change_database(node, fault),
             Step::Upgrade(node) => {
@@ -82,11 +86,13 @@ impl Run<'_> {
             Step::KeepTwin(node) => self.twin_of(node).is_some(),
             Step::RiskMajority => self.plan.heals() && is_live,
             Step::Repair(node) => self.machines().contains(&node),
-            Step::AddMember => may_change && !operator.spares.is_empty(),
-            Step::RemoveMember(node) => {
-                may_change
-                    && operator
-                        .can_remove(node, &[&self.victims[..], &self.minority.faulty].concat())
+            Step::AddMember | Step::AddLearner | Step::Promote(_) | Step::RemoveMember(_) => {
+                self.may_begin_change(step)
+            }
+            Step::AddAgain(node, at) => {
+                operator.learners.contains(&node)
+                    && operator.change != Some(Change::Remove(node))
+                    && self.machines().contains(&at)
             }
             Step::RequestChange(node) => {
                 operator.change.is_some() && self.machines().contains(&node)
@@ -94,8 +100,9 @@ impl Run<'_> {
             Step::Lasting(node, _) => {
                 let faulty = &self.minority.faulty;
                 is_live
-                    && operator.voters.contains(&node)
+                    && operator.established().contains(&node)
                     && !faulty.contains(&node)
+                    && !self.change_needs(node)
                     && operator.can_spare(&[&faulty[..], &[node]].concat())
             }
             Step::Expect(Check::Change(_)) => is_live && operator.change.is_some(),
@@ -115,6 +122,22 @@ impl Run<'_> {
             // Nothing heals before all members have recorded each other's disks.
             Step::Recover(_) => !self.plan.heals() || !self.disks.is_empty(),
         }
+    }
+
+    fn may_begin_change(&self, step: Step) -> bool {
+        let (operator, faulty) = (&self.operator, &self.minority.faulty);
+        let unreliable = [&self.victims[..], faulty].concat();
+        // Until the cluster has bootstrapped, its nodes list only the initial members.
+        let may_change = operator.change.is_none() && !self.may_be_bootstrapping();
+        may_change
+            && match step {
+                Step::AddLearner if operator.learners.is_empty() && !faulty.is_empty() => false,
+                Step::Promote(node) => {
+                    !faulty.contains(&node) && operator.can_promote(node, &unreliable)
+                }
+                Step::RemoveMember(node) => operator.can_remove(node, &unreliable),
+                _ => !operator.spares.is_empty(),
+            }
     }
 
     fn count_fault(&mut self, step: Step) {
@@ -141,6 +164,9 @@ fn is_disruptive(step: Step) -> bool {
             | Step::CopyDirectory(_)
             | Step::Database(_, DatabaseFault::Copy)
             | Step::AddMember
+            | Step::AddLearner
+            | Step::Promote(_)
+            | Step::AddAgain(..)
             | Step::RemoveMember(_)
             | Step::RequestChange(_)
             | Step::EndFaults

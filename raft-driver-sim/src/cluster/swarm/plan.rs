@@ -25,6 +25,8 @@ pub(super) struct Plan {
     pub(super) initial_members: usize,
     /// Machines for new members. Without any, the membership never changes.
     pub(super) spares: usize,
+    /// Whether the operator also adds read replicas.
+    pub(super) has_learners: bool,
     pub(super) healing: Healing,
     pub(super) state: State,
     pub(super) disks: Disks,
@@ -90,6 +92,7 @@ impl Default for Plan {
         Plan {
             initial_members: 3,
             spares: 0,
+            has_learners: false,
             healing: Healing::Off,
             state: State::InMemory,
             disks: Disks::Ample,
@@ -124,9 +127,12 @@ impl Plan {
 
         let disks = dice.pick(&[Small, TooSmall, Ample, Ample, Ample, Ample, Ample, Ample]);
         let healing = dice.pick(&[FromBootstrap, FromBootstrap, AfterUpgrade]);
+        let initial_members = dice.pick(&[1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5]);
+        let (spares, has_learners) = dice.pick(&[(4, true), (4, false), (0, false), (0, false)]);
         let mut plan = Plan {
-            initial_members: dice.pick(&[1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5]),
-            spares: dice.pick(&[4, 0]),
+            initial_members,
+            spares,
+            has_learners,
             healing: dice.pick(&[healing, Healing::Off, Healing::Off]),
             state: dice.pick(&[InMemory, InMemory, InMemory, Database, Database, Mixed]),
             disks,

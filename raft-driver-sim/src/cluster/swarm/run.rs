@@ -10,6 +10,7 @@ use raft_replica::member::Admin;
 use super::clients::Clients;
 use super::databases::Databases;
 use super::dice::Dice;
+use super::learners::LearnersSince;
 use super::majority::Minority;
 use super::old_copies::OldCopies;
 use super::operator::Operator;
@@ -45,6 +46,7 @@ pub(super) struct Run<'a> {
     pub(super) minority: Minority,
     pub(super) clients: Clients,
     pub(super) operator: Operator,
+    pub(super) learners_since: LearnersSince,
     pub(super) notes: Vec<(u64, String)>,
     /// The members that get no load.
     pub(super) avoided: Vec<NodeId>,
@@ -85,6 +87,7 @@ impl<'a> Run<'a> {
         }
         Run {
             operator: Operator::new(&cluster),
+            learners_since: LearnersSince::new(),
             notes: vec![(0, format!("{plan:?}"))],
             cluster,
             plan,
@@ -211,6 +214,7 @@ impl<'a> Run<'a> {
                     self.markers = (names, self.markers.1 | bits);
                 }
                 self.check_no_false_alarm(node)?;
+                self.check_learners(node)?;
                 let observed = self.clients.observe(&mut self.cluster, node);
                 observed.map_err(|(invariant, text)| self.cluster.broken(invariant, text))?;
             }

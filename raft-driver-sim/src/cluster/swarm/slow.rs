@@ -126,7 +126,8 @@ impl Run<'_> {
             return Ok(());
         };
         followers.retain(|id| *id != leader);
-        if 2 * followers.len() <= self.operator.voters.len() {
+        let voters = &self.operator.voters;
+        if 2 * followers.iter().filter(|id| voters.contains(id)).count() <= voters.len() {
             return Ok(());
         }
         let (client, timeout) = (self.dice.pick(&followers), self.plan.timeout());

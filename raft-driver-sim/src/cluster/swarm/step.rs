@@ -32,6 +32,10 @@ pub(super) enum Step {
     /// Ends the faults of one node, and starts it.
     Repair(NodeId),
     AddMember,
+    AddLearner,
+    Promote(NodeId),
+    /// The operator mistakenly asks the second node to add this read replica as a voter.
+    AddAgain(NodeId, NodeId),
     RemoveMember(NodeId),
     /// The operator repeats the pending membership change at this node.
     RequestChange(NodeId),

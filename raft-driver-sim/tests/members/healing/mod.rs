@@ -2,6 +2,7 @@
 
 mod bootstrap;
 mod damage;
+mod learners;
 mod old_copies;
 mod replacements;
 mod space;

@@ -1,0 +1,317 @@
+//! Read replicas: members that stay learners until an operator promotes them.
+
+use std::sync::Arc;
+
+use raft_driver_sim::{Random, Stream};
+use raft_replica::member::{Reply, Step, Token, recover};
+
+use super::*;
+
+fn add_learner(id: NodeId) -> Admin {
+    Admin::AddLearner(id, address(id))
+}
+
+fn add_voter(id: NodeId) -> Admin {
+    Admin::ChangeMembers(MemberChange::Add(id, address(id)))
+}
+
+/// Repeats a request until it is done or refused, or else returns what it waits for.
+fn request(hosts: &mut Hosts, node: NodeId, request: Admin) -> Step {
+    let mut step = None;
+    for _ in 0..40 {
+        let token = hosts.admin(node, request.clone());
+        hosts.run_for(T / 4).unwrap();
+        match hosts.reply(token) {
+            Some(Reply::Step(waiting @ Step::Waiting(_))) => step = Some(waiting),
+            Some(Reply::Step(last)) => return last,
+            _ => {}
+        }
+    }
+    step.unwrap()
+}
+
+#[track_caller]
+fn is_refused(step: Step, reason: &str) {
+    assert!(
+        matches!(&step, Step::Refused(text) if text.contains(reason)),
+        "{step:?}"
+    );
+}
+
+fn list_peers(hosts: &mut Hosts, node: NodeId, peers: &[NodeId]) {
+    let others = peers.iter().filter(|id| **id != node);
+    hosts.settings_mut(node).peers = others.map(|id| (*id, address(*id))).collect();
+}
+
+/// Three voters that list only each other, and the read replica `D`.
+fn with_read_replica() -> Hosts {
+    let mut hosts = bootstrapped(3, Start::Auto);
+    list_peers(&mut hosts, D, &[A, B, C]);
+    restart(&mut hosts, D, Start::Auto);
+    assert_eq!(request(&mut hosts, B, add_learner(D)), Step::Done);
+    hosts
+}
+
+fn is_ready_learner(hosts: &Hosts, node: NodeId) -> bool {
+    let log = hosts.member(node).and_then(|it| it.member().stats().log);
+    log.is_some_and(|log| {
+        let mut members = log.members.iter();
+        log.is_ready(node) && members.any(|it| it.id == node && it.learner && !it.votes)
+    })
+}
+
+/// The node becomes ready, serves clients, and is not promoted although it has caught up.
+#[track_caller]
+fn serves_as_learner(hosts: &mut Hosts, node: NodeId) {
+    until(hosts, 60, |it| is_ready_learner(it, node));
+    pass(hosts, 10);
+    let leader = hosts.leader().unwrap();
+    assert_eq!(votes(hosts, leader, node), Some(false));
+    assert!(is_ready_learner(hosts, node));
+    let count = write(hosts, leader);
+    assert_eq!(hosts.read(node, T).unwrap().count(), count);
+    assert_eq!(write(hosts, node), count + 1);
+}
+
+fn compact(hosts: &mut Hosts) {
+    for _ in 0..40 {
+        let written = hosts.call(A, &Write::put(1, 4_000), 20 * T);
+        written.unwrap().unwrap();
+    }
+    pass(hosts, 4);
+    assert!(member(hosts, A).state().log().unwrap().base().index.0 > 20);
+}
+
+fn recover_from(hosts: &mut Hosts, survivor: NodeId) {
+    for node in [A, B, C, D] {
+        hosts.crash(node, Crash::Kill);
+    }
+    let disk = Arc::new(hosts.disk(survivor).clone());
+    let random = Box::new(Random::new(survivor.0, Stream::Script));
+    assert!(recover(disk, random, Duration::ZERO, |_| true).unwrap());
+    hosts.start(survivor);
+    for node in [A, B, C, D].into_iter().filter(|id| *id != survivor) {
+        wipe(hosts, node, Start::Auto);
+    }
+}
+
+#[test]
+fn a_read_replica_serves_clients_and_only_a_promotion_makes_it_vote() {
+    let mut hosts = with_read_replica();
+    serves_as_learner(&mut hosts, D);
+    for node in [A, B, D] {
+        is_refused(request(&mut hosts, node, add_voter(D)), "raft promote");
+        assert_eq!(request(&mut hosts, node, add_learner(D)), Step::Done);
+    }
+    is_refused(request(&mut hosts, A, add_learner(C)), "is a voter");
+    is_refused(request(&mut hosts, A, Admin::Promote(E)), "not a member");
+
+    assert_eq!(request(&mut hosts, D, Admin::Promote(D)), Step::Done);
+    assert_eq!(votes(&hosts, A, D), Some(true));
+    // From now on it heals as a voter.
+    wipe(&mut hosts, D, Start::Auto);
+    until(&mut hosts, 30, |it| votes(it, A, D).is_none());
+    until(&mut hosts, 30, |it| votes(it, A, D) == Some(true));
+}
+
+#[test]
+fn inline_repeats_an_addition_and_a_promotion_by_itself() {
+    let mut hosts = bootstrapped(3, Start::Found);
+    hosts.start(D);
+    let inline = hosts.member_mut(B).unwrap();
+    inline.add_learner(Token(100), D, address(D));
+    serves_as_learner(&mut hosts, D);
+    hosts.member_mut(C).unwrap().promote(Token(101), D);
+    until(&mut hosts, 10, |it| votes(it, A, D) == Some(true));
+}
+
+#[test]
+fn a_read_replica_stays_one_after_a_snapshot_a_restart_and_the_loss_of_its_disk() {
+    let mut hosts = with_read_replica();
+    compact(&mut hosts);
+    for node in [A, B, C, D] {
+        restart(&mut hosts, node, Start::Auto);
+    }
+    serves_as_learner(&mut hosts, D);
+    // The second replacement is admitted by a leader that knows the first only from its log.
+    for _ in 0..2 {
+        let leader = hosts.leader().unwrap();
+        restart(&mut hosts, leader, Start::Auto);
+        wipe(&mut hosts, D, Start::Auto);
+        serves_as_learner(&mut hosts, D);
+    }
+}
+
+#[test]
+fn a_read_replica_returns_as_one_after_a_recovery() {
+    let mut hosts = with_read_replica();
+    recover_from(&mut hosts, A);
+    serves_as_learner(&mut hosts, D);
+    until(&mut hosts, 30, |it| {
+        [B, C].iter().all(|id| votes(it, A, *id) == Some(true))
+    });
+}
+
+#[test]
+fn a_recovery_on_a_read_replica_makes_it_a_voter_for_good() {
+    let mut hosts = with_read_replica();
+    let count = write(&mut hosts, D);
+    for node in [A, B, C] {
+        list_peers(&mut hosts, node, &[A, B, C, D]);
+    }
+    recover_from(&mut hosts, D);
+    until(&mut hosts, 60, |it| {
+        [A, B, C].iter().all(|id| votes(it, D, *id) == Some(true))
+    });
+    assert_eq!(write(&mut hosts, A), count + 1);
+    recover_from(&mut hosts, A);
+    until(&mut hosts, 60, |it| votes(it, A, D) == Some(true));
+}
+
+#[test]
+fn a_removed_read_replica_can_be_added_as_a_voter() {
+    let mut hosts = with_read_replica();
+    let removal = MemberChange::Remove(D);
+    hosts.change_members(A, &removal, 10 * T).unwrap();
+    wipe(&mut hosts, D, Start::Auto);
+    assert_eq!(request(&mut hosts, B, add_voter(D)), Step::Done);
+}
+
+#[test]
+fn a_voter_that_heals_does_not_become_a_read_replica() {
+    let mut hosts = bootstrapped(3, Start::Auto);
+    wipe(&mut hosts, C, Start::Auto);
+    until(&mut hosts, 30, |it| votes(it, A, C) == Some(false));
+    hosts.crash(C, Crash::Kill);
+    is_refused(request(&mut hosts, A, add_learner(C)), "is a voter");
+}
+
+#[test]
+fn read_replicas_count_towards_no_majority() {
+    let mut hosts = bootstrapped(1, Start::Auto);
+    for node in [B, C] {
+        list_peers(&mut hosts, node, &[A]);
+        restart(&mut hosts, node, Start::Auto);
+        // `A` lists only itself, which is no majority of the members.
+        assert_eq!(request(&mut hosts, A, add_learner(node)), Step::Done);
+    }
+    is_refused(request(&mut hosts, A, Admin::Promote(B)), "second cluster");
+
+    hosts.crash(A, Crash::Kill);
+    assert!(!hosts.run_until(20 * T, |it| it.leader().is_some()).unwrap());
+    assert!(!is_ready_learner(&hosts, B));
+    hosts.crash(B, Crash::Kill);
+    hosts.crash(C, Crash::Kill);
+    hosts.start(A);
+    write(&mut hosts, A);
+}
+
+#[test]
+fn a_read_replica_takes_no_part_in_a_bootstrap() {
+    // Either the voters do not list it, or all nodes share one list and name it as a learner.
+    for shares_list in [false, true] {
+        let mut hosts = started(3, Start::Auto);
+        list_peers(&mut hosts, D, &[A, B, C]);
+        for node in [A, B, C, D] {
+            if shares_list {
+                list_peers(&mut hosts, node, &[A, B, C, D]);
+                hosts.settings_mut(node).learners = [D].into();
+            }
+            wipe(&mut hosts, node, Start::Auto);
+        }
+        let leader = hosts.elect(20 * T).unwrap();
+        pass(&mut hosts, 10);
+        assert_eq!(member(&hosts, leader).founders(), [A, B, C]);
+        assert!(waits_for(&hosts, D).contains("raft add"));
+    }
+}
+
+#[test]
+fn nodes_that_are_listed_as_learners_never_bootstrap() {
+    let mut hosts = started(1, Start::Auto);
+    hosts.crash(A, Crash::Kill);
+    for node in [D, E] {
+        list_peers(&mut hosts, node, &[D, E]);
+        hosts.settings_mut(node).learners = [D, E].into();
+        restart(&mut hosts, node, Start::Auto);
+    }
+    pass(&mut hosts, 20);
+    assert_eq!(member(&hosts, D).identity(), None);
+    hosts.waive(Promise::Runs);
+    wipe(&mut hosts, D, Start::Found);
+    stops(&mut hosts, D, "listed as a read replica");
+}
+
+#[test]
+fn a_read_replica_is_refused_until_all_members_are_upgraded() {
+    let mut hosts = started(3, Start::Found);
+    hosts.set_drops_hellos(C, true);
+    let_a_lead(&mut hosts);
+    hosts.start(D);
+    for node in [A, B] {
+        let step = request(&mut hosts, node, add_learner(D));
+        is_refused(step, "node 2 runs a release before 0.1.2");
+    }
+    assert_eq!(votes(&hosts, A, D), None);
+    hosts.set_drops_hellos(C, false);
+    restart(&mut hosts, C, Start::Restart);
+    pass(&mut hosts, 2);
+    assert_eq!(request(&mut hosts, B, add_learner(D)), Step::Done);
+}
+
+#[test]
+fn only_the_first_read_replica_waits_for_a_member_of_an_unknown_release() {
+    let mut hosts = bootstrapped(3, Start::Auto);
+    for (learner, is_first) in [(D, true), (E, false)] {
+        hosts.crash(C, Crash::Kill);
+        restart(&mut hosts, A, Start::Auto);
+        restart(&mut hosts, B, Start::Auto);
+        hosts.start(learner);
+        hosts.elect(20 * T).unwrap();
+        let step = request(&mut hosts, A, add_learner(learner));
+        let waits = matches!(&step, Step::Waiting(text) if text.contains("node 2 has not"));
+        assert_eq!(waits, is_first, "{step:?}");
+        hosts.start(C);
+        assert_eq!(request(&mut hosts, A, add_learner(learner)), Step::Done);
+    }
+}
+
+/// The longest of many writes, which together cause several snapshots.
+fn slowest_write(hosts: &mut Hosts) -> Duration {
+    let time = |_| {
+        let began = hosts.now();
+        let written = hosts.call(B, &Write::put(1, 2_000), 20 * T);
+        written.unwrap().unwrap();
+        hosts.now().since(began)
+    };
+    (0..150).map(time).max().unwrap()
+}
+
+#[test]
+fn a_slow_read_replica_delays_no_write_and_no_change() {
+    let faults: [fn(&mut Hosts); 5] = [
+        |it| it.set_bandwidth(D, 20_000),
+        |it| it.stall_disk(D),
+        |it| it.set_stalled(D, Lane::Apply, true),
+        |it| it.disk(D).fill(0),
+        |it| it.set_paused(D, true),
+    ];
+    // On the small disk, the leader must delete entries before it accepts more.
+    for capacity in [u64::MAX, 56 << 10] {
+        for (number, fault) in faults.iter().enumerate() {
+            let mut hosts = with_read_replica();
+            hosts.disk(A).set_capacity(capacity);
+            pass(&mut hosts, 4);
+            let usual = slowest_write(&mut hosts);
+            fault(&mut hosts);
+            let slowest = slowest_write(&mut hosts);
+            assert!(
+                slowest < 2 * usual,
+                "{capacity}, {number}: {slowest:?}, {usual:?}"
+            );
+            assert_eq!(hosts.leaders().len(), 1);
+            hosts.start(E);
+            assert_eq!(request(&mut hosts, A, add_voter(E)), Step::Done);
+        }
+    }
+}
