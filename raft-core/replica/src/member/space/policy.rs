@@ -137,14 +137,15 @@ impl Usage {
         headroom.min(self.free.saturating_sub(incoming))
     }
 
-    /// A state that does not fit twice makes the disk full only after the cleanup, and from then on until it fits.
+    /// A state that does not fit twice, or a database that cannot grow, makes the disk full only after the cleanup, and from then on until
+    /// it fits. A database may share its quota with the log and with exports.
     pub(crate) fn level(&self, previous: Level) -> Level {
         let (reserve, headroom) = (self.reserve, self.headroom(self.waiting));
-        let state_fits = self.spare() >= reserve.whole();
+        let state_fits = self.spare() >= reserve.whole() && self.database_has(reserve.whole());
         let is_certain = self.cleanup != Cleanup::Pending || previous == Level::Full;
         let cannot_compact = self.cleanup == Cleanup::Failed && headroom < reserve.compact();
-        let is_database_full = !self.database_has(reserve.whole());
-        if self.has_overflowed || is_database_full || cannot_compact || !state_fits && is_certain {
+        let has_overflowed = self.has_overflowed || self.database_free == Some(0);
+        if has_overflowed || cannot_compact || !state_fits && is_certain {
             Level::Full
         } else if headroom < reserve.throttle(Role::Leader) {
             Level::Throttle
@@ -263,6 +264,20 @@ mod tests {
         assert_eq!(roomy.level(Normal), Throttle);
         roomy.has_overflowed = true;
         assert_eq!(roomy.level(Normal), Full);
+    }
+
+    #[test]
+    fn a_database_without_space_is_full_after_the_cleanup() {
+        for (free, cleanup, level) in [
+            (128, Done, Normal),
+            (127, Done, Full),
+            (127, Pending, Compact),
+            (0, Pending, Full),
+        ] {
+            let mut usage = usage(64, 0, 0, cleanup);
+            usage.database_free = Some(free);
+            assert_eq!(usage.level(Normal), level, "{usage:?}");
+        }
     }
 
     #[test]
