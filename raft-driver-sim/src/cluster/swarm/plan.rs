@@ -281,10 +281,12 @@ impl Plan {
     }
 
     /// An entry that exceeds the reserve of a full follower blocks the deletions behind it, until the operator enlarges that disk.
+    /// One that exceeds the margin of a probe can use up an unknown quota.
     pub(super) fn large_write(&self) -> u64 {
         let largest = match self.disks {
-            Disks::Ample | Disks::Small => 1 << 17,
-            Disks::TooSmall => self.limits().segment() / 2,
+            Disks::Ample => 1 << 17,
+            Disks::Small if !self.has_quota => 1 << 17,
+            Disks::Small | Disks::TooSmall => self.limits().segment() / 2,
         };
         (self.link() * self.large_write_timeouts).min(largest)
     }
