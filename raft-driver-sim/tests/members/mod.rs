@@ -51,6 +51,12 @@ fn a_follower_whose_disk_a_snapshot_has_filled_asks_for_a_smaller_one() {
 }
 
 #[test]
+fn deletions_from_a_slow_log_do_not_hold_up_its_writes() {
+    let swarm = Swarm::from_script(include_str!("scripts/deletions-on-slow-disks.toml"));
+    swarm.unwrap().run(None).1.unwrap();
+}
+
+#[test]
 fn a_run_repeats_and_has_a_timeline() {
     let swarm = Swarm::from_choices(&[70; 40]);
     let recording = swarm.record();
