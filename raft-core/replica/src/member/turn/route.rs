@@ -68,10 +68,8 @@ impl Member {
         // A gap would spoil a snapshot transfer. The sender repeats everything else.
         if phase == Phase::Stalled && packet.channel() != Channel::Bulk {
             if let Packet::Message(message) = &packet {
-                log.replication
-                    .health
-                    .lag
-                    .received(cx, from, message, trailer);
+                let lag = &mut log.replication.health.lag;
+                lag.received(cx, from, message, trailer);
             }
             return;
         }
