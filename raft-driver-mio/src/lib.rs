@@ -54,6 +54,7 @@
 //! | recover from a disaster | [`Replicated::backup`], [`restore`], [`recover()`] |
 //! | serve a key/value store to Redis clients | [`kv`] |
 //! | inspect a node, in this process or from another | [`Handle::status`], [`control`] |
+//! | export metrics to Prometheus | [`Handle::metrics`] |
 //! | elect a leader without replicating anything | [`start()`], described below |
 //! | supply your own transport, storage or event loop | [`raft_replica::member`] |
 //!
@@ -153,6 +154,7 @@ mod handle;
 mod keys;
 #[cfg(feature = "kv")]
 pub mod kv;
+mod metrics;
 mod node;
 #[cfg(feature = "replication")]
 mod replicate;

@@ -117,7 +117,6 @@ pub(crate) fn start(
         )
     })?;
     let (access, limits) = (options.store.access(options.kv)?, options.limits.limits()?);
-    let cluster = settings.cluster.clone();
     let peers = settings.peers.clone();
     let replacement_steps = replacement_steps(&settings);
     let started = replicate(settings, Store::default());
@@ -136,7 +135,7 @@ pub(crate) fn start(
     let kv = kv.map_err(|error| refuse(format!("kv: {error}"), EX_CONFIG))?;
     reload::warn_if_members_differ(&handle, &peers);
     if let Some(http) = http {
-        http.serve(handle.clone(), cluster).map_err(http_failed)?;
+        http.serve(handle.clone()).map_err(http_failed)?;
     }
     systemd::follow(&handle).map_err(thread)?;
     let node = handle.clone();

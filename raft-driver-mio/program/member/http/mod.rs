@@ -1,6 +1,5 @@
 //! The HTTP server for monitoring and load balancers. Each connection has its own thread, and serves one request.
 
-mod metrics;
 mod routes;
 mod source;
 
@@ -36,9 +35,9 @@ impl Http {
     }
 
     /// Serves requests in the background until the process exits.
-    pub(super) fn serve(self, node: Handle, cluster: String) -> io::Result<()> {
+    pub(super) fn serve(self, node: Handle) -> io::Result<()> {
         info!(event = "http", node = node.id().0, listen = %self.0.local_addr()?);
-        let source = Arc::new(Mutex::new(Source::new(node, cluster)));
+        let source = Arc::new(Mutex::new(Source::new(node)));
         thread::Builder::new()
             .name("raft-http".to_owned())
             .spawn(move || accept(&self.0, &source))

@@ -1,12 +1,13 @@
 //! The HTTP routes and their responses.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Mutex, PoisonError};
 
 use raft_driver_mio::Status;
 use serde_json::{Value, json};
 
-use super::metrics;
 use super::source::Source;
+use crate::hooks;
 
 const OK: &str = "200 OK";
 const UNAVAILABLE: &str = "503 Service Unavailable";
@@ -81,7 +82,12 @@ pub(super) fn respond(method: &str, target: &str, source: &Mutex<Source>) -> Res
         },
         "/metrics" => {
             let headers = "text/plain; version=0.0.4; charset=utf-8";
-            Response::new(OK, headers, metrics::render(source))
+            let (node, failures) = (source.node.clone(), hooks::FAILURES.load(Ordering::Relaxed));
+            Response::new(
+                OK,
+                headers,
+                node.metrics_of_binary(source.status(), failures),
+            )
         }
         _ => {
             let paths = "the paths are /leader, /livez, /readyz, /status and /metrics";

@@ -13,17 +13,15 @@ const STATUS_TIMEOUT: Duration = Duration::from_millis(250);
 pub(super) struct Source {
     /// Provides the lease and the last published status without blocking.
     pub(super) node: Handle,
-    pub(super) cluster: String,
     latest: Option<(Instant, Status)>,
     /// A status request that timed out and is still outstanding.
     pending: Option<Receiver<Status>>,
 }
 
 impl Source {
-    pub(super) fn new(node: Handle, cluster: String) -> Source {
+    pub(super) fn new(node: Handle) -> Source {
         Source {
             node,
-            cluster,
             latest: None,
             pending: None,
         }
@@ -72,7 +70,7 @@ mod tests {
         let node = start(settings).expect("a node");
         let mut late = node.status().expect("it runs");
         late.uptime_seconds = 1e9;
-        let mut source = Source::new(node, "source".to_owned());
+        let mut source = Source::new(node);
         let (sender, response) = sync_channel(1);
         source.pending = Some(response);
         assert!(source.status().is_none(), "it hangs");

@@ -72,6 +72,35 @@ fn concurrent_commands_on_all_members_are_applied_exactly_once() {
 }
 
 #[test]
+fn the_library_has_metrics_until_the_member_stops() {
+    let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
+    let member = start(&cluster.members[0], true);
+    member.propose("home".to_owned()).expect("a result");
+    let labels = format!(
+        "{{cluster=\"{}\",node=\"{}\"}} ",
+        member.latest().cluster,
+        member.id()
+    );
+    let value = |name: &str| {
+        let (text, start) = (member.metrics(), format!("raft_{name}{labels}"));
+        text.lines()
+            .find_map(|line| line.strip_prefix(&start)?.parse::<u64>().ok())
+    };
+    let applied = member.applied().0;
+    wait_until("the metrics show the command", || {
+        value("log_applied_index") >= Some(applied)
+    });
+    assert_eq!(value("hook_failures_total"), None);
+    member.abort();
+    member.join().expect("it stops");
+    assert_eq!(
+        (value("loop_responsive"), value("is_leader")),
+        (Some(0), Some(0))
+    );
+    assert_eq!(value("log_applied_index"), None);
+}
+
+#[test]
 fn a_large_command_arrives() {
     let (_cluster, members) = three();
     let page = "x".repeat(900_000);

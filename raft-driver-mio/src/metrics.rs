@@ -1,13 +1,14 @@
 //! The metrics, in the Prometheus text format.
 
 use std::fmt::{Display, Write};
-use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use raft_driver_mio::TIMING_BOUNDS;
 use serde_json::{Value, json};
 
-use super::source::Source;
-use crate::hooks;
+use crate::{Handle, Status, TIMING_BOUNDS};
+
+/// A running event loop refreshes the status within a heartbeat interval and this time.
+const MAX_STATUS_AGE: Duration = Duration::from_secs(2);
 
 /// Metrics that are copied from the status, as (name, label, field, help). The label determines how the field is read:
 /// - `peer` or `member`: from each peer or member;
@@ -46,13 +47,34 @@ const FROM_LOG: [(&str, &str, &str, &str); 10] = [
     ("log_caught_up", "member", "caught_up", "Whether a member has applied the recent commits."),
 ];
 
-/// Renders all metrics. If the node's event loop does not respond, those that come from the status are omitted.
-pub(super) fn render(source: &mut Source) -> String {
-    let node = source.node.clone();
+impl Handle {
+    /// Returns the node's metrics in the Prometheus text format, for the content type `text/plain; version=0.0.4`. All names begin with
+    /// `raft_`, so you can append your own metrics.
+    ///
+    /// This never blocks, because it uses the [latest](Handle::latest) status. If the node has stopped, or its event loop has hung for two
+    /// seconds, `raft_loop_responsive` is 0 and most other metrics are missing.
+    #[must_use]
+    #[doc(alias = "prometheus")]
+    pub fn metrics(&self) -> String {
+        let status = self.latest();
+        let max_age = MAX_STATUS_AGE + self.config().heartbeat_interval();
+        let responds = !status.stopped && status.age_seconds < max_age.as_secs_f64();
+        render(self, responds.then_some(&status), None)
+    }
+
+    /// For the `raft` binary, which waits for a fresh status and has hooks.
+    #[doc(hidden)]
+    pub fn metrics_of_binary(&self, status: Option<&Status>, hook_failures: u64) -> String {
+        render(self, status, Some(hook_failures))
+    }
+}
+
+/// `status` is `None` if the node's event loop does not respond.
+fn render(node: &Handle, status: Option<&Status>, hook_failures: Option<u64>) -> String {
     let (latest, program) = (node.latest(), node.program());
     let mut text = Text {
         out: String::new(),
-        common: format!("cluster=\"{}\",node=\"{}\"", source.cluster, node.id()),
+        common: format!("cluster=\"{}\",node=\"{}\"", latest.cluster, node.id()),
     };
     let active = node.serving().is_some();
     text.value("is_leader", "Whether the node is active.", u8::from(active));
@@ -64,9 +86,10 @@ pub(super) fn render(source: &mut Source) -> String {
     let restarts = program.as_ref().map_or(0, |program| program.restarts);
     let help = "How often the child of raft exec exited by itself and was scheduled for a restart.";
     text.value("child_restarts_total", help, restarts);
-    let failures = hooks::FAILURES.load(Ordering::Relaxed);
-    let help = "How often a hook of raft node failed or timed out.";
-    text.value("hook_failures_total", help, failures);
+    if let Some(failures) = hook_failures {
+        let help = "How often a hook of raft node failed or timed out.";
+        text.value("hook_failures_total", help, failures);
+    }
     if let Some(program) = program {
         let running = u8::from(program.pid.is_some());
         text.value(
@@ -81,9 +104,7 @@ pub(super) fn render(source: &mut Source) -> String {
             text.value("program_last_exit_status", help, status);
         }
     }
-    let status = source
-        .status()
-        .and_then(|status| serde_json::to_value(status).ok());
+    let status = status.and_then(|status| serde_json::to_value(status).ok());
     let help = "Whether the node's event loop responds. If it does not, many metrics are missing.";
     text.value("loop_responsive", help, u8::from(status.is_some()));
     if let Some(status) = status {
