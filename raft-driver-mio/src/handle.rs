@@ -1,5 +1,6 @@
 //! The handle through which an application controls its node.
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -348,6 +349,21 @@ impl Handle {
     /// The error that stopped the node.
     pub fn join(&self) -> Result<(), Arc<NodeError>> {
         self.inner.shared.join()
+    }
+
+    /// The asynchronous version of [`join`](Handle::join), for any runtime. A service should await this beside its own work, because a
+    /// node can stop by itself, for example after a disk error. The future is cancel safe, and does not keep the node running.
+    ///
+    /// # Errors
+    ///
+    /// The error that stopped the node.
+    pub fn stopped(&self) -> impl Future<Output = Result<(), Arc<NodeError>>> + Send + use<> {
+        let shared = Arc::clone(&self.inner.shared);
+        async move {
+            let Err(Stopped) = Arc::clone(&shared).until(|_| None::<Infallible>).await;
+            // The result is stored together with the final status, so this does not block.
+            shared.join()
+        }
     }
 
     fn find_successor(&self, request: Admin) -> Result<NodeId, TransferError> {

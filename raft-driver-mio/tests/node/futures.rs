@@ -9,7 +9,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::Instant;
 
-use raft_driver_mio::raft_replica::{CommandError, Refusal};
+use raft_driver_mio::raft_replica::{At, CommandError, Refusal, StateMachine};
 use raft_driver_mio::{Handle, Proposal, Replicated, Subscription};
 
 use super::replicated::{Visits, start, three};
@@ -177,6 +177,36 @@ fn tasks_are_woken_for_leadership_a_read_and_a_change() {
     second.abort();
     block_on(first.leadership_ended(leadership.term));
     assert_ne!(first.leadership().map(|it| it.term), Some(leadership.term));
+}
+
+#[test]
+fn the_end_of_a_member_can_be_awaited_with_its_reason() {
+    #[derive(Clone, serde::Serialize, serde::Deserialize)]
+    struct Broken;
+
+    impl StateMachine for Broken {
+        type Command = ();
+        type Answer = ();
+
+        fn apply(&mut self, (): (), _: &At) {
+            panic!("a bug in apply");
+        }
+    }
+
+    let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
+    let member = start(&cluster.members[0], true);
+    let stopped = Task::pending(member.stopped());
+    drop(member);
+    stopped.result().expect("an orderly end");
+
+    let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
+    let settings = cluster.members[0].settings(true);
+    let member = raft_driver_mio::replicate(settings, Broken).expect("a member");
+    let stopped = Task::pending(member.stopped());
+    member.propose(()).expect_err("no result");
+    let error = stopped.result().expect_err("a failure").to_string();
+    assert!(error.contains("a bug in apply"), "{error}");
+    block_on(member.stopped()).expect_err("the same failure");
 }
 
 #[test]
