@@ -387,7 +387,10 @@ impl Handle {
         &self.inner.requests
     }
 
-    fn ask<T>(&self, command: impl FnOnce(SyncSender<T>) -> Command) -> Result<T, Stopped> {
+    pub(crate) fn ask<T>(
+        &self,
+        command: impl FnOnce(SyncSender<T>) -> Command,
+    ) -> Result<T, Stopped> {
         let (reply, response) = sync_channel(1);
         self.send(command(reply))?;
         response.recv().map_err(|_| Stopped)

@@ -18,10 +18,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::LogIndex;
-use raft_replica::member::Machine;
+use raft_replica::member::{Admin, CompactError, Machine, Reply};
 use raft_replica::{CommandError, Prepared, Refusal, Replica, StateMachine, Storage, Ticket};
 
-use crate::command::Turn;
+use crate::command::{Command, Turn};
 use crate::error::StartError;
 use crate::handle::Handle;
 use crate::settings::Settings;
@@ -218,6 +218,23 @@ impl<S: Storage> Replicated<S> {
             .and_then(|image| backup::write(path, image, |image| Replica::<S>::check_image(image)))
             .map_err(|error| BackupError::Write(path.to_owned(), error))?;
         Ok(applied)
+    }
+
+    /// Compacts this member's log now, and returns the index of the last deleted entry. No command that has completed on this member
+    /// is left. The log is also compacted by itself, whenever it has grown by [`Settings::max_log`].
+    ///
+    /// This blocks until a snapshot is durable and the log files before it are deleted. Commands continue meanwhile. A database is synced
+    /// instead of copied. Followers that have not received the deleted entries a second later need a snapshot.
+    ///
+    /// # Errors
+    ///
+    /// [`CompactError`] names the cause.
+    #[doc(alias = "snapshot")]
+    pub fn compact(&self) -> Result<LogIndex, CompactError> {
+        match self.node.ask(|reply| Command::Admin(Admin::Compact, reply)) {
+            Ok(Reply::Compacted(result)) => result,
+            _ => Err(CompactError::Stopped),
+        }
     }
 
     /// Whether this member holds the lease and has applied every committed entry. No other node can commit during the lease, so the local

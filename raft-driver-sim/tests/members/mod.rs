@@ -1,5 +1,6 @@
 //! Complete members keep their invariants under random faults.
 
+mod compaction;
 mod database;
 mod dir;
 mod healing;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use raft_core::{LogPosition, NodeId, TransferRefusal};
+use raft_core::{LogIndex, LogPosition, NodeId, TransferRefusal};
 use serde::{Deserialize, Serialize};
 
 /// The driver's number for a read or a request. The reply repeats it.
@@ -42,6 +42,9 @@ pub enum Admin {
     /// The caller has finished its commands after [`News::Stopping`](super::News::Stopping).
     /// [`Input::from_caller`](super::Input::from_caller) produces this.
     Drained,
+    /// Take a snapshot of all entries that this member knows to be committed, and delete them from its log. A database is synced instead
+    /// of copied. Followers that have not received these entries a second later need a snapshot. The reply is [`Reply::Compacted`].
+    Compact,
 }
 
 /// The reply to an [`Admin`] request.
@@ -54,6 +57,8 @@ pub enum Reply {
     TransferPending(NodeId),
     /// The successor, or why there is none.
     Transfer(Result<NodeId, TransferError>),
+    /// The last entry that was deleted from the log.
+    Compacted(Result<LogIndex, CompactError>),
 }
 
 /// A membership change, named by its goal. Repeat the request until it is [done](Step::Done).
@@ -116,6 +121,32 @@ pub enum TransferError {
 
 // `main` prints the error that it returns with `Debug`, so that is the message, too.
 impl fmt::Debug for TransferError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+/// Why the log was not compacted. Nothing is lost.
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum CompactError {
+    /// The member has no log, or is still waiting for the cluster's state.
+    #[error("this member has no state to take a snapshot of: try again when it is ready")]
+    NoState,
+    /// The snapshot could not be written.
+    #[error(
+        "the snapshot could not be written: the log event `snapshot_failed` has the cause and the remedy"
+    )]
+    SnapshotFailed,
+    /// 64 requests are already waiting.
+    #[error("too many requests to compact the log are waiting: try again later")]
+    Busy,
+    /// The node has stopped.
+    #[error("the node has stopped")]
+    Stopped,
+}
+
+impl fmt::Debug for CompactError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }

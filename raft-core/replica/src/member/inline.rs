@@ -292,6 +292,11 @@ impl<S: Storage> Inline<S> {
         None
     }
 
+    /// Compacts the log now, as [`Admin::Compact`] describes. A [`Reply::Compacted`] with this token follows.
+    pub fn compact(&mut self, token: Token) {
+        self.member.handle(Input::Admin(token, Admin::Compact));
+    }
+
     /// Takes an image of the state for a backup, as [`Machine::image`] does. After a [read](Inline::begin_read), it has every command
     /// that was acknowledged before that read.
     ///

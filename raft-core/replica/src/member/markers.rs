@@ -28,6 +28,7 @@ markers! {
     SnapshotWriteFailed,
     CorruptSnapshotReplaced,
     CorruptEntriesReplaced,
+    CompactedOnDemand,
     // Databases.
     ExportDeleted,
     ExportFailed,

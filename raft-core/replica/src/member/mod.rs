@@ -43,7 +43,7 @@ mod status;
 mod tests;
 mod turn;
 
-pub use admin::{Admin, MemberChange, Reply, Step, Token, TransferError, Work};
+pub use admin::{Admin, CompactError, MemberChange, Reply, Step, Token, TransferError, Work};
 pub use error::{Failure, OpenError};
 pub use inline::Inline;
 pub use invariants::Violation;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use raft_driver_mio::raft_core::LogIndex;
 use raft_driver_mio::raft_replica::{At, Refusal, StateMachine, Storage, WriteImage};
-use raft_driver_mio::{Replicated, replicate};
+use raft_driver_mio::{CompactError, Replicated, replicate};
 use serde::{Deserialize, Serialize};
 
 use crate::common::cluster::{Cluster, Member, when_free};
@@ -98,6 +98,24 @@ fn the_library_has_metrics_until_the_member_stops() {
         (Some(0), Some(0))
     );
     assert_eq!(value("log_applied_index"), None);
+}
+
+#[test]
+fn the_log_is_compacted_on_demand_and_the_state_survives_a_restart() {
+    let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
+    let (member, page) = (start(&cluster.members[0], true), "x".repeat(100_000));
+    for _ in 0..20 {
+        member.propose(page.clone()).expect("a result");
+    }
+    let log = || member.status().expect("it runs").log.expect("a log");
+    let (applied, before) = (member.applied(), log().bytes);
+    let through = member.compact().expect("it compacts");
+    assert!(through >= applied && log().snapshot == through);
+    assert!(log().bytes < before / 2, "{} of {before}", log().bytes);
+    member.abort();
+    member.join().expect("it stops");
+    assert_eq!(member.compact(), Err(CompactError::Stopped));
+    assert_eq!(start(&cluster.members[0], false).propose(page), Ok(21));
 }
 
 #[test]

@@ -11,8 +11,8 @@ use super::fault::Nodes;
 use super::outages::Outage::{self, Down, Full, Paused, SlowDisks, Split, Stalled};
 use crate::cluster::Setup;
 use Step::{
-    Add, AddLearner, Begin, Burst, Compact, CopyDirectory, DeleteDatabase, End, Lead, Promote,
-    Recover, Remove, RestoreCopy, Settle, Shrink, Stop, Submit, Wait, Wipe, Write,
+    Add, AddLearner, Begin, Burst, Compact, CompactNow, CopyDirectory, DeleteDatabase, End, Lead,
+    Promote, Recover, Remove, RestoreCopy, Settle, Shrink, Stop, Submit, Wait, Wipe, Write,
 };
 
 /// The election timeout of all scenarios.
@@ -34,6 +34,8 @@ pub(super) enum Step {
     Burst(NodeId, usize),
     /// Writes commands of this size until the leader has deleted an entry that was committed during this step.
     Compact(usize),
+    /// Asks a node to compact its log, until it has done so.
+    CompactNow(NodeId),
     /// Transfers leadership to this node.
     Lead(NodeId),
     /// Starts a spare node, and makes it a voter.
@@ -131,6 +133,14 @@ const PIPELINE: &[Step] = &[
     Settle,
 ];
 
+/// The leader and a follower compact their logs during a write.
+const COMPACTION: &[Step] = &[
+    Submit(B, SMALL),
+    CompactNow(A),
+    CompactNow(B),
+    Write(B, SMALL),
+];
+
 pub(super) const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "bootstrap",
@@ -168,6 +178,11 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         log_limit: SHORT_LOG,
         before: &[Lead(A), Write(A, SMALL), Begin(Down(C)), Compact(LARGE)],
         steps: &[End(Down(C)), Write(A, LARGE), Settle],
+        ..RUNNING
+    },
+    Scenario {
+        name: "compaction",
+        steps: COMPACTION,
         ..RUNNING
     },
     // A node that was cut off during the changes learns of them from a snapshot.
@@ -326,6 +341,12 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "database-pipeline",
         steps: PIPELINE,
         ..ON_DATABASES
+    },
+    Scenario {
+        name: "database-compaction",
+        has_database: true,
+        steps: COMPACTION,
+        ..RUNNING
     },
     Scenario {
         name: "database-recovery",

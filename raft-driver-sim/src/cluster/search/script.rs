@@ -36,6 +36,8 @@ pub(super) struct Progress {
     commit: LogIndex,
     /// The operator's latest request.
     request: Option<Token>,
+    /// How often the node had been started when it got that request.
+    starts: u32,
 }
 
 impl Progress {
@@ -48,6 +50,7 @@ impl Progress {
             write: None,
             commit: commits.max().unwrap_or_default(),
             request: None,
+            starts: 0,
         }
     }
 }
@@ -71,6 +74,7 @@ impl Step {
                 Promise::ChangesMembers
             }
             Step::Wipe(_) | Step::DeleteDatabase(_) => Promise::Heals,
+            Step::CompactNow(_) => Promise::FreesSpace,
             Step::Settle => Promise::CatchesUp,
             Step::Stop(_) => Promise::Runs,
             _ => Promise::Answers,
@@ -88,6 +92,7 @@ impl<S: Storage> Run<'_, S> {
         match step {
             Step::Write(node, bytes) => return Ok(self.write(node, bytes, progress)),
             Step::Compact(bytes) => return Ok(self.compact(bytes, progress)),
+            Step::CompactNow(node) => return Ok(self.compact_now(node, progress)),
             Step::Lead(node) => return Ok(self.lead(node)),
             Step::Add(node) => return Ok(self.add(node, progress)),
             Step::AddLearner(node) => return Ok(self.add_learner(node, progress)),
@@ -239,6 +244,20 @@ impl<S: Storage> Run<'_, S> {
             }
         }
         Some("the leader has not compacted its log".to_owned())
+    }
+
+    /// Repeats the request only after an error or a restart, so a lost reply makes the step fail.
+    fn compact_now(&mut self, node: NodeId, progress: &mut Progress) -> Missing {
+        let reply = progress.request.and_then(|it| self.cluster.reply(it));
+        if matches!(reply, Some(Reply::Compacted(Ok(_)))) {
+            return None;
+        }
+        let starts = self.cluster.counts(node).starts;
+        if (reply.is_some() || progress.starts != starts) && self.cluster.host(node).runs() {
+            progress.starts = starts;
+            progress.request = Some(self.cluster.admin(node, Admin::Compact));
+        }
+        Some(format!("node {node} has not compacted its log: {reply:?}"))
     }
 
     fn lead(&mut self, node: NodeId) -> Missing {

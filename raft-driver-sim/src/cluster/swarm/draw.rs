@@ -22,7 +22,7 @@ use crate::cluster::host::LANES;
 const ROUNDS: usize = 6;
 const BRIEF_ROUNDS: usize = 2;
 /// The number of kinds that [`Draw::fault`] knows.
-const FAULT_KINDS: u64 = 30;
+const FAULT_KINDS: u64 = 31;
 /// More file calls than `recover` makes.
 const RECOVER_CALLS: u64 = 40;
 
@@ -175,6 +175,7 @@ impl<'r, 'a> Draw<'r, 'a> {
             26 => Fault::Starve(plan.timeout() * dice.pick(&[1, 4, 12]) / 4),
             27 => Fault::QuotaUsedUp(dice.below(2) * dice.below(2 * plan.limits().log)),
             28 => Fault::InodesUsedUp(dice.pick(&[0, 0, 1, 2])),
+            29 => Fault::Compact,
             _ => {
                 let [lost, copies, late] = [(); 3].map(|()| dice.below(25) as u32);
                 return Step::Network(Network::BadNetwork(lost, copies, late));
@@ -315,6 +316,10 @@ impl<'r, 'a> Draw<'r, 'a> {
         self.stable_leader()?;
         if self.dice.one_in(6) {
             self.run.perform(Step::Expect(Check::FreeSpace))?;
+        }
+        if self.dice.one_in(4) {
+            let node = self.dice.pick(&self.run.healthy());
+            self.run.perform(Step::Expect(Check::Compaction(node)))?;
         }
         self.slow_machines()
     }

@@ -98,6 +98,7 @@ impl Run<'_> {
                     .write(cluster, node, Write::pad(self.plan.large_write() as usize))
             }
             Fault::DeleteAll => self.clients.write(cluster, node, Write::clear()),
+            Fault::Compact => _ = cluster.admin(node, Admin::Compact),
             Fault::ClientsLeave => self.clients.abandon(cluster, node)?,
             Fault::Pipeline(is_mixed) => self.pipeline(node, is_mixed)?,
         }

@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use raft_core::NodeId;
-use raft_replica::member::Cause;
+use raft_replica::member::{Admin, Cause, CompactError, Reply};
 
 use super::majority::MAX_SNAPSHOTS_PER_LEADER;
 use super::plan::{Disks, ENTRY_OVERHEAD, State};
@@ -71,6 +71,7 @@ impl Run<'_> {
                 self.complete_change(None)?;
                 self.expect_free_space()
             }
+            Check::Compaction(node) => self.expect_compaction(node),
             Check::SlowDisks(syncs, load) => {
                 self.complete_change(None)?;
                 self.expect_progress_on_slow_disks(syncs, load)
@@ -294,6 +295,35 @@ impl Run<'_> {
             return Err(self.cluster.broken(Promise::FewSnapshots, text));
         }
         Ok(())
+    }
+
+    /// A request to compact the log gets a reply. It succeeds unless the disk is small, and then no applied entry is left.
+    fn expect_compaction(&mut self, node: NodeId) -> Result<(), Failure> {
+        self.settle()?;
+        let (applied, mut reply) = (self.applied(node), None);
+        let token = self.cluster.admin(node, Admin::Compact);
+        self.wait(Promise::FreesSpace, RESPONSE_TIMEOUTS, &mut |it| {
+            reply = it.cluster.reply(token);
+            (reply.is_none()).then(|| format!("node {node} has not compacted its log"))
+        })?;
+        let member = self.cluster.member(node);
+        let base = member.and_then(|it| Some(it.member().state().log()?.base().index));
+        match reply {
+            Some(Reply::Compacted(Ok(through))) if applied <= through && Some(through) <= base => {
+                Ok(())
+            }
+            Some(Reply::Compacted(Err(CompactError::SnapshotFailed | CompactError::NoState)))
+                if self.plan.disks != Disks::Ample =>
+            {
+                Ok(())
+            }
+            reply => {
+                let text = format!(
+                    "node {node} has applied entry {applied}, and compacts to {base:?} with {reply:?}"
+                );
+                Err(self.cluster.broken(Promise::FreesSpace, text))
+            }
+        }
     }
 
     /// After all values are deleted, two segments and a snapshot remain.

@@ -109,6 +109,7 @@ impl Run<'_> {
             Step::Expect(Check::Removal(node)) => {
                 is_live && operator.removed.contains(&node) && !self.minority.faulty.contains(&node)
             }
+            Step::Expect(Check::Compaction(node)) => is_live && self.healthy().contains(&node),
             Step::Expect(Check::FreeSpace) => is_live && self.minority.slow.is_empty(),
             Step::Expect(Check::SlowDisks(Syncs::About(percent) | Syncs::UpTo(percent), _)) => {
                 is_live && percent <= MAX_SYNC_PERCENT

@@ -108,6 +108,8 @@ pub(super) enum Fault {
     LargeWrite,
     DeleteAll,
     ClientsLeave,
+    /// The application asks the member to compact its log.
+    Compact,
     /// Commands in separate requests that are in flight together. The first is large and the last is a deletion, if this is true.
     Pipeline(bool),
 }
@@ -214,6 +216,8 @@ pub(super) enum Check {
     /// after them.
     StableLeader(Load, u32, u32, Duration),
     FreeSpace,
+    /// This member compacts its log on demand.
+    Compaction(NodeId),
     /// While all disks are slow, the cluster responds under this load, also after its leader has restarted.
     SlowDisks(Syncs, Load),
     /// While only the leader is slow, the latency on a follower returns to normal, and stays so.

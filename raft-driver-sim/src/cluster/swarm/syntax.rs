@@ -129,6 +129,7 @@ syntax! {
         (Fault::LargeWrite) = ["large-write"],
         (Fault::DeleteAll) = ["delete-all"],
         (Fault::ClientsLeave) = ["clients-leave"],
+        (Fault::Compact) = ["compact"],
         (Fault::Pipeline(false)) = ["pipeline"],
         (Fault::Pipeline(true)) = ["mixed-pipeline"],
     }
@@ -164,6 +165,7 @@ syntax! {
         (Check::StableLeader(load, periods, percent, idle)) =
             ["stable-leader" "load" load "periods" periods "slow-link-percent" percent "idle" idle],
         (Check::FreeSpace) = ["free-space"],
+        (Check::Compaction(node)) = ["compaction" "on" node],
         (Check::SlowDisks(syncs, load)) = ["progress" "with-slow-syncs" syncs "load" load],
         (Check::SlowLeader(slowness)) = ["normal-latency" "with-leader" slowness],
     }

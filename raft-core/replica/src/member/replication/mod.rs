@@ -36,7 +36,7 @@ use raft_core::{
 };
 use tracing::{info, warn};
 
-use super::admin::Step;
+use super::admin::{CompactError, Step};
 use super::context::{Contents, Context, DatabaseState};
 use super::error::Failure;
 use super::io::{News, Notice};
@@ -130,6 +130,7 @@ impl Replication {
 
     /// Starts over with an empty log. Pending reads and known addresses are kept.
     pub(crate) fn start_over(&mut self, cx: &mut Context, empty: LogContents, seed: u64) {
+        self.snapshots.refuse_demands(cx, CompactError::NoState);
         let former = std::mem::replace(self, Replication::new(cx, empty, seed));
         if let Some(token) = former.reads.latest() {
             self.reads.add(token);
@@ -413,6 +414,7 @@ impl Replication {
     }
 
     pub(crate) fn stop(&mut self, cx: &mut Context) {
+        self.snapshots.refuse_demands(cx, CompactError::Stopped);
         self.log.stop(cx);
         cx.run(Task::Apply(ApplyTask::Save));
     }

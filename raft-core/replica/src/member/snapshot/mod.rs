@@ -3,6 +3,7 @@
 //! | module | decides |
 //! |---|---|
 //! | [`compaction`] | when this member takes a snapshot |
+//! | [`on_demand`] | when a request to compact the log has ended |
 //! | [`exports`] | how long a snapshot with the data of a database is kept |
 //! | [`missing`] | which member is asked for it when a database is lost |
 //! | [`retention`] | which entries are deleted afterwards |
@@ -19,6 +20,7 @@
 pub(super) mod compaction;
 mod exports;
 pub(super) mod missing;
+pub(super) mod on_demand;
 mod pruning;
 pub(super) mod receive;
 mod retention;
@@ -41,6 +43,7 @@ use crate::files::StoreError;
 use crate::files::snapshots::Snapshot;
 use compaction::Compaction;
 use missing::ExportSearch;
+use on_demand::Demands;
 use pruning::Pruning;
 use receive::Receiver;
 use retention::Retention;
@@ -56,6 +59,7 @@ pub(crate) struct Snapshots {
     pub(crate) sender: Sender,
     pub(crate) receiver: Receiver,
     pub(crate) search: ExportSearch,
+    demands: Demands,
     retention: Retention,
     pruning: Pruning,
     /// The latest reliable measurement of [`Usage::capacity`].
@@ -376,6 +380,7 @@ impl Snapshots {
             self.pruning.delete_aside(cx);
         }
         self.receiver.clean_up(cx, space.is_full());
+        self.serve_demands(cx, log);
         // While requests wait for free space, no entry stays for a read replica.
         let followers = |cx: &Context| {
             let counts = |id: &NodeId| {

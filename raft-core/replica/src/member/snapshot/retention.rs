@@ -35,7 +35,7 @@ pub(super) struct Retention {
     intervals: VecDeque<Span>,
     /// The last entry that could not be read.
     unreadable: LogIndex,
-    /// Whether the state has shrunk, so that no entry should stay.
+    /// Whether the state has shrunk or the application has asked for it, so that no entry should stay.
     frees_space: bool,
     /// The latest snapshot before which all log files were deleted.
     emptied: LogIndex,
@@ -98,6 +98,15 @@ impl Retention {
     /// Followers get a snapshot instead of this entry.
     pub(super) fn entry_is_corrupt(&mut self, index: LogIndex) {
         self.unreadable = self.unreadable.max(index);
+    }
+
+    /// Makes [`trim`](Self::trim) delete all entries that the newest snapshot covers.
+    pub(super) fn keep_nothing(&mut self) {
+        self.frees_space = true;
+    }
+
+    pub(super) fn emptied(&self) -> LogIndex {
+        self.emptied
     }
 
     /// Whether the log has files that the newest snapshot makes unnecessary.

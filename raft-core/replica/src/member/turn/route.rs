@@ -6,7 +6,7 @@ use tracing::info;
 use super::drain::Drain;
 use super::{Member, Phase};
 use crate::files::StoreError;
-use crate::member::admin::{Admin, Reply, Step, Token};
+use crate::member::admin::{Admin, CompactError, Reply, Step, Token};
 use crate::member::context::Context;
 use crate::member::error::Failure;
 use crate::member::io::{Checked, Input, Notice};
@@ -18,6 +18,7 @@ use crate::member::packet::{Channel, LinkEvent, Packet};
 use crate::member::plausibility::accepts_term;
 use crate::member::replication::Replication;
 use crate::member::replication::frames::{Frame, Note};
+use crate::member::snapshot::on_demand;
 use crate::member::status::trailer::Trailer;
 use crate::request::Submission;
 
@@ -186,6 +187,7 @@ impl Member {
     }
 
     fn execute(&mut self, token: Token, admin: Admin) {
+        let is_admitted = self.is_admitted();
         let (cx, leadership) = (&mut self.cx, &mut self.leadership);
         match admin {
             Admin::ChangeMembers(change) => self.change_members(token, &change.into()),
@@ -215,6 +217,10 @@ impl Member {
                 leadership.shut_down(cx, work);
                 self.start_drain();
             }
+            Admin::Compact => match self.log.as_mut().filter(|_| is_admitted) {
+                Some(log) => log.replication.snapshots.demand(cx, token),
+                None => on_demand::reply(cx, token, Err(CompactError::NoState)),
+            },
             Admin::Drained => self.drain = Drain::Finished,
             Admin::Abort => {
                 leadership.end_now();

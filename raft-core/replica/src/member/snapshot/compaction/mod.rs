@@ -31,6 +31,8 @@ pub(crate) struct Compaction {
     unreadable: LogIndex,
     /// Whether a follower has just asked for a newer snapshot. It repeats the request.
     is_requested: bool,
+    /// The entry that a snapshot must cover [on demand](super::on_demand). A failed attempt resets it.
+    pub(super) demanded: LogIndex,
     state_size: StateSize,
     previous: Timing,
     /// `None` unless the state machine is a database.
@@ -415,6 +417,7 @@ impl Compaction {
     fn failed(&mut self, cx: &Context, attempt: &Attempt, error: &io::Error) {
         cx.mark(Marker::SnapshotWriteFailed);
         self.state = State::Failed;
+        self.demanded = LogIndex(0);
         if !attempt.is_retry {
             let remedy = match error.kind() {
                 io::ErrorKind::InvalidData => {

@@ -30,6 +30,7 @@ pub(super) enum Reason {
     ExportUnused,
     /// The state is much smaller than its files.
     Shrunk,
+    Demand,
     LowSpace,
     LogSize,
 }
@@ -83,6 +84,8 @@ impl Compaction {
             Some(Reason::Shrunk)
         } else if self.is_requested {
             Some(Reason::FollowerRequest)
+        } else if self.demanded > covered {
+            Some(Reason::Demand)
         } else if frees_space && space.usage().cleanup != Cleanup::Pending {
             Some(Reason::LowSpace)
         } else if self.growth >= self.interval(cx) && (may_speculate || !self.has_failed()) {
