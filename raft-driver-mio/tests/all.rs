@@ -5,6 +5,7 @@ mod common;
 mod demo;
 mod examples;
 mod exec;
+mod guide;
 mod key;
 mod node;
 #[cfg(feature = "cli")]

@@ -1,0 +1,98 @@
+//! Runs the code of the embedding guide, which the other files here contain.
+#![cfg(feature = "replication")]
+
+use crate::common::{directory, wait_until};
+
+// These are never compiled as modules. Declaring them makes `cargo fmt` check the guide's code.
+#[cfg(any())]
+mod cluster;
+#[cfg(any())]
+mod logging;
+#[cfg(any())]
+mod outbox;
+
+include!("cluster.rs");
+include!("logging.rs");
+include!("outbox.rs");
+
+const GUIDE: &str = include_str!("../../../raft-core/docs/embedding.md");
+/// Set in the process that installs the global subscriber.
+const LOG: &str = "TEST_GUIDE_LOG";
+
+#[test]
+fn the_guide_shows_the_tested_code() {
+    for code in [
+        include_str!("cluster.rs"),
+        include_str!("logging.rs"),
+        include_str!("outbox.rs"),
+    ] {
+        assert!(
+            GUIDE.contains(&format!("```rust,ignore\n{code}```")),
+            "{code}"
+        );
+    }
+}
+
+#[test]
+fn the_guide_names_the_dependencies_of_its_code() {
+    assert!(GUIDE.contains(r#"default-features = false, features = ["replication"] }"#));
+    let manifest = include_str!("../../Cargo.toml");
+    let subscriber = manifest
+        .lines()
+        .find(|it| it.starts_with("tracing-subscriber"));
+    assert!(GUIDE.contains(subscriber.expect("the dependency")));
+}
+
+#[test]
+#[ignore = "another test runs it as a process"]
+fn logging_process() {
+    if std::env::var_os(LOG).is_some() {
+        log_to_stderr();
+        an_order_survives_the_loss_of_a_node();
+    }
+}
+
+#[test]
+fn the_subscriber_prints_the_events_of_the_nodes() {
+    let mut process = std::process::Command::new(std::env::current_exe().expect("a path"));
+    process
+        .args(["--ignored", "--exact", "guide::logging_process"])
+        .env(LOG, "");
+    let output = process.output().expect("it runs");
+    let log = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        output.status.success() && log.contains("event=") && log.contains("node=2"),
+        "{log}"
+    );
+}
+
+#[test]
+fn a_receipt_is_sent_again_with_the_same_key_after_its_sender_has_crashed() {
+    let dir = directory();
+    let nodes = three_nodes(dir.path());
+    let customer = "a@example.com".to_owned();
+    nodes[0]
+        .propose(Command::Order { customer })
+        .expect("a result");
+    for node in &nodes {
+        assert_eq!(node.read(|shop| shop.outbox.len()), Ok(1));
+    }
+    let mut received = Vec::new();
+    wait_until("the outbox is empty", || {
+        nodes.iter().any(|node| {
+            let sent = send_receipts(node, |key, customer| {
+                received.push((key.to_owned(), customer.to_owned()));
+                if received.len() == 1 {
+                    node.abort();
+                    node.join()?;
+                }
+                Ok(())
+            });
+            sent.is_ok() && node.try_peek(|shop| shop.outbox.is_empty()) == Ok(true)
+        })
+    });
+    assert!(
+        received.len() >= 2 && received.iter().all(|it| *it == received[0]),
+        "{received:?}"
+    );
+}
