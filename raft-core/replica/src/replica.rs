@@ -3,25 +3,22 @@
 //! The state and its metadata always describe the same log position, and are saved and restored together. Once an entry fails to apply, the
 //! replica refuses to apply or save anything, so that a half-modified state never becomes durable.
 
+mod apply;
 mod database;
 
-use std::any::Any;
 use std::io::{self, Read, Write};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use raft_core::{LogIndex, LogPosition, NodeId, Term};
 
-use crate::encoding::{decode, encode};
+use crate::StateMachine;
+use crate::encoding::encode;
 use crate::error::ApplyError;
 use crate::fencing::term_after_loss;
 use crate::image::{ChunkReader, ChunkWriter};
-use crate::outcome::{Outcome, SessionId};
 use crate::progress::Progress;
-use crate::request::{Request, Sender};
-use crate::stamp::Stamp;
+use crate::request::Request;
 use crate::storage::{Storage, WriteImage};
-use crate::{At, StateMachine};
 
 /// A state machine together with its replicated metadata, called the *progress*: the last applied entry, the cluster's time and version,
 /// and the client sessions.
@@ -227,140 +224,10 @@ impl<S: Storage> Replica<S> {
         S::images().map_or(S::check as fn(&mut dyn Read) -> _, |it| it.check)(&mut chunks)
     }
 
-    /// The highest version that all of these members support. A leader puts it into each [`Stamp`].
+    /// The highest version that all of these members support. A leader puts it into each [`Stamp`](crate::Stamp).
     pub fn known_to(&self, members: impl IntoIterator<Item = NodeId>) -> u32 {
         let known = |member| self.progress.known.get(&member).copied().unwrap_or(1);
         members.into_iter().map(known).min().unwrap_or(1)
-    }
-
-    /// Applies a committed entry. The driver must skip entries without content. Applying an entry a second time has no effect.
-    ///
-    /// # Errors
-    ///
-    /// [`ApplyError`] if the entry cannot be applied. The replica then stops: it returns this error for every entry, and cannot be saved.
-    /// The member must not skip the entry, because its state would diverge.
-    pub fn apply(
-        &mut self,
-        position: LogPosition,
-        entry: &[u8],
-    ) -> Result<Vec<Outcome<S::Answer>>, ApplyError> {
-        if let Some(error) = &self.stopped {
-            return Err(error.clone());
-        }
-        if position.index <= self.progress.applied.index {
-            return Ok(Vec::new());
-        }
-        self.changed();
-        let outcomes = self.apply_new(position, entry);
-        self.stopped = outcomes.as_ref().err().cloned();
-        outcomes
-    }
-
-    fn apply_new(
-        &mut self,
-        position: LogPosition,
-        entry: &[u8],
-    ) -> Result<Vec<Outcome<S::Answer>>, ApplyError> {
-        let index = position.index;
-        let (stamp, request) = self.read_entry(position, entry)?;
-        let mut outcomes = Vec::new();
-        if let Sender::New {
-            member: Some(member),
-            founded: Some(theirs),
-            ..
-        } = request.from
-            && self.initial_fingerprint().is_some_and(|own| own != theirs)
-        {
-            if !self.has_begun() {
-                return Err(ApplyError::FoundersDiffer { member });
-            }
-            outcomes.push(Outcome::FoundersDiffer { member });
-        }
-        let progress = &mut self.progress;
-        if stamp.version > progress.version {
-            let version = stamp.version;
-            progress.version = version;
-            outcomes.push(Outcome::Upgraded { version });
-        }
-        progress.applied = position;
-        progress.advance(stamp.time);
-        let at = At {
-            index,
-            term: position.term,
-            time: progress.time,
-            seed: stamp.seed,
-            version: progress.version,
-        };
-        match request.from {
-            Sender::Session(session) => {
-                outcomes.extend(self.run_commands(session, request, at, entry)?);
-            }
-            Sender::New {
-                nonce,
-                member,
-                version,
-                ..
-            } => {
-                progress
-                    .known
-                    .extend(member.map(|member| (member, version)));
-                outcomes.push(progress.open_session(nonce, member));
-            }
-        }
-        Ok(outcomes)
-    }
-
-    fn read_entry(
-        &self,
-        position: LogPosition,
-        mut entry: &[u8],
-    ) -> Result<(Stamp, Request<S::Command>), ApplyError> {
-        let index = position.index;
-        let unreadable = |reason| ApplyError::Unreadable { index, reason };
-        let stamp: Stamp = decode(&mut entry).map_err(|error| unreadable(error.to_string()))?;
-        let version = stamp.version;
-        if version > self.progress.version.max(S::VERSION) {
-            return Err(ApplyError::TooOld { version });
-        }
-        let request: Request<S::Command> =
-            rmp_serde::from_slice(entry).map_err(|error| unreadable(error.to_string()))?;
-        match request.ignored_part(entry) {
-            Some(name) => Err(ApplyError::UnknownPart { index, name }),
-            None => Ok((stamp, request)),
-        }
-    }
-
-    fn run_commands(
-        &mut self,
-        session: SessionId,
-        request: Request<S::Command>,
-        at: At,
-        entry: &[u8],
-    ) -> Result<Vec<Outcome<S::Answer>>, ApplyError> {
-        let Some(known) = self.progress.touch_session(session, request.answered) else {
-            return Ok(vec![Outcome::Forgotten { session }]);
-        };
-        let mut outcomes = Vec::with_capacity(request.commands.len());
-        for (number, command) in request.commands {
-            if number < known.answered {
-                continue;
-            }
-            let answer = match known.answers.get(number) {
-                Some(answer) => answer.clone(),
-                None if known.lost.contains(&number) => continue,
-                None => {
-                    let first = run(&mut self.state, command, number, at, entry)?;
-                    known.answers.insert(number, first.clone());
-                    first
-                }
-            };
-            outcomes.push(Outcome::Answered {
-                session,
-                number,
-                answer,
-            });
-        }
-        Ok(outcomes)
     }
 
     /// Captures an image of the replica. The returned function can write it on another thread while further entries are applied.
@@ -495,44 +362,4 @@ impl<S: Storage> Replica<S> {
         let error = self.stopped.clone();
         error.map_or(Ok(()), |error| Err(io::Error::other(error)))
     }
-}
-
-/// Applies one command, and converts a panic into an error. `number` is the command's number in its session.
-fn run<S: Storage>(
-    state: &mut S,
-    command: S::Command,
-    number: u64,
-    at: At,
-    entry: &[u8],
-) -> Result<S::Answer, ApplyError> {
-    // Give each command of the entry a different seed.
-    let seed = at.seed ^ number.wrapping_mul(0x9E37_79B9_7F4A_7C15);
-    let at = At { seed, ..at };
-    let run = || match state.database_mut() {
-        Some(database) => database.try_apply(command, &at),
-        None => Ok(state.apply(command, &at)),
-    };
-    let result = catch_unwind(AssertUnwindSafe(run)).map_err(|panic| ApplyError::Panicked {
-        at,
-        command: command_in::<S>(entry, number),
-        reason: text_of(&*panic),
-    })?;
-    result.map_err(|error| ApplyError::Database {
-        kind: error.kind(),
-        reason: error.to_string(),
-    })
-}
-
-/// Extracts a serialized command from an entry, for the report of a panic.
-fn command_in<S: StateMachine>(mut entry: &[u8], number: u64) -> Vec<u8> {
-    let request = decode::<Stamp>(&mut entry).and_then(|_| decode::<Request<S::Command>>(entry));
-    let commands = request.map_or(Vec::new(), |request| request.commands);
-    let command = commands.into_iter().find(|(it, _)| *it == number);
-    command.map_or(Vec::new(), |(_, command)| encode(&command))
-}
-
-fn text_of(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<&str>().copied();
-    let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-    text.unwrap_or("no message").to_owned()
 }
