@@ -164,6 +164,12 @@ impl Hosts<'_> {
             .disconnect(&mut self.wires, a.0 as usize, b.0 as usize);
     }
 
+    /// Makes the transport of a node break a connection instead of carrying a frame of more than `bytes`, until [`heal`](Self::heal) is
+    /// called.
+    pub fn limit_packets(&mut self, node: NodeId, bytes: usize) {
+        self.host_mut(node).largest_packet = bytes;
+    }
+
     /// Sets the bandwidth of all links to and from a node, in bytes per second.
     pub fn set_bandwidth(&mut self, node: NodeId, bandwidth: u64) {
         self.wires.bandwidths[node.0 as usize].fill(bandwidth);
@@ -188,6 +194,7 @@ impl Hosts<'_> {
         host.durations = durations;
         host.end_slow_syncs(now);
         host.cpu_quota = None;
+        host.largest_packet = usize::MAX;
         host.dir.end_faults();
         for peer in self.node_ids() {
             self.set_cut(node, peer, false);

@@ -122,6 +122,8 @@ pub(super) struct Host {
     /// The time that each sync adds to a job.
     pub(super) sync_time: Option<RangeInclusive<Duration>>,
     pub(super) cpu_quota: Option<CpuQuota>,
+    /// A larger packet to or from this machine breaks its connection.
+    pub(super) largest_packet: usize,
     jobs: [VecDeque<LaneItem>; LANES.len()],
     /// When the first job of each lane ends.
     ends: [Time; LANES.len()],
@@ -154,6 +156,7 @@ impl Host {
             durations: LANES.map(|_| jobs.clone()),
             sync_time: None,
             cpu_quota: None,
+            largest_packet: usize::MAX,
             jobs: Default::default(),
             ends: [NEVER; LANES.len()],
             random,

@@ -47,6 +47,13 @@ impl Hosts<'_> {
         {
             used.insert(flow);
         }
+        let limit = self
+            .host(from)
+            .largest_packet
+            .min(self.host(to).largest_packet);
+        if matches!(packet, Packet::Frame(_)) && packet.size() > limit {
+            return self.disconnect(from, to);
+        }
         let index = self
             .traffic
             .packet_faults

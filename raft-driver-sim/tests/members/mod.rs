@@ -8,6 +8,7 @@ mod helpers;
 mod limits;
 mod on_disk;
 mod outages;
+mod packets;
 mod pipelining;
 mod quotas;
 mod readiness;

@@ -6,6 +6,10 @@ use std::time::Duration;
 use raft_core::{Config, LogPosition, NodeId};
 
 use super::space::policy::Reserve;
+use crate::MAX_COMMAND;
+
+/// A bound on the headers around a packet's commands. The sizes of its entries take up to 20 KiB.
+const PACKET_OVERHEAD: usize = 64 << 10;
 
 /// The settings of a [`Member`](super::Member).
 #[derive(Clone, Debug)]
@@ -108,6 +112,12 @@ impl Limits {
     /// The size of one file of the log. It is also the reserve: the disk space that a member needs beside two snapshots.
     pub fn segment(&self) -> u64 {
         self.log.min(64 << 20)
+    }
+
+    /// The size of the largest [packet](super::Packet::to_bytes) that a transport must carry: 5 MiB + 64 KiB by default. An entry is never
+    /// split, so if your commands are smaller, that size is 64 KiB more than the largest command or 1 MiB of batched ones.
+    pub fn largest_packet(&self) -> usize {
+        self.packet.max(MAX_COMMAND).saturating_add(PACKET_OVERHEAD)
     }
 
     pub(crate) fn reserve(&self) -> Reserve {

@@ -22,7 +22,7 @@ use crate::cluster::host::LANES;
 const ROUNDS: usize = 6;
 const BRIEF_ROUNDS: usize = 2;
 /// The number of kinds that [`Draw::fault`] knows.
-const FAULT_KINDS: u64 = 31;
+const FAULT_KINDS: u64 = 32;
 /// More file calls than `recover` makes.
 const RECOVER_CALLS: u64 = 40;
 
@@ -176,6 +176,7 @@ impl<'r, 'a> Draw<'r, 'a> {
             27 => Fault::QuotaUsedUp(dice.below(2) * dice.below(2 * plan.limits().log)),
             28 => Fault::InodesUsedUp(dice.pick(&[0, 0, 1, 2])),
             29 => Fault::Compact,
+            30 => Fault::PacketLimit(ENTRY_OVERHEAD + dice.below(2 * plan.value())),
             _ => {
                 let [lost, copies, late] = [(); 3].map(|()| dice.below(25) as u32);
                 return Step::Network(Network::BadNetwork(lost, copies, late));

@@ -5,12 +5,17 @@ use core::time::Duration;
 use raft_core::NodeId;
 use raft_replica::member::Admin;
 
+use super::plan::Plan;
 use super::run::{CRASHES, Run};
 use super::step::{Fault, File, Network, Transfer};
 use super::stops::Stop;
 use crate::cluster::{Crash, Failure, Moment, Write};
 use crate::random::Chance;
 use crate::world::ClockRate;
+
+fn large_write(plan: &Plan) -> Write {
+    Write::pad(plan.large_write() as usize)
+}
 
 impl Run<'_> {
     pub(super) fn may_inject(&self, node: NodeId, fault: Fault) -> bool {
@@ -93,12 +98,10 @@ impl Run<'_> {
                 Stop::request(self.clients.stop(cluster, node), cluster, node, work)
             }
             Fault::NoCampaigns => _ = cluster.admin(node, Admin::SetPaused(true)),
-            Fault::LargeWrite => {
-                self.clients
-                    .write(cluster, node, Write::pad(self.plan.large_write() as usize))
-            }
+            Fault::LargeWrite => self.clients.write(cluster, node, large_write(&self.plan)),
             Fault::DeleteAll => self.clients.write(cluster, node, Write::clear()),
             Fault::Compact => _ = cluster.admin(node, Admin::Compact),
+            Fault::PacketLimit(bytes) => cluster.limit_packets(node, bytes as usize),
             Fault::ClientsLeave => self.clients.abandon(cluster, node)?,
             Fault::Pipeline(is_mixed) => self.pipeline(node, is_mixed)?,
         }
@@ -109,7 +112,7 @@ impl Run<'_> {
     fn pipeline(&mut self, node: NodeId, is_mixed: bool) -> Result<(), Failure> {
         let mut writes = [0; 3].map(Write::pad);
         if is_mixed {
-            writes[0] = Write::pad(self.plan.large_write() as usize);
+            writes[0] = large_write(&self.plan);
             writes[2] = Write::clear();
         }
         for write in writes {

@@ -83,6 +83,8 @@ pub(super) enum Fault {
     Partition(NodeId),
     OneWayCut(NodeId),
     Disconnect(NodeId),
+    /// A frame of more than this many bytes breaks its connection.
+    PacketLimit(u64),
     /// Restores all links, and leaves the other faults.
     Reconnect,
     DiskStall,

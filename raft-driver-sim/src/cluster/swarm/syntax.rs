@@ -129,6 +129,7 @@ syntax! {
         (Fault::LargeWrite) = ["large-write"],
         (Fault::DeleteAll) = ["delete-all"],
         (Fault::ClientsLeave) = ["clients-leave"],
+        (Fault::PacketLimit(bytes)) = ["packet-limit" bytes],
         (Fault::Compact) = ["compact"],
         (Fault::Pipeline(false)) = ["pipeline"],
         (Fault::Pipeline(true)) = ["mixed-pipeline"],

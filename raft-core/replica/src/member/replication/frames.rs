@@ -80,7 +80,7 @@ pub(crate) enum Note {
 /// Release 0.1.0 resets its stream on an unknown note, but ignores a read index that it has not requested. So later notes without
 /// fields are encoded as a [`Note::ReadIndexIs`] for this request id, with their position in the list below as the index.
 const NEVER_ASKED: u64 = u64::MAX;
-static LATER_NOTES: [Note; 7] = [
+static LATER_NOTES: [Note; 8] = [
     Note::Removed,
     Note::FollowerIsFull,
     Note::CannotCommit(Cause::NoStream),
@@ -88,6 +88,7 @@ static LATER_NOTES: [Note; 7] = [
     Note::CannotCommit(Cause::DiskFull),
     Note::CannotCommit(Cause::EntriesLost),
     Note::CannotCommit(Cause::Stalled),
+    Note::CannotCommit(Cause::StreamBreaks),
 ];
 
 impl Note {

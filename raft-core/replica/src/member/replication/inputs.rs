@@ -72,6 +72,8 @@ impl Replication {
             return;
         }
         let bytes = contents.iter().flatten().map(|it| it.len() as u64).sum();
+        let largest = contents.iter().flatten().map(|it| it.len()).max();
+        self.requests.breaks.progressed(largest.unwrap_or(0));
         let usage = self.usage(cx);
         // A member without its state is admitted only messages from which it stores nothing, so it needs no space for them.
         let is_admitted = self.snapshots.admit_entries(cx, &self.space, &message)
@@ -98,6 +100,7 @@ impl Replication {
         cx.latencies.follower_responded(from, result, cx.now);
         self.snapshots.sender.follower_responded(cx, from, result);
         self.batching.follower_responded(cx, from);
+        self.send_queues.follower_responded(cx, from);
         // The core offers no snapshot to a voter that has lost its disk. This one shows that node its loss, so that it stops or heals.
         if result == AppendResult::NoBase && cx.votes(from) == Some(true) {
             self.snapshots.offer(
@@ -117,7 +120,11 @@ impl Replication {
             LinkEvent::Broken => {
                 self.links.broken(peer);
                 self.snapshots.sender.link_broken(peer);
+                if self.send_queues.link_broken(peer) {
+                    self.health.repeat_report(cx, &mut self.links, peer);
+                }
                 if is_leader {
+                    self.requests.breaks.link_broken();
                     self.retry_requests(cx);
                 }
             }

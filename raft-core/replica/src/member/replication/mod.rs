@@ -7,6 +7,7 @@
 //! | a follower forwards a request; the leader proposes it | [`requests`] |
 //! | the entry is kept in memory and written to disk | [`recent`], [`log`] |
 //! | the leader sends it to each follower, as fast as the link allows | [`batching`], [`send_queues`], [`links`], [`frames`] |
+//! | a link that keeps breaking is retried slowly, and reported | [`breaks`] |
 //! | once committed, it goes to the state machine | [`replay`], [`applier`] |
 //! | a linearizable read waits for the entries before it | [`reads`], [`pending_reads`] |
 //!
@@ -17,6 +18,7 @@ mod alarm;
 pub(super) mod applier;
 mod batch_delay;
 mod batching;
+mod breaks;
 pub(super) mod frames;
 mod inputs;
 mod inspect;
@@ -320,6 +322,7 @@ impl Replication {
             .map(|leader| (cx.state().current_term(), leader));
         if leader.is_some() && leader != self.leader {
             self.leader = leader;
+            self.requests.breaks = Default::default();
             self.retry_requests(cx);
             if cx.leads() {
                 self.directory.propose_if_changed(cx);
@@ -341,6 +344,10 @@ impl Replication {
         self.links.tick(is_peer);
         self.send_queues.retain(is_peer);
         self.reads.tick();
+        self.health.breaking = self.send_queues.tick();
+        if self.requests.breaks.tick() {
+            self.health.breaking.extend(cx.state().leader());
+        }
         cx.forget_silent_followers();
         cx.adapt_timeouts();
         self.space.peers.tick(cx);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use raft_core::NodeId;
 
 use super::applier::Applier;
+use super::breaks::Breaks;
 use super::frames::Frame;
 use super::links::Links;
 use super::log::Log;
@@ -35,6 +36,7 @@ pub(crate) struct Requests {
     random: Random,
     checks: RequestChecks,
     proposed: Proposed,
+    pub(super) breaks: Breaks<usize>,
     /// What the caller was last told about the leader.
     pipelines: Option<bool>,
 }
@@ -56,6 +58,7 @@ impl Requests {
             random: Random::new(seed),
             checks,
             proposed: Proposed::default(),
+            breaks: Breaks::default(),
             pipelines: None,
         }
     }
@@ -125,6 +128,7 @@ impl Requests {
             return self.clear();
         };
         while !self.waiting.is_empty()
+            && self.breaks.may_send()
             && links.request_credit(cx, leader, Channel::Ordered)
             && let Some((_, request)) = self.pop()
         {
@@ -134,6 +138,7 @@ impl Requests {
                 Some(sequence) if sequence.follows => continue,
                 _ => None,
             };
+            self.breaks.awaited = self.breaks.awaited.max(Some(request.bytes.len()));
             links.send_frame(cx, leader, &Frame::Request(request.bytes, sequence));
         }
     }

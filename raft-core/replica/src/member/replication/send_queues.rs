@@ -11,6 +11,7 @@ use raft_core::{
     LogPosition, Message, NodeId,
 };
 
+use super::breaks::Breaks;
 use super::frames::{Frame, MAX_ENTRIES};
 use super::links::Links;
 use super::log::Log;
@@ -30,6 +31,7 @@ struct SendQueue {
     /// Entries that were read from disk for this follower.
     old: Chunk,
     is_reading: bool,
+    breaks: Breaks<LogIndex>,
 }
 
 impl SendQueues {
@@ -60,6 +62,26 @@ impl SendQueues {
             queue.old = chunk;
             queue.is_reading = false;
         }
+    }
+
+    pub(crate) fn follower_responded(&mut self, cx: &Context, follower: NodeId) {
+        if let Some((queue, progress)) = self.0.get_mut(&follower).zip(cx.progress(follower)) {
+            queue.breaks.progressed(progress.matched);
+        }
+    }
+
+    /// Returns whether entries were lost.
+    pub(crate) fn link_broken(&mut self, follower: NodeId) -> bool {
+        let queue = self.0.get_mut(&follower);
+        queue.is_some_and(|it| it.breaks.link_broken())
+    }
+
+    /// Called once per election timeout. Returns the followers whose links keep breaking.
+    pub(crate) fn tick(&mut self) -> Vec<NodeId> {
+        let queues = self.0.iter_mut();
+        queues
+            .filter_map(|(id, it)| it.breaks.tick().then_some(*id))
+            .collect()
     }
 
     pub(crate) fn memory(&self) -> usize {
@@ -141,6 +163,7 @@ impl SendQueue {
     /// Sends as much as the credit allows, in chunks, so that the follower writes while it receives.
     fn serve(&mut self, cx: &mut Context, links: &mut Links, log: &mut Log, to: NodeId) {
         while let Some(&message) = self.waiting.front()
+            && self.breaks.may_send()
             && links.request_credit(cx, to, Channel::Ordered)
         {
             let next = LogIndex(message.prev_log.index.0 + 1);
@@ -177,6 +200,7 @@ impl SendQueue {
                 });
             }
             if count > 0 {
+                self.breaks.awaited.get_or_insert(first.end());
                 cx.latencies.entries_sent(to, first.end(), cx.now);
             }
             links.send_frame(cx, to, &Frame::Entries(first, contents));

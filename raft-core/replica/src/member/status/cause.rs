@@ -19,9 +19,11 @@ pub enum Cause {
     DiskFull,
     /// A member has lost entries that it had acknowledged.
     EntriesLost,
+    /// A stream breaks whenever a request or an entry is sent, as it does if the transport cannot carry a packet of that size.
+    StreamBreaks = 6,
     /// Entries are not committed for another reason, including any that only a later release reports.
     #[serde(other)]
-    Stalled,
+    Stalled = 5,
 }
 
 impl Cause {
@@ -38,6 +40,9 @@ impl Cause {
             Cause::SmallMtu => "raise the MTU between the members to at least 1280",
             Cause::DiskFull => "free disk space or inodes, raise the quota, or delete data",
             Cause::EntriesLost => "start the voters that are down, and replace that member",
+            Cause::StreamBreaks => {
+                "check the network; a custom transport must carry packets of `Limits::largest_packet` bytes"
+            }
             Cause::Stalled => {
                 "look for a slow disk or network, or a member that is still receiving a snapshot"
             }
@@ -53,6 +58,7 @@ impl fmt::Display for Cause {
             Cause::SmallMtu => "the MTU is too small for streams",
             Cause::DiskFull => "a disk is full",
             Cause::EntriesLost => "a member has lost entries",
+            Cause::StreamBreaks => "a stream breaks whenever it carries commands",
             Cause::Stalled => "entries wait, and are not written",
         })
     }

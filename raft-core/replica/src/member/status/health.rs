@@ -26,6 +26,8 @@ const REPORT_TIMEOUTS: u32 = 3;
 #[derive(Default)]
 pub(crate) struct Health {
     pub(crate) lag: Lag,
+    /// The peers whose links keep breaking before a request or an entry has got through.
+    pub(crate) breaking: Vec<NodeId>,
     /// The peers that the transport cannot serve.
     blocked: BTreeMap<NodeId, Cause>,
     /// The leader's diagnosis, and when it arrived.
@@ -108,6 +110,13 @@ impl Health {
         }
     }
 
+    /// Sends the leader's diagnosis again, because the entries behind it have broken the link before it arrived.
+    pub(crate) fn repeat_report(&self, cx: &mut Context, links: &mut Links, follower: NodeId) {
+        if let Some(cause) = self.logged.filter(|_| cx.leads()) {
+            links.send_note(cx, follower, Note::CannotCommit(cause));
+        }
+    }
+
     fn log(&mut self, cx: &Context, diagnosis: Option<Cause>) {
         match diagnosis {
             _ if diagnosis == self.logged => {}
@@ -128,7 +137,8 @@ impl Health {
         } else if space.is_full_at(cx, id) {
             Some(Cause::DiskFull)
         } else {
-            self.blocked.get(&id).copied()
+            let breaks = self.breaking.contains(&id).then_some(Cause::StreamBreaks);
+            self.blocked.get(&id).copied().or(breaks)
         }
     }
 
