@@ -110,6 +110,11 @@ impl<S: StateMachine> Session<S> {
         waiting.any(|(_, waiting)| waiting.command.needs <= self.version)
     }
 
+    /// How many commands are pending, and how many of them have yet to be sent.
+    pub(crate) fn counts(&self) -> (usize, usize) {
+        (self.waiting.len(), self.unsent.len())
+    }
+
     /// The total size of the pending commands, in bytes. The driver should limit it.
     pub fn waiting_bytes(&self) -> usize {
         self.bytes

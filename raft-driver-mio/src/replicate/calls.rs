@@ -1,6 +1,6 @@
 //! Shares the member's [`Caller`] between threads, and wakes the threads and tasks that are waiting for command results.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::task::Waker;
@@ -28,7 +28,7 @@ pub(crate) struct Calls<S: StateMachine> {
 
 struct State<S: StateMachine> {
     caller: Caller<S>,
-    waiting: HashMap<Ticket, Supplier<CommandResult<S>>>,
+    waiting: BTreeMap<Ticket, Supplier<CommandResult<S>>>,
 }
 
 /// A command that the caller has accepted.
@@ -41,7 +41,7 @@ pub(super) struct Call<S: StateMachine> {
 impl<S: StateMachine> Calls<S> {
     /// `caller` must have been created at time zero.
     pub(crate) fn new(caller: Caller<S>, requests: Requests) -> Self {
-        let waiting = HashMap::default();
+        let waiting = BTreeMap::default();
         Calls {
             state: Mutex::new(State { caller, waiting }),
             requests,
@@ -150,7 +150,7 @@ impl<S: StateMachine> Calls<S> {
         let mut wakers = Vec::new();
         self.change(|state, _| {
             state.caller.stop(reason);
-            for (ticket, mut supplier) in state.waiting.drain() {
+            for (ticket, mut supplier) in std::mem::take(&mut state.waiting) {
                 wakers.extend(supplier.close(Some(state.caller.give_up(ticket))));
             }
         });

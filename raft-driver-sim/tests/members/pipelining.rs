@@ -55,6 +55,19 @@ fn a_request_does_not_wait_for_the_results_of_the_previous_one() {
     }
 }
 
+#[test]
+fn a_burst_does_not_fill_the_window_with_single_commands() {
+    let (mut cluster, [node, _]) = settled(bootstrap(&Setup::default()));
+    let before = log_status(&cluster, node).last.0;
+    let entries_after = |commands| {
+        for _ in 0..commands {
+            send(&mut cluster, node, Write::pad(0));
+        }
+        log_status(&cluster, node).last.0 - before
+    };
+    assert_eq!([3, 1, 1].map(entries_after), [3, 3, 4]);
+}
+
 /// The nodes 0 and 1 run this release, and node 2 an older one.
 fn mixed(leader: NodeId) -> Nodes {
     let mut cluster = Ledger::cluster(&Setup::default(), 1).unwrap();

@@ -11,7 +11,7 @@ use super::helpers::{Nodes, T, bootstrap, leader, log_status, others, read, run_
 
 type Results = Vec<Result<Receipt, CommandError>>;
 
-/// A cluster in which a node has a session and five pending commands. Four are in flight, and the last is queued behind them.
+/// A cluster in which a node has a session and five pending commands.
 fn busy(founders: usize, pick: impl Fn(NodeId) -> NodeId) -> (Nodes, NodeId) {
     let mut setup = Setup::default();
     setup.founders = founders;

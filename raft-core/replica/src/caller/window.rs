@@ -8,6 +8,10 @@ use crate::session::{Sent, Session};
 /// The maximum number of requests in flight. While the window is full, new commands are batched into the next request.
 const MAX_IN_FLIGHT: usize = 4;
 
+/// A request that follows another one has at least one in this many pending commands. Each request may cost a sync on every member, and a
+/// burst would otherwise fill the window with single commands while the bulk of it waits.
+const MIN_SHARE_OF_PENDING: usize = 3;
+
 #[derive(Clone)]
 pub(super) struct Window {
     in_flight: Vec<InFlight>,
@@ -46,10 +50,11 @@ impl Window {
         let ordered = self.in_flight.iter().find(|it| it.sent.keeps_order);
         // Without that check, a request would overtake an earlier one that is lost.
         let must_wait = ordered.is_some_and(|it| !pipelines || !it.is_numbered);
-        if must_wait || self.in_flight.len() >= MAX_IN_FLIGHT {
+        let (follows, (pending, unsent)) = (ordered.is_some(), session.counts());
+        let is_small = follows && unsent * MIN_SHARE_OF_PENDING < pending;
+        if must_wait || is_small || self.in_flight.len() >= MAX_IN_FLIGHT {
             return None;
         }
-        let follows = ordered.is_some();
         let (bytes, sent) = session.next_request()?;
         let is_numbered = pipelines && !sent.is_empty() && (follows || sent.keeps_order);
         self.number = self.number.wrapping_add(is_numbered.into());

@@ -34,6 +34,9 @@ pub(crate) const MAX_COMMAND_DEPTH: usize = 256;
 /// The maximum nesting depth in a state.
 const MAX_STATE_DEPTH: usize = 2_048;
 
+/// The initial size of a command's buffer. Another thread frees it, which glibc does without a lock only below 128 bytes.
+const COMMAND_CAPACITY: usize = 96;
+
 /// The first byte of a [`Tree`]. No MessagePack value begins with it.
 const TREE_MARKER: u8 = 0xc1;
 
@@ -55,7 +58,7 @@ pub(crate) fn write_command<C: Serialize + DeserializeOwned>(
         WalkError::TooDeep(limit) => Refusal::TooDeep { limit },
         WalkError::Other(_) => Refusal::NotWritable,
     })?;
-    let mut bytes = Vec::with_capacity(128);
+    let mut bytes = Vec::with_capacity(COMMAND_CAPACITY);
     let read_back = |bytes: &[u8]| {
         let read: C = rmp_serde::from_slice(bytes).ok()?;
         (Walk::new(MAX_STATE_DEPTH).fold(&read).ok() == Some(fingerprint)).then_some(read)
