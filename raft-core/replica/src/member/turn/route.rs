@@ -1,5 +1,6 @@
 //! Delivers each input to the component that owns it. This is the only place that routes packets.
 
+use bytes::Bytes;
 use raft_core::{Action, Event, Message, NodeId, Report};
 use tracing::info;
 
@@ -94,19 +95,9 @@ impl Member {
             Packet::Message(message) => self.receive_message(from, message, trailer),
             // The gate has turned every valid datagram into a message.
             Packet::Datagram(_) => {}
-            Packet::Frame(parts) => match Frame::from_parts(&parts) {
-                Some(Frame::Entries(message, contents)) => {
-                    replication.receive_entries(cx, from, message, contents);
-                }
-                Some(Frame::Request(bytes, sequence)) => {
-                    replication.receive_request(cx, from, Submission::unchecked(bytes, sequence));
-                }
-                Some(Frame::Note(note)) => {
-                    route_note(cx, replication, &mut self.leadership, from, note);
-                }
-                // Later frames are still in order, and Raft repairs the loss.
-                None => cx.warn_of_drop("stream_malformed", Some(from)),
-            },
+            Packet::Frame(parts) => {
+                route_frame(cx, replication, &mut self.leadership, from, &parts)
+            }
             Packet::BulkBegan(header) => replication
                 .snapshots
                 .receiver
@@ -258,6 +249,28 @@ impl Member {
         } else {
             Event::Pause
         });
+    }
+}
+
+fn route_frame(
+    cx: &mut Context,
+    replication: &mut Replication,
+    leadership: &mut LeadershipState,
+    from: NodeId,
+    parts: &[Bytes],
+) {
+    match Frame::from_parts(parts) {
+        Some(Frame::Entries(message, contents)) => {
+            replication.receive_entries(cx, from, message, contents);
+        }
+        Some(Frame::Request(bytes, sequence)) => {
+            replication.receive_request(cx, from, Submission::unchecked(bytes, sequence));
+        }
+        Some(Frame::Note(note)) => {
+            route_note(cx, replication, leadership, from, note);
+        }
+        // Later frames are still in order, and Raft repairs the loss.
+        None => cx.warn_of_drop("stream_malformed", Some(from)),
     }
 }
 
