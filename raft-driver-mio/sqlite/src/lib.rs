@@ -3,19 +3,18 @@
 
 mod sql;
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, BufReader, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::{collections::BTreeMap, thread, time::Duration};
 
 use raft_driver_mio::raft_replica::{At, Database, WriteImage};
-use rusqlite::{Connection, Error, ErrorCode, ffi};
+use rusqlite::{Connection, Error, ErrorCode, Row, ffi};
 
-use sql::Session;
 pub use sql::{Command, Output};
+use sql::{Session, first_word, select, to_json};
 
 /// In WAL mode, `synchronous = NORMAL` does not sync a commit, but a power cut corrupts nothing.
 /// `auto_vacuum` lets deletions relieve a full disk.
@@ -24,7 +23,8 @@ const SETUP: &str = "
     PRAGMA wal_autocheckpoint = 0; PRAGMA journal_size_limit = 64000000;
     CREATE TABLE IF NOT EXISTS raft_progress(key INTEGER PRIMARY KEY, value BLOB);
     SELECT 1 FROM sqlite_dbpage LIMIT 0";
-/// SQLite's automatic checkpoints would try again after every commit while a long query runs.
+const CHECKPOINT: &str = "PRAGMA wal_checkpoint(PASSIVE)";
+/// SQLite's automatic checkpoints would run inside a commit.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The result of a command, or why SQLite has rejected it.
@@ -38,9 +38,10 @@ pub struct Sqlite {
     writer: Mutex<Session>,
     readers: Arc<Mutex<Vec<Session>>>,
     wal: File,
-    checkpointed: Instant,
-    /// The commands of the open transaction, and their seeds.
-    batch: Vec<(Command, u64)>,
+    checkpointer: thread::JoinHandle<()>,
+    /// The commands of the open transaction, and how many of them precede its latest savepoint.
+    batch: Vec<Command>,
+    saved: usize,
 }
 
 /// A connection from the pool.
@@ -48,10 +49,10 @@ pub struct Reader(Session, Arc<Mutex<Vec<Session>>>);
 
 impl Reader {
     /// Runs read-only statements on one consistent state.
-    pub fn query(self, command: &Command, seed: u64) -> io::Result<Answer> {
+    pub fn query(self, command: &Command) -> io::Result<Answer> {
         execute(&self.0.db, "BEGIN")?;
-        let answer = answer(self.0.run(command, seed, false))?;
-        roll_back(&self.0.db)?;
+        let answer = answer(self.0.run(command))?;
+        execute(&self.0.db, "COMMIT")?;
         self.1.lock().unwrap().push(self.0);
         Ok(answer)
     }
@@ -65,8 +66,8 @@ impl Sqlite {
         let complete = files.filter(|it| it.extension().is_some_and(|it| it == "sqlite"));
         let newest = complete.filter_map(|it| number(&it)).max();
         let path = dir.join(format!("{}.sqlite", newest.unwrap_or(0)));
-        let writer = Session::open(&path).map_err(failure)?;
-        writer.db.execute_batch(SETUP).map_err(failure)?;
+        let writer = Session::open(&path, true).map_err(failure)?;
+        script(&writer.db, SETUP)?;
         File::open(dir)?.sync_all()?;
         remove_others(&path)?;
         Ok(Sqlite {
@@ -74,47 +75,66 @@ impl Sqlite {
             path,
             writer: Mutex::new(writer),
             readers: Arc::default(),
-            checkpointed: Instant::now(),
+            checkpointer: thread::spawn(|| ()),
             batch: Vec::new(),
+            saved: 0,
         })
     }
 
     /// Takes a connection from the pool, or opens one.
     pub fn reader(&self) -> io::Result<Reader> {
         let idle = self.readers.lock().unwrap().pop();
-        let session = idle.map_or_else(|| Session::open(&self.path), Ok);
+        let session = idle.map_or_else(|| Session::open(&self.path, false), Ok);
         Ok(Reader(session.map_err(failure)?, Arc::clone(&self.readers)))
     }
 
     /// Opens a connection that keeps seeing the present commit.
     fn pin(&self) -> io::Result<Connection> {
         let db = Connection::open(&self.path).map_err(failure)?;
-        let pinned = db.execute_batch("BEGIN; PRAGMA schema_version");
-        pinned.map(|()| db).map_err(failure)
+        script(&db, "BEGIN; PRAGMA schema_version").map(|()| db)
     }
 
-    /// Begins the transaction if there is none. Some errors of a client end it, such as
-    /// `RAISE(ROLLBACK)`, so this repeats the commands that it had.
     fn begin(&mut self) -> io::Result<&Session> {
         let writer = self.writer.get_mut().unwrap();
         if writer.db.is_autocommit() {
-            execute(&writer.db, "BEGIN IMMEDIATE")?;
-            for (command, seed) in &self.batch {
-                writer.run(command, *seed, true).map_err(failure)?;
-            }
+            execute(&writer.db, "SAVEPOINT saved")?;
+            self.saved = 0;
         }
         Ok(writer)
     }
 
-    fn checkpoint(&mut self) -> io::Result<()> {
-        let db = &self.writer.get_mut().unwrap().db;
-        let result = db.execute_batch("PRAGMA wal_checkpoint(PASSIVE)");
-        self.checkpointed = Instant::now();
-        match result.map_err(failure) {
-            // The commits stay in the WAL.
-            Err(error) if error.kind() == ErrorKind::StorageFull => Ok(()),
-            result => result,
+    /// Undoes a failed command, by repeating those after the latest savepoint. That is cheaper than
+    /// a savepoint for each, and also works if the error has ended the transaction.
+    fn undo(&mut self) -> io::Result<()> {
+        execute(&self.begin()?.db, "ROLLBACK TO saved")?;
+        let writer = self.writer.get_mut().unwrap();
+        writer.db.flush_prepared_statement_cache();
+        for command in &self.batch[self.saved..] {
+            writer.run(command).map_err(failure)?;
         }
+        self.saved = self.batch.len();
+        execute(&writer.db, "SAVEPOINT saved")
+    }
+
+    /// Moves the WAL into the file. A thread does most of that, so that commits need not wait. But
+    /// the WAL starts over only if the writer has moved the rest.
+    fn checkpoint(&mut self) -> io::Result<()> {
+        if !self.checkpointer.is_finished() {
+            return Ok(());
+        }
+        match script(&self.writer.get_mut().unwrap().db, CHECKPOINT) {
+            Err(error) if error.kind() != ErrorKind::StorageFull => return Err(error),
+            // On a full disk, the commits stay in the WAL.
+            _ => {}
+        }
+        let db = self.pin()?;
+        execute(&db, "COMMIT")?;
+        self.checkpointer = thread::spawn(move || {
+            thread::sleep(CHECKPOINT_INTERVAL);
+            // The writer repeats what fails here.
+            let _ = script(&db, CHECKPOINT);
+        });
+        Ok(())
     }
 }
 
@@ -122,65 +142,52 @@ impl Database for Sqlite {
     type Command = Command;
     type Answer = Answer;
 
-    fn apply(&mut self, command: Command, at: &At) -> io::Result<Answer> {
-        let writer = self.begin()?;
-        execute(&writer.db, "SAVEPOINT command")?;
-        let answer = answer(writer.run(&command, at.seed, true))?;
-        if answer.is_ok() {
-            execute(&writer.db, "RELEASE command")?;
-            self.batch.push((command, at.seed));
-        } else {
-            if !writer.db.is_autocommit() {
-                execute(&writer.db, "ROLLBACK TO command")?;
-                execute(&writer.db, "RELEASE command")?;
-            }
-            writer.db.flush_prepared_statement_cache();
+    fn apply(&mut self, command: Command, _: &At) -> io::Result<Answer> {
+        let answer = answer(self.begin()?.run(&command))?;
+        match answer {
+            Ok(_) => self.batch.push(command),
+            Err(_) => self.undo()?,
         }
         Ok(answer)
     }
 
     fn commit(&mut self, progress: &BTreeMap<u64, Option<Vec<u8>>>) -> io::Result<()> {
         let db = &self.begin()?.db;
-        let mut records = progress.iter().map(|(key, it)| (*key, it.as_ref()));
-        records.try_for_each(|it| store(db, it)).map_err(failure)?;
+        for (key, record) in progress {
+            store(db, *key as i64, record.as_ref()).map_err(failure)?;
+        }
         execute(db, "COMMIT")?;
         self.batch.clear();
-        if self.checkpointed.elapsed() >= CHECKPOINT_INTERVAL {
-            self.checkpoint()?;
-        }
-        Ok(())
+        // The batch is committed, so the member must not retry it as it would for a full disk.
+        self.checkpoint().map_err(io::Error::other)
     }
 
     fn rollback(&mut self) -> io::Result<()> {
         self.batch.clear();
-        let db = &self.writer.get_mut().unwrap().db;
+        let db = &self.begin()?.db;
         db.flush_prepared_statement_cache();
-        roll_back(db)
+        execute(db, "ROLLBACK")
     }
 
     fn sync(&mut self) -> io::Result<()> {
         // A failed sync must stop the member, so it must not look like a full disk.
-        self.wal.sync_data().map_err(io::Error::other)?;
-        self.checkpoint()
+        self.wal.sync_data().map_err(io::Error::other)
     }
 
     fn progress(&self) -> io::Result<Progress> {
-        let db = self.pin()?;
-        let mut select = db.prepare("SELECT * FROM raft_progress").map_err(failure)?;
-        let records = select.query_map([], |it| Ok((it.get::<_, i64>(0)? as u64, it.get(1)?)));
-        records.and_then(Iterator::collect).map_err(failure)
+        let record = |row: &Row| Ok((row.get::<_, i64>(0)? as u64, row.get(1)?));
+        let records = select(&self.pin()?, "SELECT * FROM raft_progress", record);
+        records.map(Progress::from_iter).map_err(failure)
     }
 
     /// Writes the pages of the file, which is faster than rows, and preserves rowids.
     fn export(&self) -> io::Result<WriteImage> {
         let db = self.pin()?;
         Ok(Box::new(move |to| {
-            let mut select = db
-                .prepare("SELECT data FROM sqlite_dbpage")
-                .map_err(failure)?;
-            let mut pages = select
-                .query_map([], |it| it.get::<_, Vec<u8>>(0))
-                .map_err(failure)?;
+            let statement = db.prepare("SELECT data FROM sqlite_dbpage");
+            let mut statement = statement.map_err(failure)?;
+            let pages = statement.query_map([], |it| it.get::<_, Vec<u8>>(0));
+            let mut pages = pages.map_err(failure)?;
             pages.try_for_each(|page| to.write_all(&page.map_err(failure)?))
         }))
     }
@@ -188,75 +195,53 @@ impl Database for Sqlite {
     fn import(&mut self, export: &mut dyn Read, progress: &Progress) -> io::Result<()> {
         let next = number(&self.path).unwrap_or(0) + 1;
         let new = self.path.with_file_name(format!("{next}.import"));
-        match write_import(&new, export, progress) {
-            Ok(sqlite) => *self = sqlite,
-            Err(error) => return remove_others(&self.path).and(Err(error)),
-        }
-        Ok(())
+        let imported = write_import(&new, export, progress).map(|it| *self = it);
+        imported.or_else(|error| remove_others(&self.path).and(Err(error)))
     }
 
     fn fingerprint(&self) -> io::Result<Option<u64>> {
         hash_rows(&self.pin()?).map(Some).map_err(failure)
     }
 
-    fn size_hint(&self) -> Option<u64> {
-        self.path.metadata().ok().map(|it| it.len())
-    }
-
     fn shrinks(command: &Command) -> bool {
-        let mut words = command
-            .statements
-            .iter()
-            .map(|it| sql::first_word(&it.0, true));
+        let mut words = command.sql.iter().map(|it| first_word(&it.0, true));
         words.all(|it| matches!(it, Ok("delete" | "drop")))
     }
 }
 
 /// The file gets its final name only when it is complete and durable.
 fn write_import(path: &Path, export: &mut dyn Read, progress: &Progress) -> io::Result<Sqlite> {
-    let mut file = File::create(path)?;
-    io::copy(
-        &mut io::BufReader::with_capacity(1 << 16, export),
-        &mut file,
-    )?;
+    let mut export = BufReader::with_capacity(1 << 16, export);
+    io::copy(&mut export, &mut File::create(path)?)?;
     let db = Connection::open(path).map_err(failure)?;
-    execute(&db, "BEGIN")?;
-    execute(&db, "DELETE FROM raft_progress")?;
-    let mut records = progress.iter().map(|(key, it)| (*key, Some(it)));
-    records.try_for_each(|it| store(&db, it)).map_err(failure)?;
+    script(&db, "BEGIN; DELETE FROM raft_progress")?;
+    for (key, record) in progress {
+        store(&db, *key as i64, Some(record)).map_err(failure)?;
+    }
     // Unlike closing, this reports a failure to move the WAL into the file.
-    let emptied = db.execute_batch("COMMIT; PRAGMA wal_checkpoint(TRUNCATE)");
-    emptied.map_err(failure)?;
+    script(&db, "COMMIT; PRAGMA wal_checkpoint(TRUNCATE)")?;
     drop(db);
-    file.sync_all()?;
-    drop(file);
+    File::open(path)?.sync_all()?;
     fs::rename(path, path.with_extension("sqlite"))?;
     Sqlite::open(&path.with_file_name(""))
 }
 
-fn store(db: &Connection, (key, value): (u64, Option<&Vec<u8>>)) -> rusqlite::Result<()> {
-    let (replace, delete) = (
-        "REPLACE INTO raft_progress VALUES(?, ?)",
-        "DELETE FROM raft_progress WHERE key = ?",
-    );
-    match value {
-        Some(value) => db.prepare_cached(replace)?.execute((key as i64, value))?,
-        None => db.prepare_cached(delete)?.execute([key as i64])?,
+fn store(db: &Connection, key: i64, record: Option<&Vec<u8>>) -> rusqlite::Result<usize> {
+    let sql = match record {
+        Some(_) => "INSERT INTO raft_progress VALUES(?1, ?2) ON CONFLICT DO UPDATE SET value = ?2",
+        None => "DELETE FROM raft_progress WHERE key = ?1 AND ?2 IS NULL",
     };
-    Ok(())
+    db.prepare_cached(sql)?.execute((key, record))
 }
 
 fn hash_rows(db: &Connection) -> rusqlite::Result<u64> {
     let mut hasher = DefaultHasher::new();
-    let sql = "SELECT type, name, sql FROM sqlite_schema WHERE name != 'raft_progress'";
-    for object in db.prepare(sql)?.query_map([], |row| row.try_into())? {
-        let (kind, name, sql): (String, String, Option<String>) = object?;
-        sql.hash(&mut hasher);
-        if kind == "table" {
-            let select = format!("SELECT * FROM \"{}\"", name.replace('"', "\"\""));
-            for row in db.prepare(&select)?.query_map([], sql::to_json)? {
-                row?.hash(&mut hasher);
-            }
+    select(db, "SELECT sql FROM sqlite_schema", to_json)?.hash(&mut hasher);
+    let tables = r#"SELECT format('SELECT * FROM "%w"', name) FROM sqlite_schema
+        WHERE type = 'table' AND name != 'raft_progress'"#;
+    for sql in select(db, tables, |row| row.get::<_, String>(0))? {
+        for row in db.prepare(&sql)?.query_map([], to_json)? {
+            row?.hash(&mut hasher);
         }
     }
     Ok(hasher.finish())
@@ -282,12 +267,8 @@ fn execute(db: &Connection, sql: &str) -> io::Result<()> {
     changes.map(drop).map_err(failure)
 }
 
-fn roll_back(db: &Connection) -> io::Result<()> {
-    if db.is_autocommit() {
-        Ok(())
-    } else {
-        execute(db, "ROLLBACK")
-    }
+fn script(db: &Connection, sql: &str) -> io::Result<()> {
+    db.execute_batch(sql).map_err(failure)
 }
 
 /// Separates the errors that every member gets from the failures of this host.

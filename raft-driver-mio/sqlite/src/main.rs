@@ -1,53 +1,47 @@
 //! A replicated SQLite behind HTTP. `raft-sqlite` starts three nodes, and `raft-sqlite ID` one.
 //! Node ID uses the TCP and UDP port 7500 + ID, and the directory `sqlite-ID`.
 
-use std::hash::{BuildHasher, RandomState};
-use std::net::SocketAddr;
-use std::{env, error::Error, path::PathBuf, sync::Arc, time::Duration};
+use std::{env, error::Error, io, net::SocketAddr, path::PathBuf, time::Duration};
 
 use axum::{Json, Router, extract::State, http::StatusCode, routing::get, routing::post};
 use raft_driver_mio::{Replicated, Settings, raft_core::NodeId, raft_replica::OnDisk, replicate};
-use raft_sqlite::{Answer, Command, Output, Sqlite};
-use serde_json::Value;
+use raft_sqlite::{Answer, Command, Sqlite};
+use serde_json::{Value, json};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::{net::TcpListener, sync::Semaphore, time::timeout};
 
-/// How long a request waits for a majority.
+/// How long a write waits for a majority.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The number of queries that run at once, and so the size of the pool.
-const READERS: usize = 8;
+/// Limits the queries that run at once, and so the size of the pool.
+static READERS: Semaphore = Semaphore::const_new(8);
 
-type Node = State<(Replicated<OnDisk<Sqlite>>, Arc<Semaphore>)>;
+type Node = State<Replicated<OnDisk<Sqlite>>>;
 type Statements = Json<Vec<(String, Vec<Value>)>>;
-type Failure = (StatusCode, String);
+type Response = Result<Json<Value>, (StatusCode, String)>;
 
-fn unavailable(error: impl ToString) -> Failure {
+fn unavailable(error: impl ToString) -> (StatusCode, String) {
     (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
 }
 
-fn respond(answer: Answer) -> Result<Json<Output>, Failure> {
-    answer.map(Json).map_err(|it| (StatusCode::BAD_REQUEST, it))
+fn respond(answer: Answer) -> Response {
+    let (changes, rows) = answer.map_err(|it| (StatusCode::BAD_REQUEST, it))?;
+    Ok(Json(json!({ "changes": changes, "rows": rows })))
 }
 
-async fn execute(State((db, _)): Node, Json(sql): Statements) -> Result<Json<Output>, Failure> {
+async fn execute(State(db): Node, Json(sql): Statements) -> Response {
     let mut proposal = db.proposal(Command::new(sql)).in_any_order();
     let result = timeout(TIMEOUT, &mut proposal).await;
-    respond(
-        result
-            .unwrap_or_else(|_| proposal.abandon())
-            .map_err(unavailable)?,
-    )
+    let answer = result.unwrap_or_else(|_| proposal.abandon());
+    respond(answer.map_err(unavailable)?)
 }
 
-async fn query(State((db, pool)): Node, Json(sql): Statements) -> Result<Json<Output>, Failure> {
-    let permit = pool.acquire_owned().await;
-    // This waits until the local database has every acknowledged write.
-    let reader = timeout(TIMEOUT, db.reading(|db| db.reader())).await;
-    let reader = reader.map_err(|_| unavailable("this node cannot catch up: see /status"))?;
-    let reader = reader.map_err(unavailable)?.map_err(unavailable)?;
+async fn query(State(db): Node, Json(sql): Statements) -> Response {
+    let permit = READERS.acquire().await;
     let answer = spawn_blocking(move || {
         let _permit = permit;
-        reader.query(&Command::new(sql), RandomState::new().hash_one(0))
+        // This waits until the local database has every acknowledged write.
+        let reader = db.read(|db| db.reader()).map_err(io::Error::other)?;
+        reader?.query(&Command::new(sql))
     });
     respond(answer.await.map_err(unavailable)?.map_err(unavailable)?)
 }
@@ -60,30 +54,24 @@ async fn serve(id: u16) -> Result<(), Box<dyn Error + Send + Sync>> {
     let listener = TcpListener::bind(address(id)).await?;
     let dir = PathBuf::from(format!("sqlite-{id}"));
     let mut settings = Settings::new("sqlite", NodeId(id.into()), address(id), dir.join("raft"));
-    settings.peers = [1, 2, 3]
-        .map(|id| (NodeId(id.into()), address(id).into()))
-        .into();
+    let peer = |id: u16| (NodeId(id.into()), address(id).into());
+    settings.peers = (1..=3).map(peer).collect();
     settings.auto = true;
     let db = replicate(settings, OnDisk::new(Sqlite::open(&dir.join("db"))?))?;
-    let node = db.node().clone();
+    let stopped = db.stopped();
     let routes = Router::new()
         .route("/execute", post(execute))
         .route("/query", post(query))
-        .route(
-            "/status",
-            get(async |State((db, _)): Node| Json(db.latest())),
-        )
-        .with_state((db, Arc::new(Semaphore::new(READERS))));
+        .route("/status", get(async |db: Node| Json(db.latest())))
+        .with_state(db);
     println!("node {id} listens on http://{}", address(id));
     tokio::spawn(axum::serve(listener, routes).into_future());
-    Ok(spawn_blocking(move || node.join()).await??)
+    Ok(stopped.await?)
 }
 
 #[tokio::main]
 async fn main() {
-    tracing_subscriber::fmt()
-        .with_writer(std::io::stderr)
-        .init();
+    tracing_subscriber::fmt().init();
     let argument = env::args().nth(1);
     let ids = (1..=3).filter(|id: &u16| argument.as_ref().is_none_or(|it| *it == id.to_string()));
     let mut nodes: JoinSet<_> = ids.map(serve).collect();

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 const SCHEMA: [&str; 5] = [
     "CREATE TABLE IF NOT EXISTS t(k INTEGER PRIMARY KEY, v)",
     "CREATE TABLE IF NOT EXISTS strict(k UNIQUE ON CONFLICT ROLLBACK, parent REFERENCES t)",
-    "CREATE TABLE IF NOT EXISTS log(id DEFAULT (random()), at DEFAULT CURRENT_TIMESTAMP, v)",
+    "CREATE TABLE IF NOT EXISTS log(v)",
     "CREATE TRIGGER IF NOT EXISTS audit AFTER INSERT ON t BEGIN INSERT INTO log(v) VALUES(new.v); END",
     "CREATE TRIGGER IF NOT EXISTS veto AFTER INSERT ON t WHEN new.v = 13 BEGIN SELECT RAISE(ROLLBACK, 'unlucky'); END",
 ];
@@ -23,11 +23,10 @@ const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 F
 
 fn command(statements: &[&str]) -> Command {
     Command {
-        statements: statements
+        sql: statements
             .iter()
             .map(|it| (it.to_string(), vec![]))
             .collect(),
-        unix_time: 1_000_000_000,
         max_steps: 20_000,
     }
 }
@@ -51,13 +50,13 @@ impl Db {
         db
     }
 
-    fn run(&mut self, command: Command, seed: u64) -> Answer {
+    fn run(&mut self, command: Command) -> Answer {
         let (index, term, time) = (LogIndex(1), Term(1), Duration::ZERO);
         let at = At {
             index,
             term,
             time,
-            seed,
+            seed: 0,
             version: 1,
         };
         self.0
@@ -66,7 +65,7 @@ impl Db {
     }
 
     fn apply(&mut self, statements: &[&str]) -> Answer {
-        self.run(command(statements), 7)
+        self.run(command(statements))
     }
 
     fn commit(&mut self) {
@@ -74,8 +73,8 @@ impl Db {
     }
 
     fn query(&self, sql: &str) -> Result<Value, String> {
-        let answer = self.0.reader().unwrap().query(&command(&[sql]), 7);
-        answer.unwrap().map(|it| it.rows.into())
+        let answer = self.0.reader().unwrap().query(&command(&[sql]));
+        answer.unwrap().map(|it| it.1.into())
     }
 }
 
@@ -85,7 +84,7 @@ fn assert_refused(reason: &str, commands: &[&[&str]]) {
     let (mut db, mut untouched) = (Db::new(), Db::new());
     for statements in commands {
         let before = db.query("SELECT * FROM t");
-        db.apply(&["INSERT INTO t(v) VALUES(random())"]).unwrap();
+        db.apply(&["INSERT INTO t(v) VALUES(0)"]).unwrap();
         let error = db.apply(statements).expect_err(statements[0]);
         assert!(error.contains(reason), "{statements:?}: {error}");
         assert_eq!(
@@ -94,9 +93,7 @@ fn assert_refused(reason: &str, commands: &[&[&str]]) {
             "{statements:?} has committed"
         );
         db.commit();
-        untouched
-            .apply(&["INSERT INTO t(v) VALUES(random())"])
-            .unwrap();
+        untouched.apply(&["INSERT INTO t(v) VALUES(0)"]).unwrap();
         untouched.commit();
         assert_eq!(
             db.0.fingerprint().unwrap(),
@@ -131,7 +128,7 @@ fn a_client_cannot_end_the_transaction() {
         "; COMMIT",
         "",
     ];
-    assert_refused_everywhere("must begin with", &statements);
+    assert_refused_everywhere("must begin", &statements);
     assert_refused_everywhere("Multiple statements", &["SELECT 1; COMMIT"]);
     assert_refused("unlucky", &[&["INSERT INTO t(v) VALUES(1), (13)"]]);
     assert_refused(
@@ -187,52 +184,63 @@ fn a_client_cannot_reach_other_files() {
         format!("ATTACH '{file}' AS other"),
         format!("VACUUM INTO '{file}'"),
     );
-    assert_refused_everywhere("must begin with", &[&attach, &vacuum]);
+    assert_refused_everywhere("must begin", &[&attach, &vacuum]);
     assert_refused_everywhere("Multiple statements", &[&format!("SELECT 1; {attach}")]);
     assert_refused_everywhere(
-        "load_extension()",
+        "`load_extension`",
         &[&format!("SELECT load_extension('{file}')")],
     );
-    assert_refused_everywhere("fts3_tokenizer()", &["SELECT fts3_tokenizer('simple')"]);
+    assert_refused_everywhere("`fts3_`", &["SELECT fts3_tokenizer('simple')"]);
     assert_refused_everywhere("not authorized", &["CREATE VIRTUAL TABLE v USING fts5(a)"]);
     assert_eq!(other.0.path().read_dir().unwrap().count(), 0);
 }
 
 #[test]
+fn a_write_cannot_call_a_non_deterministic_function() {
+    for call in [
+        "random()",
+        "randomblob(4)",
+        "changes()",
+        "total_changes()",
+        "last_insert_rowid()",
+        "CURRENT_TIMESTAMP",
+        "CURRENT_DATE",
+        "CURRENT_TIME",
+        "date()",
+        "time('now')",
+        "datetime('2020-01-01', 'localtime')",
+        "julianday('n' || 'ow')",
+        "unixepoch('subsec')",
+        "strftime('%s')",
+        "timediff('2020-01-01', 'now')",
+    ] {
+        let select = format!("SELECT {call}");
+        let default = format!("CREATE TABLE d(a DEFAULT ({call}))");
+        let commands = [&[&*select][..], &[&default, "INSERT INTO d DEFAULT VALUES"]];
+        assert_refused("not deterministic", &commands);
+        Db::new().query(&select).expect("a query runs on one node");
+    }
+}
+
+#[test]
 fn the_state_of_a_connection_or_a_file_is_out_of_reach() {
     assert_refused_everywhere(
-        "not deterministic",
-        &[
-            "SELECT changes()",
-            "SELECT total_changes()",
-            "SELECT last_insert_rowid()",
-            "SELECT randomblob(4)",
-        ],
-    );
-    assert_refused(
-        "not deterministic",
-        &[&[
-            "CREATE TABLE d(a DEFAULT (randomblob(4)))",
-            "INSERT INTO d DEFAULT VALUES",
-        ]],
-    );
-    assert_refused_everywhere(
-        "is not allowed",
+        "`pragma`",
         &[
             "PRAGMA foreign_keys = OFF",
             "SELECT 1; PRAGMA foreign_keys = OFF",
             "SELECT * FROM pragma_database_list",
-            "SELECT count(*) FROM dbstat",
         ],
     );
     assert_refused(
-        "`sqlite_`",
+        "is not allowed",
         &[
             &["SELECT sqlite_version()"],
             &["SELECT rootpage FROM sqlite_schema"],
+            &["SELECT count(*) FROM dbstat"],
         ],
     );
-    assert_refused_everywhere("must begin with", &["EXPLAIN SELECT * FROM t", "ANALYZE"]);
+    assert_refused_everywhere("must begin", &["EXPLAIN SELECT * FROM t", "ANALYZE"]);
     assert_refused_everywhere(
         "not authorized",
         &[
@@ -241,39 +249,6 @@ fn the_state_of_a_connection_or_a_file_is_out_of_reach() {
             "CREATE TEMP VIEW x AS SELECT 1",
             "CREATE TEMP TRIGGER x AFTER INSERT ON t BEGIN SELECT 1; END",
             "CREATE TRIGGER temp.x AFTER INSERT ON main.t BEGIN SELECT 1; END",
-        ],
-    );
-}
-
-#[test]
-fn the_clock_and_the_time_zone_are_out_of_reach() {
-    assert_refused_everywhere(
-        "CURRENT_TIMESTAMP",
-        &[
-            "SELECT date()",
-            "SELECT time('NOW')",
-            "SELECT datetime('n' || 'ow' || char(0) || 'x')",
-            "SELECT julianday(CAST('now' AS BLOB))",
-            "SELECT unixepoch('subsec')",
-            "SELECT strftime('%s')",
-            "SELECT strftime('%s', 'subsecond')",
-            "SELECT timediff('2020-01-01', 'now')",
-            "SELECT datetime('2020-01-01', 'localtime')",
-            "SELECT datetime('2020-01-01', '+1 day', 'utc')",
-        ],
-    );
-    assert_refused(
-        "CURRENT_TIMESTAMP",
-        &[&[
-            "CREATE TABLE d(a DEFAULT (date('now')))",
-            "INSERT INTO d DEFAULT VALUES",
-        ]],
-    );
-    assert_refused(
-        "non-deterministic",
-        &[
-            &["CREATE INDEX i ON t(v || CURRENT_TIME)"],
-            &["CREATE INDEX i ON t(v + random())"],
         ],
     );
 }
@@ -306,7 +281,7 @@ fn statements_have_limits() {
     assert_refused_everywhere("interrupted", &[&count]);
     assert_refused("interrupted", &[&[&insert]]);
     assert_refused_everywhere("64 KiB", &[&format!("SELECT '{}'", "x".repeat(70_000))]);
-    assert_refused_everywhere("too big", &["SELECT length(zeroblob(20000000))"]);
+    assert_refused_everywhere("too big", &["SELECT length(zeroblob(2e9))"]);
     assert_refused_everywhere("1 MiB", &["SELECT hex(zeroblob(600000))"]);
 }
 
@@ -327,28 +302,29 @@ fn a_restart_changes_no_result() {
 }
 
 #[test]
-fn random_numbers_and_the_time_come_from_the_command() {
+fn several_failures_in_a_batch_keep_its_other_commands() {
     let mut db = Db::new();
-    let mut random = |seed| {
-        db.run(command(&["SELECT random(), random()"]), seed)
-            .unwrap()
-            .rows
-    };
-    assert_eq!(random(1), random(1));
-    assert_ne!(random(1), random(2));
-    assert_ne!(random(1)[0][0], random(1)[0][1]);
-    let sql = "INSERT INTO log DEFAULT VALUES RETURNING at, CURRENT_TIME, date(CURRENT_DATE, '+1 day'), unixepoch(at, 'subsec')";
-    let output = db.apply(&[sql]).unwrap();
-    assert_eq!(
-        output.rows,
-        [json!([
-            "2001-09-09 01:46:40",
-            "01:46:40",
-            "2001-09-10",
-            1e9
-        ])]
-    );
-    assert_eq!(output.changes, 1);
+    for (k, v) in [
+        (1, 0),
+        (1, 0),
+        (2, 0),
+        (2, 0),
+        (2, 0),
+        (3, 0),
+        (4, 13),
+        (5, 0),
+        (5, 0),
+    ] {
+        let _ = db.apply(&[
+            "INSERT INTO log VALUES(1)",
+            &format!("INSERT INTO t VALUES({k}, {v})"),
+        ]);
+    }
+    let output = db.apply(&["DELETE FROM t WHERE k = 2 RETURNING k"]);
+    assert_eq!(output, Ok((1, vec![json!([2])])));
+    db.commit();
+    assert_eq!(db.query("SELECT k FROM t"), Ok(json!([[1], [3], [5]])));
+    assert_eq!(db.query("SELECT sum(v) FROM log"), Ok(json!([[4]])));
 }
 
 #[test]
@@ -356,7 +332,7 @@ fn ordinary_sql_works() {
     let mut db = Db::new();
     db.apply(&[
         "INSERT INTO t VALUES(1, '2020-01-01')",
-        "CREATE INDEX by_day ON t(date(v))",
+        "CREATE INDEX by_day ON t(lower(v))",
         "ALTER TABLE t ADD COLUMN w NOT NULL DEFAULT 1 CHECK (w > 0)",
         "ALTER TABLE log RENAME TO history",
         "CREATE VIEW numbers AS SELECT value FROM json_each('[1, 2]')",
@@ -369,10 +345,10 @@ fn ordinary_sql_works() {
         .unwrap()
         .clone();
     values
-        .statements
+        .sql
         .push(("SELECT ?, ?, ?, ?, ?, ?, x'01ff'".into(), parameters));
     assert_eq!(
-        db.run(values, 0).unwrap().rows,
+        db.run(values).unwrap().1,
         [json!([null, 1, -5, 0.5, "pragma", "[1]", [1, 255]])]
     );
     assert_eq!(db.query("SELECT * FROM t"), Ok(json!([])));
@@ -411,8 +387,8 @@ fn a_query_and_an_export_outlive_an_import() {
     db.0.import(&mut &export[..], &BTreeMap::new()).unwrap();
     assert_eq!(db.1.0.path().read_dir().unwrap().count(), 3);
     assert_eq!(db.query("SELECT k FROM t"), Ok(json!([])));
-    let answer = reader.query(&command(&["SELECT k FROM t"]), 0).unwrap();
-    assert_eq!(answer.unwrap().rows, [json!([1])]);
+    let answer = reader.query(&command(&["SELECT k FROM t"])).unwrap();
+    assert_eq!(answer.unwrap().1, [json!([1])]);
     export.clear();
     pinned(&mut export).unwrap();
     db.0.import(&mut &export[..], &BTreeMap::new()).unwrap();
@@ -432,7 +408,7 @@ fn a_backup_bootstraps_a_new_cluster() {
     };
     let insert = |db: &Replicated<OnDisk<Sqlite>>| {
         let insert = [SCHEMA[0], "INSERT INTO t(v) VALUES(0) RETURNING k"];
-        db.propose(command(&insert)).unwrap().unwrap().rows
+        db.propose(command(&insert)).unwrap().unwrap().1
     };
     let old = replicate(settings("old"), open("old")).unwrap();
     assert_eq!(insert(&old), [json!([1])]);
@@ -450,7 +426,7 @@ fn it_keeps_the_rules_of_a_database() {
         let sql = match random.below(8) {
             0 => format!("INSERT INTO strict VALUES({v}, {k})"),
             1 => format!("DELETE FROM t WHERE k = {k} RETURNING v"),
-            2 => format!("DELETE FROM log WHERE random() % 4 = 0 OR v = {v}"),
+            2 => format!("DELETE FROM log WHERE rowid % 4 = 0 OR v = {v}"),
             3 => "DROP TABLE strict".into(),
             _ => format!("INSERT INTO t VALUES({k}, {v}) ON CONFLICT DO UPDATE SET v = v + 1"),
         };
