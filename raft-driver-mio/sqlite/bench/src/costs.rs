@@ -1,0 +1,98 @@
+//! What a large database costs, with a process for each node.
+
+use std::fs::{self, File};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::cluster::{Cluster, NODES, size, until};
+use crate::median;
+
+const RESTARTS: usize = 7;
+
+pub fn measure(sizes: impl Iterator<Item = usize>) {
+    let mut cluster = Cluster::new(
+        std::env::current_exe()
+            .unwrap()
+            .with_file_name("raft-sqlite"),
+    );
+    NODES.into_iter().for_each(|id| cluster.start(id));
+    for megabytes in sizes {
+        cluster.client.fill(megabytes);
+        println!("{megabytes} MB:");
+        disk_usage(&cluster, "after loading");
+        restart(&mut cluster);
+        heal(&mut cluster);
+        let has_export = |id| size(&cluster.path(id, "raft/snapshots")) > 100_000;
+        until(|| (!NODES.into_iter().any(has_export)).then_some(()));
+        disk_usage(&cluster, "after healing");
+    }
+}
+
+fn disk_usage(cluster: &Cluster, when: &str) {
+    cluster.client.healthy_leader();
+    let ratio = |id| {
+        let database = size(&cluster.file(id, "db", "sqlite").unwrap());
+        size(&cluster.path(id, "")) as f64 / database as f64
+    };
+    println!(
+        "  all files over the database, {when}: {:.2?}",
+        NODES.map(ratio)
+    );
+}
+
+/// From the start of a killed follower to its first linearizable read.
+fn restart(cluster: &mut Cluster) {
+    let client = cluster.client;
+    let mut restart = || {
+        let follower = client.healthy_leader() % 3 + 1;
+        cluster.kill(follower);
+        let began = Instant::now();
+        cluster.start(follower);
+        client.sql(follower, "/query", "SELECT max(id) FROM ballast");
+        began.elapsed().as_secs_f64()
+    };
+    let times: Vec<_> = (0..RESTARTS).map(|_| restart()).collect();
+    println!(
+        "  restart to first read: {:.3} s of {times:.3?}",
+        median(times.clone())
+    );
+}
+
+/// Wipes a follower, while one client writes to the leader.
+fn heal(cluster: &mut Cluster) {
+    let (client, leader) = (cluster.client, cluster.client.healthy_leader());
+    let (follower, is_healed) = (leader % 3 + 1, AtomicBool::new(false));
+    client.sql(leader, "/execute", "CREATE TABLE IF NOT EXISTS writes(a)");
+    cluster.kill(follower);
+    fs::remove_dir_all(cluster.path(follower, "")).unwrap();
+
+    let (began, copy) = (Instant::now(), cluster.path(leader, "copy"));
+    fs::copy(cluster.file(leader, "db", "sqlite").unwrap(), &copy).unwrap();
+    File::open(&copy).unwrap().sync_all().unwrap();
+    println!("  copy and sync of the file: {:.1?}", began.elapsed());
+    fs::remove_file(copy).unwrap();
+
+    let began = Instant::now();
+    cluster.start(follower);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            client.sql(follower, "/query", "SELECT max(id) FROM ballast");
+            println!("  wiped node to first read: {:.1?}", began.elapsed());
+            is_healed.store(true, Relaxed);
+        });
+        let is_exporting = || cluster.file(leader, "raft/snapshots", "tmp").is_some();
+        let (mut in_export, mut overall) = (Duration::ZERO, Duration::ZERO);
+        while !is_healed.load(Relaxed) {
+            let (was_exporting, sent) = (is_exporting(), Instant::now());
+            client.sql(leader, "/execute", "INSERT INTO writes VALUES(1)");
+            let took = sent.elapsed();
+            overall = overall.max(took);
+            if was_exporting || is_exporting() {
+                in_export = in_export.max(took);
+            }
+            thread::sleep(Duration::from_millis(5));
+        }
+        println!("  slowest write: {in_export:.0?} during the export, {overall:.0?} in all");
+    });
+}

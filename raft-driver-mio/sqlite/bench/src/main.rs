@@ -1,0 +1,33 @@
+//! The measurements of raft-core/docs/performance.md. Build with `cargo build --release`, and run:
+//!
+//! - `raft-sqlite-bench inserts [ROUNDS]` compares the rates of all systems.
+//! - `raft-sqlite-bench query` measures writes beside a long query.
+//! - `raft-sqlite-bench costs MB...` measures disk usage, restarts and healing at each size.
+
+#[allow(dead_code, reason = "the tests use the rest")]
+#[path = "../../tests/cluster.rs"]
+mod cluster;
+mod costs;
+mod rates;
+mod systems;
+
+fn main() {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    let number = |text: &&str| text.parse().expect("a number");
+    match &arguments[..] {
+        ["inserts", rounds @ ..] => rates::compare(rounds.first().map_or(3, number)),
+        ["query"] => rates::beside_a_query(),
+        ["costs", sizes @ ..] => costs::measure(sizes.iter().map(number)),
+        ["system", name, dir] => rates::measure(name, dir.as_ref()),
+        _ => {
+            eprintln!("usage: raft-sqlite-bench inserts [ROUNDS] | query | costs MB...");
+            std::process::exit(2);
+        }
+    }
+}
+
+fn median(mut values: Vec<f64>) -> f64 {
+    values.sort_by(f64::total_cmp);
+    values[values.len() / 2]
+}

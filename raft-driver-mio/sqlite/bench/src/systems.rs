@@ -1,0 +1,147 @@
+//! The compared systems. A replicated one has three nodes in this process, and is called on its
+//! leader without HTTP.
+
+use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::path::Path;
+use std::sync::mpsc;
+use std::time::Duration;
+
+use hiqlite::{LogSync, NodeConfig};
+use raft_driver_mio::{Replicated, Settings, raft_core::NodeId, raft_replica::OnDisk, replicate};
+use raft_sqlite::{Command, Sqlite};
+use tokio::sync::oneshot;
+
+const CREATE: &str = "CREATE TABLE t(id INTEGER PRIMARY KEY, body TEXT)";
+const INSERT: &str = "INSERT INTO t VALUES($1, $2)";
+
+pub const NAMES: [&str; 4] = [
+    "example",
+    "hiqlite-immediate",
+    "hiqlite-default",
+    "unreplicated",
+];
+
+#[derive(Clone)]
+pub enum System {
+    Example(Replicated<OnDisk<Sqlite>>),
+    Hiqlite(hiqlite::Client),
+    Unreplicated(mpsc::Sender<(i64, String, oneshot::Sender<usize>)>),
+}
+
+impl System {
+    /// The nodes run until the process exits.
+    pub async fn start(name: &str, dir: &Path) -> System {
+        match name {
+            "example" => System::Example(example(dir).await),
+            "hiqlite-immediate" => hiqlite(dir, || LogSync::Immediate).await,
+            "hiqlite-default" => hiqlite(dir, || NodeConfig::default().wal_sync).await,
+            _ => unreplicated(dir),
+        }
+    }
+
+    pub async fn insert(&self, id: i64, body: String) {
+        let changes = match self {
+            System::Example(db) => {
+                let command = Command::new(vec![(INSERT.into(), vec![id.into(), body.into()])]);
+                let answer = db.proposal(command).in_any_order().await;
+                answer.unwrap().unwrap().0 as usize
+            }
+            System::Hiqlite(db) => db
+                .execute(INSERT, vec![id.into(), body.into()])
+                .await
+                .unwrap(),
+            System::Unreplicated(writer) => {
+                let (reply, changes) = oneshot::channel();
+                writer.send((id, body, reply)).unwrap();
+                changes.await.unwrap()
+            }
+        };
+        assert_eq!(changes, 1);
+    }
+}
+
+pub async fn example(dir: &Path) -> Replicated<OnDisk<Sqlite>> {
+    let sockets = [1, 2, 3].map(|id| (NodeId(id), UdpSocket::bind("127.0.0.1:0").unwrap()));
+    let nodes: [(_, SocketAddr); 3] = sockets
+        .each_ref()
+        .map(|(id, it)| (*id, it.local_addr().unwrap()));
+    drop(sockets);
+    let all = Vec::leak(Vec::from(nodes.map(|(id, address)| {
+        let dir = dir.join(id.0.to_string());
+        let mut settings = Settings::new("sqlite", id, address, dir.join("raft"));
+        settings.peers = nodes.map(|(id, address)| (id, address.into())).into();
+        settings.auto = true;
+        replicate(
+            settings,
+            OnDisk::new(Sqlite::open(&dir.join("db")).unwrap()),
+        )
+        .unwrap()
+    })));
+    let create = Command::new(vec![(CREATE.into(), vec![])]);
+    all[0].proposal(create).await.unwrap().unwrap();
+    all[all[0].status().unwrap().leader.unwrap().0 as usize - 1].clone()
+}
+
+async fn hiqlite(dir: &Path, sync: fn() -> LogSync) -> System {
+    const SECRET: &str = "a secret for this benchmark";
+    let sockets = [(); 6].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let addresses = sockets
+        .each_ref()
+        .map(|it| it.local_addr().unwrap().to_string());
+    drop(sockets);
+    let node = |id: u64| hiqlite::Node {
+        id,
+        addr_raft: addresses[id as usize - 1].clone(),
+        addr_api: addresses[id as usize + 2].clone(),
+    };
+    let starts = [1, 2, 3].map(|id| {
+        tokio::spawn(hiqlite::start_node(NodeConfig {
+            node_id: id,
+            nodes: (1..=3).map(node).collect(),
+            listen_addr_api: "127.0.0.1".into(),
+            listen_addr_raft: "127.0.0.1".into(),
+            data_dir: dir.join(id.to_string()).display().to_string().into(),
+            wal_sync: sync(),
+            secret_raft: SECRET.into(),
+            secret_api: SECRET.into(),
+            health_check_delay: Duration::ZERO,
+            ..Default::default()
+        }))
+    });
+    let mut all = Vec::new();
+    for start in starts {
+        all.push(start.await.unwrap().unwrap());
+    }
+    let all = Vec::leak(all);
+    for node in &*all {
+        node.wait_until_healthy_db().await;
+    }
+    let metrics = async || all[0].metrics_db().await.unwrap();
+    while metrics().await.membership_config.voter_ids().count() < 3 {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    all[0].execute(CREATE, vec![]).await.unwrap();
+    System::Hiqlite(all[metrics().await.current_leader.unwrap() as usize - 1].clone())
+}
+
+/// One thread inserts all waiting rows in one transaction, and syncs its commit.
+fn unreplicated(dir: &Path) -> System {
+    let mut db = rusqlite::Connection::open(dir.join("db")).unwrap();
+    let setup = format!("PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; {CREATE}");
+    db.execute_batch(&setup).unwrap();
+    let (sender, rows) = mpsc::channel::<(i64, String, oneshot::Sender<usize>)>();
+    std::thread::spawn(move || {
+        while let Ok(first) = rows.recv() {
+            let (batch, mut replies) = (db.transaction().unwrap(), Vec::new());
+            for (id, body, reply) in [first].into_iter().chain(rows.try_iter()) {
+                let changes = batch.prepare_cached(INSERT).unwrap().execute((id, body));
+                replies.push((reply, changes.unwrap()));
+            }
+            batch.commit().unwrap();
+            replies
+                .into_iter()
+                .for_each(|(reply, changes)| _ = reply.send(changes));
+        }
+    });
+    System::Unreplicated(sender)
+}
