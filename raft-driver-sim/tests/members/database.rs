@@ -9,7 +9,7 @@ use std::time::Duration;
 use raft_core::{LogIndex, NodeId};
 use raft_driver_sim::cluster::{Cluster, Crash, Setup, SimDir, address};
 use raft_driver_sim::{Random, Stream};
-use raft_replica::member::{Lane, MemberChange, Start, open_with_backup, recover};
+use raft_replica::member::{Admin, Lane, MemberChange, Start, open_with_backup, recover};
 use raft_replica::{At, Replica, StateMachine, Storage, WriteImage};
 
 const WITHIN: Duration = Duration::from_secs(30);
@@ -245,4 +245,34 @@ fn a_recovery_keeps_the_database_but_refuses_one_that_is_ahead_of_the_log() {
     files[2].replace(in_time);
     hosts.start(C);
     assert_eq!(hosts.read(C, WITHIN).unwrap().rows, [7; 3]);
+}
+
+#[test]
+fn a_snapshot_after_a_restart_has_no_command_beyond_its_position() {
+    let (mut hosts, files) = cluster(1);
+    insert(&mut hosts, 7, 3);
+    hosts.run_for(WITHIN / 10).unwrap();
+    hosts.crash(C, Crash::Kill);
+    insert(&mut hosts, 7, 3);
+    hosts.run_for(WITHIN / 10).unwrap();
+    insert(&mut hosts, 7, 3);
+    // This saves the database, which is then ahead of the commit index in the data directory.
+    backup(&mut hosts).unwrap();
+    hosts.crash(NodeId(1), Crash::Kill);
+    hosts.crash(A, Crash::Kill);
+    hosts.start(A);
+    hosts.run_for(WITHIN / 10).unwrap();
+    hosts.admin(A, Admin::Compact);
+    hosts.run_for(WITHIN / 10).unwrap();
+
+    // Otherwise the receiver has applied entries that are not in its log, and takes itself for an old copy.
+    hosts.set_job_time(C, Lane::Log, WITHIN / 100..=WITHIN / 100);
+    hosts.settings_mut(C).start = Start::Restart;
+    hosts.start(C);
+    let has_loaded = |_: &mut Hosts| files[2].borrow().rows.len() == 9;
+    assert!(hosts.run_until(WITHIN, has_loaded).unwrap());
+    hosts.crash(C, Crash::PowerCut);
+    hosts.start(C);
+    assert_eq!(hosts.error(C), None);
+    assert_eq!(hosts.read(C, WITHIN).unwrap().rows, [7; 9]);
 }

@@ -129,9 +129,14 @@ pub fn open_with_backup<S: Storage>(
     let commit = log_end::read(&*dir)?
         .map(|(_, commit)| commit)
         .filter(|it| entries.position(it.index) == Some(*it));
-    // What a database has applied is committed. The member must know that before it exports the database at an earlier position.
+    // What a state machine on disk has applied is committed. The member must know that, or it would write a snapshot at an earlier
+    // position, whose receiver then has applied entries that are not in its log.
+    let covered = snapshot
+        .as_ref()
+        .map_or(LogIndex(0), |it| it.position.index);
     let applied = Some(machine.replica.position())
-        .filter(|it| machine.replica.is_database() && entries.position(it.index) == Some(*it));
+        .filter(|it| machine.replica.is_database() || it.index > covered)
+        .filter(|it| entries.position(it.index) == Some(*it));
     let (database, needs_import) = database::state(&machine, &entries, snapshot.as_ref());
     let log = LogContents {
         commit: commit.max(applied).unwrap_or_default(),
