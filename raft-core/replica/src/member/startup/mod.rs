@@ -178,8 +178,9 @@ fn check_members(member: &Member, is_database_missing: bool) -> Result<(), Refus
     {
         return Err(Refusal::AutoWithoutPeers);
     }
-    // After a recovery, its first handshake would retire the members that still have the data.
-    if is_database_missing && members.voters().eq([id]) {
+    // After a recovery, its first handshake would retire the members that still have the data. A recovery leaves no other member,
+    // so a sole voter with a read replica may fetch that one's copy.
+    if is_database_missing && members.iter().eq([id]) {
         return Err(Refusal::OnlyVoterWithoutDatabase);
     }
     Ok(())
