@@ -1,6 +1,7 @@
 //! The rules for a `Database`, each with the failure that it prevents. The database here has initial rows, and is not on the simulated disk.
 
 mod read_replicas;
+mod switch;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -1,0 +1,111 @@
+//! A cluster in which only some members have switched from `Storage` to `Database`.
+
+use std::cell::Cell;
+
+use raft_replica::Transactions;
+use raft_replica::member::Admin;
+
+use super::*;
+
+/// A simulated cluster has only one type of state machine.
+enum Program {
+    Old(Saving),
+    New(OnDisk<List>),
+}
+
+macro_rules! either {
+    ($program:expr, $it:ident => $call:expr) => {
+        match $program {
+            Program::Old($it) => $call,
+            Program::New($it) => $call,
+        }
+    };
+}
+
+impl StateMachine for Program {
+    type Command = u8;
+    type Answer = usize;
+
+    fn apply(&mut self, row: u8, at: &At) -> usize {
+        either!(self, it => it.apply(row, at))
+    }
+}
+
+impl Storage for Program {
+    fn image(&self) -> io::Result<WriteImage> {
+        either!(self, it => it.image())
+    }
+
+    fn restore(&mut self, image: &mut dyn Read) -> io::Result<()> {
+        either!(self, it => it.restore(image))
+    }
+
+    fn fingerprint(&self) -> io::Result<Option<u64>> {
+        either!(self, it => it.fingerprint())
+    }
+
+    fn save(&mut self, progress: &[u8]) -> io::Result<bool> {
+        either!(self, it => it.save(progress))
+    }
+
+    fn saved(&self) -> io::Result<Option<Vec<u8>>> {
+        either!(self, it => it.saved())
+    }
+
+    fn database(&self) -> Option<&dyn Transactions<u8, usize>> {
+        either!(self, it => it.database())
+    }
+
+    fn database_mut(&mut self) -> Option<&mut dyn Transactions<u8, usize>> {
+        either!(self, it => it.database_mut())
+    }
+}
+
+#[test]
+fn members_that_have_switched_and_members_that_have_not_heal_each_other() {
+    let (places, switched) = (initial_places(), Cell::new(0));
+    let open = |node: NodeId| match (places[node.0 as usize].open(), node.0 < switched.get()) {
+        (list, true) => Program::New(OnDisk::new(list)),
+        (list, false) => Program::Old(Saving(list)),
+    };
+    let mut hosts = Cluster::new(&setup(), 1, open, None).unwrap();
+    let mut rows = vec![INITIAL_ROW];
+    let mut insert_and_compare = |hosts: &mut Cluster<Program>, count| {
+        for _ in 0..count {
+            rows.push(7);
+            assert_eq!(hosts.call(B, &7, TIMEOUT).unwrap(), Ok(rows.len()));
+        }
+        for node in VOTERS {
+            hosts.read(node, TIMEOUT).unwrap();
+        }
+        hosts.run_for(2 * SETTLE).unwrap();
+        assert!(places.iter().all(|it| it.get().rows == rows));
+    };
+    insert_and_compare(&mut hosts, 3);
+    for next in [A, B] {
+        hosts.crash(next, Crash::Kill);
+        switched.set(next.0 + 1);
+        hosts.start(next);
+        insert_and_compare(&mut hosts, MANY);
+
+        hosts.crash(A, Crash::Kill);
+        places[0].replace(Tables::default());
+        hosts.start(A);
+        insert_and_compare(&mut hosts, 1);
+
+        let leader = hosts.leader().unwrap();
+        hosts.admin(leader, Admin::Transfer(Some(A)));
+        insert_and_compare(&mut hosts, 1);
+        assert_eq!(hosts.leader(), Some(A));
+        // The old program receives an export, and then restarts from it.
+        for loses_directory in [true, false] {
+            hosts.crash(C, Crash::PowerCut);
+            if loses_directory {
+                hosts.wipe(C);
+            }
+            places[2].replace(Tables::default());
+            hosts.start(C);
+            insert_and_compare(&mut hosts, 1);
+        }
+    }
+}
