@@ -4,6 +4,7 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::{path::Path, sync::Arc};
 
+use rusqlite::config::DbConfig;
 use rusqlite::functions::{Context, FunctionFlags};
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use rusqlite::types::{ToSqlOutput, ValueRef::*};
@@ -22,6 +23,13 @@ const RESERVED_IN_WRITES: &str = "sqlite_ dbstat initially autoincrement";
 const IMPURE: &str = "SELECT name, narg FROM pragma_function_list
     WHERE type = 's' AND NOT flags & 0x800 -- SQLITE_DETERMINISTIC
     OR name IN ('date', 'time', 'datetime', 'julianday', 'unixepoch', 'strftime', 'timediff')";
+/// SQLite calls this for `ALTER TABLE ADD CHECK`, which it tests with the original impure functions.
+const ADD_CHECK: &str = "sqlite_add_constraint";
+/// These names mean something else without such a column. Adding or removing one would change the
+/// condition of an index, and a later write would find that index corrupt on every member.
+const AMBIGUOUS_COLUMN: &str = "SELECT 1 FROM sqlite_schema t, pragma_table_xinfo(
+    iif(t.type = 'table', t.name, '')) c
+    WHERE lower(c.name) IN ('rowid', 'oid', '_rowid_', 'true', 'false')";
 /// The step limit does not cover compiling, which can take quadratic time.
 const MAX_SQL: usize = 64 << 10;
 const MAX_RESULT: usize = 1 << 20;
@@ -58,9 +66,17 @@ impl Session {
                 // Temporary tables would be lost in a restart.
                 (AuthAction::Insert { .. }, Some("temp")) => Authorization::Deny,
                 (AuthAction::CreateVtable { .. }, _) => Authorization::Deny,
+                (
+                    AuthAction::Function {
+                        function_name: ADD_CHECK,
+                    },
+                    _,
+                ) => Authorization::Deny,
                 _ => Authorization::Allow,
             }
         }))?;
+        // A "string" in an index would be ambiguous too, if a column of that name were added.
+        db.set_db_config(DbConfig::SQLITE_DBCONFIG_DQS_DDL, false)?;
         // The authorizer does not see the functions in a column's default, so replace them.
         let impure: Vec<(String, i32)> = select(&db, IMPURE, |row| row.try_into())?;
         for (name, arity) in impure.into_iter().filter(|_| writes) {
@@ -94,7 +110,7 @@ impl Session {
                 return refuse("a query must not write");
             }
             statement.reset_status(StatementStatus::VmStep);
-            for row in statement.query_map(params_from_iter(values.iter().map(to_sql)), to_json)? {
+            for row in statement.query_map(params_from_iter(values.iter().map(to_sql)), small)? {
                 rows.push(row?);
                 size += rows[rows.len() - 1].to_string().len();
                 if size > MAX_RESULT {
@@ -105,6 +121,9 @@ impl Session {
             let numbered = r#"SELECT 1 FROM sqlite_schema WHERE sql LIKE '%:4"%'"#;
             if is_schema && self.db.prepare(numbered)?.exists([])? {
                 return refuse("five columns have the same name: rename them with AS");
+            }
+            if is_schema && self.db.prepare(AMBIGUOUS_COLUMN)?.exists([])? {
+                return refuse("a column is named rowid, oid, _rowid_, true or false: rename it");
             }
             Ok(())
         });
@@ -147,6 +166,15 @@ fn to_sql(value: &Value) -> ToSqlOutput<'_> {
         Value::Number(it) => it.as_f64().unwrap_or(0.0).into(),
         Value::String(it) => it.as_str().into(),
         json => json.to_string().into(),
+    }
+}
+
+/// Checks the size first, because a blob takes 32 times as much memory as JSON values.
+fn small(row: &Row) -> Result<Value> {
+    let size = |index| row.get_ref_unwrap(index).as_bytes().map_or(0, <[u8]>::len);
+    match (0..row.as_ref().column_count()).map(size).sum::<usize>() {
+        0..=MAX_RESULT => to_json(row),
+        _ => refuse("a row is larger than 1 MiB: read it in parts with substr"),
     }
 }
 

@@ -273,6 +273,40 @@ fn sqlite_makes_no_random_choice() {
 }
 
 #[test]
+fn a_new_check_constraint_is_not_tested_with_the_original_functions() {
+    assert_refused(
+        "not authorized",
+        &[
+            &["ALTER TABLE t ADD CHECK(random() > 0)"],
+            &["ALTER TABLE t ADD CONSTRAINT c CHECK(unixepoch() > 0)"],
+            &["ALTER TABLE t ALTER v SET NOT NULL"],
+        ],
+    );
+}
+
+/// SQLite would find the index corrupt in a later write, which stops every member.
+#[test]
+fn a_column_cannot_change_the_meaning_of_an_index() {
+    let index = |condition| format!("CREATE INDEX i ON t(v) WHERE {condition}");
+    let (add, delete) = ("ALTER TABLE t ADD active DEFAULT 0", "DELETE FROM t");
+    assert_refused(
+        "no such column",
+        &[&[&index(r#"v != "active""#), add, delete]],
+    );
+    for (condition, change) in [
+        ("oid < 0", "ALTER TABLE t ADD oid DEFAULT -1"),
+        ("rowid < 0", "ALTER TABLE t ADD RowId DEFAULT -1"),
+        ("_rowid_ < 0", "ALTER TABLE t ADD _rowid_ AS (-1)"),
+        ("NOT true", "ALTER TABLE t RENAME v TO [true]"),
+        ("false", "ALTER TABLE t ADD [false] DEFAULT 1"),
+    ] {
+        assert_refused("rename it", &[&[&index(condition), change, delete]]);
+    }
+    let usual = "ALTER TABLE t ADD checked DEFAULT false CHECK(checked IN (true, false))";
+    Db::new().apply(&[usual]).unwrap();
+}
+
+#[test]
 fn statements_have_limits() {
     let (count, insert) = (
         format!("{ENDLESS} SELECT count(*) FROM n"),
@@ -282,7 +316,10 @@ fn statements_have_limits() {
     assert_refused("interrupted", &[&[&insert]]);
     assert_refused_everywhere("64 KiB", &[&format!("SELECT '{}'", "x".repeat(70_000))]);
     assert_refused_everywhere("too big", &["SELECT length(zeroblob(2e9))"]);
-    assert_refused_everywhere("1 MiB", &["SELECT hex(zeroblob(600000))"]);
+    let rows = "SELECT hex(zeroblob(300000)) FROM (VALUES(1), (2))";
+    assert_refused_everywhere("the result is larger", &[rows]);
+    // As JSON values, these bytes would take 32 times as much memory.
+    assert_refused_everywhere("a row is larger", &["SELECT zeroblob(2000000)"]);
 }
 
 #[test]
