@@ -37,6 +37,12 @@ fn the_other_scenarios_survive_every_fault_at_some_points() {
 }
 
 #[test]
+fn a_database_is_exported_again_after_a_quota_was_raised() {
+    let search = Search::new("database-pipeline").unwrap().seed(5);
+    search.replay("quota:0+1+2@25").unwrap().run().unwrap();
+}
+
+#[test]
 fn two_faults_are_tried_in_every_combination() {
     // Only the first point: four power cuts, and the six pairs of them.
     let search = Search::new("stop").unwrap().only(&["power-cut"]).unwrap();

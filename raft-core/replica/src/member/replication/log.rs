@@ -16,7 +16,7 @@ use crate::member::jobs::{ImageTask, LogResult, LogTask, ReadRequest, Task};
 use crate::member::markers::Marker;
 use crate::member::space::Space;
 use crate::member::space::policy::Level;
-use crate::member::space::probe::Probe;
+use crate::member::space::probe::{Probe, SnapshotSpace};
 use crate::member::status::timings::Timings;
 
 /// How soon after a write the end of the log is recorded. That takes two syncs, so a slow disk waits for the time of this many.
@@ -301,12 +301,14 @@ impl Log {
 
     /// Starts the next task. Call this only while the state file is not being written. Under a known quota, a probe would take the
     /// space of a snapshot that is being stored. An unknown quota must be found even then, because the log keeps growing.
-    pub(crate) fn start_job(&mut self, cx: &mut Context, space: &Space, stores_snapshot: bool) {
+    pub(crate) fn start_job(&mut self, cx: &mut Context, space: &Space, snapshots: SnapshotSpace) {
         if self.running.is_some() {
             return;
         }
         let is_space_short = space.level() >= Level::Compact || self.is_blocked();
-        let probe = self.probe.due(cx, space.usage(), is_space_short);
+        let needs_space = is_space_short || snapshots == SnapshotSpace::Missing;
+        let stores_snapshot = snapshots == SnapshotSpace::InUse;
+        let probe = self.probe.due(cx, space.usage(), needs_space);
         let probe =
             probe.filter(|_| !stores_snapshot || self.is_blocked() || !self.probe.has_quota());
         let is_stale = cx.since(self.measured_at) >= MEASURE_INTERVAL || probe.is_some();

@@ -416,8 +416,8 @@ impl Replication {
     }
 
     pub(crate) fn start_log_job(&mut self, cx: &mut Context) {
-        self.log
-            .start_job(cx, &self.space, self.snapshots.is_storing());
+        let snapshots = self.snapshots.space(cx);
+        self.log.start_job(cx, &self.space, snapshots);
     }
 
     pub(crate) fn stop(&mut self, cx: &mut Context) {

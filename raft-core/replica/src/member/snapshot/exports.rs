@@ -42,9 +42,14 @@ impl Exports {
         self.retry_at.is_some()
     }
 
+    /// Whether an attempt has failed a moment ago.
+    pub(super) fn is_pausing(&self, cx: &Context) -> bool {
+        self.retry_at.is_some_and(|at| cx.now < at)
+    }
+
     /// The request outlasts a checkpoint in progress. Under load there may always be one.
     pub(super) fn request(&mut self, cx: &Context) {
-        if self.retry_at.is_none_or(|at| at <= cx.now) {
+        if !self.is_pausing(cx) {
             self.is_requested = true;
         }
     }

@@ -39,6 +39,7 @@ use super::replication::links::Links;
 use super::replication::log::Log;
 use super::space::Space;
 use super::space::policy::{Cleanup, Level, Role, Usage};
+use super::space::probe::SnapshotSpace;
 use crate::files::StoreError;
 use crate::files::snapshots::Snapshot;
 use compaction::Compaction;
@@ -297,8 +298,18 @@ impl Snapshots {
     }
 
     /// Whether a snapshot is being written or downloaded.
-    pub(crate) fn is_storing(&self) -> bool {
+    fn is_storing(&self) -> bool {
         self.compaction.is_writing() || self.receiver.is_downloading()
+    }
+
+    pub(crate) fn space(&self, cx: &Context) -> SnapshotSpace {
+        if self.is_storing() {
+            SnapshotSpace::InUse
+        } else if self.compaction.has_export_just_failed(cx) {
+            SnapshotSpace::Missing
+        } else {
+            SnapshotSpace::Unused
+        }
     }
 
     /// Whether no job changes the snapshot files, so that the free space is known.

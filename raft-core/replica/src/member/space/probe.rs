@@ -11,6 +11,16 @@ const PAUSE_FACTOR: u32 = 10;
 const MIN_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 
+/// How snapshots affect the probe of a known quota.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum SnapshotSpace {
+    Unused,
+    /// A snapshot is being stored, and a probe would take its space.
+    InUse,
+    /// An export has not fitted. The policy reserves nothing for it, so its level does not show this shortage.
+    Missing,
+}
+
 pub(crate) enum Probe {
     /// No write has failed while space was reported. The log and the snapshots can grow to at least this size.
     NoQuota { verified: u64 },

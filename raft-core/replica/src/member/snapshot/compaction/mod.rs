@@ -117,6 +117,10 @@ impl Compaction {
             .map_or(self.has_failed(), Exports::has_failed)
     }
 
+    pub(super) fn has_export_just_failed(&self, cx: &Context) -> bool {
+        self.exports.as_ref().is_some_and(|it| it.is_pausing(cx))
+    }
+
     /// Whether the newest snapshot of a database has its data.
     pub(super) fn holds_export(&self) -> bool {
         let newest = self.newest.as_ref().filter(|it| !it.is_placeholder());
