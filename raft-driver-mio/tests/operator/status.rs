@@ -78,7 +78,7 @@ fn assert_log(log: &Value) {
         member,
         &[
             ("number", "id lacks"),
-            ("bool", "votes caught_up"),
+            ("bool", "votes learner caught_up"),
             ("null", "trouble"),
             ("string", "address"),
         ],
