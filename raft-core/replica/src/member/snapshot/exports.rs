@@ -13,9 +13,8 @@ use crate::member::context::Context;
 
 /// For how many election timeouts a new export waits for the member that has asked for it to ask again.
 const CLAIM_TIMEOUTS: u32 = 3;
-/// The pause after a failed export is at least this, and at least this many times its duration. It fills the disk for a moment.
+/// The pause after a failed export is at least this, and at least its duration. It fills the disk for a moment.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-const RETRY_FACTOR: u32 = 10;
 
 #[derive(Default)]
 pub(super) struct Exports {
@@ -68,7 +67,7 @@ impl Exports {
         if has_succeeded {
             self.kept_until = cx.now + CLAIM_TIMEOUTS * cx.election_timeout();
         }
-        self.retry_at = (!has_succeeded).then(|| cx.now + RETRY_DELAY.max(RETRY_FACTOR * took));
+        self.retry_at = (!has_succeeded).then(|| cx.now + RETRY_DELAY.max(took));
     }
 
     /// Stops offering the export.
