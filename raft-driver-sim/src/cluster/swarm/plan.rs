@@ -280,12 +280,10 @@ impl Plan {
         self.log_limit / self.values_per_log
     }
 
-    /// An entry that exceeds the reserve of a full follower blocks the deletions behind it, until the operator enlarges that disk.
-    /// One that exceeds the margin of a probe can use up an unknown quota.
+    /// The disk-space policy assumes entries that are small beside the reserve. A larger one can leave no space for a snapshot.
     pub(super) fn large_write(&self) -> u64 {
         let largest = match self.disks {
             Disks::Ample => 1 << 17,
-            Disks::Small if !self.has_quota => 1 << 17,
             Disks::Small | Disks::TooSmall => self.limits().segment() / 2,
         };
         (self.link() * self.large_write_timeouts).min(largest)
