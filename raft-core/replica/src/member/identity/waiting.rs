@@ -23,6 +23,7 @@ pub(super) enum Reason {
     CatchingUp,
     Rejoining,
     NotAMember(NodeId),
+    ReplicaNotAdded(NodeId),
     NoClusterId,
     NoLeader,
     OtherPeerList(NodeId),
@@ -38,6 +39,8 @@ impl fmt::Display for Reason {
             Reason::Rejoining => f.write_str("this node has asked to rejoin, and will be admitted when its previous disk has been silent \
                  for long enough, if this disk has space for the state"),
             Reason::NotAMember(id) => write!(f, "the cluster has no member {id}: add it with raft add"),
+            Reason::ReplicaNotAdded(id) => write!(f, "no leader has admitted read replica {id}: add it with raft add --learner, \
+                 or start a majority of the voters"),
             Reason::NoClusterId => f.write_str(
                 "self-healing begins when all members have run this release: upgrade and start them, or remove those that are \
                  gone (see raft members)",
@@ -74,6 +77,7 @@ pub(super) fn reason(cx: &Context, own: &DiskIdentity, directory: &Directory) ->
     if own.is_admitted() {
         return is_catching_up(cx, own, directory).then_some(Reason::CatchingUp);
     }
+    let is_replica = cx.settings.learners.contains(&cx.id);
     if find(&|it| it.leader.is_some()).is_some() {
         let knows_this_id = |it: &Handshake| {
             it.incarnation
@@ -85,13 +89,16 @@ pub(super) fn reason(cx: &Context, own: &DiskIdentity, directory: &Directory) ->
                 find(&|it| it.disk_identity.cluster_id.is_some()),
             ) {
                 (Some(_), _) => Reason::Rejoining,
+                (None, Some(_)) if is_replica => Reason::ReplicaNotAdded(cx.id),
                 (None, Some(_)) => Reason::NotAMember(cx.id),
                 (None, None) => Reason::NoClusterId,
             },
         );
     }
+    if is_replica {
+        return Some(Reason::ReplicaNotAdded(cx.id));
+    }
     if own.status == DiskStatus::Lost
-        || cx.settings.learners.contains(&cx.id)
         || find(&|it| it.disk_identity.status != DiskStatus::Empty).is_some()
     {
         return Some(Reason::NoLeader);
