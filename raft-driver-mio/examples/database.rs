@@ -193,8 +193,8 @@ pub(crate) fn run(id: u64, host: IpAddr) -> Result<(), Box<dyn Error>> {
     let mut settings = Settings::new("database", NodeId(id), address(id), dir.join("raft"));
     let peers = (1..=3).filter(|peer| *peer != id);
     settings.peers = peers.map(|id| (NodeId(id), address(id).into())).collect();
-    // A real application should take this from the operator: a member that lost its files must not bootstrap again.
-    settings.first_start = !dir.exists();
+    // The members bootstrap when all three are new, and one that has lost its files heals.
+    settings.auto = true;
     std::fs::create_dir_all(&dir)?;
     let database = Visits::open(&dir.join("visits.redb"))?;
     let visits = replicate(settings, OnDisk::new(database))?;
