@@ -24,7 +24,7 @@ pub struct Settings {
     pub id: NodeId,
     /// Where the node listens.
     pub listen: Listen,
-    /// The other voters. The list may include this node, so that all nodes can share one list. The node then advertises its own entry
+    /// The other members. The list may include this node, so that all nodes can share one list. The node then advertises its own entry
     /// instead of [`listen`](Settings::listen).
     pub peers: Vec<(NodeId, PeerAddress)>,
     /// The [`peers`](Settings::peers), or this node, that are or will be read replicas. They take no part in a bootstrap, so all nodes can

@@ -220,8 +220,8 @@ impl<S: Storage> Replicated<S> {
         Ok(applied)
     }
 
-    /// Compacts this member's log now, and returns the index of the last deleted entry. No command that has completed on this member
-    /// is left. The log is also compacted by itself, whenever it has grown by [`Settings::max_log`].
+    /// Compacts this member's log now, and returns the index of the last deleted entry. The snapshot covers every command that has
+    /// completed on this member. The log is also compacted by itself, whenever it has grown by [`Settings::max_log`].
     ///
     /// This blocks until a snapshot is durable and the log files before it are deleted. Commands continue meanwhile. A database is synced
     /// instead of copied. Followers that have not received the deleted entries a second later need a snapshot.
