@@ -304,10 +304,12 @@ impl Replication {
     fn usage(&mut self, cx: &Context) -> Usage {
         let mut usage = self.snapshots.usage(cx, &self.log);
         usage.growth += self.requests.uncommitted(cx) as u64;
-        // An entry may take twice its size in a database.
-        let unapplied = 2 * (self.applier.backlog() + self.requests.uncommitted(cx)) as u64;
-        let free = self.applier.applied().database_free;
-        usage.database_free = free.map(|it| it.saturating_sub(unapplied));
+        if let Some(free) = self.applier.applied().database_free {
+            // An entry may take twice its size in a database.
+            let unapplied = 2 * (self.applier.backlog() + self.requests.uncommitted(cx)) as u64;
+            usage.limit_by_database(free.saturating_sub(unapplied));
+            usage.has_overflowed |= free == 0;
+        }
         // The growth is unknown until the log is replayed.
         if self.replay.is_under_way() && usage.cleanup == Cleanup::Done {
             usage.cleanup = Cleanup::Pending;

@@ -366,7 +366,6 @@ impl Snapshots {
                 true => cx.settings.limits.reserve().whole() / 2,
                 false => snapshot,
             },
-            database_free: None,
             growth: self.compaction.growth(),
             unsynced,
             waiting: 0,

@@ -122,8 +122,6 @@ pub(crate) struct Usage {
     pub(crate) cleanup: Cleanup,
     /// Whether something that the member must store has just failed to fit: entries, a request or the leader's snapshot.
     pub(crate) has_overflowed: bool,
-    /// By how much a database can grow after it has applied the log, if the free space does not show that.
-    pub(crate) database_free: Option<u64>,
 }
 
 impl Usage {
@@ -137,15 +135,13 @@ impl Usage {
         headroom.min(self.free.saturating_sub(incoming))
     }
 
-    /// A state that does not fit twice, or a database that cannot grow, makes the disk full only after the cleanup, and from then on until
-    /// it fits. A database may share its quota with the log and with exports.
+    /// A state that does not fit twice makes the disk full only after the cleanup, and from then on until it fits.
     pub(crate) fn level(&self, previous: Level) -> Level {
         let (reserve, headroom) = (self.reserve, self.headroom(self.waiting));
-        let state_fits = self.spare() >= reserve.whole() && self.database_has(reserve.whole());
+        let state_fits = self.spare() >= reserve.whole();
         let is_certain = self.cleanup != Cleanup::Pending || previous == Level::Full;
         let cannot_compact = self.cleanup == Cleanup::Failed && headroom < reserve.compact();
-        let has_overflowed = self.has_overflowed || self.database_free == Some(0);
-        if has_overflowed || cannot_compact || !state_fits && is_certain {
+        if self.has_overflowed || cannot_compact || !state_fits && is_certain {
             Level::Full
         } else if headroom < reserve.throttle(Role::Leader) {
             Level::Throttle
@@ -170,10 +166,9 @@ impl Usage {
             true => 2 * reserve.deletions(Role::Leader),
             false => reserve.deletions(role),
         };
-        let fits_database = self.database_has(2 * (reserve.throttle(role) + bytes));
-        if self.headroom(bytes) >= reserve.throttle(role) && fits_database {
+        if self.headroom(bytes) >= reserve.throttle(role) {
             Decision::Accept
-        } else if will_free_space && fits_database {
+        } else if will_free_space {
             Decision::Wait
         } else if self.free >= bytes + must_stay_free {
             Decision::AcceptIfEssential
@@ -182,8 +177,10 @@ impl Usage {
         }
     }
 
-    fn database_has(&self, bytes: u64) -> bool {
-        self.database_free.is_none_or(|free| free >= bytes)
+    /// Accounts for a database that can grow by only `free` bytes, which the free space may not show. It may share a quota with the log
+    /// and the exports, so this counts like a disk with that much free space.
+    pub(crate) fn limit_by_database(&mut self, free: u64) {
+        self.capacity = self.capacity.min(free.saturating_add(self.files()));
     }
 
     /// The size of the log and the newest snapshot.
@@ -267,15 +264,15 @@ mod tests {
     }
 
     #[test]
-    fn a_database_without_space_is_full_after_the_cleanup() {
-        for (free, cleanup, level) in [
-            (128, Done, Normal),
-            (127, Done, Full),
-            (127, Pending, Compact),
-            (0, Pending, Full),
+    fn the_free_space_of_a_database_counts_like_that_of_the_disk() {
+        for (free, log, cleanup, level) in [
+            (192, 0, Done, Normal),
+            (191, 0, Done, Full),
+            (191, 0, Pending, Compact),
+            (95, 200, Pending, Throttle),
         ] {
-            let mut usage = usage(64, 0, 0, cleanup);
-            usage.database_free = Some(free);
+            let mut usage = usage(64, log, 0, cleanup);
+            usage.limit_by_database(free);
             assert_eq!(usage.level(Normal), level, "{usage:?}");
         }
     }
