@@ -22,10 +22,13 @@ fn cluster() -> Nodes {
 /// Elects another leader, for which every member must store a vote.
 fn change_leader(cluster: &mut Nodes) {
     let (former, term) = leader(cluster);
-    cluster.admin(former, Admin::Transfer(None));
-    run_until(cluster, |it| {
-        VOTERS.iter().all(|id| view(it, *id).term > term)
+    let has_changed = |it: &mut Nodes| VOTERS.iter().all(|id| view(it, *id).term > term);
+    // A transfer times out if its target is waiting to repeat a write.
+    let mut attempts = (0..3).map(|_| {
+        cluster.admin(former, Admin::Transfer(None));
+        cluster.run_until(4 * T, has_changed).unwrap()
     });
+    assert!(attempts.any(|has_changed| has_changed));
     cluster.run_for(4 * T).unwrap();
 }
 
