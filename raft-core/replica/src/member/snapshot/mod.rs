@@ -386,7 +386,7 @@ impl Snapshots {
         directory: &Directory,
     ) {
         self.compaction.watch_state_size(cx, space);
-        if space.level() >= Level::Compact {
+        if space.level() >= Level::Compact || self.space(cx) == SnapshotSpace::Missing {
             self.pruning.delete_aside(cx);
         }
         self.receiver.clean_up(cx, space.is_full());
