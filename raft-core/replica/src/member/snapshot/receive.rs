@@ -162,8 +162,10 @@ impl Receiver {
         from: NodeId,
         mut at_least: LogPosition,
     ) {
-        // The leader has deleted the entries after this snapshot, and stops sending it.
-        if self.position().is_some_and(|position| position < at_least) {
+        // The leader has deleted the entries after this snapshot, and stops sending it. An export for a missing database continues the
+        // log that this member has, and comes from any peer.
+        let is_outdated = |position| position < at_least && !restores_database(cx, position);
+        if self.position().is_some_and(is_outdated) {
             cx.mark(Marker::DownloadOutdated);
             self.abandon();
         }
