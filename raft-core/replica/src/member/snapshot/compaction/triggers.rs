@@ -32,6 +32,8 @@ pub(super) enum Reason {
     Shrunk,
     Demand,
     LowSpace,
+    /// Until an attempt succeeds, the policy assumes that the member cannot compact.
+    Retry,
     LogSize,
 }
 
@@ -88,7 +90,9 @@ impl Compaction {
             Some(Reason::Demand)
         } else if frees_space && space.usage().cleanup != Cleanup::Pending {
             Some(Reason::LowSpace)
-        } else if self.growth >= self.interval(cx) && (may_speculate || !self.has_failed()) {
+        } else if self.has_failed() {
+            may_speculate.then_some(Reason::Retry)
+        } else if self.growth >= self.interval(cx) {
             Some(Reason::LogSize)
         } else {
             None
