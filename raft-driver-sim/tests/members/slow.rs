@@ -242,8 +242,9 @@ fn a_leader_that_returns_too_late_sends_no_heartbeat() {
     let [follower, other] = others(first);
     cluster.crash(other, Crash::Kill);
     cluster.set_paused(first, true);
-    cluster.run_for(10 * T).unwrap();
+    // Otherwise the responses to its pre-votes could overtake the heartbeat.
     cluster.set_cut(follower, first, true);
+    cluster.run_for(10 * T).unwrap();
     cluster.set_paused(first, false);
     let follows = |it: &mut Nodes| it.view(follower).unwrap().leader.is_some();
     assert!(!cluster.run_until(T, follows).unwrap());
