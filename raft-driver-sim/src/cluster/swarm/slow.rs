@@ -51,13 +51,7 @@ impl Run<'_> {
         let healthy = self.healthy();
         let (sync, timeout) = (self.longest_sync(syncs), self.plan.timeout());
         let limit = timeout * RESPONSE_TIMEOUTS + sync * RESPONSE_SYNCS;
-        let snapshots = |it: &Self| -> u64 {
-            healthy
-                .iter()
-                .map(|id| it.cluster.counts(*id).snapshots)
-                .sum()
-        };
-        let snapshots_before = snapshots(self);
+        let snapshots_before = self.snapshots_received();
         self.slow_down(&healthy, syncs);
         // Until a member has measured a slow sync, a job with many of them looks like a hang, and may cost an election.
         self.set_load(Load::None);
@@ -77,7 +71,8 @@ impl Run<'_> {
         self.expect_responses_within(limit)?;
         // With erratic disks, the followers can happen to be much faster than the leader. And a follower that the leader
         // needs for its majority is silent while it installs a snapshot.
-        let is_steady = matches!(syncs, Syncs::About(_)) && snapshots(self) == snapshots_before;
+        let is_steady =
+            matches!(syncs, Syncs::About(_)) && self.snapshots_received() == snapshots_before;
         let elections = self.cluster.leaders().len() - leaders;
         if elections > 0 && is_steady && !self.plan.prefers_node_0 {
             let text = format!("{elections} elections among equally slow nodes");
@@ -97,15 +92,21 @@ impl Run<'_> {
         self.pass_until(limit, Self::missing_response)
     }
 
-    /// Lets time pass until nothing is `missing`.
+    fn snapshots_received(&self) -> u64 {
+        let healthy = self.healthy().into_iter();
+        healthy.map(|id| self.cluster.counts(id).snapshots).sum()
+    }
+
+    /// Lets time pass until nothing is `missing`. The limit doubles if a member needs a snapshot, which takes dozens of syncs.
     fn pass_until(
         &mut self,
         limit: Duration,
         mut missing: impl FnMut(&mut Self) -> Option<String>,
     ) -> Result<(), Failure> {
-        let deadline = self.cluster.now() + limit;
+        let (began, snapshots) = (self.cluster.now(), self.snapshots_received());
         while let Some(text) = missing(self) {
-            if self.cluster.now() > deadline {
+            let limit = limit * (1 + u32::from(self.snapshots_received() > snapshots));
+            if self.cluster.now().since(began) > limit {
                 let text = format!("with slow disks, {text} in {limit:?}");
                 return Err(self.cluster.broken(Promise::Answers, text));
             }
