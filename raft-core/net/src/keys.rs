@@ -22,7 +22,6 @@ pub(crate) struct ClusterKey {
     pub(crate) id: u8,
     pub(crate) cipher: XChaCha20Poly1305,
     /// The raw key, from which the stream keys are derived.
-    #[cfg(feature = "quic")]
     pub(crate) bytes: Zeroizing<[u8; KEY_LEN]>,
 }
 
@@ -70,6 +69,11 @@ impl Keyring {
         })
     }
 
+    /// The ids of the keys, starting with the one that encrypts.
+    pub fn ids(&self) -> impl Iterator<Item = u8> {
+        self.iter().map(|key| key.id)
+    }
+
     /// The key for outgoing datagrams.
     pub(crate) fn first(&self) -> &ClusterKey {
         &self.first
@@ -79,6 +83,16 @@ impl Keyring {
         std::iter::once(&self.first).chain(&self.others)
     }
 }
+
+impl PartialEq for Keyring {
+    /// Compares the ids, the keys and their order. It does not take constant time, so never compare with a key from the network.
+    fn eq(&self, other: &Keyring) -> bool {
+        let theirs = other.iter().map(|key| (key.id, &key.bytes));
+        self.iter().map(|key| (key.id, &key.bytes)).eq(theirs)
+    }
+}
+
+impl Eq for Keyring {}
 
 impl fmt::Debug for Keyring {
     /// Shows only the ids of the keys.
@@ -117,7 +131,6 @@ fn parse_line(line: &str) -> Result<ClusterKey, String> {
     Ok(ClusterKey {
         id,
         cipher: XChaCha20Poly1305::new((&*key).into()),
-        #[cfg(feature = "quic")]
         bytes: key,
     })
 }

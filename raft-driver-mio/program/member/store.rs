@@ -20,7 +20,7 @@ pub(crate) struct StoreOptions {
         env = "RAFT_KV_PASSWORD_FILE",
         requires = "served"
     )]
-    kv_password_file: Option<PathBuf>,
+    pub(super) kv_password_file: Option<PathBuf>,
     /// PEM file with the certificate for --kv, followed by its chain. Clients must then use TLS 1.3. Without it, their connections are not
     /// encrypted
     #[arg(
@@ -29,7 +29,7 @@ pub(crate) struct StoreOptions {
         env = "RAFT_KV_TLS_CERT_FILE",
         requires = "served"
     )]
-    kv_tls_cert_file: Option<PathBuf>,
+    pub(super) kv_tls_cert_file: Option<PathBuf>,
     /// PEM file with the private key of that certificate
     #[arg(
         long,
@@ -37,7 +37,7 @@ pub(crate) struct StoreOptions {
         env = "RAFT_KV_TLS_KEY_FILE",
         requires = "served"
     )]
-    kv_tls_key_file: Option<PathBuf>,
+    pub(super) kv_tls_key_file: Option<PathBuf>,
     /// Address at which clients reach each member's store, for SENTINEL responses. Required if the ports differ or are translated
     #[arg(long, value_name = "ID=HOST:PORT", value_parser = |text: &str| input::list(text, parse_peer), env = "RAFT_KV_ADDRESS")]
     kv_address: Vec<Box<[Peer]>>,
