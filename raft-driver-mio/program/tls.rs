@@ -10,8 +10,6 @@ use std::sync::Arc;
 
 use raft_driver_mio::kv::Access;
 use rustls::crypto::ring::default_provider;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 use zeroize::Zeroizing;
 
@@ -27,12 +25,9 @@ pub(crate) fn client(authorities: &Path) -> Result<Arc<ClientConfig>, String> {
     const OPTION: &str = "kv-tls-ca-file";
     let mut roots = RootCertStore::empty();
     let text = read(OPTION, authorities)?;
-    let certificates = CertificateDer::pem_slice_iter(text.as_bytes());
-    roots.add_parsable_certificates(certificates.map_while(Result::ok));
-    if roots.is_empty() {
-        let problem = "no certificate found: expected a PEM file with BEGIN CERTIFICATE";
-        return Err(wrong(OPTION, authorities, problem));
-    }
+    let certificates = Access::read_certificates(&text);
+    // Each certificate has been parsed already, so none is skipped.
+    roots.add_parsable_certificates(certificates.map_err(|it| wrong(OPTION, authorities, it))?);
     let config = ClientConfig::builder_with_provider(default_provider().into())
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
+use std::time::SystemTime;
 
 use raft_core::NodeId;
 use raft_replica::kv::Members;
+use rustls::pki_types::CertificateDer;
 
 use super::tls;
 use crate::address::PeerAddress;
@@ -29,10 +31,28 @@ impl Access {
     ///
     /// # Errors
     ///
-    /// The certificate or the key is invalid, or they do not match.
+    /// A certificate is invalid or incomplete, the key is invalid or of an unsupported type, or they do not match.
     pub fn set_certificate(&mut self, chain: &str, key: &str) -> io::Result<()> {
-        self.tls = Some(tls::config(chain, key).map_err(io::Error::other)?);
+        let certificate = tls::Certificate::read(chain, key).map_err(io::Error::other)?;
+        self.tls = Some(certificate.into());
         Ok(())
+    }
+
+    /// The earliest date at which a certificate in the chain expires, or `None` without TLS.
+    pub fn certificate_expiry(&self) -> Option<SystemTime> {
+        self.tls.as_ref()?.expiry
+    }
+
+    /// For the `raft` binary, which compares chains at a reload.
+    #[doc(hidden)]
+    pub fn chain(&self) -> &[CertificateDer<'static>] {
+        self.tls.as_ref().map_or(&[], |tls| &tls.chain)
+    }
+
+    /// For the `raft` binary, whose clients read their trusted certificates by the same rules.
+    #[doc(hidden)]
+    pub fn read_certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+        tls::read_certificates(pem)
     }
 
     pub(super) fn check(&self, listen: SocketAddr) -> io::Result<()> {
@@ -84,6 +104,13 @@ impl Access {
             addresses,
             leader,
         }
+    }
+}
+
+impl super::Server {
+    /// The [expiry date](Access::certificate_expiry) of the certificate that new connections get.
+    pub fn certificate_expiry(&self) -> Option<SystemTime> {
+        self.signal.access().certificate_expiry()
     }
 }
 

@@ -1,33 +1,17 @@
 //! A client connection, with or without TLS. The service treats both alike.
 
+mod certificate;
+
 use std::io::{self, ErrorKind, Read, Write};
 use std::sync::{Arc, Mutex};
 
 use mio::net::TcpStream;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
-use rustls::{Error, InvalidMessage, ServerConfig, ServerConnection};
+use rustls::{Error, InvalidMessage, ServerConnection};
 use tracing::warn;
 
-pub(super) type Config = Arc<ServerConfig>;
+pub(super) use certificate::{Certificate, read_certificates};
 
-#[allow(deprecated, reason = "ring is not post-quantum, but QUIC needs it")]
-pub(super) fn config(chain: &str, key: &str) -> Result<Config, String> {
-    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(chain.as_bytes()).collect();
-    let chain = chain.ok().filter(|chain| !chain.is_empty());
-    let chain = chain.ok_or("no certificate found: expected PEM with BEGIN CERTIFICATE")?;
-    // The parser's error may quote the key.
-    let key = PrivateKeyDer::from_pem_slice(key.as_bytes());
-    let key = key.or(Err(
-        "no private key found: expected PEM without a passphrase",
-    ))?;
-    ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
-        .with_safe_default_protocol_versions()
-        .and_then(|it| it.with_no_client_auth().with_single_cert(chain, key))
-        .map(Arc::new)
-        .map_err(|error| {
-            format!("{error}: use the key that belongs to the first certificate (X.509 v3)")
-        })
-}
+pub(super) type Config = Arc<Certificate>;
 
 /// The number of TLS failures since the last report, and the latest error.
 #[derive(Default)]
@@ -61,7 +45,9 @@ impl Stream {
         config: Option<Config>,
         failures: &Arc<Failures>,
     ) -> io::Result<Stream> {
-        let session = config.map(ServerConnection::new).transpose();
+        let session = config
+            .map(|it| ServerConnection::new(Arc::clone(&it.server)))
+            .transpose();
         let tls = session.map_err(io::Error::other)?.map(|session| Tls {
             session,
             encrypted: 0,

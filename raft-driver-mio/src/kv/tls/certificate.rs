@@ -1,0 +1,131 @@
+//! Reads the store's certificate chain and its key. A chain is read completely or refused: with a certificate missing, the server would
+//! start without a complaint, and no client would trust it.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime, pem::PemObject};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, Error, RootCertStore, ServerConfig};
+
+const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
+const END: &str = "-----END CERTIFICATE-----";
+
+/// The DER encodings of the object identifiers that say why ring rejects a key. The first one that occurs in the key applies.
+#[rustfmt::skip]
+const KEY_PROBLEMS: [(&[u8], &str); 7] = [
+    (b"\x06\x05\x2b\x81\x04\x00\x23", "uses the curve P-521, which is not supported"),
+    (b"\x06\x05\x2b\x81\x04\x00\x0a", "uses the curve secp256k1, which is not supported"),
+    (b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x0a", "is an RSA-PSS key, which is not supported"),
+    (b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01", UNSUPPORTED_RSA),
+    (b"\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07", "is a P-256 key that lacks its public point, or is corrupt"),
+    (b"\x06\x05\x2b\x81\x04\x00\x22", "is a P-384 key that lacks its public point, or is corrupt"),
+    (b"\x06\x03\x2b\x65\x71", "is an Ed448 key, which is not supported"),
+];
+const UNSUPPORTED_RSA: &str = "is an RSA key with an unsupported size or exponent, or is corrupt";
+
+/// A certificate chain with its key.
+#[derive(Debug)]
+pub(in crate::kv) struct Certificate {
+    pub(super) server: Arc<ServerConfig>,
+    pub(in crate::kv) chain: Vec<CertificateDer<'static>>,
+    /// The earliest expiry date in the chain.
+    pub(in crate::kv) expiry: Option<SystemTime>,
+}
+
+impl Certificate {
+    #[allow(deprecated, reason = "ring is not post-quantum, but QUIC needs it")]
+    pub(in crate::kv) fn read(chain: &str, key: &str) -> Result<Certificate, String> {
+        let chain = read_certificates(chain)?;
+        // The parser's error may quote the key.
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes());
+        let key = key.or(Err(
+            "no private key found: expected PEM without a passphrase",
+        ))?;
+        let (provider, problem) = (rustls::crypto::ring::default_provider(), key_problem(&key));
+        let server = ServerConfig::builder_with_provider(provider.into())
+            .with_safe_default_protocol_versions()
+            .and_then(|it| it.with_no_client_auth().with_single_cert(chain.clone(), key))
+            .map_err(|error| match error {
+                Error::InconsistentKeys(_) => {
+                    "the private key does not match: use the key that belongs to the first certificate, and put the intermediate \
+                     certificates after it".to_owned()
+                }
+                Error::InvalidCertificate(_) => {
+                    format!("the first certificate is unusable ({error}): use an X.509 v3 certificate")
+                }
+                _ => format!(
+                    "the private key {problem}: create a key for RSA (2048, 3072 or 4096 bits), P-256, P-384 or Ed25519"
+                ),
+            })?;
+        Ok(Certificate {
+            server: Arc::new(server),
+            expiry: chain.iter().filter_map(expiry).min(),
+            chain,
+        })
+    }
+}
+
+/// What is wrong with a key, provided that ring rejects it. ring gives no reason.
+fn key_problem(key: &PrivateKeyDer) -> &'static str {
+    let contains = |oid: &[u8]| key.secret_der().windows(oid.len()).any(|it| it == oid);
+    match (key, KEY_PROBLEMS.iter().find(|(oid, _)| contains(oid))) {
+        (PrivateKeyDer::Pkcs1(_), _) => UNSUPPORTED_RSA,
+        (_, Some((_, problem))) => problem,
+        (_, None) => "has an unsupported type or curve, or is corrupt",
+    }
+}
+
+/// Reads every certificate in `pem`. Other sections and comments are skipped.
+pub(in crate::kv) fn read_certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    // The parser silently skips a section whose marker does not begin a line. That happens when `cat` joins files that have a byte order
+    // mark or lack the final line break.
+    let pem = pem.replace(BEGIN, &format!("\n{BEGIN}"));
+    let pem = pem.replace(END, &format!("\n{END}\n"));
+    let corrupt = |number: usize| {
+        format!(
+            "certificate {number} is incomplete or corrupt: copy it again, from {BEGIN} to {END}"
+        )
+    };
+    let mut certificates = Vec::new();
+    for (number, certificate) in (1..).zip(CertificateDer::pem_slice_iter(pem.as_bytes())) {
+        // Parse it as a trust anchor, which unlike a server's certificate may have version 1.
+        let is_valid = |it: &CertificateDer| RootCertStore::empty().add(it.clone()).is_ok();
+        certificates.push(
+            certificate
+                .ok()
+                .filter(is_valid)
+                .ok_or_else(|| corrupt(number))?,
+        );
+    }
+    let is_marker = |line: &&str| {
+        line.contains("CERTIFICATE-")
+            || line.contains("-BEGIN CERTIFICATE") && !line.contains("REQUEST")
+    };
+    let markers = pem.lines().filter(is_marker).count();
+    let last_line = pem.rsplit(['\n', '\u{feff}']).next().unwrap_or_default();
+    match certificates.len() {
+        0 => Err("no certificate found: expected PEM with BEGIN CERTIFICATE".to_owned()),
+        read if !last_line.is_empty() && BEGIN.starts_with(last_line) => Err(corrupt(read + 1)),
+        read if markers != 2 * read => Err(format!(
+            "only {read} of the certificates can be read: each must be between {BEGIN} and {END}"
+        )),
+        _ => Ok(certificates),
+    }
+}
+
+/// rustls reveals the date only in an error, so this verifies the certificate at the end of time.
+fn expiry(certificate: &CertificateDer) -> Option<SystemTime> {
+    let certificate = ParsedCertificate::try_from(certificate).ok()?;
+    let (roots, never) = (
+        RootCertStore::empty(),
+        UnixTime::since_unix_epoch(Duration::MAX),
+    );
+    match verify_server_cert_signed_by_trust_anchor(&certificate, &roots, &[], never, &[]) {
+        Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
+            SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(not_after.as_secs()))
+        }
+        _ => None,
+    }
+}
