@@ -11,6 +11,7 @@ use raft_core::NodeId;
 use raft_replica::member::{Admin, Done, Input, Reply, Token};
 
 use crate::address::PeerAddress;
+use crate::control::ReloadRequest;
 use crate::error::{ReplaceError, Stopped};
 use crate::keys::Keyring;
 use crate::status::Status;
@@ -21,6 +22,7 @@ pub(crate) enum Command {
     Admin(Admin, SyncSender<Reply>),
     Status(SyncSender<Status>),
     Isolate(bool),
+    AcceptReloads(SyncSender<ReloadRequest>),
     ReplaceKeys(Keyring, SyncSender<()>),
     ReplaceAddresses(
         Vec<(NodeId, PeerAddress)>,

@@ -382,7 +382,6 @@ impl Handle {
         self.inner.requests.send(command)
     }
 
-    #[cfg(feature = "replication")]
     pub(crate) fn requests(&self) -> &Requests {
         &self.inner.requests
     }

@@ -204,8 +204,11 @@ fn send(path: &Path, request: &Request, until: Instant) -> io::Result<UnixStream
     let mut line = serde_json::to_vec(request)?;
     line.push(b'\n');
     stream.set_write_timeout(left(until)?)?;
-    stream.write_all(&line)?;
-    Ok(stream)
+    match stream.write_all(&line) {
+        // A node that has evicted this connection has left the reason in it.
+        Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error),
+        Ok(()) | Err(_) => Ok(stream),
+    }
 }
 
 /// Why a request failed.

@@ -4,35 +4,37 @@
 //! node's event loop serves the socket, so the server never blocks, and it limits the memory and time that clients can use.
 
 pub mod client;
+mod connection;
+mod reload;
 
 pub use crate::former::in_control::*;
+#[doc(hidden)]
+pub use reload::ReloadRequest;
+pub(crate) use reload::request_reload;
 
 use std::fs;
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::Receiver;
 
 use mio::event::Event;
-use mio::net::{UnixListener, UnixStream};
+use mio::net::UnixListener;
 use mio::{Interest, Registry, Token};
 use raft_core::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::clock::Instant;
 use crate::status::Status;
+use connection::{Client, Progress};
 
 /// Name of the control socket in the state directory.
 pub const SOCKET_NAME: &str = "control.sock";
 
-/// The longest request, in bytes.
-const MAX_LINE: usize = 1024;
 /// The maximum number of watching clients. They are never evicted, because they would conclude that the node has stopped.
 const MAX_WATCHERS: usize = 64;
 /// The number of slots reserved for other clients. If all are in use, a new client evicts the one that has been idle longest.
 const RESERVED_SLOTS: usize = 16;
 const MAX_CLIENTS: usize = MAX_WATCHERS + RESERVED_SLOTS;
-/// Limits the work for one client in one turn of the event loop.
-const MAX_STEPS_PER_TURN: usize = 16;
 
 /// A request to the control socket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,13 +84,18 @@ pub enum Request {
     /// Returns the [`Status`], with `ok`, immediately and after each change, one per line. A slow client may miss intermediate states, but
     /// always receives the latest one. The connection accepts no further requests.
     Watch,
+    /// Makes the `raft` binary reload its secrets and addresses. The response lists what has `changed`, and what is now `in_use`. A node
+    /// that another program embeds rejects this request.
+    Reload,
 }
 
 /// The response to a request.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) enum Response {
     /// A single line.
     Line(String),
+    /// A single line, which another thread will send.
+    Later(Receiver<String>),
     /// The current status, and each change from now on.
     Watch,
 }
@@ -106,26 +113,6 @@ pub(crate) struct Control {
     acceptable: bool,
     first_token: usize,
     clients: Vec<Option<Client>>,
-}
-
-#[derive(Debug)]
-struct Client {
-    stream: UnixStream,
-    input: Vec<u8>,
-    output: Vec<u8>,
-    /// Whether to close the connection after the output is written.
-    closing: bool,
-    /// `Some` if the client is watching, with the last status that was sent to it.
-    watching: Option<Option<Status>>,
-    ready: bool,
-    last_active: Instant,
-}
-
-#[derive(PartialEq, Eq)]
-enum Progress {
-    More,
-    Wait,
-    Close,
 }
 
 impl Control {
@@ -172,7 +159,7 @@ impl Control {
     /// Serves the clients that are ready, for a bounded time.
     pub(crate) fn serve(&mut self, mut respond: impl FnMut(&[u8]) -> Response) {
         let clients = self.clients.iter().flatten();
-        let mut watchers = clients.filter(|client| client.watching.is_some()).count();
+        let mut watchers = clients.filter(|client| client.is_watching()).count();
         let mut respond = |line: &[u8]| match respond(line) {
             Response::Watch if watchers == MAX_WATCHERS => {
                 Response::Line(error_response(&format!(
@@ -180,7 +167,7 @@ impl Control {
                 )))
             }
             response => {
-                watchers += usize::from(response == Response::Watch);
+                watchers += usize::from(matches!(response, Response::Watch));
                 response
             }
         };
@@ -188,6 +175,7 @@ impl Control {
             let Some(client) = slot else {
                 continue;
             };
+            client.collect_response();
             if client.ready && client.serve(&mut respond) == Progress::Close {
                 *slot = None;
             }
@@ -197,7 +185,7 @@ impl Control {
     /// Sends the status to the watching clients, if it has changed.
     pub(crate) fn announce(&mut self, latest: impl FnOnce() -> Status) {
         let mut clients = self.clients.iter().flatten();
-        if clients.any(|client| client.watching.is_some()) {
+        if clients.any(Client::is_watching) {
             let latest = latest();
             let clients = self.clients.iter_mut().flatten();
             clients.for_each(|client| client.send_status(&latest));
@@ -227,8 +215,11 @@ impl Control {
                     let interest = Interest::READABLE | Interest::WRITABLE;
                     if registry.register(&mut stream, token, interest).is_ok()
                         && let Some(place) = self.clients.get_mut(slot)
+                        && let Some(evicted) = place.replace(Client::new(stream))
                     {
-                        *place = Some(Client::new(stream));
+                        evicted.evict(&format!(
+                            "the control socket has reached its limit of {MAX_CLIENTS} connections, and this one was idle longest: try again"
+                        ));
                     }
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -239,14 +230,10 @@ impl Control {
     }
 
     fn free_slot(&self) -> usize {
-        let since = |slot: &Option<Client>| {
-            slot.as_ref()
-                .map(|client| (client.watching.is_some(), client.last_active))
-        };
         let slots = self.clients.iter().enumerate();
-        // Prefer a free slot, then the client that has been idle longest. Watchers sort last.
+        // Prefer a free slot, then the client that has been idle longest. Watchers rank last, and never fill all slots.
         slots
-            .min_by_key(|(_, slot)| since(slot))
+            .min_by_key(|(_, slot)| slot.as_ref().map(Client::rank))
             .map_or(0, |(index, _)| index)
     }
 }
@@ -263,114 +250,5 @@ impl Drop for Control {
     fn drop(&mut self) {
         // The directory may have been removed. If the socket is left behind, the next start replaces it.
         let _ = fs::remove_file(&self.path);
-    }
-}
-
-impl Client {
-    fn new(stream: UnixStream) -> Client {
-        Client {
-            stream,
-            input: Vec::new(),
-            output: Vec::new(),
-            closing: false,
-            watching: None,
-            ready: true,
-            last_active: Instant::now(),
-        }
-    }
-
-    fn serve(&mut self, respond: &mut impl FnMut(&[u8]) -> Response) -> Progress {
-        self.last_active = Instant::now();
-        for _ in 0..MAX_STEPS_PER_TURN {
-            match self.advance(respond) {
-                Ok(Progress::More) => {}
-                Ok(Progress::Wait) => {
-                    self.ready = false;
-                    return Progress::Wait;
-                }
-                Ok(Progress::Close) => return Progress::Close,
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    self.ready = false;
-                    return Progress::Wait;
-                }
-                Err(_) => return Progress::Close,
-            }
-        }
-        Progress::More
-    }
-
-    /// Takes one step: writes pending output, handles a request, or reads.
-    fn advance(&mut self, respond: &mut impl FnMut(&[u8]) -> Response) -> io::Result<Progress> {
-        if !self.output.is_empty() {
-            let written = self.stream.write(&self.output)?;
-            self.output.drain(..written);
-            return Ok(if written == 0 {
-                Progress::Close
-            } else {
-                Progress::More
-            });
-        }
-        if self.closing {
-            return Ok(Progress::Close);
-        }
-        if self.watching.is_some() {
-            return self.discard_input();
-        }
-        if let Some(end) = self.input.iter().position(|byte| *byte == b'\n') {
-            let line: Vec<u8> = self.input.drain(..=end).collect();
-            match respond(&line) {
-                Response::Line(text) => self.reply(text),
-                Response::Watch => self.watching = Some(None),
-            }
-            return Ok(Progress::More);
-        }
-        if self.input.len() >= MAX_LINE {
-            self.reply(error_response(&format!(
-                "the request is longer than {MAX_LINE} bytes"
-            )));
-            self.closing = true;
-            return Ok(Progress::More);
-        }
-        let mut buffer = [0; MAX_LINE];
-        let read = self.stream.read(&mut buffer)?;
-        self.input.extend(buffer.iter().take(read));
-        Ok(if read == 0 {
-            Progress::Close
-        } else {
-            Progress::More
-        })
-    }
-
-    /// Discards the input of a watching client, and detects when it closes the connection.
-    fn discard_input(&mut self) -> io::Result<Progress> {
-        self.input.clear();
-        let read = self.stream.read(&mut [0; MAX_LINE])?;
-        Ok(if read == 0 {
-            Progress::Close
-        } else {
-            Progress::More
-        })
-    }
-
-    /// Sends the status to a watching client, if it has changed and the previous one has been written.
-    fn send_status(&mut self, latest: &Status) {
-        let Some(last_sent) = &mut self.watching else {
-            return;
-        };
-        if self.output.is_empty()
-            && last_sent
-                .as_ref()
-                .is_none_or(|last_sent| !last_sent.is_equivalent(latest))
-        {
-            *last_sent = Some(latest.clone());
-            self.reply(latest.to_line());
-            self.ready = true;
-        }
-    }
-
-    fn reply(&mut self, response: String) {
-        self.output = response.into_bytes();
-        self.output.push(b'\n');
     }
 }

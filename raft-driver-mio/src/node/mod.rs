@@ -25,7 +25,7 @@ use tracing::info;
 
 use crate::clock::{Instant, now};
 use crate::command::Command;
-use crate::control::{Control, Request, Response, error_response};
+use crate::control::{Control, ReloadRequest, Request, Response, error_response, request_reload};
 use crate::error::{NodeError, Stopped};
 use crate::shared::Shared;
 use crate::status::Status;
@@ -73,6 +73,8 @@ pub(crate) struct LoopState {
     reply: Option<Reply>,
     /// The handles that are waiting for a deferred reply.
     waiting: BTreeMap<Token, SyncSender<Reply>>,
+    /// Where reload requests from the control socket go.
+    reloader: Option<SyncSender<ReloadRequest>>,
     end: Option<Result<(), NodeError>>,
     /// Whether this turn runs on a thread other than the node's.
     is_guest: bool,
@@ -238,6 +240,7 @@ impl Driver {
                 );
                 self.network.socket.is_isolated = on;
             }
+            Command::AcceptReloads(reloader) => self.turn.reloader = Some(reloader),
             Command::ReplaceKeys(keys, reply) => {
                 self.network.endpoint.replace_keys(now(), keys.0);
                 let _ = reply.try_send(());
@@ -277,6 +280,7 @@ impl Driver {
             }
             Ok(Request::Status) => return Response::Line(self.status().to_line()),
             Ok(Request::Watch) => return Response::Watch,
+            Ok(Request::Reload) => return request_reload(self.turn.reloader.as_ref()),
             Ok(Request::Transfer { to }) => return self.respond_with_reply(Admin::Transfer(to)),
             #[cfg(feature = "replication")]
             Ok(Request::ChangeMembers { change }) => {

@@ -338,7 +338,9 @@ fn the_control_socket_takes_requests_of_its_owner_and_withstands_the_rest() {
     // The node has closed the connection of the first silent client.
     let mut first = &silent[0];
     first.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-    assert_eq!(first.read(&mut [0]).expect("an end"), 0);
+    let mut reason = String::new();
+    first.read_to_string(&mut reason).expect("an end");
+    assert!(reason.contains("limit of 80 connections"), "{reason}");
 }
 
 #[test]
