@@ -22,9 +22,9 @@ To rotate the key without downtime, create one with a new id, and copy it to
 every host:
   raft keygen --id 2 /etc/raft/key.2
   cd /etc/raft && cp -p key key.1
-Then run the following three steps on every host. After each step, send SIGHUP
-to all nodes, and wait for `keys_replaced` in their logs. A node encrypts with
-the first key in the file, and accepts all of them.
+Then run the following three steps. Complete each on all hosts before the next:
+raft reload shows the keys that a node uses. A node encrypts with the first key
+in the file, and accepts all of them.
   1. cat key.1 key.2 > key
   2. cat key.2 key.1 > key
   3. cat key.2 > key")]

@@ -22,7 +22,7 @@ use crate::notification::Notifier;
 #[command(after_help = "\
 Signals:
   TERM, INT  transfer leadership and exit with 0; a second signal exits at once
-  HUP        reload the keys, password, certificate and peer addresses
+  HUP        reload the secrets and peer addresses, like raft reload
   USR1       log the node's status
   USR2       give up leadership, like raft step-down
   QUIT       like USR1 followed by TERM

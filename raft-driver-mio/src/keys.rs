@@ -37,14 +37,19 @@ const MAX_FILE_LEN: u64 = 16 * 1024;
 /// 2. Move it to the *first* line.
 /// 3. Remove the old key.
 ///
-/// Pass the new keys to a running node with [`Handle::replace_keys`](crate::Handle::replace_keys). The `raft` binary reloads them on
-/// SIGHUP.
-#[derive(Clone)]
+/// Pass the new keys to a running node with [`Handle::replace_keys`](crate::Handle::replace_keys). The `raft` binary reloads them when
+/// their file changes.
+#[derive(Clone, PartialEq, Eq)]
 pub struct Keyring(pub(crate) raft_net::Keyring);
 
 impl Keyring {
     /// The largest number of keys in a key file.
     pub const MAX_KEYS: usize = raft_net::Keyring::MAX_KEYS;
+
+    /// The ids of the keys, starting with the one that encrypts.
+    pub fn ids(&self) -> impl Iterator<Item = u8> {
+        self.0.ids()
+    }
 
     /// Reads a [key file](Keyring#key-files).
     ///

@@ -6,6 +6,7 @@ mod http;
 mod keys;
 mod limits;
 mod log;
+mod members;
 pub(crate) mod options;
 pub(crate) mod peers;
 mod reload;
@@ -24,12 +25,14 @@ use raft_driver_mio::{
     Handle, Listen, NodeError, Settings, SettingsError, StartError, StoreError, kill_budget,
     replicate,
 };
+use tracing::info;
 
 use background::Task;
 use config::RawOptions;
 use http::Http;
 use log::Log;
 use options::Options;
+use reload::{Reloader, Values};
 
 /// EX_CONFIG from sysexits.h: restarting does not help, and the operator must fix the error.
 pub(crate) const EX_CONFIG: u8 = 78;
@@ -94,6 +97,8 @@ pub(crate) fn start(
     let refuse = |error, status| Refusal { error, status };
     let thread = |error| refuse(format!("a thread cannot be started: {error}"), 1);
     let log = log::start(options.log_level, options.log_format).map_err(thread)?;
+    let (version, cluster) = (env!("CARGO_PKG_VERSION"), settings.cluster.as_str());
+    info!(event = "starting", node = settings.id.0, version, cluster);
     variables::warn_about_unknown(settings.id);
     let http_failed = |error| {
         let address = options.http.map(|at| at.to_string()).unwrap_or_default();
@@ -117,7 +122,7 @@ pub(crate) fn start(
         )
     })?;
     let (access, limits) = (options.store.access(options.kv)?, options.limits.limits()?);
-    let peers = settings.peers.clone();
+    let (peers, keys) = (settings.peers.clone(), settings.keys.clone());
     let replacement_steps = replacement_steps(&settings);
     let started = replicate(settings, Store::default());
     let store = started.map_err(|error| match &error {
@@ -130,18 +135,19 @@ pub(crate) fn start(
     crate::allocator::keep_freed_memory().map_err(thread)?;
     let handle = store.node().clone();
     let most = options.limits.kv_max_connections;
-    let serve = |listener| kv::serve_with(listener, store, limits, most, access).map(Arc::new);
+    let serve =
+        |listener| kv::serve_with(listener, store, limits, most, access.clone()).map(Arc::new);
     let kv = kv.map(serve).transpose();
     let kv = kv.map_err(|error| refuse(format!("kv: {error}"), EX_CONFIG))?;
-    reload::warn_if_members_differ(&handle, &peers);
+    members::warn_if_members_differ(&handle, &peers);
     if let Some(http) = http {
         http.serve(handle.clone()).map_err(http_failed)?;
     }
-    systemd::follow(&handle).map_err(thread)?;
-    let node = handle.clone();
     let server = kv.as_ref().map(Arc::downgrade).unwrap_or_default();
-    let reload = move || reload::reload(&node, &server, &raw_options);
-    let reload = Task::start("raft-reload", reload).map_err(thread)?;
+    let (options, values) = ((options, raw_options), Values { keys, access });
+    let reloader = Reloader::new(handle.clone(), server, options, &peers, values)?;
+    let reload = reloader.start().map_err(thread)?;
+    systemd::follow(&handle).map_err(thread)?;
     Ok(Member {
         handle,
         reload,

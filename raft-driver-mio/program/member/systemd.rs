@@ -53,12 +53,13 @@ fn feed_watchdog(node: &Handle, interval: Duration) {
 }
 
 /// Runs `reload` between RELOADING and READY.
-pub(crate) fn reloading(reload: impl FnOnce()) {
+pub(crate) fn reloading<T>(reload: impl FnOnce() -> T) -> T {
     if let Ok(now) = NotifyState::monotonic_usec_now() {
         let _ = notify(&[NotifyState::Reloading, now]);
     }
-    reload();
+    let result = reload();
     let _ = notify(&[NotifyState::Ready]);
+    result
 }
 
 pub(crate) fn stopping() {

@@ -1,4 +1,6 @@
-//! SIGHUP replaces keys and addresses while the nodes run, and nothing else.
+//! A reload replaces keys and addresses while the nodes run, and nothing else.
+
+mod files;
 
 use std::fs;
 use std::net::UdpSocket;
@@ -189,7 +191,7 @@ fn a_bad_file_changes_nothing_and_is_reported_in_one_line() {
     };
     let fails = |parts: &[&str]| {
         first.signal(Signal::HUP);
-        let line = first.line(&["event=reload_failed"]);
+        let line = first.line(&["event=reload_failed", "trigger=signal"]);
         assert!(parts.iter().all(|part| line.contains(part)), "{line}");
     };
 
@@ -227,7 +229,7 @@ fn a_bad_file_changes_nothing_and_is_reported_in_one_line() {
 
     fs::write(&config, &good).expect("a file");
     first.signal(Signal::HUP);
-    first.line(&["event=reloaded"]);
+    first.line(&["event=reloaded", "trigger=signal"]);
     wait_for_heartbeats(&first, &nodes);
     assert_eq!((status(&first).term, status(&first).active), (term, true));
 }
@@ -252,7 +254,7 @@ fn a_node_that_moved_is_found_by_its_new_address() {
     for node in [&first, &nodes[0]] {
         node.signal(Signal::HUP);
         node.line(&["event=address_replaced", &addresses[own]]);
-        node.line(&["event=reloaded"]);
+        node.line(&["event=reloaded", "changed=peer-addresses"]);
     }
     wait_until("it follows", || {
         status(&moved).leader == Some(NodeId(first.id))

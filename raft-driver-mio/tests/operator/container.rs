@@ -95,16 +95,16 @@ fn mounted_secrets_are_read_at_the_start_and_at_a_reload() {
     let hosts = Hosts::new(1);
     let strictest = if geteuid().is_root() { 0o440 } else { 0o400 };
     // As Kubernetes does it: a new directory, and then a new link to it.
-    let mount = |version: &str, mode| {
+    let mount = |version: &str, mode, password: &str| {
         let dir = hosts.dir.path().join(version);
         fs::create_dir(&dir).expect("a directory");
         Keyring::write_new(&dir.join("key")).expect("a key");
         fs::set_permissions(dir.join("key"), Permissions::from_mode(mode)).expect("a mode");
-        fs::write(dir.join("password"), version).expect("a file");
+        fs::write(dir.join("password"), password).expect("a file");
         symlink(version, hosts.path("next")).expect("a link");
         fs::rename(hosts.path("next"), hosts.path("..data")).expect("a link");
     };
-    mount("first", strictest);
+    mount("first", strictest, "first");
     fs::remove_file(hosts.path("key")).expect("a file");
     for name in ["key", "password"] {
         symlink(format!("..data/{name}"), hosts.path(name)).expect("a link");
@@ -120,14 +120,14 @@ fn mounted_secrets_are_read_at_the_start_and_at_a_reload() {
         said(&mut raft(["kv", "del", "a", &url])).0 == Some(0)
     };
     for (version, mode) in [("public", 0o444), ("writable", 0o460)] {
-        mount(version, mode);
+        mount(version, mode, "first");
         node.signal(Signal::HUP);
         node.line(&["reload_failed", &format!("has mode {mode:04o}")]);
-        assert!(opens("first") && !opens(version));
+        assert!(opens("first") && !node.log().contains("keys_replaced"));
     }
-    mount("second", strictest);
+    mount("second", strictest, "second");
     node.signal(Signal::HUP);
-    node.line(&["event=reloaded"]);
+    node.line(&["event=reloaded", "trigger=signal"]);
     assert!(opens("second") && !opens("first"));
 }
 

@@ -4,6 +4,8 @@
     reason = "ring has no post-quantum algorithms, but QUIC uses it already"
 )]
 
+mod chains;
+
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -24,17 +26,25 @@ fn certify(hosts: &Hosts, name: &str, id: u64) {
         "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={name} -keyout {name}.key -out {name}.crt \
          -addext subjectAltName=IP:{ip} -addext basicConstraints=critical,CA:FALSE"
     );
+    openssl(hosts, &words);
+}
+
+fn openssl(hosts: &Hosts, words: &str) -> String {
     let mut openssl = Command::new("openssl");
-    let made = openssl
-        .args(words.split(' '))
-        .current_dir(hosts.dir.path())
-        .output();
-    assert!(made.expect("openssl is installed").status.success());
+    openssl.args(words.split(' ')).current_dir(hosts.dir.path());
+    let output = openssl.output().expect("openssl is installed");
+    assert!(output.status.success(), "{words}: {output:?}");
+    String::from_utf8(output.stdout).expect("text")
 }
 
 fn start() -> (Hosts, Node) {
     let hosts = Hosts::new(1);
     certify(&hosts, "own", 1);
+    serve(hosts)
+}
+
+/// Starts a node with own.crt and own.key.
+fn serve(hosts: Hosts) -> (Hosts, Node) {
     let mut command = hosts.member("node", 1, &["--kv", &hosts.address(1), super::QUICK]);
     command.args(["--kv-tls-cert-file=own.crt", "--kv-tls-key-file=own.key"]);
     command.current_dir(hosts.dir.path());
@@ -91,7 +101,7 @@ fn a_reload_accepts_a_new_certificate_only_with_its_key() {
     let copy = |from, to| fs::copy(hosts.path(from), hosts.path(to)).expect("a file");
     let reload = |parts: &[&str]| {
         node.signal(Signal::HUP);
-        node.line(parts);
+        node.line(&[parts, &["trigger=signal"]].concat());
     };
     copy("own.crt", "old.crt");
     certify(&hosts, "new", 1);

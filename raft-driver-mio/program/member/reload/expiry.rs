@@ -1,0 +1,94 @@
+//! Warns before the store's certificate expires.
+
+use std::time::{Duration, SystemTime};
+
+use raft_core::NodeId;
+use tracing::{error, warn};
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+/// Tools usually renew a certificate 30 days before it expires, so they have had two weeks to try.
+const WARNING_PERIOD: Duration = DAY.saturating_mul(14);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Expiring,
+    Expired,
+}
+
+/// Warns when a certificate enters a stage, and then once a day.
+#[derive(Default)]
+pub(super) struct Reminder {
+    /// The expiry date and stage of the last warning, and its time.
+    last: Option<((SystemTime, Stage), SystemTime)>,
+}
+
+impl Reminder {
+    pub(super) fn log(&mut self, node: NodeId, expiry: Option<SystemTime>, now: SystemTime) {
+        let Some(expiry) = expiry else { return };
+        let (node, remedy) = (node.0, "renew the certificate in --kv-tls-cert-file");
+        match self.due(expiry, now) {
+            Some(Stage::Expiring) => warn!(
+                event = "certificate_expiring",
+                node,
+                expiry = date(expiry),
+                remedy
+            ),
+            Some(Stage::Expired) => error!(
+                event = "certificate_expired",
+                node,
+                expiry = date(expiry),
+                remedy
+            ),
+            None => {}
+        }
+    }
+
+    fn due(&mut self, expiry: SystemTime, now: SystemTime) -> Option<Stage> {
+        let stage = match expiry.duration_since(now) {
+            Ok(left) if left > WARNING_PERIOD => return None,
+            Ok(_) => Stage::Expiring,
+            Err(_) => Stage::Expired,
+        };
+        let is_recent = |at| now.duration_since(at).is_ok_and(|age| age < DAY);
+        if self
+            .last
+            .is_some_and(|(about, at)| about == (expiry, stage) && is_recent(at))
+        {
+            return None;
+        }
+        self.last = Some(((expiry, stage), now));
+        Some(stage)
+    }
+}
+
+pub(super) fn date(time: SystemTime) -> String {
+    humantime::format_rfc3339_seconds(time).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hour(number: u64) -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_secs(3600 * number)
+    }
+
+    #[test]
+    fn warnings_come_daily_for_two_weeks_and_at_the_expiry() {
+        let mut reminder = Reminder::default();
+        let due = (0..1030).filter_map(|now| Some((now, reminder.due(hour(1000), hour(now))?)));
+        let before = (664..=1000).step_by(24).map(|now| (now, Stage::Expiring));
+        let after = [1001, 1025].map(|now| (now, Stage::Expired));
+        assert_eq!(
+            due.collect::<Vec<_>>(),
+            before.chain(after).collect::<Vec<_>>()
+        );
+    }
+
+    #[test]
+    fn a_renewal_ends_the_warnings_unless_it_is_short_too() {
+        let mut reminder = Reminder::default();
+        let due = [10, 10, 20, 1000].map(|expiry| reminder.due(hour(expiry), hour(0)).is_some());
+        assert_eq!(due, [true, false, true, false]);
+    }
+}

@@ -1,0 +1,196 @@
+//! Secrets follow their files without a signal, and `raft reload` tells the truth about them.
+
+use std::fs::{self, File, Permissions};
+use std::io::Write;
+use std::os::unix::fs::{PermissionsExt, symlink};
+
+use raft_driver_mio::control::{Request, client};
+use raft_driver_mio::start;
+
+use crate::common::cluster::Cluster;
+use crate::common::hosts::{Hosts, Node, raft, said};
+
+/// The text of a key file with these ids.
+fn keys(ids: &[u8]) -> String {
+    let line = |id: &u8| format!("{id}:{}\n", id.to_string().repeat(64));
+    ids.iter().map(line).collect()
+}
+
+/// Edits the file in place, if it exists.
+fn write(hosts: &Hosts, name: &str, text: &str) {
+    fs::write(hosts.path(name), text).expect("a file");
+    fs::set_permissions(hosts.path(name), Permissions::from_mode(0o600)).expect("a mode");
+}
+
+fn start_with(hosts: &Hosts, variables: &[(&str, String)]) -> Node {
+    let (address, password) = (hosts.address(1), hosts.path("password"));
+    let mut command = hosts.member(
+        "node",
+        1,
+        &["--kv", &address, "--kv-password-file", &password],
+    );
+    command.envs(variables.iter().cloned());
+    let node = Node::spawn(command, 1, hosts.state_dir(1));
+    node.line(&["event=lease_gained"]);
+    // From then on, the node watches its files.
+    crate::common::wait_until("it reloads", || !reload(hosts).1.contains("still starting"));
+    node
+}
+
+fn start_node(ids: &[u8]) -> (Hosts, Node) {
+    let hosts = Hosts::new(1);
+    write(&hosts, "key", &keys(ids));
+    write(&hosts, "password", "first\n");
+    let node = start_with(&hosts, &[]);
+    (hosts, node)
+}
+
+fn reload(hosts: &Hosts) -> (Option<i32>, String) {
+    let (status, text, error) = hosts.ask(1, &["reload"]);
+    (status, text + &error)
+}
+
+fn accepts(hosts: &Hosts, password: &str) -> bool {
+    let url = format!("--kv=redis://:{password}@{}", hosts.address(1));
+    said(&mut raft(["kv", "del", "a", &url])).0 == Some(0)
+}
+
+#[test]
+fn the_first_line_has_the_version_and_the_cluster() {
+    let hosts = Hosts::new(1);
+    let mut command = hosts.member("node", 1, &["--cluster=billing", "--exit"]);
+    let (_, _, log) = said(command.env("RAFT_UNKNOWN", "1"));
+    let expected = format!(
+        "event=starting node=1 version={} cluster=billing",
+        env!("CARGO_PKG_VERSION")
+    );
+    assert!(
+        log.lines().next().expect("a line").ends_with(&expected),
+        "{log}"
+    );
+}
+
+#[test]
+fn secrets_follow_a_swapped_link() {
+    let hosts = Hosts::new(1);
+    // As Kubernetes does it. A secret from a literal has no line break.
+    let mount = |version: &str, ids: &[u8], password: &str| {
+        fs::create_dir(hosts.path(version)).expect("a directory");
+        write(&hosts, &format!("{version}/key"), &keys(ids));
+        write(&hosts, &format!("{version}/password"), password);
+        symlink(version, hosts.path("next")).expect("a link");
+        fs::rename(hosts.path("next"), hosts.path("..data")).expect("a link");
+    };
+    mount("old", &[1], "first\n");
+    fs::remove_file(hosts.path("key")).expect("a file");
+    for name in ["key", "password"] {
+        symlink(format!("..data/{name}"), hosts.path(name)).expect("a link");
+    }
+    let node = start_with(&hosts, &[]);
+    mount("new", &[1, 2], "second");
+    fs::remove_dir_all(hosts.path("old")).expect("a directory");
+    node.line(&["event=keys_replaced", "seals_with=1 opens=1,2"]);
+    node.line(&["event=reloaded", "trigger=file changed=password"]);
+    assert!(accepts(&hosts, "second") && !accepts(&hosts, "first"));
+}
+
+#[test]
+fn files_that_were_cut_short_change_nothing_until_they_are_complete() {
+    let (hosts, node) = start_node(&[1, 2]);
+    write(&hosts, "key", &keys(&[2]));
+    write(&hosts, "password", "sec");
+    node.line(&[
+        "event=reload_failed",
+        "lacks the key that this node encrypts with",
+    ]);
+    node.line(&["event=reload_failed", "lost its final line break"]);
+    assert!(accepts(&hosts, "first") && !accepts(&hosts, "sec"));
+    // The password does not hold up the keys.
+    write(&hosts, "key", &keys(&[2, 1]));
+    let replaced = node.line(&["event=keys_replaced"]);
+    assert!(replaced.ends_with("seals_with=2 opens=2,1"), "{replaced}");
+    // The operator may insist.
+    assert_eq!(reload(&hosts).1.lines().next(), Some("changed: password"));
+    assert!(accepts(&hosts, "sec"));
+}
+
+#[test]
+fn a_stalled_writer_changes_nothing_until_it_closes_the_file() {
+    let (hosts, node) = start_node(&[2, 1]);
+    // Its first line alone is a valid step of a rotation.
+    let mut file = File::create(hosts.path("key")).expect("a file");
+    file.write_all(keys(&[2]).as_bytes()).expect("written");
+    node.line(&["event=reload_failed", "trigger=file", "still writing"]);
+    let (status, text) = reload(&hosts);
+    assert!(
+        status == Some(1) && text.contains("still writing"),
+        "{text}"
+    );
+    file.write_all(keys(&[1, 3]).as_bytes()).expect("written");
+    drop(file);
+    let replaced = node.line(&["event=keys_replaced"]);
+    assert!(replaced.ends_with("opens=2,1,3"), "{replaced}");
+}
+
+#[test]
+fn a_reload_reports_exactly_what_changed() {
+    let (hosts, node) = start_node(&[1]);
+    write(&hosts, "key", &format!("# The same key.\n{}", keys(&[1])));
+    write(&hosts, "password", "first\r\n");
+    let same = "nothing changed: the node was up to date\nkeys: encrypts with 1, accepts 1\n";
+    assert_eq!(reload(&hosts), (Some(0), same.to_owned()));
+
+    // The password changes only in a reload that succeeds. Without its line break, it does not change by itself.
+    write(&hosts, "password", "second");
+    write(&hosts, "key", "1:short\n");
+    let (status, text) = reload(&hosts);
+    assert!(status == Some(1) && text.contains("line 1"), "{text}");
+    assert!(accepts(&hosts, "first"));
+    write(&hosts, "key", &keys(&[1]));
+    assert_eq!(reload(&hosts).1.lines().next(), Some("changed: password"));
+    node.line(&["event=reloaded", "trigger=command changed=password"]);
+    assert_eq!(reload(&hosts), (Some(0), same.to_owned()));
+    assert!(!node.log().contains("keys_replaced"));
+
+    // Another key under the same id.
+    write(&hosts, "key", &format!("1:{}\n", "ab".repeat(32)));
+    assert_eq!(reload(&hosts).0, Some(0));
+    node.line(&["event=reloaded", "changed=keys"]);
+}
+
+#[test]
+fn a_credential_follows_its_original_or_fails_the_reload() {
+    let hosts = Hosts::new(1);
+    fs::create_dir(hosts.path("etc")).expect("a directory");
+    for (name, text) in [("key", &*keys(&[1])), ("password", "first\n")] {
+        write(&hosts, name, text);
+    }
+    write(&hosts, "etc/key", &keys(&[1]));
+    write(&hosts, "etc/password", "not the original\n");
+    let variables = [
+        ("CREDENTIALS_DIRECTORY", hosts.path("")),
+        ("CONFIGURATION_DIRECTORY", hosts.path("etc")),
+    ];
+    let node = start_with(&hosts, &variables);
+    write(&hosts, "etc/key", &keys(&[1, 2]));
+    node.line(&["event=keys_replaced", "opens=1,2"]);
+    let (status, text) = reload(&hosts);
+    assert_eq!(status, Some(1));
+    assert!(
+        text.contains("credential `password` cannot be reloaded") && !text.contains("`key`"),
+        "{text}"
+    );
+    assert!(accepts(&hosts, "first"));
+    assert_eq!(node.log().matches("keys_replaced").count(), 1);
+}
+
+#[test]
+fn an_embedded_node_rejects_a_reload() {
+    let cluster = Cluster::bind(2, "127.0.0.1").expect("the loopback");
+    let mut settings = cluster.members[0].settings(true);
+    settings.control_socket = true;
+    let dir = settings.state_dir.clone();
+    let _node = start(settings).expect("a node");
+    let error = client::ask(&dir, &Request::Reload).expect_err("nobody reloads");
+    assert!(error.to_string().contains("does not reload"), "{error}");
+}

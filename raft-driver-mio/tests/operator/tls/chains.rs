@@ -1,0 +1,145 @@
+//! Certificate chains, key types and expiry dates.
+
+use std::fs;
+
+use raft_driver_mio::kv::Access;
+
+use super::{certify, check, openssl, serve};
+use crate::common::hosts::Hosts;
+
+const NEW_KEY: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
+
+fn read(hosts: &Hosts, name: &str) -> String {
+    fs::read_to_string(hosts.path(name)).expect("a file")
+}
+
+/// Creates root.crt, which signs middle.crt for 5 days, which signs own.crt for 90. Returns the last two.
+fn issue(hosts: &Hosts) -> [String; 2] {
+    let ip = hosts.address(1).replace(":7400", "");
+    for (name, options) in [
+        ("root", "-days 90".to_owned()),
+        ("middle", "-days 5 -CA root.crt -CAkey root.key".to_owned()),
+        (
+            "own",
+            format!(
+                "-days 90 -CA middle.crt -CAkey middle.key -addext subjectAltName=IP:{ip} -addext basicConstraints=CA:FALSE"
+            ),
+        ),
+    ] {
+        openssl(
+            hosts,
+            &format!(
+                "req -x509 {NEW_KEY} -subj /CN={name} -keyout {name}.key -out {name}.crt {options}"
+            ),
+        );
+    }
+    ["own.crt", "middle.crt"].map(|name| read(hosts, name))
+}
+
+fn length(chain: &str, key: &str) -> Result<usize, String> {
+    let mut access = Access::default();
+    let set = access.set_certificate(chain, key);
+    set.map(|()| access.chain().len())
+        .map_err(|error| error.to_string())
+}
+
+#[test]
+fn a_chain_is_read_completely_or_refused() {
+    let hosts = Hosts::new(1);
+    let ([own, middle], key) = (issue(&hosts), read(&hosts, "own.key"));
+    let windows = |text: &str| format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    for chain in [
+        windows(&own) + &windows(&middle),
+        own.trim_end().to_owned() + middle.trim_end(),
+        format!(
+            "{key}subject=own\n{own}# middle\n{}",
+            middle.replace('\n', "\n  ")
+        ),
+    ] {
+        assert_eq!(length(&chain, &key), Ok(2), "{chain}");
+    }
+    let lines: Vec<_> = middle.split_inclusive('\n').collect();
+    for lost in 0..lines.len() {
+        let damaged = [&lines[..lost], &lines[lost + 1..]].concat().concat();
+        for chain in [format!("{own}{damaged}"), format!("{own}{damaged}{middle}")] {
+            length(&chain, &key).expect_err(&chain);
+        }
+    }
+    for end in 1..middle.trim_end().len() {
+        let chain = format!("{own}{}", &middle[..end]);
+        let error = length(&chain, &key).expect_err(&chain);
+        assert!(
+            error.starts_with("certificate 2 is incomplete"),
+            "{chain}: {error}"
+        );
+    }
+    let relabelled = own.clone() + &middle.replace("CERTIFICATE", "TRUSTED CERTIFICATE");
+    assert!(length(&relabelled, &key).is_err_and(|it| it.starts_with("only 1 of")));
+    assert!(length(&(middle + &own), &key).is_err_and(|it| it.contains("does not match")));
+}
+
+#[test]
+fn an_unsupported_key_is_refused_with_its_cause() {
+    let hosts = Hosts::new(1);
+    let [own, _] = issue(&hosts);
+    for (words, cause) in [
+        ("ecparam -genkey -name secp521r1", "P-521"),
+        (
+            "genpkey -algorithm ec -pkeyopt ec_paramgen_curve:P-521",
+            "P-521",
+        ),
+        ("ecparam -genkey -name secp256k1", "secp256k1"),
+        (
+            "ecparam -genkey -name secp224r1",
+            "unsupported type or curve",
+        ),
+        (
+            "genpkey -algorithm rsa-pss -pkeyopt rsa_keygen_bits:1024",
+            "RSA-PSS",
+        ),
+        ("genrsa 1024", "unsupported size"),
+        ("genrsa -traditional 1024", "unsupported size"),
+        ("genpkey -algorithm ed448", "Ed448"),
+        ("ec -in own.key -no_public", "lacks its public point"),
+        ("pkey -in own.key -aes128 -passout pass:word", "passphrase"),
+        ("ec -in own.key -aes128 -passout pass:word", "passphrase"),
+        ("genpkey -algorithm ed25519", "does not match"),
+    ] {
+        let error = length(&own, &openssl(&hosts, words)).expect_err(words);
+        assert!(error.contains(cause), "{words}: {error}");
+    }
+}
+
+#[test]
+fn a_node_serves_a_whole_chain_warns_of_its_expiry_and_follows_a_renewal() {
+    let hosts = Hosts::new(1);
+    let [own, middle] = issue(&hosts);
+    let write =
+        |hosts: &Hosts, name, text: &str| fs::write(hosts.path(name), text).expect("a file");
+    write(&hosts, "own.crt", &format!("{}{middle}", own.trim_end()));
+    let (hosts, node) = serve(hosts);
+    let end = openssl(
+        &hosts,
+        "x509 -in middle.crt -noout -enddate -dateopt iso_8601",
+    );
+    let end = end.trim().replace("notAfter", "expiry").replace(' ', "T");
+    node.line(&["event=certificate_expiring", &end]);
+
+    // A client reads all of its authorities too.
+    certify(&hosts, "new", 1);
+    let [root, new] = ["root.crt", "new.crt"].map(|name| read(&hosts, name));
+    write(&hosts, "both", &format!("{new}\u{feff}{root}"));
+    check(&hosts, "both", "kv del a", 0, "");
+    write(&hosts, "cut", &format!("{root}{}", &new[..100]));
+    check(&hosts, "cut", "kv del a", 78, "certificate 2 is incomplete");
+
+    write(&hosts, "own.crt", &own);
+    node.line(&["event=reload_failed", "fewer certificates"]);
+    check(&hosts, "root.crt", "kv del a", 0, "");
+    fs::rename(hosts.path("new.crt"), hosts.path("own.crt")).expect("a file");
+    node.line(&["event=reload_failed", "does not match"]);
+    check(&hosts, "root.crt", "kv del a", 0, "");
+    fs::rename(hosts.path("new.key"), hosts.path("own.key")).expect("a file");
+    node.line(&["event=reloaded", "trigger=file changed=certificate"]);
+    check(&hosts, "own.crt", "kv del a", 0, "");
+}
