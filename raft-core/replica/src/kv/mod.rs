@@ -8,6 +8,7 @@ mod call;
 mod command;
 mod connection;
 mod contact;
+mod interest;
 mod limits;
 mod map;
 mod now;

@@ -18,3 +18,4 @@ mod time;
 mod tokens;
 mod transactions;
 mod versions;
+mod watchers;

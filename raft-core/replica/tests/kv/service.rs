@@ -1,6 +1,6 @@
 //! The scheduling and batching of the service, on a mock host that responds only when the test lets it.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind, Read, Write};
 use std::rc::Rc;
@@ -14,11 +14,11 @@ use super::member::Member;
 
 type Answer = Result<Vec<Reply>, CommandError>;
 
-const SECOND: Duration = Duration::from_secs(1);
+pub(super) const SECOND: Duration = Duration::from_secs(1);
 
 /// The bytes to the service, and from it.
 #[derive(Clone, Default)]
-struct Socket(Rc<RefCell<(VecDeque<u8>, Vec<u8>)>>);
+pub(super) struct Socket(Rc<RefCell<(VecDeque<u8>, Vec<u8>)>>);
 
 impl Read for Socket {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
@@ -39,15 +39,17 @@ impl Write for Socket {
     }
 }
 
-struct Follower {
-    member: Member<'static>,
-    has_leader: bool,
+pub(super) struct Follower {
+    pub(super) member: Member<'static>,
+    pub(super) has_leader: bool,
     is_full: bool,
     /// The number of commands in each proposal.
     proposed: Vec<usize>,
     reads: usize,
     /// The reads up to this one complete even without a leader.
     confirmed: usize,
+    /// How often the service has looked at the state.
+    pub(super) peeks: Cell<usize>,
 }
 
 impl Host for Follower {
@@ -90,6 +92,7 @@ impl Host for Follower {
     }
 
     fn peek<T>(&self, look: impl FnOnce(&Store) -> T) -> Result<T, Refusal> {
+        self.peeks.set(self.peeks.get() + 1);
         Ok(look(self.member.replica.state()))
     }
 
@@ -102,18 +105,18 @@ impl Host for Follower {
     }
 }
 
-struct Server {
-    service: Service<Follower, Socket>,
-    host: Follower,
+pub(super) struct Server {
+    pub(super) service: Service<Follower, Socket>,
+    pub(super) host: Follower,
     sockets: BTreeMap<usize, Socket>,
     now: Duration,
 }
 
 impl Server {
-    fn new(has_leader: bool) -> Server {
+    pub(super) fn new(has_leader: bool) -> Server {
         let now = 1_000 * SECOND;
         Server {
-            service: Service::new(Settings::default(), 10, now),
+            service: Service::new(Settings::default(), usize::MAX, now),
             host: Follower {
                 member: Member::new(),
                 has_leader,
@@ -121,6 +124,7 @@ impl Server {
                 proposed: Vec::new(),
                 reads: 0,
                 confirmed: 0,
+                peeks: Cell::new(0),
             },
             sockets: BTreeMap::new(),
             now,
@@ -128,7 +132,7 @@ impl Server {
     }
 
     /// Each text comes from a new client, and all arrive in one turn.
-    fn send(&mut self, texts: &[&str]) {
+    pub(super) fn send(&mut self, texts: &[&str]) {
         for text in texts {
             let (id, socket) = (self.sockets.len(), Socket::default());
             socket.0.borrow_mut().0.extend(format!("{text}\n").bytes());
@@ -138,8 +142,16 @@ impl Server {
         self.pass(Duration::ZERO);
     }
 
+    /// Sends a text on an existing connection.
+    pub(super) fn send_as(&mut self, id: usize, text: &str) {
+        let input = format!("{text}\n");
+        self.sockets[&id].0.borrow_mut().0.extend(input.bytes());
+        self.service.ready(id, true, false);
+        self.pass(Duration::ZERO);
+    }
+
     /// Returns how many turns the service has asked for.
-    fn pass(&mut self, time: Duration) -> usize {
+    pub(super) fn pass(&mut self, time: Duration) -> usize {
         let (end, mut turns) = (self.now + time, 0);
         while let now = self.now
             && now <= end
@@ -151,7 +163,7 @@ impl Server {
         turns - 1
     }
 
-    fn output(&self, id: usize) -> String {
+    pub(super) fn output(&self, id: usize) -> String {
         String::from_utf8(std::mem::take(&mut self.sockets[&id].0.borrow_mut().1)).unwrap()
     }
 }
@@ -160,7 +172,6 @@ impl Server {
 fn many_busy_clients_form_two_groups_unless_these_are_small() {
     for (bytes, proposed) in [(2_000, &[21, 10, 10][..]), (1, &[21, 21])] {
         let (mut server, set) = (Server::new(true), format!("SET a {}", "v".repeat(bytes)));
-        server.service = Service::new(Settings::default(), 100, server.now);
         server.send(&[&*set; 21]);
         server.host.has_leader = false;
         server.send(&[&*set; 21]);

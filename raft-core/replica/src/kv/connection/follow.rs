@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::kv::budget::{STEPS_PER_SLICE, VISIT_STEPS, too_large};
 use crate::kv::bytes::Bytes;
 use crate::kv::call::{Call, Parsed};
+use crate::kv::interest::{Interest, Name, Topic};
 use crate::kv::limits::MAX_REPLY_BYTES;
 use crate::kv::reply::Reply;
 use crate::kv::request::integer;
@@ -26,6 +27,8 @@ pub(super) struct Follow {
     block: Option<Duration>,
     /// When the command times out. Set when it first runs.
     pub(super) until: Option<Duration>,
+    /// Whether the service has yet to ask for the interests of this command.
+    pub(super) is_new: bool,
     pass: Option<Box<Pass>>,
 }
 
@@ -84,6 +87,7 @@ impl Follow {
             count,
             block,
             until: None,
+            is_new: true,
             pass: None,
         })
     }
@@ -94,6 +98,26 @@ impl Follow {
 
     pub(super) fn memory(&self) -> usize {
         self.pass.as_ref().map_or(0, |pass| pass.size)
+    }
+
+    pub(super) fn interests(&self) -> Vec<Interest> {
+        let names = self.streams.iter();
+        let prefixes = names.map(|(name, _)| Name::Prefix(&name[STREAM_PREFIX.len()..]));
+        Interest::list(Topic::Key, prefixes)
+    }
+
+    /// The last change that has been examined for all streams.
+    pub(super) fn seen(&self) -> Option<ChangeId> {
+        self.streams.iter().filter_map(|(_, seen)| *seen).min()
+    }
+
+    /// Skips the changes up to `id`, unless a pass has yet to examine earlier ones.
+    pub(super) fn skip_to(&mut self, id: ChangeId) {
+        if self.pass.is_none() {
+            for (_, seen) in &mut self.streams {
+                *seen = Some(id).max(*seen);
+            }
+        }
     }
 
     /// Continues the command. Returns `Pending` if it pauses or waits for a change. A client that uses `BLOCK` calls again anyway, so its

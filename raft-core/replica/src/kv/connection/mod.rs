@@ -14,6 +14,7 @@ mod sentinel;
 mod steps;
 mod subscriptions;
 mod transaction;
+mod watch;
 
 use std::sync::Arc;
 use std::task::Poll;

@@ -168,6 +168,14 @@ impl Steps {
         }
     }
 
+    /// The `XREAD` that is waiting for a change.
+    pub(super) fn blocked(&mut self) -> Option<&mut Follow> {
+        match self.first_mut()? {
+            Work::Follow(follow) if follow.until.is_some() => Some(follow),
+            _ => None,
+        }
+    }
+
     pub(super) fn accepts_more(&self, limits: &Limits) -> bool {
         let is_last = self.waiting.back().is_some_and(|step| match &step.work {
             Work::Done(_) | Work::Write(_) => false,

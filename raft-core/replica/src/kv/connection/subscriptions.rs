@@ -6,6 +6,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use crate::kv::budget::{Budget, STEPS_PER_SLICE, VISIT_STEPS};
 use crate::kv::bytes::Bytes;
 use crate::kv::call::Call;
+use crate::kv::interest::{Interest, KEYEVENT_CHANNEL, KEYSPACE_CHANNEL, Name, Topic};
 use crate::kv::limits::{MAX_REPLY_BYTES, limit_exceeded};
 use crate::kv::reply::Reply;
 use crate::kv::store::{Change, ChangeId, ChangeRef, Event, Store, matches};
@@ -21,10 +22,12 @@ pub(super) struct Subscriptions {
     channels: BTreeSet<Bytes>,
     patterns: BTreeSet<Bytes>,
     pub(super) memory: usize,
+    /// Whether the subscriptions have changed since the service last asked for the client's interests.
+    pub(super) are_new: bool,
     /// False if no subscription so far could match a keyspace notification. Key changes are then skipped cheaply.
     wants_events: bool,
     /// The last change that has been fully delivered.
-    seen: ChangeId,
+    pub(super) seen: ChangeId,
     /// Delivery can pause within one change, because it may match many patterns. `done` counts the change's finished messages, and
     /// `pattern` is the last pattern that the next message has been matched against.
     done: usize,
@@ -43,6 +46,22 @@ impl Subscriptions {
         }
     }
 
+    pub(super) fn interests(&self) -> Vec<Interest> {
+        let names = |is_wanted: fn(&&Bytes) -> bool| {
+            let channels = self.channels.iter().filter(is_wanted);
+            let patterns = self.patterns.iter().filter(is_wanted);
+            channels
+                .map(|it| Name::Exact(it))
+                .chain(patterns.map(|it| Name::Pattern(it)))
+        };
+        let mut interests = Interest::list(Topic::Message, names(|_| true));
+        if self.wants_events {
+            let names = names(|it| may_match_notification(it));
+            interests.extend(Interest::list(Topic::Notification, names));
+        }
+        interests
+    }
+
     /// `SUBSCRIBE` and `PSUBSCRIBE`
     pub(super) fn add(&mut self, names: Vec<Bytes>, are_patterns: bool, store: &Store) -> Reply {
         // `UNSUBSCRIBE` lists all subscriptions in one reply, so they must fit the reply limit.
@@ -53,6 +72,7 @@ impl Subscriptions {
             *self = Subscriptions::default();
             self.seen = store.changes().last();
         }
+        self.are_new = true;
         let kind = Reply::text(if are_patterns {
             "psubscribe"
         } else {
@@ -61,7 +81,7 @@ impl Subscriptions {
         let replies = names.into_iter().map(|name| {
             if self.names(are_patterns).insert(name.clone()) {
                 self.memory += size(&name);
-                self.wants_events |= name.first().is_some_and(|it| b"_*?[\\".contains(it));
+                self.wants_events |= may_match_notification(&name);
             }
             Reply::Push(vec![
                 kind.clone(),
@@ -82,6 +102,7 @@ impl Subscriptions {
             1 => self.names(are_patterns).iter().cloned().collect(),
             _ => named().map(Bytes::from).collect(),
         };
+        self.are_new = true;
         let kind = Reply::text(if are_patterns {
             "punsubscribe"
         } else {
@@ -159,14 +180,18 @@ impl Subscriptions {
             (Event::Message(message), 0) => Some((key.clone(), message.clone())),
             // Redis has no event for a flush.
             (Event::Message(_) | Event::Flushed, _) => None,
-            (_, 0) => Some((channel(b"__keyspace@0__:", key), event.name().into())),
+            (_, 0) => Some((channel(KEYSPACE_CHANNEL, key), event.name().into())),
             (_, 1) => Some((
-                channel(b"__keyevent@0__:", event.name().as_bytes()),
+                channel(KEYEVENT_CHANNEL, event.name().as_bytes()),
                 key.clone(),
             )),
             _ => None,
         }
     }
+}
+
+fn may_match_notification(name: &[u8]) -> bool {
+    name.first().is_some_and(|it| b"_*?[\\".contains(it))
 }
 
 fn size(name: &[u8]) -> usize {

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use super::host::{Host, ProposalResult};
+use super::watchers::Watchers;
 use crate::kv::command::Command;
 use crate::kv::connection::{Connection, Next, Stall};
 use crate::kv::now::Now;
@@ -38,6 +39,8 @@ pub(super) struct Client<S> {
     caught_up: Option<Result<(), Refusal>>,
     /// Its memory use when it was last served.
     pub(super) memory: usize,
+    /// The part of that memory which the watchers hold for it, if it is registered there.
+    registered: Option<usize>,
     /// The local address that the client connected to, if this member listens on all addresses.
     reached: Option<IpAddr>,
 }
@@ -69,6 +72,7 @@ impl<S: Read + Write> Client<S> {
             is_waiting: false,
             caught_up: None,
             memory: 0,
+            registered: None,
             reached,
         }
     }
@@ -98,7 +102,7 @@ impl<S: Read + Write> Client<S> {
             ..turn.now
         };
         self.is_stalled = false;
-        let served = match self.is_waiting {
+        match self.is_waiting {
             true => Ok(self.wait(Served::Waits)),
             false => self.serve_some(
                 host,
@@ -109,9 +113,7 @@ impl<S: Read + Write> Client<S> {
                 buffer,
                 others,
             ),
-        };
-        self.memory = self.connection.memory();
-        served
+        }
     }
 
     fn serve_some(
@@ -197,14 +199,28 @@ impl<S: Read + Write> Client<S> {
         Ok(Served::HasMore)
     }
 
-    /// If the client waits for a change or a timeout, returns the latest time at which it must be served. `started` is the origin of the
+    /// Tells `watchers` what the client waits for after it has been served, and updates its memory use. `started` is the origin of the
     /// connection's uptime.
-    pub(super) fn watches_until(&self, started: Duration) -> Option<Duration> {
-        match self.connection.waits_until() {
+    pub(super) fn register<H: Host>(
+        &mut self,
+        id: usize,
+        watchers: &mut Watchers<H>,
+        started: Duration,
+    ) {
+        let until = match self.connection.waits_until() {
             _ if self.is_stalled => Some(Duration::ZERO),
             Some(until) => Some(started.saturating_add(until)),
             None => self.connection.follows().then_some(Duration::MAX),
+        };
+        if until.is_none() && self.registered.is_some() {
+            watchers.forget(id);
         }
+        self.registered = until.map(|until| watchers.update(id, &mut self.connection, until));
+        self.measure();
+    }
+
+    fn measure(&mut self) {
+        self.memory = self.connection.memory() + self.registered.unwrap_or(0);
     }
 
     fn wait(&mut self, served: Served) -> Served {
@@ -227,7 +243,7 @@ impl<S: Read + Write> Client<S> {
     /// Frees unused buffers, and returns the client's memory use.
     pub(super) fn clean(&mut self, now: &Now) -> usize {
         self.connection.clean(now);
-        self.memory = self.connection.memory();
+        self.measure();
         self.memory
     }
 

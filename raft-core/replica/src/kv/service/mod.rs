@@ -3,6 +3,8 @@
 mod batches;
 mod client;
 mod host;
+mod index;
+mod trie;
 mod watchers;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -211,7 +213,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
 
     fn deadline(&mut self, host: &mut H) -> Duration {
         if self.shared.has_garbage() {
-            self.watchers.check_at(Duration::ZERO);
+            self.watchers.check_soon();
         }
         let deadlines = [
             self.queue.front().map(|_| Duration::ZERO),
@@ -264,11 +266,10 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         self.shared
             .set_uptime((turn.clock)().saturating_sub(self.started));
         self.load.memory -= client.memory;
+        self.watchers.fast_forward(&mut client.connection);
         let served = client.serve(host, turn, &mut self.buffer, self.load.memory);
+        client.register(id, &mut self.watchers, self.started);
         self.load.memory += client.memory;
-        if let Some(until) = client.watches_until(self.started) {
-            self.watchers.add(id, until);
-        }
         let is_closing = self.closes_at.is_some();
         match served {
             Ok(Served::Waits) if is_closing && client.is_idle() => {
@@ -339,27 +340,20 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         }
     }
 
-    /// Queues the clients that wait for changes, if entries were applied or their timeout has passed.
+    /// Queues the clients for which a change has arrived, or whose timeout has passed.
     fn check_watchers(&mut self, host: &mut H, now: Duration) {
-        let Some((ids, has_changed)) = self.watchers.check(host, now) else {
+        let Some(due) = self.watchers.check(host, now) else {
             return;
         };
         self.shared.tidy();
-        for id in ids {
-            let Some(client) = self.clients.get_mut(&id) else {
-                continue;
-            };
-            if has_changed {
+        for id in due.changed {
+            if let Some(client) = self.clients.get_mut(&id) {
+                client.connection.skip_to(due.skipped);
                 client.connection.changed();
-            }
-            if let Some(until) = client.watches_until(self.started) {
-                // Register it again, because a queued client must also be notified of further changes.
-                self.watchers.add(id, until);
-                if has_changed || until <= now {
-                    self.enqueue(id);
-                }
+                self.enqueue(id);
             }
         }
+        due.timed_out.into_iter().for_each(|id| self.enqueue(id));
     }
 
     fn sweep(&mut self, host: &mut H, turn: &Serving) {

@@ -30,7 +30,7 @@ use data::{ApplyContext, Data};
 use image::{Checked, Image, Loaded};
 pub(crate) use info::{REDIS_VERSION, SECTIONS};
 pub(crate) use keys::{Garbage, Keys};
-pub(crate) use pattern::matches;
+pub(crate) use pattern::{Token, escape, matches, tokens};
 use read::Reader;
 use replies::StoredReplies;
 pub(crate) use tokens::LAST_TERM;

@@ -54,15 +54,19 @@ fn compare(pattern: &[u8], text: &[u8], steps: &mut u64, max_steps: u64) -> Opti
 fn match_one<'a>(pattern: &'a [u8], byte: u8, steps: &mut u64) -> Option<&'a [u8]> {
     match pattern {
         [b'?', rest @ ..] => Some(rest),
-        [b'[', rest @ ..] => match_class(rest, byte, steps),
+        [b'[', class @ ..] => {
+            let (is_match, rest) = match_class(class, byte, steps);
+            is_match.then_some(rest)
+        }
         [b'\\', escaped, rest @ ..] => (*escaped == byte).then_some(rest),
         [plain, rest @ ..] => (*plain == byte).then_some(rest),
         [] => None,
     }
 }
 
-/// Matches a character class, whose opening bracket has been consumed. The closing bracket may be missing.
-fn match_class<'a>(class: &'a [u8], byte: u8, steps: &mut u64) -> Option<&'a [u8]> {
+/// Matches a character class, whose opening bracket has been consumed. The closing bracket may be missing. Also returns the rest of
+/// the pattern.
+fn match_class<'a>(class: &'a [u8], byte: u8, steps: &mut u64) -> (bool, &'a [u8]) {
     let (is_negated, mut class) = match class.strip_prefix(b"^") {
         Some(rest) => (true, rest),
         None => (false, class),
@@ -90,5 +94,42 @@ fn match_class<'a>(class: &'a [u8], byte: u8, steps: &mut u64) -> Option<&'a [u8
             }
         };
     }
-    (is_in != is_negated).then_some(class)
+    (is_in != is_negated, class)
+}
+
+/// An element of a pattern.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Token {
+    Byte(u8),
+    /// `?`, or a character class.
+    One,
+    /// `*`
+    Many,
+}
+
+/// Splits a pattern into its elements. They match every text that the pattern matches, and more if it has a character class.
+pub(crate) fn tokens(mut pattern: &[u8]) -> impl Iterator<Item = Token> {
+    std::iter::from_fn(move || {
+        let (token, rest) = match pattern {
+            [b'*', rest @ ..] => (Token::Many, rest),
+            [b'?', rest @ ..] => (Token::One, rest),
+            [b'[', class @ ..] => (Token::One, match_class(class, 0, &mut 0).1),
+            [b'\\', byte, rest @ ..] | [byte, rest @ ..] => (Token::Byte(*byte), rest),
+            [] => return None,
+        };
+        pattern = rest;
+        Some(token)
+    })
+}
+
+/// The pattern that matches only `text`.
+pub(crate) fn escape(text: &[u8]) -> Vec<u8> {
+    let mut pattern = Vec::with_capacity(text.len() + 1);
+    for &byte in text {
+        if b"*?[\\".contains(&byte) {
+            pattern.push(b'\\');
+        }
+        pattern.push(byte);
+    }
+    pattern
 }
