@@ -33,7 +33,7 @@ pub struct Opening {
     quota: QuotaDir,
     pub(crate) state: StateFile,
     pub(crate) mode: StartMode,
-    log: Option<UnopenedLog>,
+    pub(super) log: Option<UnopenedLog>,
     /// The initial state, if it has yet to be stored.
     pub(crate) initial_state: Option<(WriteImage, CheckImage)>,
     /// The disk record, if it has yet to be stored.

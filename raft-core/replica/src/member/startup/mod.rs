@@ -15,7 +15,7 @@
 //!   cache.
 //! - After a crash at any point of a start, the same command works again.
 //!
-//! [`recover`] is the offline tool for a cluster that has lost its majority.
+//! [`recover`] is the offline tool for a cluster that has lost its majority, and [`verify`] runs the first phase alone.
 
 pub(super) mod contents;
 mod database;
@@ -25,6 +25,7 @@ mod mode;
 mod read_log;
 pub(super) mod recover;
 mod refusal;
+pub(super) mod verify;
 
 use std::io::Read;
 use std::sync::Arc;

@@ -10,7 +10,7 @@ use tracing::warn;
 use crate::files::segments::{self, SegmentFiles, explain};
 use crate::files::snapshots::Snapshots;
 use crate::files::{Dir, StoreError, log_end};
-use crate::log::{Cut, DiskLog, Files, Outline, Repairs, is_zeros};
+use crate::log::{Cut, Damage, DiskLog, Files, Outline, Repairs, is_zeros};
 use crate::member::membership::record::is_addresses;
 
 /// A log that was read, and not changed.
@@ -40,19 +40,35 @@ impl ReadLog {
         Ok((Box::new(ReadLog(log, repairs)), entries))
     }
 
+    /// The tail that a repair truncates, unless it consists of the zeros that were written ahead.
+    pub(crate) fn torn_write(&mut self) -> io::Result<Option<Cut>> {
+        let ReadLog(log, repairs) = self;
+        let Some(cut) = repairs.cut else {
+            return Ok(None);
+        };
+        let tail = log
+            .files_mut()
+            .read_part(cut.segment, cut.offset, cut.bytes)?;
+        Ok((!is_zeros(&tail)).then_some(cut))
+    }
+
+    /// Damage to entries that a snapshot covers.
+    pub(crate) fn skipped_damage(&self) -> Option<&Damage> {
+        self.1.skipped.as_ref()
+    }
+
     /// Call this when the snapshots are on stable storage.
-    pub(crate) fn repair(self, NodeId(node): NodeId) -> io::Result<DiskLog<SegmentFiles>> {
-        let ReadLog(mut log, repairs) = self;
+    pub(crate) fn repair(mut self, NodeId(node): NodeId) -> io::Result<DiskLog<SegmentFiles>> {
         if let Some(Cut {
             segment,
             offset,
             bytes,
-        }) = repairs.cut
-            && !is_zeros(&log.files_mut().read_part(segment, offset, bytes)?)
+        }) = self.torn_write()?
         {
             let reason = "a crash tore the last write";
             warn!(event = "log_cut", node, segment, offset, bytes, reason);
         }
+        let ReadLog(mut log, repairs) = self;
         if let Some(error) = &repairs.skipped {
             let remedy = "check the disk: the snapshot holds these entries";
             warn!(event = "log_damaged", node, %error, remedy);

@@ -1,0 +1,203 @@
+//! Checks the data directory of a stopped member, so that an operator learns of damage before a start depends on the files.
+//!
+//! A second implementation of the checks would drift apart from the first. So this module runs the reading phase of a real start, and
+//! never [accepts](Opening::accept) the files. It then checks the files that a start does not read.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_core::{Config, LogPosition, NodeId, Options, Raft, Term};
+use rand_core::Rng;
+
+use super::contents::stored;
+use super::files::Opening;
+use super::log_files::UnopenedLog;
+use super::mode::{check_status, identity};
+use super::refusal::Refusal;
+use crate::files::disk_identity::DiskStatus;
+use crate::files::snapshots::Snapshots;
+use crate::files::{Dir, StateFile, StoreError, founding, log_end, segments};
+use crate::member::error::OpenError;
+use crate::member::jobs::machine::Machine;
+use crate::member::settings::{Settings, Start};
+use crate::{Replica, Storage};
+
+/// A data directory from which a member can start.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Verified {
+    /// The cluster.
+    pub cluster: String,
+    /// The member.
+    pub id: NodeId,
+    /// Its current term.
+    pub term: Term,
+    /// The last entry of its log.
+    pub last: LogPosition,
+    /// What is unusual, although it does not prevent a start.
+    pub findings: Vec<Finding>,
+}
+
+/// Something in a data directory that does not prevent a start.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Finding {
+    /// A crash tore the last write, which begins at this byte of this file. It was never acknowledged, and a start removes it.
+    TornWrite(PathBuf, u64),
+    /// Data that a start does not need is damaged, as the text describes.
+    Damage(String),
+    /// The given state machine cannot load the state, for this reason. So only the checksums of the state were verified, and a start needs
+    /// the application that wrote it.
+    OtherStateMachine(String),
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Finding::TornWrite(path, offset) => write!(
+                f,
+                "{}: a crash tore the last write, at byte {offset}; it was never acknowledged, and the next start removes it",
+                path.display()
+            ),
+            Finding::Damage(cause) => {
+                write!(f, "{cause}; a start does not need it, but check the disk")
+            }
+            Finding::OtherStateMachine(reason) => write!(
+                f,
+                "the state belongs to another application or release ({reason}), so only its checksums were verified"
+            ),
+        }
+    }
+}
+
+/// Checks that a member which replicates `state` can start from `dir`, without writing to it. Pass a new state in memory, because a
+/// start may write to a state machine on disk.
+///
+/// Only the other members can tell that a directory is an old copy as a whole.
+///
+/// # Errors
+///
+/// The error with which a [restart](Start::Restart) would be refused.
+pub fn verify<S: Storage>(
+    dir: Arc<dyn Dir>,
+    state: S,
+    rng: impl Fn() -> Box<dyn Rng + Send>,
+) -> Result<Verified, OpenError> {
+    let settings = settings_of(&dir)?;
+    let mut findings = Vec::new();
+    let (mut files, last) = match read_as_start(&settings, &dir, state, rng()) {
+        Err(error) => {
+            findings.push(Finding::OtherStateMachine(of_state_machine(error)?));
+            read_without_state(&settings, &dir, rng())?
+        }
+        Ok(read) => read,
+    };
+    findings.extend(log_findings(&mut files, &*dir)?);
+    findings.extend(unread_damage(&dir)?);
+    Ok(Verified {
+        id: settings.config.id(),
+        cluster: settings.cluster,
+        term: files.state.state().current_term,
+        last,
+        findings,
+    })
+}
+
+/// The settings with which the owner of the directory would start.
+fn settings_of(dir: &Arc<dyn Dir>) -> Result<Settings, OpenError> {
+    let (cluster, id) = StateFile::owner(&**dir)?;
+    let config = Config::new(id, Options::default())?;
+    let mut settings = Settings::new(&cluster, config, Start::Restart);
+    // The oldest state files name no voters. Those would come from the command line.
+    settings.alone = true;
+    let state = StateFile::with_any_voters(Arc::clone(dir), identity(&settings)?)?;
+    // Only such a start creates a state file before it knows whether to bootstrap.
+    if state.disk_identity().map(|it| it.status) == Some(DiskStatus::Empty) {
+        settings.start = Start::Auto;
+    }
+    Ok(settings)
+}
+
+/// Returns the files and the last entry.
+fn read_as_start<S: Storage>(
+    settings: &Settings,
+    dir: &Arc<dyn Dir>,
+    state: S,
+    mut rng: Box<dyn Rng + Send>,
+) -> Result<(Opening, LogPosition), OpenError> {
+    if settings.start == Start::Auto {
+        // `open` would heal instead of reporting the damage.
+        let replica = Replica::open(state).map_err(OpenError::State)?;
+        let mut machine = Machine::new(settings.config.id(), replica, Snapshots(Arc::clone(dir)));
+        let read = super::read(settings, dir, &mut machine, None, &mut *rng)?;
+        return Ok((read.files, read.entries.last()));
+    }
+    let parts = super::open(
+        settings.clone(),
+        Arc::clone(dir),
+        state,
+        rng,
+        Duration::ZERO,
+    )?;
+    Ok((parts.files, parts.member.state().last_log()))
+}
+
+/// The reason, if the error only says that the files are intact but meant for another state machine.
+fn of_state_machine(error: OpenError) -> Result<String, OpenError> {
+    match error {
+        OpenError::State(reason) => Ok(reason.to_string()),
+        OpenError::Settings(text) if text == Refusal::CheckpointWithoutDatabase.to_string() => {
+            Ok("it is kept in a database".to_owned())
+        }
+        error => Err(error),
+    }
+}
+
+/// The checks of a start that need no state machine.
+fn read_without_state(
+    settings: &Settings,
+    dir: &Arc<dyn Dir>,
+    mut rng: Box<dyn Rng + Send>,
+) -> Result<(Opening, LogPosition), OpenError> {
+    let (files, entries) = Opening::with_log(settings, Arc::clone(dir), &mut *rng)?;
+    check_status(settings, &**dir, &files.state)?;
+    let snapshots = Snapshots(Arc::clone(dir));
+    let newest = snapshots.reaching(entries.base())?.first().copied();
+    let snapshot = newest.map(|it| snapshots.check(it)).transpose()?;
+    let log = stored(&entries, snapshot.as_ref())?;
+    let (raft, _) = Raft::restore_with_log(settings.config.clone(), files.state.state(), log, rng)?;
+    let last = raft.state().last_log();
+    files.check_end(last)?;
+    Ok((files, last))
+}
+
+/// What a start would repair in the log.
+fn log_findings(files: &mut Opening, dir: &dyn Dir) -> Result<Vec<Finding>, StoreError> {
+    let Some(UnopenedLog::Read(log)) = &mut files.log else {
+        return Ok(Vec::new());
+    };
+    let torn = log.torn_write();
+    let torn = torn.map_err(StoreError::io("read", &dir.path(segments::FOLDER)))?;
+    let torn = torn.map(|it| Finding::TornWrite(dir.path(&segments::name(it.segment)), it.offset));
+    let skipped = log.skipped_damage().cloned();
+    let skipped = skipped.map(|it| Finding::Damage(segments::explain(dir, it.into()).cause()));
+    Ok(skipped.into_iter().chain(torn).collect())
+}
+
+/// The damage in files that a start has ignored, or has not read to their end.
+fn unread_damage(dir: &Arc<dyn Dir>) -> Result<Vec<Finding>, StoreError> {
+    let snapshots = Snapshots(Arc::clone(dir));
+    let all = snapshots.reaching(LogPosition::default())?.into_iter();
+    let errors = all.filter_map(|it| snapshots.check(it).err());
+    let errors = errors.chain(founding::read(&**dir).err());
+    let mut causes: Vec<String> = errors.map(|error| error.cause()).collect();
+    // A crash may have come before its first write.
+    let length = dir.open(log_end::NAME).and_then(|file| file.length());
+    if length.is_ok_and(|length| length > 0) && log_end::read(&**dir)?.is_none() {
+        let path = dir.path(log_end::NAME);
+        causes.push(format!("{}: its checksum is wrong", path.display()));
+    }
+    Ok(causes.into_iter().map(Finding::Damage).collect())
+}
