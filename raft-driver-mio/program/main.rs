@@ -21,6 +21,7 @@ mod notification;
 mod output;
 mod reaper;
 mod recover;
+mod reload;
 mod tls;
 
 use std::io::IsTerminal;
@@ -66,6 +67,7 @@ enum Command {
     StepDown(transfer::StepDownArgs),
     Pause(transfer::PauseArgs),
     Resume(transfer::ResumeArgs),
+    Reload(reload::Args),
     Fence(fence::Args),
     Kv(kv::Args),
     Backup(kv::backup::BackupArgs),
@@ -112,6 +114,7 @@ fn main() -> ExitCode {
         Command::StepDown(args) => transfer::step_down(args),
         Command::Pause(args) => transfer::pause(args),
         Command::Resume(args) => transfer::resume(args),
+        Command::Reload(args) => reload::run(args),
         Command::Fence(args) => fence::run(args),
         Command::Kv(args) => kv::run(args),
         Command::Backup(args) => kv::backup::backup(args),
