@@ -82,7 +82,7 @@ impl Channels {
     }
 
     /// Passes a QUIC datagram to its connection. The source address can be forged, so it serves only as a hint, and responses go to the
-    /// peer's configured address.
+    /// peer's known address.
     pub(crate) fn receive(
         &mut self,
         now: Duration,

@@ -1,8 +1,10 @@
 //! Sends and receives Raft's datagrams, and runs the periodic maintenance that keeps peers in contact.
 //!
 //! [`Transport`] encrypts frames and checks their freshness. This module adds everything that depends on time or addresses: renewing
-//! challenges, responding to stale frames, calling silent peers and resolving names. It sends only to a peer's known address and never to
-//! the source of a datagram, because a source address can be forged.
+//! challenges, responding to stale frames, calling silent peers and resolving names. A source address can be forged, so it gets
+//! nothing but a challenge until the peer has [responded there](moves).
+
+mod moves;
 
 use std::collections::VecDeque;
 use std::io;
@@ -238,34 +240,14 @@ impl Datagrams {
     fn heard(&mut self, now: Duration, from: NodeId, source: SocketAddr) -> Option<bool> {
         let silence_timeout = self.silence_timeout();
         let peer = self.peers.get_mut(from)?;
+        if peer.follow_source(source, self.transport.freshness().echoes_trial(from)) {
+            let (node, name) = (self.id.0, peer.name.to_string());
+            info!(event = "peer_moved", node, peer = from.0, name, address = %source);
+        }
         // Record the frame before using its source as a hint: a fresh frame proves that the current address works, so it should be kept.
         let is_new_contact = peer.heard(source, silence_timeout, now);
         self.lookups.extend(peer.hint(source, silence_timeout, now));
         Some(is_new_contact)
-    }
-
-    fn respond_to_stale(&mut self, now: Duration, from: NodeId, source: SocketAddr) {
-        let silence_timeout = self.silence_timeout();
-        let Some(peer) = self.peers.get_mut(from) else {
-            return;
-        };
-        self.lookups.extend(peer.hint(source, silence_timeout, now));
-        if !peer.is_elsewhere(source) {
-            self.drops.count("stale");
-        } else if peer.record_stale_from_elsewhere(silence_timeout, now) {
-            self.drops
-                .warn(now, "stale_elsewhere", Some(from), Some(source), None);
-        } else {
-            self.drops.count("stale_elsewhere");
-        }
-        // This response does not count as having delivered our challenge. If the stale frame came from a clone of the peer, the response
-        // echoes the clone's challenge, and the real peer rejects it.
-        if let Some(address) = peer.address
-            && peer.may_get_response(now)
-        {
-            let response = self.transport.take_encoded(take(&mut self.spare));
-            self.queue(address, response);
-        }
     }
 
     pub(crate) fn send_probe(&mut self, to: NodeId, is_long: bool, is_answer: bool) {
@@ -346,13 +328,14 @@ impl Datagrams {
                 self.send_challenge(now, peer);
             }
             self.call_silent_peers(now);
+            self.send_referrals(now);
         }
         if self.warn_of_silence.take_if(|at| *at <= now).is_some() {
             self.warn_if_unheard();
         }
     }
 
-    /// Peers respond only to configured addresses, so a node that was started with another node's id receives nothing at all. Without this
+    /// A node that was started with the id of a running node receives nothing at all. Without this
     /// warning, its log would give no hint.
     fn warn_if_unheard(&self) {
         if self.peers.iter().all(|peer| peer.last_received.is_none()) {
@@ -368,6 +351,7 @@ impl Datagrams {
         let mut moved = Vec::new();
         for peer in self.peers.iter_mut() {
             self.lookups.extend(peer.lookup(silence_timeout, now));
+            peer.end_silent_detour(silence_timeout, now);
             if !peer.is_heard_within(silence_timeout, now)
                 && peer.tries_next_address(self.interval, now)
             {

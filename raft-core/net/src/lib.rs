@@ -67,6 +67,7 @@ mod calls;
 #[cfg(feature = "quic")]
 mod channels;
 mod datagrams;
+mod detour;
 mod drops;
 mod endpoint;
 mod io;

@@ -1,7 +1,9 @@
 //! Tracks each peer's address, liveness and rate limits.
 //!
-//! Peers are identified by the cluster key, not by their source address. A source address can be forged or translated, so it only ever
-//! selects among the addresses that the peer's name resolves to, or triggers a new lookup.
+//! Peers are identified by the cluster key, not by their source address. A source address can be forged or translated, so it only
+//! selects among the addresses that the peer's name resolves to, triggers a new lookup, or gets a [trial](crate::detour).
+
+mod list;
 
 use std::io;
 use std::mem::replace;
@@ -12,10 +14,12 @@ use raft_core::NodeId;
 use tracing::{info, warn};
 
 use crate::address::{PeerAddress, reachable_as};
+use crate::detour::Detour;
 use crate::io::Lookup;
 use crate::rate::RateLimit;
 use crate::search::{AddressSearch, is_same};
 use crate::transport::{PeerReport, Reassembly};
+pub(crate) use list::Peers;
 
 /// Limits the responses to a peer's stale frames, so that replaying datagrams causes almost no traffic.
 const MAX_RESPONSES_PER_SECOND: u32 = 10;
@@ -32,6 +36,11 @@ pub struct Peer {
     pub name: PeerAddress,
     /// The address that this node currently sends to. `None` if the name is unresolved or the socket cannot reach the address.
     pub address: Option<SocketAddr>,
+    /// That address according to `name` alone.
+    configured: Option<SocketAddr>,
+    detour: Detour,
+    /// The address at which the peer was last seen to respond, and when that replaced an earlier one.
+    working: Option<(SocketAddr, Option<Duration>)>,
     /// When the last fresh datagram of this peer arrived.
     pub last_received: Option<Duration>,
     /// Incremented whenever the peer is heard after a silence.
@@ -70,13 +79,17 @@ struct StaleSeries {
 
 impl Peer {
     fn new(id: NodeId, name: &PeerAddress, listen: SocketAddr, now: Duration) -> Peer {
+        let address = match name {
+            PeerAddress::Address(address) => reachable_as(*address, listen),
+            PeerAddress::Name { .. } => None,
+        };
         Peer {
             id,
             name: name.clone(),
-            address: match name {
-                PeerAddress::Address(address) => reachable_as(*address, listen),
-                PeerAddress::Name { .. } => None,
-            },
+            address,
+            configured: address,
+            detour: Detour::None,
+            working: None,
             last_received: None,
             contact: 0,
             is_former: false,
@@ -95,11 +108,63 @@ impl Peer {
         }
     }
 
-    /// Whether `source` matches neither the current address nor any other address that the name resolves to.
+    /// Whether `source` matches neither the current address nor any configured one.
     pub(crate) fn is_elsewhere(&self, source: SocketAddr) -> bool {
-        self.address
-            .is_some_and(|address| !is_same(address, source))
-            && self.search.find(source).is_none()
+        let mut known = [self.address, self.configured].into_iter().flatten();
+        !known.any(|it| is_same(it, source)) && self.search.find(source).is_none()
+    }
+
+    /// Changes the route. A detour ends as soon as the peer's name leads to the same address.
+    fn set_route(&mut self, configured: Option<SocketAddr>, detour: Detour) {
+        let is_configured = |it: &SocketAddr| {
+            configured.is_some_and(|own| is_same(own, *it)) || self.search.find(*it).is_some()
+        };
+        (self.configured, self.detour) = match detour.address().filter(is_configured) {
+            Some(address) => (Some(address), Detour::None),
+            None => (configured, detour),
+        };
+        self.address = self.detour.address().or(self.configured);
+    }
+
+    /// Where to respond to a stale frame. Frames from other sources than a detour may come from the node at the configured address.
+    pub(crate) fn response_address(&self, source: SocketAddr) -> Option<SocketAddr> {
+        let detour = self.detour.address().filter(|it| is_same(*it, source));
+        detour.or(self.configured)
+    }
+
+    /// Returns whether this address needs a new trial challenge, because the last one went elsewhere.
+    pub(crate) fn begin_trial(&mut self, address: SocketAddr) -> bool {
+        let is_new = self.detour != Detour::Trying(address);
+        self.set_route(self.configured, Detour::Trying(address));
+        is_new
+    }
+
+    /// Sees the source of each fresh frame. Returns whether a detour has begun.
+    pub(crate) fn follow_source(&mut self, source: SocketAddr, echoes_trial: bool) -> bool {
+        let next = self.detour.after_fresh_frame(source, echoes_trial);
+        let has_changed = next != self.detour;
+        if has_changed {
+            self.set_route(self.configured, next);
+        }
+        has_changed && next.address().is_some()
+    }
+
+    pub(crate) fn end_silent_detour(&mut self, silence_timeout: Duration, now: Duration) {
+        if self.detour.address().is_some() && !self.is_heard_within(silence_timeout, now) {
+            self.set_route(self.configured, Detour::None);
+        }
+    }
+
+    /// The address of a responsive peer, if others may not know it: it is a detour, or has changed within `time`.
+    pub(crate) fn new_address(&mut self, time: Duration, now: Duration) -> Option<SocketAddr> {
+        let address = self.address?;
+        let changed = match self.working {
+            Some((before, _)) if before != address => Some(now),
+            working => working.and_then(|(_, changed)| changed),
+        };
+        self.working = Some((address, changed));
+        let is_new = self.detour.address().is_some() || changed.is_some_and(|at| now < at + time);
+        is_new.then(|| SocketAddr::new(address.ip().to_canonical(), address.port()))
     }
 
     /// Whether a datagram from `source` is likely to be from this peer. This is a heuristic, not authentication.
@@ -111,19 +176,18 @@ impl Peer {
             .any(|it| is_same(it, source))
     }
 
-    /// Records a stale frame from an unexpected address, and returns whether such frames have kept arriving for the time `silence_timeout`.
-    /// A few are normal after each start of a peer that has moved or is behind NAT, and do not deserve a warning.
+    /// Records a stale frame from an unexpected address, and returns for how long such frames have kept arriving.
     pub(crate) fn record_stale_from_elsewhere(
         &mut self,
         silence_timeout: Duration,
         now: Duration,
-    ) -> bool {
+    ) -> Duration {
         let series = self
             .stale_elsewhere
             .filter(|series| now < series.latest + silence_timeout);
         let first = series.map_or(now, |series| series.first);
         self.stale_elsewhere = Some(StaleSeries { first, latest: now });
-        now >= first + silence_timeout
+        now.saturating_sub(first)
     }
 
     /// Whether this node may send to the peer on its own initiative.
@@ -182,7 +246,7 @@ impl Peer {
         self.is_unresolved = false;
         let before = self.address;
         if let PeerAddress::Address(address) = name {
-            self.address = reachable_as(*address, listen);
+            self.set_route(reachable_as(*address, listen), Detour::None);
         }
         self.address != before
     }
@@ -197,7 +261,7 @@ impl Peer {
     ) -> Option<Lookup> {
         match self.search.find(source) {
             Some(address) if !self.is_heard_within(silence_timeout, now) => {
-                self.address = Some(address)
+                self.set_route(Some(address), self.detour)
             }
             None if self.search.record_unexpected_source(source) => {
                 return self.lookup(silence_timeout, now);
@@ -212,14 +276,14 @@ impl Peer {
     pub(crate) fn use_source_for_old_release(&mut self, silence_timeout: Duration, now: Duration) {
         if self.handshake.is_none() && self.is_heard_within(silence_timeout, now) {
             let source = self.source.and_then(|it| self.search.find(it));
-            self.address = source.or(self.address);
+            self.set_route(source.or(self.configured), self.detour);
         }
     }
 
     /// Switches to the name's next address if the current one has been tried for `time`. Returns whether it switched.
     pub(crate) fn tries_next_address(&mut self, time: Duration, now: Duration) -> bool {
         let next = self.search.next_address(now, time);
-        self.address = next.or(self.address);
+        self.set_route(next.or(self.configured), self.detour);
         next.is_some()
     }
 
@@ -228,7 +292,8 @@ impl Peer {
         let PeerAddress::Name { host, port } = &self.name else {
             return None;
         };
-        let is_silent = !self.is_heard_within(silence_timeout, now);
+        let is_silent =
+            !self.is_heard_within(silence_timeout, now) || self.detour.address().is_some();
         self.search.begins_lookup(now, is_silent).then(|| Lookup {
             id: self.id,
             began: now,
@@ -274,17 +339,17 @@ impl Peer {
         };
         let preferred = addresses.first().copied();
         self.search.set_addresses(began, addresses);
-        let has_moved = self.address.is_none_or(|it| self.search.find(it).is_none());
-        if has_moved {
-            self.address = preferred.map(|it| self.search.try_address(now, it));
-        }
+        let kept = self.configured.filter(|it| self.search.find(*it).is_some());
+        let has_moved = kept.is_none();
+        let configured = kept.or_else(|| preferred.map(|it| self.search.try_address(now, it)));
+        self.set_route(configured, self.detour);
         if has_moved || was_unresolved {
             info!(
                 event = "resolved",
                 node,
                 peer,
                 name,
-                address = self.address.map(display)
+                address = self.configured.map(display)
             );
         }
         has_moved
@@ -308,73 +373,6 @@ fn usable(
     }
 }
 
-/// All peers, by ascending id.
-#[derive(Debug, Default)]
-pub(crate) struct Peers {
-    list: Vec<Peer>,
-    report_requests: RateLimit,
-}
-
-impl Peers {
-    /// Replaces the set of peers. Returns those that are new or whose destination changed immediately, without a lookup.
-    pub(crate) fn set(
-        &mut self,
-        peers: &[(NodeId, PeerAddress)],
-        listen: SocketAddr,
-        now: Duration,
-    ) -> Vec<NodeId> {
-        let stays = |peer: &Peer| peers.iter().any(|(id, _)| *id == peer.id);
-        self.list.retain(stays);
-        let mut moved = Vec::new();
-        for (id, name) in peers {
-            let is_moved = match self.list.binary_search_by_key(id, |peer| peer.id) {
-                Ok(index) => {
-                    let peer = self.list.get_mut(index);
-                    peer.is_some_and(|peer| peer.move_to(name, listen))
-                }
-                Err(index) => {
-                    self.list.insert(index, Peer::new(*id, name, listen, now));
-                    true
-                }
-            };
-            if is_moved {
-                moved.push(*id);
-            }
-        }
-        moved
-    }
-
-    pub(crate) fn get(&self, id: NodeId) -> Option<&Peer> {
-        let index = self.list.binary_search_by_key(&id, |peer| peer.id).ok()?;
-        self.list.get(index)
-    }
-
-    pub(crate) fn get_mut(&mut self, id: NodeId) -> Option<&mut Peer> {
-        let index = self.list.binary_search_by_key(&id, |peer| peer.id).ok()?;
-        self.list.get_mut(index)
-    }
-
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Peer> {
-        self.list.iter()
-    }
-
-    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Peer> {
-        self.list.iter_mut()
-    }
-
-    /// The ids of the peers that match the predicate.
-    pub(crate) fn ids(&self, which: impl Fn(&Peer) -> bool) -> Vec<NodeId> {
-        let peers = self.list.iter().filter(|peer| which(peer));
-        peers.map(|peer| peer.id).collect()
-    }
-
-    /// Counts a request for reports, and returns whether it is within the rate limit.
-    pub(crate) fn may_request_reports(&mut self, now: Duration) -> bool {
-        self.report_requests
-            .allows(MAX_REPORTS_PER_SECOND, SECOND, now)
-    }
-}
-
 #[cfg(test)]
 mod tests {
 
@@ -384,13 +382,12 @@ mod tests {
 
     fn peer(name: &str) -> Peer {
         let name = name.parse().expect("an address");
-        let mut peers = Peers::default();
-        peers.set(
-            &[(NodeId(2), name)],
+        Peer::new(
+            NodeId(2),
+            &name,
             ME.parse().expect("an address"),
             Duration::ZERO,
-        );
-        peers.list.remove(0)
+        )
     }
 
     #[test]

@@ -51,6 +51,14 @@ impl Endpoint {
         let datagrams = &mut self.datagrams;
         // Renew overdue challenges first. Otherwise an old, replayed datagram would still be fresh after the machine was suspended.
         datagrams.maintain(now);
+        match datagrams.transport.open_referral(datagram) {
+            Some(Ok((id, address))) => {
+                datagrams.referred(now, id, address);
+                return None;
+            }
+            Some(Err(reason)) => return datagrams.reject(now, reason, source),
+            None => {}
+        }
         match datagrams.transport.open_call(datagram) {
             Some(Ok((from, address))) => datagrams.called(now, from, &address),
             Some(Err(reason)) => datagrams.reject(now, reason, source),

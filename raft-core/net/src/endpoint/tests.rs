@@ -5,6 +5,7 @@ mod blocked;
 mod calls;
 mod cost;
 mod handshakes;
+mod moves;
 mod pair;
 
 use std::time::Duration;

@@ -34,7 +34,7 @@ pub(crate) use keys::StreamKeys;
 pub(crate) use link::Remote;
 
 /// The placeholder address that the QUIC library sees for every peer. QUIC finds a connection by its id and authenticates packets by their
-/// keys, so the real source does not matter. Each link substitutes its peer's configured address when it sends.
+/// keys, so the real source does not matter. Each link substitutes its peer's known address when it sends.
 const PLACEHOLDER_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
 /// How many CONNECTION_CLOSE packets are queued while the socket is full. A peer that misses one gets a stateless reset later.
 const MAX_CLOSE_PACKETS: usize = 256;

@@ -1,7 +1,9 @@
 //! The payloads that a frame can carry, and their encoding.
 
+use std::net::SocketAddr;
+
 use bytes::Bytes;
-use raft_core::{Message, wire};
+use raft_core::{Message, NodeId, wire};
 use raft_replica::files::MAX_TERM;
 use raft_replica::member::Packet;
 
@@ -20,9 +22,12 @@ pub(super) const CALL_PREFIX: &[u8] = b"\xc0call";
 const CALL: [u8; 2] = [0x82, 1];
 /// Precedes handshakes and probes, and hides them from older releases in the same way.
 pub(super) const DISGUISE_PREFIX: &[u8] = b"\xc0more";
+/// Precedes a referral, and hides it from releases before 0.1.2.
+pub(super) const REFERRAL_PREFIX: &[u8] = b"\xc0near";
 const DATAGRAM: u8 = 0x83;
 const HANDSHAKE: u8 = 0x84;
 const PROBE: u8 = 0x85;
+const REFERRAL: u8 = 0x86;
 
 /// The payload of a frame.
 #[derive(Clone, Debug, PartialEq)]
@@ -35,6 +40,8 @@ pub(super) enum Content {
     Datagram(Bytes),
     Handshake(Piece),
     Probe(Probe),
+    /// The address at which the sender reaches another node.
+    Referral(NodeId, SocketAddr),
 }
 
 /// An MTU probe, or the response to one, which has the same length.
@@ -51,6 +58,7 @@ impl Content {
     pub(super) fn prefix(&self) -> &'static [u8] {
         match self {
             Content::Call(_) => CALL_PREFIX,
+            Content::Referral(..) => REFERRAL_PREFIX,
             Content::Handshake(_) | Content::Probe(_) => DISGUISE_PREFIX,
             Content::Nothing | Content::Message(_) | Content::Report(_) | Content::Datagram(_) => {
                 &[]
@@ -68,6 +76,11 @@ impl Content {
             Content::Report(report_message) => report::write(report_message, to),
             Content::Call(address) => {
                 to.extend(CALL);
+                to.extend(address.to_string().bytes());
+            }
+            Content::Referral(id, address) => {
+                to.push(REFERRAL);
+                to.extend(id.0.to_le_bytes());
                 to.extend(address.to_string().bytes());
             }
             Content::Datagram(bytes) => {
@@ -98,6 +111,7 @@ pub(super) fn read_content(bytes: &[u8]) -> Result<Content, DropReason> {
             let is_answer = *kind == 1;
             return Ok(Content::Probe(Probe { is_long, is_answer }));
         }
+        [REFERRAL, rest @ ..] => return read_referral(rest).ok_or(DropReason::Malformed),
         _ => {}
     }
     if let Some(address) = bytes.strip_prefix(&CALL) {
@@ -116,4 +130,11 @@ pub(super) fn read_content(bytes: &[u8]) -> Result<Content, DropReason> {
         return Err(DropReason::ImplausibleTerm);
     }
     Ok(Content::Message(message))
+}
+
+fn read_referral(bytes: &[u8]) -> Option<Content> {
+    let (id, address) = bytes.split_first_chunk()?;
+    let address = str::from_utf8(address).ok()?.parse().ok()?;
+    let id = NodeId(u64::from_le_bytes(*id));
+    (PeerAddress::Address(address).is_one_host()).then_some(Content::Referral(id, address))
 }

@@ -33,6 +33,13 @@ struct Peer {
     previous: Challenge,
     /// Whether `previous` was issued before the peer's current run was first heard. It is then accepted only from that run.
     previous_is_older: bool,
+    /// A challenge that was sent only to the address of a [trial](crate::detour), or `NONE`. It is later than `current`, so that the peer
+    /// adopts it, and it expires with the next renewal.
+    trial: Challenge,
+    /// Whether the latest fresh frame has echoed the trial challenge.
+    echoes_trial: bool,
+    /// The latest of all our challenges to this peer.
+    issued: Challenge,
     /// The peer's latest challenge to us, taken from a fresh frame, or `NONE`.
     peer_challenge: Challenge,
     /// The peer's current run. `None` until the peer is heard.
@@ -58,8 +65,8 @@ impl Freshness {
         // A removed peer may be added again. It remembers our last challenge and accepts only a later one, so new challenges must continue
         // after all that were issued.
         for peer in &self.peers {
-            if is_later(peer.current, self.latest) {
-                self.latest = peer.current;
+            if is_later(peer.issued, self.latest) {
+                self.latest = peer.issued;
             }
         }
         self.peers.retain(|peer| peers.contains(&peer.id));
@@ -82,6 +89,27 @@ impl Freshness {
     pub(crate) fn challenges(&self, id: NodeId) -> (Challenge, Challenge) {
         self.peer(id)
             .map_or((NONE, NONE), |peer| (peer.current, peer.peer_challenge))
+    }
+
+    /// Our trial challenge to a peer. A new one is issued if there is none.
+    pub(super) fn trial(&mut self, id: NodeId, random: &mut dyn FnMut(&mut [u8])) -> Challenge {
+        self.peer_mut(id).map_or(NONE, |peer| {
+            if peer.trial == NONE {
+                peer.trial = peer.issue(random);
+            }
+            peer.trial
+        })
+    }
+
+    pub(super) fn forget_trial(&mut self, id: NodeId) {
+        if let Some(peer) = self.peer_mut(id) {
+            peer.trial = NONE;
+        }
+    }
+
+    /// Whether the latest fresh frame of a peer has echoed the trial challenge.
+    pub(crate) fn echoes_trial(&self, id: NodeId) -> bool {
+        self.peer(id).is_some_and(|peer| peer.echoes_trial)
     }
 
     /// The current run of a peer.
@@ -110,8 +138,7 @@ impl Freshness {
         body: &Body,
         random: &mut dyn FnMut(&mut [u8]),
     ) -> Verdict {
-        let index = self.peers.binary_search_by_key(&from, |peer| peer.id);
-        match index.ok().and_then(|index| self.peers.get_mut(index)) {
+        match self.peer_mut(from) {
             Some(peer) => peer.check(body, random),
             None => Verdict::Stale,
         }
@@ -121,7 +148,8 @@ impl Freshness {
         for peer in &mut self.peers {
             peer.previous = peer.current;
             peer.previous_is_older = false;
-            peer.current = next(peer.current, random);
+            peer.current = peer.issue(random);
+            peer.trial = NONE;
             // The current run has gone silent, so it may have been a clone that has exited. Accept the earlier runs again.
             if !peer.heard {
                 peer.former = [None; FORMER_RUNS];
@@ -134,6 +162,11 @@ impl Freshness {
         let index = self.peers.binary_search_by_key(&id, |peer| peer.id).ok()?;
         self.peers.get(index)
     }
+
+    fn peer_mut(&mut self, id: NodeId) -> Option<&mut Peer> {
+        let index = self.peers.binary_search_by_key(&id, |peer| peer.id).ok()?;
+        self.peers.get_mut(index)
+    }
 }
 
 impl Peer {
@@ -143,6 +176,9 @@ impl Peer {
             current,
             previous: NONE,
             previous_is_older: false,
+            trial: NONE,
+            echoes_trial: false,
+            issued: current,
             peer_challenge: NONE,
             run: None,
             former: [None; FORMER_RUNS],
@@ -150,16 +186,30 @@ impl Peer {
         }
     }
 
+    fn issue(&mut self, random: &mut dyn FnMut(&mut [u8])) -> Challenge {
+        self.issued = next(self.issued, random);
+        self.issued
+    }
+
     fn check(&mut self, body: &Body, random: &mut dyn FnMut(&mut [u8])) -> Verdict {
         let run = Some(body.boot);
         let previous_holds = !self.previous_is_older || run == self.run;
-        let echoes_ours =
-            body.echo == self.current || (body.echo == self.previous && previous_holds);
+        let echoes_trial = body.echo == self.trial;
+        let echoes_ours = echoes_trial
+            || body.echo == self.current
+            || (body.echo == self.previous && previous_holds);
         if body.echo == NONE || !echoes_ours {
             return Verdict::Stale;
         }
         if self.former.contains(&run) {
             return Verdict::Cloned;
+        }
+        self.echoes_trial = echoes_trial;
+        // The peer will keep echoing it, and from now on it is sent to whichever address the peer has.
+        if echoes_trial {
+            self.previous = std::mem::replace(&mut self.current, self.trial);
+            self.previous_is_older = false;
+            self.trial = NONE;
         }
         if self.run != run {
             self.former.rotate_right(1);
@@ -170,7 +220,8 @@ impl Peer {
             // restart or a clone.
             self.previous = self.current;
             self.previous_is_older = true;
-            self.current = next(self.current, random);
+            self.current = self.issue(random);
+            self.trial = NONE;
         } else if is_later(body.challenge, self.peer_challenge) {
             self.peer_challenge = body.challenge;
         }

@@ -1,7 +1,7 @@
 //! The datagram protocol: frame encoding, encryption and replay protection.
 //!
 //! In this API, to *seal* is to encrypt and authenticate a frame, and to *open* is the reverse. The payload of a frame is delivered only if
-//! the frame is authentic, comes from a node with compatible settings, and is fresh. Calls are the one exception to freshness.
+//! the frame is authentic, comes from a node with compatible settings, and is fresh. Only calls and referrals need not be fresh.
 
 mod content;
 mod digest;
@@ -12,13 +12,14 @@ mod peer_report;
 mod pieces;
 
 use std::fmt;
+use std::net::SocketAddr;
 
 use bytes::Bytes;
 use raft_core::{Message, NodeId};
 
 use crate::address::PeerAddress;
 use crate::keys::Keyring;
-use content::{CALL_PREFIX, Content, DISGUISE_PREFIX};
+use content::{CALL_PREFIX, Content, DISGUISE_PREFIX, REFERRAL_PREFIX};
 use frame::{Body, Codec, Frame};
 use freshness::{Freshness, Verdict};
 use peer_report::ReportMessage;
@@ -107,6 +108,8 @@ pub struct Transport {
     boot: BootId,
     codec: Codec,
     freshness: Freshness,
+    /// The challenge in the latest stale frame.
+    stale_challenge: Challenge,
     random: Random,
 }
 
@@ -136,6 +139,7 @@ impl Transport {
             boot,
             codec: Codec::new(identity.cluster(), identity.id(), keys),
             freshness,
+            stale_challenge: Challenge::default(),
             random,
         }
     }
@@ -173,7 +177,7 @@ impl Transport {
 
     /// Whether a datagram belongs to [`open`](Transport::open) even though it starts like a QUIC packet.
     pub(crate) fn is_disguised(datagram: &[u8]) -> bool {
-        datagram.starts_with(DISGUISE_PREFIX)
+        datagram.starts_with(DISGUISE_PREFIX) || datagram.starts_with(REFERRAL_PREFIX)
     }
 
     /// Encodes a request for the status report of `to`. It is padded to the length of the longest response, to prevent amplification.
@@ -206,10 +210,11 @@ impl Transport {
         let from = frame.from;
         match self.freshness.check(from, &frame.body, &mut *self.random) {
             Verdict::Cloned => Opened::Dropped(DropReason::ClonedId),
-            Verdict::Stale => Opened::Stale {
-                from,
-                answer: self.seal_with(from, Content::Nothing, frame.body.challenge),
-            },
+            Verdict::Stale => {
+                self.stale_challenge = frame.body.challenge;
+                let answer = self.seal_with(from, Content::Nothing, frame.body.challenge);
+                Opened::Stale { from, answer }
+            }
             Verdict::Fresh => match frame.content {
                 Content::Message(message) => Opened::Message { from, message },
                 Content::Datagram(bytes) => Opened::Datagram { from, bytes },
@@ -218,7 +223,7 @@ impl Transport {
                 Content::Nothing => Opened::Empty { from },
                 Content::Report(ReportMessage::Request) => Opened::Question { from },
                 Content::Report(ReportMessage::Response(report)) => Opened::Report { from, report },
-                Content::Call(_) => Opened::Dropped(DropReason::Malformed),
+                Content::Call(_) | Content::Referral(..) => Opened::Dropped(DropReason::Malformed),
             },
         }
     }
@@ -240,6 +245,42 @@ impl Transport {
             Content::Call(address) => Ok((frame.from, address)),
             _ => Err(DropReason::Malformed),
         }))
+    }
+
+    /// Encodes a datagram that tells `to` the address at which this node reaches the node `moved`.
+    pub(crate) fn seal_referral(
+        &mut self,
+        to: NodeId,
+        moved: NodeId,
+        address: SocketAddr,
+    ) -> &[u8] {
+        self.seal_with(to, Content::Referral(moved, address), Challenge::default())
+    }
+
+    /// As [`open_call`](Transport::open_call), for a referral. Returns the node that it names, and that node's address.
+    pub(crate) fn open_referral(
+        &mut self,
+        datagram: &[u8],
+    ) -> Option<Result<(NodeId, SocketAddr), DropReason>> {
+        let frame = self.authenticate(datagram.strip_prefix(REFERRAL_PREFIX)?, true);
+        Some(frame.and_then(|frame| match frame.content {
+            Content::Referral(id, address) => Ok((id, address)),
+            _ => Err(DropReason::Malformed),
+        }))
+    }
+
+    /// Encodes an empty frame with the [trial challenge](crate::detour). A response echoes the stale frame that was opened last.
+    pub(crate) fn seal_trial(&mut self, to: NodeId, is_response: bool) -> &[u8] {
+        let challenge = self.freshness.trial(to, &mut *self.random);
+        let echo = match is_response {
+            true => self.stale_challenge,
+            false => self.freshness.challenges(to).1,
+        };
+        self.seal_body(to, Content::Nothing, challenge, echo)
+    }
+
+    pub(crate) fn forget_trial(&mut self, id: NodeId) {
+        self.freshness.forget_trial(id);
     }
 
     fn authenticate(
@@ -277,7 +318,6 @@ impl Transport {
         self.boot
     }
 
-    #[cfg(feature = "quic")]
     pub(crate) fn freshness(&self) -> &Freshness {
         &self.freshness
     }
@@ -311,6 +351,16 @@ impl Transport {
 
     fn seal_with(&mut self, to: NodeId, content: Content, echo: Challenge) -> &[u8] {
         let (challenge, _) = self.freshness.challenges(to);
+        self.seal_body(to, content, challenge, echo)
+    }
+
+    fn seal_body(
+        &mut self,
+        to: NodeId,
+        content: Content,
+        challenge: Challenge,
+        echo: Challenge,
+    ) -> &[u8] {
         let body = Body {
             boot: self.boot,
             timing: self.timing,

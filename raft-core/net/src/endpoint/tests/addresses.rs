@@ -16,11 +16,11 @@ fn v6(host: u16) -> SocketAddr {
 }
 
 /// An IPv4 address as a socket bound to `[::]` sees it.
-fn v4(host: u8) -> SocketAddr {
+pub(super) fn v4(host: u8) -> SocketAddr {
     (Ipv4Addr::new(10, 0, 0, host).to_ipv6_mapped(), 7400).into()
 }
 
-fn named(me: NodeId, peer: NodeId) -> Settings {
+pub(super) fn named(me: NodeId, peer: NodeId) -> Settings {
     let mut settings = settings(me, &[]);
     settings.listen = "[::]:7400".parse().unwrap();
     settings.peers = vec![(peer, "peer.example:7400".parse().unwrap())];
@@ -28,7 +28,7 @@ fn named(me: NodeId, peer: NodeId) -> Settings {
 }
 
 /// Two nodes that know each other by names with these addresses.
-fn at(a: &[SocketAddr], b: &[SocketAddr]) -> Pair {
+pub(super) fn at(a: &[SocketAddr], b: &[SocketAddr]) -> Pair {
     let mut pair = Pair::new(&named(A, B), &named(B, A));
     place(&mut pair, a, b);
     pair
@@ -41,7 +41,7 @@ fn place(pair: &mut Pair, a: &[SocketAddr], b: &[SocketAddr]) {
     pair.b.names = Some(a.to_vec());
 }
 
-fn hears(node: &Node, time: Duration, now: Duration) -> bool {
+pub(super) fn hears(node: &Node, time: Duration, now: Duration) -> bool {
     node.endpoint
         .peers()
         .all(|peer| peer.is_heard_within(time, now))

@@ -1,0 +1,95 @@
+//! Responds to stale frames, and finds peers that have moved before their names say so. See [`Detour`](crate::detour::Detour).
+//!
+//! Two peers that have both moved cannot reach each other at all, although each reaches a third node. A rollout would then take that node
+//! away, and with it the majority. So the third node sends *referrals*: it names the new address of each peer to the others. A referral
+//! may be a replay, so it only causes a trial.
+
+use std::mem::take;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use raft_core::NodeId;
+
+use super::Datagrams;
+use crate::address::reachable_as;
+
+/// For how long the new address of a peer is passed on. This outlasts the usual DNS caches.
+const REFERRAL_TIME: Duration = Duration::from_secs(120);
+
+impl Datagrams {
+    pub(super) fn respond_to_stale(&mut self, now: Duration, from: NodeId, source: SocketAddr) {
+        let silence_timeout = self.silence_timeout();
+        let Some(peer) = self.peers.get_mut(from) else {
+            return;
+        };
+        self.lookups.extend(peer.hint(source, silence_timeout, now));
+        let series = peer
+            .is_elsewhere(source)
+            .then(|| peer.record_stale_from_elsewhere(silence_timeout, now));
+        match series {
+            None => self.drops.count("stale"),
+            // A few are normal after each start of a peer that has moved or is behind NAT.
+            Some(time) if time < 2 * silence_timeout => self.drops.count("stale_elsewhere"),
+            Some(_) => self
+                .drops
+                .warn(now, "stale_elsewhere", Some(from), Some(source), None),
+        }
+        if !peer.may_get_response(now) {
+            return;
+        }
+        // A peer behind NAT receives the response at its configured address, and is heard again before it gets a trial.
+        let needs_trial = series.is_some_and(|time| time >= self.interval)
+            && !peer.is_heard_within(silence_timeout, now);
+        // This response does not count as having delivered our challenge. If the stale frame came from a clone of the peer, the response
+        // echoes the clone's challenge, and the real peer rejects it.
+        if let Some(address) = peer.response_address(source) {
+            let response = self.transport.take_encoded(take(&mut self.spare));
+            self.queue(address, response);
+        }
+        if needs_trial {
+            self.send_trial(from, source, true);
+        }
+    }
+
+    fn send_trial(&mut self, to: NodeId, address: SocketAddr, is_response: bool) {
+        let Some(peer) = self.peers.get_mut(to).filter(|_| address != self.listen) else {
+            return;
+        };
+        if peer.begin_trial(address) {
+            self.transport.forget_trial(to);
+        }
+        _ = self.transport.seal_trial(to, is_response);
+        let trial = self.transport.take_encoded(take(&mut self.spare));
+        self.queue(address, trial);
+    }
+
+    /// Tells each responsive peer where the others are that have recently moved.
+    pub(super) fn send_referrals(&mut self, now: Duration) {
+        let silence_timeout = self.silence_timeout();
+        let responsive = self
+            .peers
+            .ids(|peer| peer.is_heard_within(silence_timeout, now) && !peer.is_former);
+        for &moved in &responsive {
+            let peer = self.peers.get_mut(moved);
+            let Some(address) = peer.and_then(|it| it.new_address(REFERRAL_TIME, now)) else {
+                continue;
+            };
+            for &to in responsive.iter().filter(|id| **id != moved) {
+                _ = self.transport.seal_referral(to, moved, address);
+                self.send_encoded(to);
+            }
+        }
+    }
+
+    pub(crate) fn referred(&mut self, now: Duration, id: NodeId, address: SocketAddr) {
+        let (silence_timeout, may_contact) = (self.silence_timeout(), self.sends_to(now, id));
+        if let Some(address) = reachable_as(address, self.listen)
+            && let Some(peer) = self.peers.get_mut(id).filter(|_| may_contact)
+            && peer.is_elsewhere(address)
+            && !peer.is_heard_within(silence_timeout, now)
+            && peer.may_get_response(now)
+        {
+            self.send_trial(id, address, false);
+        }
+    }
+}

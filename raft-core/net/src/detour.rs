@@ -1,0 +1,39 @@
+//! Reaches a peer that has moved, while its configured address is silent.
+//!
+//! A restarted pod has a new IP address, and DNS caches keep the old one for a while. Its datagrams show where it is, but a source address
+//! proves nothing: the datagram may be a replay, or come through a NAT that passes no responses. So the source first gets a *trial*
+//! challenge, which is sent nowhere else. Only if a fresh frame from that address echoes it does the node send there.
+
+use std::net::SocketAddr;
+
+use crate::search::is_same;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Detour {
+    #[default]
+    None,
+    /// The current trial challenge was sent to this address.
+    Trying(SocketAddr),
+    /// The peer has responded at this address.
+    Using(SocketAddr),
+}
+
+impl Detour {
+    pub(crate) fn address(self) -> Option<SocketAddr> {
+        match self {
+            Detour::Using(address) => Some(address),
+            Detour::None | Detour::Trying(_) => None,
+        }
+    }
+
+    /// The state after a fresh frame. One from another source ends a detour, so that a clone yields to the node at the configured address.
+    pub(crate) fn after_fresh_frame(self, source: SocketAddr, echoes_trial: bool) -> Detour {
+        match self {
+            Detour::Trying(address) if is_same(address, source) && echoes_trial => {
+                Detour::Using(address)
+            }
+            Detour::Using(address) if !is_same(address, source) => Detour::None,
+            unchanged => unchanged,
+        }
+    }
+}
