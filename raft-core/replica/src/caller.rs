@@ -394,6 +394,11 @@ impl<S: StateMachine> Caller<S> {
         self.stop_reason = Some(reason);
         self.retry_timer = None;
     }
+
+    /// Accepts commands again, if the member's removal was the reason to stop.
+    pub(crate) fn rejoin(&mut self) {
+        self.stop_reason.take_if(|it| *it == Refusal::Removed);
+    }
 }
 
 impl<S: StateMachine> std::fmt::Debug for Caller<S> {

@@ -10,7 +10,7 @@ use raft_replica::{Caller, CommandError, Prepared, Refusal, StateMachine, Ticket
 
 use super::promise::{Promise, Supplier, promise};
 use crate::command::{Requests, Turn};
-use raft_replica::member::Input;
+use raft_replica::member::{Input, News};
 
 pub(super) type CommandResult<S> = Result<<S as StateMachine>::Answer, CommandError>;
 
@@ -59,6 +59,12 @@ impl<S: StateMachine> Calls<S> {
     /// Rejects new commands from now on. Earlier ones may still get their results from the state machine's thread.
     pub(super) fn reject_as_removed(&self) {
         self.is_removed.store(true, Ordering::SeqCst);
+    }
+
+    /// Accepts commands again after a removal.
+    pub(super) fn rejoin(&self) {
+        self.with(|caller, now| News::Rejoining.pass_to(caller, now));
+        self.is_removed.store(false, Ordering::SeqCst);
     }
 
     /// Modifies the state, and queues any requests that become due. Queuing them under the lock keeps them in order.

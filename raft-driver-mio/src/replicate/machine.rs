@@ -182,6 +182,10 @@ impl<S: Storage> Running<S> {
         match order {
             Order::Run(jobs) => jobs.into_iter().for_each(|job| self.run(job)),
             Order::Notify(News::Removed) => self.shared.stop(Refusal::Removed),
+            Order::Notify(News::Rejoining) => {
+                self.shared.calls.rejoin();
+                self.shared.readers.rejoin();
+            }
             Order::Notify(news) => self
                 .shared
                 .calls

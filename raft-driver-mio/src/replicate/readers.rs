@@ -124,6 +124,11 @@ impl Readers {
         wake_ready(progress, arrived);
     }
 
+    /// Accepts readers again after a removal.
+    pub(super) fn rejoin(&self) {
+        self.lock().end.take_if(|it| *it == Refusal::Removed);
+    }
+
     pub(super) fn stop(&self, reason: Refusal) {
         let mut progress = self.lock();
         progress.end.get_or_insert(reason);

@@ -111,8 +111,6 @@ pub(super) struct Host {
     /// The disk id of the latest process.
     pub(super) disk: u64,
     pub(super) may_stop: bool,
-    /// Whether the current process has learned of its removal.
-    pub(super) was_removed: bool,
     pub(super) drops_handshakes: bool,
     /// Whether the member has stopped, and is only waiting for its jobs to finish.
     pub(super) is_stopping: bool,
@@ -148,7 +146,6 @@ impl Host {
             is_paused: false,
             disk: 0,
             may_stop: false,
-            was_removed: false,
             drops_handshakes: false,
             is_stopping: false,
             wake: NEVER,
@@ -271,7 +268,6 @@ impl Host {
         self.scheduled_crash = None;
         self.is_paused = false;
         self.is_stopping = false;
-        self.was_removed = false;
         self.jobs = Default::default();
         self.ends = [NEVER; LANES.len()];
     }

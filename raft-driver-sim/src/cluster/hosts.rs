@@ -5,10 +5,8 @@ use std::collections::BTreeMap;
 
 use raft_core::trace::What;
 use raft_core::{ConfigError, LogIndex, Membership, NodeId, Term};
-use raft_replica::files::StoreError;
 use raft_replica::member::{
-    self, Input, Lane, LinkOrder, Member, Notice, Output, Packet, Reply, Settings, Start, Token,
-    View,
+    Input, Lane, LinkOrder, Member, Notice, Output, Packet, Reply, Settings, Start, Token, View,
 };
 
 use super::agreement::Agreement;
@@ -283,15 +281,6 @@ impl<'a> Hosts<'a> {
         }
     }
 
-    /// A removed member cannot heal in the same process, so it exits when it learns that its node id has a new incarnation.
-    fn stopped(&mut self, node: NodeId, failure: &member::Failure) {
-        let is_unfit = matches!(failure, member::Failure::Lost(StoreError::Unfit(..)));
-        match is_unfit && self.host(node).was_removed {
-            true => self.host_mut(node).error = Some(failure.to_string()),
-            false => self.exited(node, failure.to_string()),
-        }
-    }
-
     /// Records that a member failed to start or exited by itself. This is a failure unless a fault explains it.
     pub(super) fn exited(&mut self, node: NodeId, error: String) {
         // Only a start without a log must write the disk record, and a new node needs space for its first files.
@@ -359,7 +348,7 @@ impl<'a> Hosts<'a> {
                 Output::Stop(result) => {
                     self.hosts[index].is_stopping = true;
                     if let Err(failure) = result {
-                        self.stopped(node, &failure);
+                        self.exited(node, failure.to_string());
                     }
                 }
                 Output::Wait(_) if self.hosts[index].has_finished() => {
@@ -461,7 +450,6 @@ impl<'a> Hosts<'a> {
 
     fn publish(&mut self, node: NodeId, view: View) {
         self.host_mut(node).view = Some(view);
-        self.host_mut(node).was_removed |= view.removed;
         if let Err(explanation) = self.safety.published(node, self.host(node).disk, &view) {
             self.fail(Promise::OneLeader, explanation);
         }

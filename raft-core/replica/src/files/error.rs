@@ -149,7 +149,8 @@ pub(crate) const ADDED_AGAIN: &str = "it dates from before the node was removed 
 fn unfit_remedy(reason: &str) -> &'static str {
     match reason {
         ADDED_AGAIN => {
-            "move the directory away, and start the node with an empty one and --join (Settings::join, Start::Join)"
+            "start the node with --auto (Settings::auto, Start::Auto), or move the directory away and start it with --join \
+             (Settings::join, Start::Join)"
         }
         _ => REPLACE,
     }

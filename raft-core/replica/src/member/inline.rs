@@ -123,6 +123,7 @@ impl<S: Storage> Inline<S> {
                     self.reads.set_read_index(token, index)
                 }
                 Output::Notice(Notice::Caller(News::Removed)) => self.stop(Refusal::Removed),
+                Output::Notice(Notice::Caller(News::Rejoining)) => self.rejoin(),
                 Output::Notice(Notice::Caller(notification)) => {
                     notification.pass_to(&mut self.caller, now())
                 }
@@ -315,6 +316,15 @@ impl<S: Storage> Inline<S> {
     /// The state machine, which may lag behind the others.
     pub fn machine(&self) -> &Machine<S> {
         &self.machine
+    }
+
+    fn rejoin(&mut self) {
+        self.stop_reason.take_if(|it| *it == Refusal::Removed);
+        self.caller.rejoin();
+        // The member has dropped the reads that began meanwhile, and one that is still polled must end.
+        if let Some(input) = self.reads.repeat() {
+            self.member.handle(input);
+        }
     }
 
     fn stop(&mut self, reason: Refusal) {

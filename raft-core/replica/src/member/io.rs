@@ -123,6 +123,8 @@ pub enum News {
     Full,
     /// This node was removed from the cluster.
     Removed,
+    /// This node had been removed, and now rejoins as a new disk. It accepts commands and reads again.
+    Rejoining,
     /// This member leads, and the state's [alarm](StateMachine::alarm) is due at this time of the cluster.
     Alarm(Duration),
     /// An [orderly stop](Admin::ShutDown) has begun.
@@ -142,6 +144,7 @@ impl News {
             News::Stopping => caller.drain(),
             News::Pipelining(pipelines) => caller.pipelines = pipelines,
             News::Removed => caller.stop(Refusal::Removed),
+            News::Rejoining => caller.rejoin(),
         }
     }
 }

@@ -52,6 +52,7 @@ markers! {
     RemovalWaitsForFollowers,
     ReadReplicaPromoted,
     ReadReplicaHealed,
+    RemovedMemberRejoins,
     // Bootstrap and healing.
     BootstrapOutranked,
     DiskGivenUp,

@@ -139,15 +139,33 @@ fn a_removed_host_does_not_add_itself_but_its_id_may_be_added_again() {
 }
 
 #[test]
-fn a_removed_member_that_is_added_again_is_told_to_empty_its_directory() {
+fn a_removed_member_that_is_added_again_rejoins_in_the_same_process() {
     let mut hosts = bootstrapped(5, Start::Auto);
+    let (add, remove) = (MemberChange::Add(E, address(E)), MemberChange::Remove(E));
+    hosts.change_members(A, &remove, 10 * T).unwrap();
+    until(&mut hosts, 10, |it| it.view(E).unwrap().removed);
+    let (count, read) = (write(&mut hosts, A), hosts.begin_read(E).unwrap());
+    pass(&mut hosts, 1);
+    hosts.change_members(A, &add, 20 * T).unwrap();
+    until(&mut hosts, 10, |it| {
+        matches!(it.member(E).unwrap().read(read), Some(Ok(_)))
+    });
+    assert_eq!(write(&mut hosts, E), count + 1);
+    assert_eq!(hosts.counts(E).starts, 1);
+    assert!(!hosts.view(E).unwrap().removed);
+}
+
+#[test]
+fn without_self_healing_it_is_told_how_to_rejoin() {
+    let mut hosts = bootstrapped(5, Start::Auto);
+    restart(&mut hosts, E, Start::Restart);
     hosts.excuse(E);
     hosts
         .change_members(A, &MemberChange::Remove(E), 10 * T)
         .unwrap();
     until(&mut hosts, 10, |it| it.view(E).unwrap().removed);
     hosts.admin(A, Admin::ChangeMembers(MemberChange::Add(E, address(E))));
-    stops(&mut hosts, E, "added again; move the directory away");
+    stops(&mut hosts, E, "added again; start the node with --auto");
 }
 
 #[test]

@@ -15,6 +15,7 @@ use super::{Admission, NewCore, Pending, local_node};
 use crate::files::StoreError;
 use crate::files::disk_identity::{BootstrapRecord, DiskIdentity, DiskStatus};
 use crate::member::context::Context;
+use crate::member::io::{News, Notice};
 use crate::member::jobs::state_writer::StateWriter;
 use crate::member::markers::Marker;
 use crate::member::membership::directory::Directory;
@@ -131,13 +132,16 @@ impl Admission {
             lost.bootstrap = BootstrapRecord::default();
         }
         self.save(cx, state_writer, lost);
-        // The caller of a removed member refuses all commands, and only a restart ends that.
-        self.pending = if cx.settings.start == Start::Auto && !directory.is_removed() {
-            log_disk_lost(cx.id, &error);
-            Pending::Nothing
-        } else {
-            Pending::Stop(error)
-        };
+        if cx.settings.start != Start::Auto {
+            self.pending = Pending::Stop(error);
+            return NewCore(None);
+        }
+        self.pending = Pending::Nothing;
+        log_disk_lost(cx.id, &error);
+        if directory.is_removed() {
+            cx.mark(Marker::RemovedMemberRejoins);
+            cx.notify(Notice::Caller(News::Rejoining));
+        }
         NewCore(None)
     }
 

@@ -287,7 +287,7 @@ pub(super) fn not_caught_up(
 ) -> Step {
     match reason {
         ChangeRefusal::Behind if contacts.get(id).is_none() => Step::Waiting(format!(
-            "node {id} at {address} has not responded: start it with --join (Start::Join) if it is not running"
+            "node {id} at {address} has not responded: start it with --auto or --join (Start::Auto, Start::Join) if it is not running"
         )),
         _ => refusal(reason),
     }

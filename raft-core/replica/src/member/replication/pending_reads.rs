@@ -67,6 +67,11 @@ impl PendingReads {
         token <= self.last_ready
     }
 
+    /// The input that asks again for the reads that have not ended.
+    pub(crate) fn repeat(&self) -> Option<Input> {
+        (!self.is_ready(self.last_begun)).then_some(Input::Read(self.last_begun))
+    }
+
     pub(crate) fn has_begun(&self, token: Token) -> bool {
         token <= self.last_begun
     }

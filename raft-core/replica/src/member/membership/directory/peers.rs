@@ -147,7 +147,8 @@ impl Directory {
 
     pub(crate) fn removed(&mut self, cx: &mut Context) {
         if !std::mem::replace(&mut self.is_removed, true) {
-            let remedy = "this node was removed from the cluster: stop it";
+            let remedy =
+                "this node was removed from the cluster: stop it, or add it again with raft add";
             warn!(event = "removed", node = cx.id.0, remedy);
             cx.notify(Notice::Caller(News::Removed));
         }
