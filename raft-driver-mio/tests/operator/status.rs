@@ -68,7 +68,7 @@ fn assert_log(log: &Value) {
             ("number", "last commit applied snapshot bytes refused"),
             ("bool", "has_room removed stopping term_committed"),
             ("object", "sync_seconds"),
-            ("array", "members lost"),
+            ("array", "members lost refused_joins"),
             ("null", "waits_for cannot_commit"),
         ],
     );
@@ -78,7 +78,7 @@ fn assert_log(log: &Value) {
         member,
         &[
             ("number", "id lacks"),
-            ("bool", "votes learner caught_up"),
+            ("bool", "votes learner extra caught_up"),
             ("null", "trouble"),
             ("string", "address"),
         ],

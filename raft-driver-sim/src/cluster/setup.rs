@@ -24,6 +24,8 @@ pub struct Setup {
     pub twins: usize,
     /// Whether all nodes start with [`Start::Auto`], which enables self-healing. Default: false.
     pub heals: bool,
+    /// [`Settings::auto_scale`] of all nodes. A node on a spare machine then joins by itself. Default: `None`.
+    pub auto_scale: Option<Duration>,
     /// The timing of all members.
     pub options: Options,
     /// The limits of all members.
@@ -48,6 +50,7 @@ impl Default for Setup {
             spares: 2,
             twins: 0,
             heals: false,
+            auto_scale: None,
             options: Options::default(),
             limits: Limits::default(),
             network: Conditions::default(),
@@ -80,6 +83,7 @@ impl Setup {
         settings.peers = peers.map(|peer| (peer, address(peer))).collect();
         settings.address = Some(address(id));
         settings.limits = self.limits;
+        settings.auto_scale = self.auto_scale;
         Ok(settings)
     }
 

@@ -53,6 +53,11 @@ markers! {
     ReadReplicaPromoted,
     ReadReplicaHealed,
     RemovedMemberRejoins,
+    // Automatic scaling.
+    ExtraNodeJoined,
+    ExtraNodeLeft,
+    ExtraNodeReturned,
+    JoinRefused,
     // Bootstrap and healing.
     BootstrapOutranked,
     DiskGivenUp,

@@ -28,6 +28,10 @@ pub struct Settings {
     /// The nodes, among the peers and this member, that are or will be read replicas. They take no part in a bootstrap. This setting
     /// changes no role: only [`Admin::AddLearner`](super::Admin::AddLearner) makes a node a read replica.
     pub learners: BTreeSet<NodeId>,
+    /// Turns automatic scaling on, for [`Start::Auto`]. A node with a new id and an [`address`](Settings::address) then joins as a voter by
+    /// itself, and the leader removes it again when it has been silent for this long, but at least for ten election timeouts. Give all
+    /// nodes the same value, and list only the initial members as peers.
+    pub auto_scale: Option<Duration>,
     /// Checks the address of a member that is to be added. The error is a text for the operator.
     pub check_address: fn(&str) -> Result<(), String>,
     /// Whether a member without peers may become a cluster of one, if its state file is too old to name the voters.
@@ -78,6 +82,7 @@ impl Settings {
             address: None,
             peers: BTreeMap::new(),
             learners: BTreeSet::new(),
+            auto_scale: None,
             check_address: |_| Ok(()),
             alone: false,
             take_back: Vec::new(),

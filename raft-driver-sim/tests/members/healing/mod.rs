@@ -5,6 +5,7 @@ mod damage;
 mod learners;
 mod old_copies;
 mod replacements;
+mod scaling;
 mod space;
 
 use std::time::Duration;

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::files::disk_identity::{DiskId, DiskIdentity};
 use crate::files::disk_record::{Sighting, TermStart};
 use crate::member::membership::incarnations::Incarnation;
+use crate::member::membership::scaling::{Obstacle, Scaling};
 use crate::member::packet::Packet;
 use crate::member::settings::{Settings, Start};
 
@@ -54,6 +55,9 @@ pub(crate) struct History {
     pub(crate) term_starts: Vec<TermStart>,
     /// The bytes that the sender's disk [could hold](super::capacity), while it is not admitted.
     pub(crate) capacity: u64,
+    pub(crate) scaling: Scaling,
+    /// Why the receiver cannot join.
+    pub(crate) obstacle: Option<Obstacle>,
 }
 
 /// The [counter](super::rollback) of an admitted member's disk.

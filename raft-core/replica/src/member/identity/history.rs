@@ -11,6 +11,7 @@ use crate::member::context::Context;
 use crate::member::jobs::state_writer::StateWriter;
 use crate::member::markers::Marker;
 use crate::member::membership::directory::Directory;
+use crate::member::membership::scaling::{self, Scaling};
 
 impl Admission {
     /// Looks for an old copy at either end, and for replaced entries. Only two admitted members of one cluster can be compared.
@@ -71,6 +72,8 @@ impl Admission {
                 leads: cx.leads().then(|| cx.state().current_term()),
                 term_starts: cx.committed_terms.starts().to_vec(),
                 capacity: self.capacity.bytes(),
+                scaling: Scaling::of(&cx.settings, self.disk_identity.is_admitted()),
+                obstacle: scaling::obstacle(cx, directory, to),
             }
         };
         let local = local_node(cx, &self.disk_identity);

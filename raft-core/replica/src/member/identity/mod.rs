@@ -55,6 +55,7 @@ mod reset;
 mod restart;
 mod rollback;
 mod rules;
+mod survivors;
 #[cfg(test)]
 mod tests;
 mod transitions;
@@ -73,6 +74,7 @@ use super::jobs::state_writer::StateWriter;
 use super::markers::Marker;
 use super::membership::directory::Directory;
 use super::membership::healer::{RejoinRequest, RejoinRequests};
+use super::membership::scaling;
 use super::random::Random;
 use super::settings::Start;
 use crate::files::StoreError;
@@ -86,6 +88,7 @@ use reset::DiskReset;
 use restart::RestartWait;
 use rollback::Rollback;
 use rules::{Decision, LocalLog, LocalNode};
+use survivors::BootstrapDelay;
 pub(crate) use transitions::log_disk_lost;
 use waiting::Warnings;
 
@@ -97,6 +100,7 @@ pub(crate) struct Admission {
     pending: Pending,
     pub(crate) random: Random,
     announcer: Announcer,
+    bootstrap_delay: BootstrapDelay,
     pub(crate) capacity: Capacity,
     rollback: Rollback,
     pub(crate) restart: RestartWait,
@@ -157,6 +161,7 @@ impl Admission {
             pending: Pending::Nothing,
             random: Random::new(seed),
             announcer: Announcer::default(),
+            bootstrap_delay: BootstrapDelay::default(),
             capacity: Capacity::default(),
             rollback: Rollback::new(record, state_writer.persisted_state(), seed),
             restart: match has_run {
@@ -288,6 +293,13 @@ impl Admission {
         {
             directory.hint([(*leader, address.clone())].into());
         }
+        // A node that has to wait stays a peer, so that it keeps learning why.
+        if let Some(address) = scaling::requested_address(cx, &handshake)
+            && self.disk_identity.is_admitted()
+            && cx.votes(from).is_none()
+        {
+            directory.hint([(from, address.clone())].into());
+        }
         if theirs.cluster_id.is_some() && theirs.cluster_id == self.disk_identity.cluster_id {
             cx.gate.expect(from, theirs.incarnation);
         }
@@ -335,12 +347,15 @@ impl Admission {
 
     /// The decision that needs no new handshake: an empty member continues its bootstrap, and any other one compares its state file with
     /// its log.
-    fn check_local_state(&self, cx: &Context, directory: &Directory) -> Option<Decision> {
+    fn check_local_state(&mut self, cx: &Context, directory: &Directory) -> Option<Decision> {
         let local = local_node(cx, &self.disk_identity);
         if self.disk_identity.status == DiskStatus::Empty {
             // A read replica is not on its own list. It waits until a cluster admits it.
             let configured = configured_ids(&cx.settings).filter(|ids| ids.contains(&cx.id))?;
-            return local.bootstrap(&configured, &cx.handshakes);
+            let decision = local.bootstrap(&configured, &cx.handshakes);
+            let is_agreed = matches!(decision, Some(Decision::CreateLog(_)));
+            let waits = self.bootstrap_delay.holds_back(cx, is_agreed);
+            return decision.filter(|_| !waits);
         }
         let has_peers = cx.state().membership().peers_of(cx.id).next().is_some();
         let latest = directory.latest_incarnations().filter(|_| has_peers);

@@ -7,6 +7,7 @@ use super::handshake::History;
 use super::*;
 use crate::files::disk_identity::DiskId;
 use crate::files::disk_record::{Sighting, TermStart};
+use crate::member::membership::scaling::{Obstacle, Scaling};
 
 struct Disk {
     id: NodeId,
@@ -210,6 +211,8 @@ fn term_starts_never_make_a_handshake_too_long() {
         leads: Some(huge.term),
         term_starts: vec![start; 16],
         capacity: u64::MAX,
+        scaling: Scaling::On,
+        obstacle: Some(Obstacle::Off(NodeId(u64::MAX))),
     };
     let largest = Handshake {
         configured_ids: Some(ids.take(Membership::MAX_MEMBERS).collect()),

@@ -10,7 +10,7 @@ use super::divergence::CommittedTerms;
 use super::reset::DiskReset;
 use super::restart::RestartWait;
 use super::rollback::Rollback;
-use super::rules::{Decision, LocalLog};
+use super::rules::{Decision, LocalLog, Unfit};
 use super::{Admission, NewCore, Pending, local_node};
 use crate::files::StoreError;
 use crate::files::disk_identity::{BootstrapRecord, DiskIdentity, DiskStatus};
@@ -137,7 +137,15 @@ impl Admission {
             return NewCore(None);
         }
         self.pending = Pending::Nothing;
-        log_disk_lost(cx.id, &error);
+        match error {
+            // This is routine: the cluster has removed the node while it was away.
+            StoreError::Unfit(.., reason)
+                if reason == Unfit::Replaced.reason() && directory.is_extra(cx, cx.id) =>
+            {
+                info!(event = "node_returns", node = cx.id.0)
+            }
+            _ => log_disk_lost(cx.id, &error),
+        }
         if directory.is_removed() {
             cx.mark(Marker::RemovedMemberRejoins);
             cx.notify(Notice::Caller(News::Rejoining));

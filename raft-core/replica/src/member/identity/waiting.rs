@@ -14,6 +14,7 @@ use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::member::context::Context;
 use crate::member::membership::directory::Directory;
 use crate::member::membership::incarnations::{Leaving, Origin};
+use crate::member::membership::scaling::{Obstacle, Scaling};
 
 const CHOOSE_CLUSTER: &str = "choose the cluster whose data you want to keep, and empty the data directories of the other one";
 
@@ -22,10 +23,13 @@ pub(super) enum Reason {
     ForeignPeer(NodeId),
     CatchingUp,
     Rejoining,
+    Joining,
+    CannotJoin(Obstacle),
     NotAMember(NodeId),
     ReplicaNotAdded(NodeId),
     NoClusterId,
     NoLeader,
+    Survivor(NodeId),
     OtherPeerList(NodeId),
     SilentPeer(NodeId),
     Bootstrapping,
@@ -38,6 +42,9 @@ impl fmt::Display for Reason {
             Reason::CatchingUp => f.write_str("this node is receiving the log, and will vote when it has caught up unless it is a read replica"),
             Reason::Rejoining => f.write_str("this node has asked to rejoin, and will be admitted when its previous disk has been silent \
                  for long enough, if this disk has space for the state"),
+            Reason::Joining => f.write_str("this node has asked to join, and waits for the leader. A disk that replaces another one \
+                 must have space for the state"),
+            Reason::CannotJoin(obstacle) => write!(f, "this node cannot join: {obstacle}"),
             Reason::NotAMember(id) => write!(f, "the cluster has no member {id}: add it with raft add"),
             Reason::ReplicaNotAdded(id) => write!(f, "no leader has admitted read replica {id}: add it with raft add --learner, \
                  or start a majority of the voters"),
@@ -49,6 +56,8 @@ impl fmt::Display for Reason {
                 "this node has no usable data, and there is no leader to admit it: start a majority of the previous voters, or see \
                  raft recover. If the cluster has never run, empty the damaged directories",
             ),
+            Reason::Survivor(id) => write!(f, "node {id} has data, so the empty nodes start no new cluster: start a majority of the \
+                 previous voters, run raft recover on a node with data, or stop the nodes with data to start empty"),
             Reason::OtherPeerList(id) => write!(f, "node {id} lists other members: give all initial members the same list"),
             Reason::SilentPeer(id) => write!(f, "node {id} has not responded, and a new cluster needs all listed nodes: \
                  start it with --auto"),
@@ -79,6 +88,15 @@ pub(super) fn reason(cx: &Context, own: &DiskIdentity, directory: &Directory) ->
     }
     let is_replica = cx.settings.learners.contains(&cx.id);
     if find(&|it| it.leader.is_some()).is_some() {
+        // A follower may not have heard of every member, so the leader's reason comes first.
+        let histories = recent
+            .clone()
+            .filter_map(|(_, (it, _))| it.history.as_ref());
+        let best = histories.max_by_key(|it| (it.leads, it.obstacle.is_some()));
+        if let Some(obstacle) = best.and_then(|it| it.obstacle) {
+            return Some(Reason::CannotJoin(obstacle));
+        }
+        let scales = matches!(Scaling::of(&cx.settings, false), Scaling::Joins(_));
         let knows_this_id = |it: &Handshake| {
             it.incarnation
                 .is_some_and(|it| it.leaving != Some(Leaving::Removed))
@@ -88,6 +106,7 @@ pub(super) fn reason(cx: &Context, own: &DiskIdentity, directory: &Directory) ->
                 find(&knows_this_id),
                 find(&|it| it.disk_identity.cluster_id.is_some()),
             ) {
+                (_, Some(_)) if scales && best.is_some() => Reason::Joining,
                 (Some(_), _) => Reason::Rejoining,
                 (None, Some(_)) if is_replica => Reason::ReplicaNotAdded(cx.id),
                 (None, Some(_)) => Reason::NotAMember(cx.id),
@@ -97,6 +116,9 @@ pub(super) fn reason(cx: &Context, own: &DiskIdentity, directory: &Directory) ->
     }
     if is_replica {
         return Some(Reason::ReplicaNotAdded(cx.id));
+    }
+    if let Some(id) = super::survivors::find(cx).filter(|_| own.status == DiskStatus::Empty) {
+        return Some(Reason::Survivor(id));
     }
     if own.status == DiskStatus::Lost
         || find(&|it| it.disk_identity.status != DiskStatus::Empty).is_some()

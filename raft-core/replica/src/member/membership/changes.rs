@@ -168,7 +168,7 @@ pub(crate) fn lead(
 }
 
 /// Finds a member with `Start::Auto` whose configured nodes would no longer be a majority of the voters after the change.
-fn member_with_short_peer_list(
+pub(super) fn member_with_short_peer_list(
     cx: &Context,
     directory: &Directory,
     change: &Goal,

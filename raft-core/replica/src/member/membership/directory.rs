@@ -228,7 +228,7 @@ impl Directory {
             .into_iter()
             .flat_map(|incarnations| incarnations.all.keys().copied());
         incarnations
-            .filter(|id| !self.was_removed(cx, *id))
+            .filter(|id| !self.was_removed(cx, *id) && !self.has_left(cx, *id))
             .chain(cx.state().membership().iter())
             .collect()
     }
@@ -236,20 +236,36 @@ impl Directory {
     /// Whether a node is a read replica, also while it waits for a replacement disk.
     pub(crate) fn is_read_replica(&self, cx: &Context, id: NodeId) -> bool {
         self.latest_incarnations()
-            .is_some_and(|it| it.read_replicas.contains(&id))
+            .is_some_and(|it| it.marks.read_replicas.contains(&id))
             && cx.votes(id) != Some(true)
             && !self.was_removed(cx, id)
     }
 
-    pub(crate) fn has_read_replicas(&self, cx: &Context) -> bool {
-        let mut ids = self.node_ids(cx).into_iter();
-        ids.any(|id| self.is_read_replica(cx, id))
+    /// Whether a node has joined by itself, also after it has left.
+    pub(crate) fn is_extra(&self, cx: &Context, id: NodeId) -> bool {
+        self.latest_incarnations()
+            .is_some_and(|it| it.marks.extra_nodes.contains(&id))
+            && !self.was_removed(cx, id)
     }
 
-    fn purpose(&self, cx: &Context, id: NodeId) -> Purpose {
-        match self.is_read_replica(cx, id) {
-            true => Purpose::ReadReplica,
-            false => Purpose::Voter,
+    /// Whether a node is an extra node, and not a member at the moment. Nobody waits for its return.
+    pub(crate) fn has_left(&self, cx: &Context, id: NodeId) -> bool {
+        self.is_extra(cx, id) && self.is_vacant(cx, id)
+    }
+
+    /// Whether there is a mark that a leader of a release before 0.1.2 would drop.
+    pub(crate) fn has_marks(&self, cx: &Context) -> bool {
+        let mut ids = self.known_ids(cx).into_iter();
+        ids.any(|id| self.purpose(cx, id) != Purpose::Voter)
+    }
+
+    pub(super) fn purpose(&self, cx: &Context, id: NodeId) -> Purpose {
+        if self.is_read_replica(cx, id) {
+            Purpose::ReadReplica
+        } else if self.is_extra(cx, id) {
+            Purpose::Extra
+        } else {
+            Purpose::Voter
         }
     }
 

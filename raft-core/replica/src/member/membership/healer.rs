@@ -4,6 +4,8 @@
 //! again as a learner of the next incarnation, and promotes it unless it is a [read replica](super::learners). Each step follows from
 //! the log and the repeated request, so any later leader can continue.
 //!
+//! The steps of [automatic scaling](super::scaling) go the same way, after those of healing.
+//!
 //! The waiting times protect only availability: replacing a live disk is safe, because the removal needs a majority.
 //! So does the check that the replacement can hold the state: the previous disk may still return, and the replacement would never vote.
 
@@ -14,7 +16,8 @@ use raft_core::{Change, Event, NodeId};
 use tracing::{info, warn};
 
 use super::directory::Directory;
-use super::incarnations::{Incarnation, Incarnations, Leaving, Origin};
+use super::incarnations::{Incarnation, Incarnations, Leaving, Origin, Purpose};
+use super::scaling::{self, Obstacle};
 use crate::files::disk_identity::{DiskId, DiskIdentity};
 use crate::member::context::Context;
 use crate::member::leadership::contacts::Contacts;
@@ -48,6 +51,8 @@ pub(crate) struct Healer {
     vacated: BTreeMap<NodeId, Evictions>,
     /// The latest disk of each node id that was reported as too small.
     too_small: BTreeMap<NodeId, DiskId>,
+    /// The nodes that were reported as unable to join.
+    refused: Vec<(NodeId, Obstacle)>,
 }
 
 #[derive(Default)]
@@ -57,10 +62,12 @@ struct Evictions {
 }
 
 /// An incarnation to write to the log, and the change of membership that follows it.
-struct HealingStep {
-    id: NodeId,
-    incarnation: Incarnation,
-    change: Option<Change>,
+pub(super) struct Transition {
+    pub(super) id: NodeId,
+    pub(super) incarnation: Incarnation,
+    pub(super) address: Option<String>,
+    pub(super) purpose: Purpose,
+    pub(super) change: Option<Change>,
 }
 
 impl Healer {
@@ -114,15 +121,72 @@ impl Healer {
         let steps: Vec<_> = steps
             .filter(|it| it.change.is_none_or(is_possible))
             .collect();
-        let has_space = |step: &HealingStep| match (step.change, rejoin_requests.get(&step.id)) {
+        let has_space = |step: &Transition| match (step.change, rejoin_requests.get(&step.id)) {
             (Some(Change::Remove(id)), Some(request)) => {
                 self.has_space(cx, compaction, id, request)
             }
             _ => true,
         };
         if let Some(step) = steps.into_iter().find(has_space) {
-            self.take_step(cx, directory, step);
+            return self.take_step(cx, directory, step);
         }
+        self.report_refusals(cx, directory);
+        let peers = || cx.state().membership().peers_of(cx.id);
+        let leaving = peers().filter_map(|id| {
+            let silence = Some(self.silence(cx, contacts, id));
+            let silence = silence.filter(|it| *it >= SILENT_TIMEOUTS * cx.election_timeout())?;
+            scaling::leave(cx, directory, id, silence)
+        });
+        let joining = rejoin_requests
+            .iter()
+            .filter_map(|(id, request)| scaling::join(cx, directory, *id, request));
+        let reclassified = peers().filter_map(|id| scaling::reclassify(cx, directory, id));
+        let step = leaving
+            .chain(joining)
+            .chain(reclassified)
+            .find(|it| it.change.is_none_or(is_possible));
+        if let Some(step) = step {
+            self.take_scaling_step(cx, directory, step);
+        }
+    }
+
+    fn report_refusals(&mut self, cx: &Context, directory: &Directory) {
+        let mut refused = scaling::refused(cx, directory);
+        // Right after a start, this only means that a handshake is under way.
+        refused.retain(|(_, obstacle)| !matches!(obstacle, Obstacle::UnknownRelease(_)));
+        for (id, obstacle) in refused.iter().filter(|it| !self.refused.contains(it)) {
+            cx.mark(Marker::JoinRefused);
+            warn!(event = "join_refused", node = cx.id.0, peer = id.0, remedy = %obstacle);
+        }
+        self.refused = refused;
+    }
+
+    fn take_scaling_step(&mut self, cx: &mut Context, directory: &mut Directory, step: Transition) {
+        if !step.propose(cx, directory) {
+            return;
+        }
+        let event = match (step.change, step.purpose) {
+            (Some(Change::Remove(_)), _) => {
+                cx.mark(Marker::ExtraNodeLeft);
+                "node_left"
+            }
+            (Some(_), _) => {
+                self.assigned.insert(step.id, cx.now);
+                cx.mark(match step.incarnation.number {
+                    0 => Marker::ExtraNodeJoined,
+                    _ => Marker::ExtraNodeReturned,
+                });
+                "node_joined"
+            }
+            (None, Purpose::Extra) => "node_is_extra",
+            (None, _) => "node_is_permanent",
+        };
+        info!(
+            event,
+            node = cx.id.0,
+            peer = step.id.0,
+            address = step.address
+        );
     }
 
     /// Whether a replacement disk is known to be large enough.
@@ -158,7 +222,7 @@ impl Healer {
         directory: &Directory,
         id: NodeId,
         request: Option<RejoinRequest>,
-    ) -> Option<HealingStep> {
+    ) -> Option<Transition> {
         let mut incarnation = directory.incarnation(cx, id)?;
         let is_read_replica = directory.is_read_replica(cx, id);
         // No leader of any release promotes an incarnation of this origin by itself.
@@ -171,6 +235,8 @@ impl Healer {
         let is_other_disk = replacement.is_some_and(|disk| !incarnation.admits(disk));
         let change = match (cx.votes(id), incarnation.leaving) {
             (_, Some(Leaving::Removed)) => return None,
+            // It returns only if the cluster may grow.
+            _ if directory.has_left(cx, id) => return None,
             (_, Some(Leaving::Vacated)) => {
                 incarnation = incarnation.successor(replacement?, origin);
                 Some(Change::AddLearner(id))
@@ -188,25 +254,20 @@ impl Healer {
             (Some(false), _) if is_healing => Some(Change::Promote(id)),
             _ => return None,
         };
-        Some(HealingStep {
+        Some(Transition {
             id,
             incarnation,
+            address: None,
+            purpose: directory.purpose(cx, id),
             change,
         })
     }
 
-    fn take_step(&mut self, cx: &mut Context, directory: &mut Directory, step: HealingStep) {
-        let HealingStep {
-            id,
-            incarnation,
-            change,
-        } = step;
-        if directory
-            .propose_incarnation(cx, id, Some(incarnation), None)
-            .is_err()
-        {
+    fn take_step(&mut self, cx: &mut Context, directory: &mut Directory, step: Transition) {
+        if !step.propose(cx, directory) {
             return;
         }
+        let (id, change) = (step.id, step.change);
         let event = match change {
             Some(Change::Remove(_)) => {
                 let evictions = self.vacated.entry(id).or_default();
@@ -218,6 +279,7 @@ impl Healer {
                 });
                 "seat_vacated"
             }
+            Some(Change::Promote(_)) if step.purpose == Purpose::Extra => "node_promoted",
             Some(Change::Promote(_)) => {
                 cx.mark(Marker::ReplacementPromoted);
                 "seat_healed"
@@ -234,25 +296,38 @@ impl Healer {
             event,
             node = cx.id.0,
             peer = id.0,
-            generation = incarnation.number
+            generation = step.incarnation.number
         );
-        if let Some(change) = change {
-            cx.step(Event::ChangeMembers {
-                change,
-                since: None,
-            });
-        }
     }
 
-    fn is_silent(&self, cx: &Context, contacts: &Contacts, id: NodeId) -> bool {
+    /// For how long this leader has heard nothing of the disk that holds a node id.
+    fn silence(&self, cx: &Context, contacts: &Contacts, id: NodeId) -> Duration {
         let signs = contacts
             .get(id)
             .map(|it| it.heard)
             .into_iter()
             .chain(self.assigned.get(&id).copied());
-        let doublings = self.vacated.get(&id).map_or(0, |it| it.count).min(16);
         cx.since(signs.fold(self.leads_since, Duration::max))
-            >= cx.election_timeout() * (SILENT_TIMEOUTS << doublings)
+    }
+
+    fn is_silent(&self, cx: &Context, contacts: &Contacts, id: NodeId) -> bool {
+        let doublings = self.vacated.get(&id).map_or(0, |it| it.count).min(16);
+        self.silence(cx, contacts, id) >= cx.election_timeout() * (SILENT_TIMEOUTS << doublings)
+    }
+}
+
+impl Transition {
+    /// Returns false if the core has refused the entry.
+    fn propose(&self, cx: &mut Context, directory: &mut Directory) -> bool {
+        let (incarnation, address) = (Some(self.incarnation), self.address.as_ref());
+        let proposed = directory.propose_purpose(cx, self.id, incarnation, address, self.purpose);
+        if let (Ok(()), Some(change)) = (proposed, self.change) {
+            cx.step(Event::ChangeMembers {
+                change,
+                since: None,
+            });
+        }
+        proposed.is_ok()
     }
 }
 

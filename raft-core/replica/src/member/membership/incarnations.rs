@@ -16,10 +16,25 @@ pub(crate) struct Incarnations {
     pub(crate) bootstrap: BootstrapRecord,
     /// The latest incarnation of each node id. Removed ids stay, because their numbers must not repeat.
     pub(crate) all: BTreeMap<NodeId, Incarnation>,
-    /// The node ids that are marked as [read replicas](super::learners). The mark of a removed id has no effect. Releases before 0.1.2 do
-    /// not read this far.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    /// Releases before 0.1.2 do not read this far.
+    #[serde(skip_serializing_if = "Marks::is_empty")]
+    pub(crate) marks: Marks,
+}
+
+/// The node ids that are not permanent voters. The mark of a removed id has no effect.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Marks {
+    /// See [`learners`](super::learners).
     pub(crate) read_replicas: BTreeSet<NodeId>,
+    /// See [`scaling`](super::scaling).
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) extra_nodes: BTreeSet<NodeId>,
+}
+
+impl Marks {
+    fn is_empty(&self) -> bool {
+        *self == Marks::default()
+    }
 }
 
 /// What a member is meant to be.
@@ -27,6 +42,8 @@ pub(crate) struct Incarnations {
 pub(crate) enum Purpose {
     Voter,
     ReadReplica,
+    /// A voter that the leader removes when it is silent.
+    Extra,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,7 +62,7 @@ pub(crate) enum Origin {
     Bootstrap,
     /// An operator has added it, or it belongs to a read replica. Only an operator promotes it.
     Added,
-    /// A leader has assigned it to a replacement disk, and any leader promotes it.
+    /// A leader has assigned it to a replacement disk or to a node that joins by itself, and any leader promotes it.
     Healed,
 }
 
@@ -121,13 +138,14 @@ impl Incarnations {
             incarnation.leaving.get_or_insert(Leaving::Vacated);
         }
         // The survivor of a recovery is a voter, whatever it was before.
-        let mut read_replicas = before.map_or_else(BTreeSet::new, |it| it.read_replicas.clone());
+        let mut marks = before.map_or_else(Marks::default, |it| it.marks.clone());
+        let read_replicas = &mut marks.read_replicas;
         read_replicas.retain(|id| members.voters().all(|voter| voter != *id));
         Incarnations {
             cluster_id,
             bootstrap,
             all,
-            read_replicas,
+            marks,
         }
     }
 
@@ -139,10 +157,14 @@ impl Incarnations {
     ) -> Incarnations {
         let mut incarnations = self.clone();
         incarnations.all.extend(incarnation.map(|it| (id, it)));
+        let marks = &mut incarnations.marks;
+        marks.read_replicas.remove(&id);
+        marks.extra_nodes.remove(&id);
         match purpose {
-            Purpose::Voter => incarnations.read_replicas.remove(&id),
-            Purpose::ReadReplica => incarnations.read_replicas.insert(id),
-        };
+            Purpose::Voter => {}
+            Purpose::ReadReplica => _ = marks.read_replicas.insert(id),
+            Purpose::Extra => _ = marks.extra_nodes.insert(id),
+        }
         incarnations
     }
 

@@ -36,7 +36,7 @@ fn check_release(cx: &Context, id: NodeId, responds: bool) -> Result<(), Step> {
 
 fn older_release(id: NodeId) -> Step {
     Step::Refused(format!(
-        "node {id} runs a release before 0.1.2, and read replicas need 0.1.2 or later on all members: upgrade that node first"
+        "node {id} runs a release before 0.1.2, and read replicas and automatic scaling need 0.1.2 or later on all members: upgrade that node first"
     ))
 }
 
@@ -48,10 +48,10 @@ pub(super) fn check_forwarding(cx: &Context, leader: NodeId, goal: &Goal) -> Res
     }
 }
 
-/// Fails if a node would, as a leader, forget the cluster's read replicas.
+/// Fails if a node would, as a leader, forget the cluster's read replicas or extra nodes.
 pub(super) fn check_voter(cx: &Context, directory: &Directory, id: NodeId) -> Result<(), Step> {
     match trailer::is_supported_by(cx, id) {
-        Some(false) if directory.has_read_replicas(cx) => Err(older_release(id)),
+        Some(false) if directory.has_marks(cx) => Err(older_release(id)),
         _ => Ok(()),
     }
 }
@@ -94,7 +94,7 @@ fn check_new_mark(
     let is_healing = directory
         .incarnation(cx, id)
         .is_some_and(|it| match it.leaving {
-            Some(leaving) => leaving == Leaving::Vacated,
+            Some(leaving) => leaving == Leaving::Vacated && !directory.has_left(cx, id),
             None => it.origin == Origin::Healed,
         });
     if is_healing || cx.votes(id) == Some(true) {
@@ -102,8 +102,8 @@ fn check_new_mark(
             "node {id} is a voter: remove it, and add it again with an empty data directory"
         )));
     }
-    // After the first read replica, a silent member is no obstacle. It may be the one that the operator is replacing.
-    let needs_proof = !directory.has_read_replicas(cx);
+    // After the first mark, a silent member is no obstacle. It may be the one that the operator is replacing.
+    let needs_proof = !directory.has_marks(cx);
     let mut waiting = None;
     for peer in cx.state().membership().peers_of(cx.id) {
         match check_release(cx, peer, contacts.get(peer).is_some()) {

@@ -8,7 +8,7 @@
 //!   [`incarnations`] define their content.
 //! - [`changes`] carries out an operator's `add` and `remove`. Each request names its [`goal`].
 //! - [`learners`] adds and promotes read replicas.
-//! - [`healer`] replaces a lost disk without an operator.
+//! - [`healer`] replaces a lost disk without an operator, and carries out the decisions of [`scaling`].
 //!
 //! These invariants hold:
 //!
@@ -24,3 +24,4 @@ pub(super) mod healer;
 pub(super) mod incarnations;
 mod learners;
 pub(super) mod record;
+pub(super) mod scaling;

@@ -11,6 +11,7 @@ use super::lag::Lag;
 use super::stats::{LogStatus, MemberStatus};
 use crate::member::context::Context;
 use crate::member::membership::directory::Directory;
+use crate::member::membership::scaling;
 use crate::member::packet::Channel;
 use crate::member::replication::frames::Note;
 use crate::member::replication::links::Links;
@@ -188,12 +189,18 @@ impl Health {
     ) -> LogStatus {
         status.cannot_commit = self.diagnosis(cx, space);
         status.term_committed = is_term_committed(cx);
+        let sentence = |(id, obstacle)| format!("node {id} cannot join: {obstacle}");
+        status.refused_joins = scaling::refused(cx, directory)
+            .into_iter()
+            .map(sentence)
+            .collect();
         let mut addresses = directory.addresses(cx);
         for id in cx.state().membership().iter() {
             let mut member = MemberStatus {
                 id,
                 votes: cx.votes(id) == Some(true),
                 learner: directory.is_read_replica(cx, id),
+                extra: directory.is_extra(cx, id),
                 address: addresses.remove(&id),
                 lacks: None,
                 caught_up: None,

@@ -69,6 +69,8 @@ pub struct LogStatus {
     pub members: Vec<MemberStatus>,
     /// Why this node does not vote yet, as a sentence: it is bootstrapping, rejoining or catching up.
     pub waits_for: Option<String>,
+    /// For each node that asks to [join by itself](crate::member::Settings::auto_scale) and cannot, a sentence with the reason.
+    pub refused_joins: Vec<String>,
     /// The members that have lost entries which they had acknowledged.
     pub lost: Vec<NodeId>,
     /// Why commands that are given to this node are not committed.
@@ -108,6 +110,9 @@ pub struct MemberStatus {
     #[serde(default)]
     #[doc(alias = "read_replica")]
     pub learner: bool,
+    /// Whether it is an extra node: a member that the leader [removes](crate::member::Settings::auto_scale) when it is silent.
+    #[serde(default)]
+    pub extra: bool,
     /// Where it listens, if this node knows.
     pub address: Option<String>,
     /// How many entries it has yet to store or apply. A follower knows this only for itself, and a leader for the members that have

@@ -36,13 +36,16 @@ impl Directory {
 
     pub(crate) fn hint(&mut self, addresses: Addresses) {
         for (id, address) in addresses {
+            if self.hints.get(&id) == Some(&address) {
+                continue;
+            }
             if self.hints.len() == MAX_HINTS {
                 self.hints.pop_first();
             }
             self.hints.insert(id, address);
+            self.announced = None;
         }
         self.hint_age = 0;
-        self.announced = None;
     }
 
     /// A node that is not a known peer has connected. This member may have missed changes of the membership.

@@ -52,7 +52,7 @@ impl Directory {
         self.propose_purpose(cx, id, incarnation, address, self.purpose(cx, id))
     }
 
-    /// The same, and marks or unmarks the node as a read replica.
+    /// The same, and changes the node's mark.
     pub(crate) fn propose_purpose(
         &mut self,
         cx: &mut Context,

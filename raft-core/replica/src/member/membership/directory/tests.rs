@@ -67,15 +67,19 @@ fn a_truncation_takes_back_every_record_after_it() {
 
 /// Releases before 0.1.2 stop reading where the marks begin.
 #[test]
-fn read_replicas_follow_the_released_bytes_of_the_incarnations() {
+fn marks_follow_the_released_bytes_of_the_incarnations() {
     let mut incarnations = Incarnations {
         cluster_id: 7,
         bootstrap: Default::default(),
         all: Default::default(),
-        read_replicas: BTreeSet::new(),
+        marks: Default::default(),
     };
     let released = b"\xc1\x00\x00\x01\x07\x00\x00";
-    for (purpose, marks) in [(Purpose::ReadReplica, &[1, 4][..]), (Purpose::Voter, &[])] {
+    for (purpose, marks) in [
+        (Purpose::ReadReplica, &[1, 4][..]),
+        (Purpose::Extra, &[0, 1, 4]),
+        (Purpose::Voter, &[]),
+    ] {
         incarnations = incarnations.with(NodeId(4), None, purpose);
         let update = Update {
             incarnations: Some(incarnations.clone()),

@@ -1,0 +1,282 @@
+//! Automatic scaling: nodes that join when they start, and leave when they have gone silent.
+//!
+//! An orchestrator adds and removes processes without telling the cluster. A new one would wait for ever, and one that is gone would stay
+//! a voter and use up the tolerance for failures. With [`Settings::auto_scale`](crate::member::Settings::auto_scale), the leader makes these
+//! changes itself. They are ordinary additions and removals, so a wrong guess costs a transfer of the state, and never a write.
+//!
+//! The log marks such a member as an *extra node*, next to its [incarnation](super::incarnations). An extra node that has left looks like
+//! any node id that waits for a replacement disk, so it returns through [self-healing](super::healer): as a new incarnation, whatever its
+//! volume holds. These invariants hold:
+//!
+//! - Only an extra node is removed for its silence. An initial member or a read replica is never one.
+//! - No node joins unless the other voters, the *permanent* ones, stay a majority. Otherwise they could bootstrap a second cluster after
+//!   losing their disks, while the extra nodes still run the first.
+//! - A node id that an operator has removed does not join.
+//! - No node joins while a member runs a release that would drop the marks.
+
+use std::fmt;
+use std::time::Duration;
+
+use raft_core::{Change, Membership, NodeId};
+use serde::{Deserialize, Serialize};
+
+use super::changes::member_with_short_peer_list;
+use super::directory::Directory;
+use super::goal::Goal;
+use super::healer::{RejoinRequest, Transition};
+use super::incarnations::{Incarnation, Leaving, Origin, Purpose};
+use crate::member::context::Context;
+use crate::member::identity::handshake::{Handshake, configured_ids};
+use crate::member::settings::{Settings, Start};
+use crate::member::status::trailer;
+
+/// The log remembers every node id that was ever a member. No new id joins by itself beyond this number.
+const MAX_KNOWN_IDS: usize = 1_024;
+/// For how many election timeouts the status names a node after its latest request to join.
+const WAITING_TIMEOUTS: u32 = 8;
+
+/// A node's part in scaling, as its handshakes report it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Scaling {
+    Off,
+    On,
+    /// No cluster has admitted it yet, and it would join with this address.
+    Joins(String),
+}
+
+impl Scaling {
+    pub(crate) fn of(settings: &Settings, is_admitted: bool) -> Scaling {
+        let is_replica = settings.learners.contains(&settings.config.id());
+        match &settings.address {
+            _ if timeout(settings).is_none() || is_replica => Scaling::Off,
+            Some(address) if !is_admitted => Scaling::Joins(address.clone()),
+            _ => Scaling::On,
+        }
+    }
+}
+
+/// Why a node that asks to join stays out. Handshakes carry it, so the order of the variants is fixed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Obstacle {
+    Removed,
+    /// This node, which asks or is asked, does not scale.
+    Off(NodeId),
+    /// The number of permanent voters.
+    NoPermanentMajority(u8),
+    ShortPeerList(NodeId),
+    OlderRelease(NodeId),
+    UnknownRelease(NodeId),
+    TooManyMembers,
+    TooManyIds,
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Obstacle::Removed => {
+                f.write_str("an operator has removed it: add it again with raft add")
+            }
+            Obstacle::Off(id) => write!(
+                f,
+                "node {id} does not run with --auto-scale: give that option to all nodes, or use raft add"
+            ),
+            Obstacle::NoPermanentMajority(count) => write!(
+                f,
+                "growth has stopped, because the permanent voters ({count}) must stay a majority, or they could bootstrap a second \
+                 cluster after losing their disks: scale down to {} nodes, or add read replicas",
+                (2 * u32::from(*count)).saturating_sub(1)
+            ),
+            Obstacle::ShortPeerList(id) => write!(
+                f,
+                "growth has stopped, because the peers that node {id} lists would no longer be a majority: list all permanent voters there"
+            ),
+            Obstacle::OlderRelease(id) => {
+                write!(f, "node {id} runs a release before 0.1.2: upgrade it")
+            }
+            Obstacle::UnknownRelease(id) => write!(
+                f,
+                "node {id} has not responded, and must show that it runs 0.1.2 or later: start it"
+            ),
+            Obstacle::TooManyMembers => write!(
+                f,
+                "the cluster has {} members, which is the limit",
+                Membership::MAX_MEMBERS
+            ),
+            Obstacle::TooManyIds => write!(
+                f,
+                "the cluster has used {MAX_KNOWN_IDS} node ids: give this node an id that has left"
+            ),
+        }
+    }
+}
+
+/// The silence after which an extra node is removed. `None` if this member does not scale.
+fn timeout(settings: &Settings) -> Option<Duration> {
+    settings
+        .auto_scale
+        .filter(|_| settings.start == Start::Auto)
+}
+
+fn scaling_of(handshake: &Handshake) -> &Scaling {
+    let history = handshake.history.as_ref();
+    history.map_or(&Scaling::Off, |it| &it.scaling)
+}
+
+/// The address with which a node asks to join, if the transport can use it.
+pub(crate) fn requested_address<'a>(cx: &Context, handshake: &'a Handshake) -> Option<&'a String> {
+    match scaling_of(handshake) {
+        Scaling::Joins(address) if (cx.settings.check_address)(address).is_ok() => Some(address),
+        _ => None,
+    }
+}
+
+/// Why this member, as the leader, would not let a node join. `None` also if that node does not ask for it, or only has to heal.
+pub(crate) fn obstacle(cx: &Context, directory: &Directory, id: NodeId) -> Option<Obstacle> {
+    let (handshake, _) = cx.handshakes.get(&id)?;
+    if handshake.disk_identity.is_admitted() || directory.incarnations(cx).is_none() {
+        return None;
+    }
+    match requested_address(cx, handshake) {
+        _ if directory.node_ids(cx).contains(&id) => None,
+        Some(address) => check_join(cx, directory, id, address).err(),
+        None => directory.has_left(cx, id).then_some(Obstacle::Off(id)),
+    }
+}
+
+/// The nodes that have recently asked to join, and cannot.
+pub(crate) fn refused(cx: &Context, directory: &Directory) -> Vec<(NodeId, Obstacle)> {
+    let is_recent = |at| cx.since(at) <= WAITING_TIMEOUTS * cx.election_timeout();
+    let recent = cx.handshakes.iter().filter(|(_, (_, at))| is_recent(*at));
+    recent
+        .filter_map(|(id, _)| Some((*id, obstacle(cx, directory, *id)?)))
+        .collect()
+}
+
+fn check_join(
+    cx: &Context,
+    directory: &Directory,
+    id: NodeId,
+    address: &str,
+) -> Result<(), Obstacle> {
+    if directory.was_removed(cx, id) {
+        return Err(Obstacle::Removed);
+    }
+    timeout(&cx.settings).ok_or(Obstacle::Off(cx.id))?;
+    let voters = directory.voter_ids(cx);
+    let permanent = voters
+        .iter()
+        .filter(|it| !directory.is_extra(cx, **it))
+        .count();
+    if 2 * permanent <= voters.len() + 1 {
+        return Err(Obstacle::NoPermanentMajority(permanent as u8));
+    }
+    if let Some(other) =
+        member_with_short_peer_list(cx, directory, &Goal::Add(id, address.to_owned()))
+    {
+        return Err(Obstacle::ShortPeerList(other));
+    }
+    if directory.node_ids(cx).len() >= Membership::MAX_MEMBERS {
+        return Err(Obstacle::TooManyMembers);
+    }
+    let known = directory.known_ids(cx);
+    if known.len() >= MAX_KNOWN_IDS && !known.contains(&id) {
+        return Err(Obstacle::TooManyIds);
+    }
+    check_releases(cx, directory)
+}
+
+/// After the first mark, a silent member is no obstacle: it has shown its release before.
+fn check_releases(cx: &Context, directory: &Directory) -> Result<(), Obstacle> {
+    for peer in cx.state().membership().peers_of(cx.id) {
+        match trailer::is_supported_by(cx, peer) {
+            Some(false) => return Err(Obstacle::OlderRelease(peer)),
+            None if !directory.has_marks(cx) => return Err(Obstacle::UnknownRelease(peer)),
+            Some(true) | None => {}
+        }
+    }
+    Ok(())
+}
+
+/// Makes a node that asks for it a learner. The healer promotes it.
+pub(super) fn join(
+    cx: &Context,
+    directory: &Directory,
+    id: NodeId,
+    request: &RejoinRequest,
+) -> Option<Transition> {
+    let address = requested_address(cx, &cx.handshakes.get(&id)?.0)?;
+    if !request.heals || directory.node_ids(cx).contains(&id) {
+        return None;
+    }
+    check_join(cx, directory, id, address).ok()?;
+    Some(Transition {
+        id,
+        incarnation: match directory.incarnation(cx, id) {
+            Some(last) => last.successor(request.disk, Origin::Healed),
+            None => Incarnation::new(0, request.disk, Origin::Healed),
+        },
+        address: Some(address.clone()),
+        purpose: Purpose::Extra,
+        change: Some(Change::AddLearner(id)),
+    })
+}
+
+/// Removes an extra node that has been silent for this long.
+pub(super) fn leave(
+    cx: &Context,
+    directory: &Directory,
+    id: NodeId,
+    silence: Duration,
+) -> Option<Transition> {
+    // A leader that has been away has not missed any responses to its heartbeats.
+    let is_gone = silence >= timeout(&cx.settings)? && !cx.is_in_touch(id);
+    let mut incarnation = directory.incarnation(cx, id)?;
+    incarnation.leaving = Some(Leaving::Vacated);
+    (is_gone && directory.is_extra(cx, id)).then_some(Transition {
+        id,
+        incarnation,
+        address: None,
+        purpose: Purpose::Extra,
+        change: Some(Change::Remove(id)),
+    })
+}
+
+/// Corrects the mark of a voter. One that no longer scales could not return after a removal, so it becomes permanent. One that an operator
+/// has added becomes an extra node if it scales and no other member lists it, as after `raft remove` and `raft add` of a pod.
+pub(super) fn reclassify(cx: &Context, directory: &Directory, id: NodeId) -> Option<Transition> {
+    let (handshake, _) = cx.handshakes.get(&id)?;
+    let (theirs, incarnation) = (&handshake.disk_identity, directory.incarnation(cx, id)?);
+    if cx.votes(id) != Some(true)
+        || !theirs.is_admitted()
+        || theirs.incarnation != incarnation.number
+    {
+        return None;
+    }
+    let is_unlisted = || {
+        let lists = |other: NodeId| match other == cx.id {
+            true => configured_ids(&cx.settings),
+            false => cx.handshakes.get(&other)?.0.configured_ids.clone(),
+        };
+        let mut others = cx.state().membership().voters().filter(|it| *it != id);
+        others.all(|other| lists(other).is_some_and(|list| !list.contains(&id)))
+    };
+    let purpose = match (directory.is_extra(cx, id), scaling_of(handshake)) {
+        (true, Scaling::Off) => Purpose::Voter,
+        (false, Scaling::On)
+            if timeout(&cx.settings).is_some()
+                && !directory.initial_members().contains(&id)
+                && is_unlisted()
+                && check_releases(cx, directory).is_ok() =>
+        {
+            Purpose::Extra
+        }
+        _ => return None,
+    };
+    Some(Transition {
+        id,
+        incarnation,
+        address: None,
+        purpose,
+        change: None,
+    })
+}

@@ -1,0 +1,326 @@
+//! Automatic scaling: nodes that join when they start, and leave when they have gone silent.
+
+use std::sync::Arc;
+
+use raft_driver_sim::{Random, Stream};
+use raft_replica::member::{Work, recover};
+
+use super::*;
+
+/// In election timeouts.
+const SILENCE: u32 = 20;
+const F: NodeId = NodeId(5);
+
+/// Three bootstrap nodes that list only each other, and three machines that are off.
+fn scaling() -> Hosts {
+    let mut hosts = empty();
+    until(&mut hosts, 10, |it| {
+        [A, B, C]
+            .iter()
+            .all(|id| member(it, *id).identity().is_some())
+    });
+    let_a_lead(&mut hosts);
+    hosts
+}
+
+fn empty() -> Hosts {
+    let mut setup = Setup::default();
+    setup.spares = 3;
+    setup.heals = true;
+    setup.auto_scale = Some(SILENCE * T);
+    setup.options.heartbeat_interval = T / 4;
+    setup.limits.log = 32 << 10;
+    Ledger::cluster(&setup, 1).unwrap()
+}
+
+/// The committed voters on the leader.
+fn voters(hosts: &Hosts) -> Vec<NodeId> {
+    let state = hosts.leader().map(|it| member(hosts, it).state());
+    let committed = state.filter(|it| it.membership().since() <= it.commit());
+    committed.map_or(Vec::new(), |it| it.membership().voters().collect())
+}
+
+#[track_caller]
+fn reaches(hosts: &mut Hosts, timeouts: u32, ids: &[NodeId]) {
+    until(hosts, timeouts, |it| {
+        let mut voters = voters(it);
+        voters.sort();
+        voters == ids
+    });
+}
+
+fn five() -> Hosts {
+    let mut hosts = scaling();
+    hosts.start(D);
+    hosts.start(E);
+    reaches(&mut hosts, 20, &[A, B, C, D, E]);
+    hosts
+}
+
+fn refused_joins(hosts: &Hosts, node: NodeId) -> String {
+    member(hosts, node)
+        .stats()
+        .log
+        .unwrap()
+        .refused_joins
+        .concat()
+}
+
+#[test]
+fn a_cluster_follows_its_replicas_up_and_down_and_no_write_waits() {
+    let mut hosts = scaling();
+    let mut count = write(&mut hosts, A);
+    let mut write_for = |hosts: &mut Hosts, timeouts| {
+        for _ in 0..4 * timeouts {
+            count += 1;
+            let result = hosts.call(B, &Write::put(0, 500), T / 4).unwrap();
+            assert_eq!(result.unwrap().count, count);
+            hosts.run_for(T / 4).unwrap();
+        }
+    };
+    // The later rounds begin with the old volumes.
+    for _ in 0..3 {
+        hosts.start(D);
+        hosts.start(E);
+        write_for(&mut hosts, 10);
+        assert_eq!(voters(&hosts).len(), 5);
+        assert!(is_ready(&hosts, D) && is_ready(&hosts, E));
+        for node in [D, E] {
+            hosts.admin(node, Admin::ShutDown(Work::Ended));
+        }
+        write_for(&mut hosts, SILENCE - 2);
+        assert_eq!(voters(&hosts).len(), 5);
+        write_for(&mut hosts, 5);
+        assert_eq!(voters(&hosts), [A, B, C]);
+    }
+    assert_eq!(hosts.leaders().len(), 1);
+    hosts.crash(A, Crash::Kill);
+    write(&mut hosts, B);
+}
+
+#[test]
+fn a_new_node_votes_only_when_it_has_caught_up() {
+    let mut hosts = scaling();
+    hosts.start(D);
+    until(&mut hosts, 10, |it| member(it, D).identity().is_some());
+    hosts.set_stalled(D, Lane::Transfer, true);
+    pass(&mut hosts, 2 * SILENCE);
+    assert_eq!(votes(&hosts, A, D), Some(false));
+    hosts.set_stalled(D, Lane::Transfer, false);
+    reaches(&mut hosts, 40, &[A, B, C, D]);
+}
+
+#[test]
+fn five_empty_nodes_bootstrap_with_the_listed_three() {
+    let mut hosts = empty();
+    hosts.start(D);
+    hosts.start(E);
+    reaches(&mut hosts, 30, &[A, B, C, D, E]);
+    until(&mut hosts, 10, |it| member(it, E).founders() == [A, B, C]);
+}
+
+#[test]
+fn a_bootstrap_node_is_never_removed_even_by_an_extra_leader() {
+    let mut hosts = five();
+    hosts.admin(A, Admin::Transfer(Some(D)));
+    until(&mut hosts, 10, |it| it.leader() == Some(D));
+    hosts.crash(A, Crash::Kill);
+    hosts.crash(E, Crash::Kill);
+    pass(&mut hosts, 5 * SILENCE);
+    reaches(&mut hosts, 1, &[A, B, C, D]);
+}
+
+#[test]
+fn a_node_that_was_cut_off_returns_in_the_same_process() {
+    let mut hosts = five();
+    hosts.partition(&[E]);
+    reaches(&mut hosts, 2 * SILENCE, &[A, B, C, D]);
+    let count = write(&mut hosts, A);
+    hosts.partition(&[]);
+    reaches(&mut hosts, 20, &[A, B, C, D, E]);
+    assert_eq!(write(&mut hosts, E), count + 1);
+    assert_eq!(hosts.counts(E).starts, 1);
+}
+
+#[test]
+fn a_node_that_an_operator_has_removed_stays_out_until_it_is_added_again() {
+    for has_left in [false, true] {
+        let mut hosts = five();
+        if has_left {
+            hosts.crash(E, Crash::Kill);
+            reaches(&mut hosts, 2 * SILENCE, &[A, B, C, D]);
+        }
+        let (add, remove) = (MemberChange::Add(E, address(E)), MemberChange::Remove(E));
+        hosts.change_members(B, &remove, 10 * T).unwrap();
+        restart(&mut hosts, E, Start::Auto);
+        until(&mut hosts, 20, |it| it.view(E).unwrap().removed);
+        wipe(&mut hosts, E, Start::Auto);
+        pass(&mut hosts, 2 * SILENCE);
+        assert_eq!(votes(&hosts, A, E), None);
+        assert!(waits_for(&hosts, E).contains("an operator has removed it"));
+
+        // It is an extra node again, because no other node lists it.
+        hosts.change_members(B, &add, 20 * T).unwrap();
+        pass(&mut hosts, 6);
+        hosts.crash(E, Crash::Kill);
+        reaches(&mut hosts, 2 * SILENCE, &[A, B, C, D]);
+    }
+}
+
+#[test]
+fn growth_stops_while_the_bootstrap_nodes_are_a_majority() {
+    let mut hosts = five();
+    hosts.start(F);
+    pass(&mut hosts, 10);
+    for _ in 0..3 * SILENCE {
+        pass(&mut hosts, 1);
+        assert_eq!(votes(&hosts, A, F), None);
+        assert!(waits_for(&hosts, F).contains("scale down to 5 nodes"));
+        for node in [A, B] {
+            assert!(
+                refused_joins(&hosts, node).starts_with("node 5 cannot join: growth has stopped")
+            );
+        }
+    }
+    // A node that has left gets no precedence when it returns.
+    hosts.crash(E, Crash::Kill);
+    reaches(&mut hosts, 2 * SILENCE, &[A, B, C, D, F]);
+    hosts.start(E);
+    pass(&mut hosts, 2 * SILENCE);
+    assert_eq!(votes(&hosts, A, E), None);
+    assert!(waits_for(&hosts, E).contains("growth has stopped"));
+}
+
+#[test]
+fn growth_stops_even_if_the_bootstrap_nodes_list_everyone() {
+    let mut hosts = five();
+    for node in hosts.node_ids() {
+        let others = hosts.node_ids().filter(|id| *id != node);
+        let peers: std::collections::BTreeMap<_, _> = others.map(|id| (id, address(id))).collect();
+        hosts.settings_mut(node).peers = peers.clone();
+        hosts.admin(node, Admin::SetAddresses(peers));
+    }
+    hosts.start(F);
+    pass(&mut hosts, 2 * SILENCE);
+    assert_eq!(votes(&hosts, A, F), None);
+}
+
+#[test]
+fn both_the_leader_and_the_new_node_must_opt_in() {
+    for (without, reason) in [
+        (&[A, B, C][..], "does not run with --auto-scale"),
+        (&[D], "add it with raft add"),
+    ] {
+        let mut hosts = scaling();
+        for &node in without {
+            hosts.settings_mut(node).auto_scale = None;
+            restart(&mut hosts, node, Start::Auto);
+        }
+        hosts.start(D);
+        pass(&mut hosts, 2 * SILENCE);
+        assert_eq!(votes(&hosts, A, D), None);
+        assert!(
+            waits_for(&hosts, D).contains(reason),
+            "{}",
+            waits_for(&hosts, D)
+        );
+    }
+}
+
+#[test]
+fn listed_voters_read_replicas_and_nodes_that_stop_scaling_are_not_removed() {
+    let mut hosts = scaling();
+    hosts.start(F);
+    reaches(&mut hosts, 20, &[A, B, C, F]);
+    hosts.settings_mut(F).auto_scale = None;
+    restart(&mut hosts, F, Start::Auto);
+
+    hosts.settings_mut(B).peers.insert(D, address(D));
+    restart(&mut hosts, B, Start::Auto);
+    pass(&mut hosts, 4);
+    let add = MemberChange::Add(D, address(D));
+    hosts.admin(A, Admin::ChangeMembers(add.clone()));
+    pass(&mut hosts, 1);
+    hosts.start(D);
+    hosts.change_members(A, &add, 20 * T).unwrap();
+
+    hosts.settings_mut(E).learners.insert(E);
+    hosts.start(E);
+    pass(&mut hosts, 10);
+    assert_eq!(votes(&hosts, A, E), None);
+    hosts.admin(A, Admin::AddLearner(E, address(E)));
+    pass(&mut hosts, 10);
+
+    [D, E, F]
+        .into_iter()
+        .for_each(|id| hosts.crash(id, Crash::Kill));
+    pass(&mut hosts, 3 * SILENCE);
+    assert_eq!(
+        [D, E, F].map(|id| votes(&hosts, A, id)),
+        [true, false, true].map(Some)
+    );
+}
+
+#[test]
+fn no_node_joins_before_every_member_has_shown_its_release() {
+    let mut hosts = scaling();
+    hosts.set_drops_hellos(C, true);
+    [A, B]
+        .into_iter()
+        .for_each(|id| restart(&mut hosts, id, Start::Auto));
+    hosts.admin(C, Admin::SetPaused(true));
+    hosts.start(D);
+    pass(&mut hosts, 2 * SILENCE);
+    assert_eq!(votes(&hosts, A, D), None);
+    assert!(waits_for(&hosts, D).contains("node 2 has not responded"));
+    hosts.set_drops_hellos(C, false);
+    reaches(&mut hosts, 20, &[A, B, C, D]);
+}
+
+#[test]
+fn extra_nodes_stay_extra_through_a_lost_disk_and_a_recovery() {
+    let mut hosts = five();
+    let before = hosts.counts(E).snapshots;
+    wipe(&mut hosts, E, Start::Auto);
+    until(&mut hosts, 40, |it| {
+        it.counts(E).snapshots > before && is_ready(it, E)
+    });
+    let count = write(&mut hosts, E);
+    pass(&mut hosts, 2);
+
+    hosts.node_ids().for_each(|id| hosts.crash(id, Crash::Kill));
+    let random = Box::new(Random::new(1, Stream::Script));
+    recover(
+        Arc::new(hosts.disk(D).clone()),
+        random,
+        Duration::ZERO,
+        |_| true,
+    )
+    .unwrap();
+    hosts.start(D);
+    for node in [A, B, C, E] {
+        wipe(&mut hosts, node, Start::Auto);
+    }
+    reaches(&mut hosts, 60, &[A, B, C, D, E]);
+    assert_eq!(write(&mut hosts, A), count + 1);
+    [D, E]
+        .into_iter()
+        .for_each(|id| hosts.crash(id, Crash::Kill));
+    reaches(&mut hosts, 3 * SILENCE, &[A, B, C]);
+}
+
+#[test]
+fn empty_bootstrap_nodes_start_no_cluster_while_an_extra_node_has_the_data() {
+    let mut hosts = five();
+    hosts.partition(&[D, E]);
+    for node in [A, B, C] {
+        wipe(&mut hosts, node, Start::Auto);
+    }
+    pass(&mut hosts, 6);
+    hosts.partition(&[]);
+    pass(&mut hosts, 3 * SILENCE);
+    for node in [A, B, C] {
+        assert_eq!(member(&hosts, node).identity(), None);
+        assert!(waits_for(&hosts, node).contains("node 3 has data"));
+    }
+}
