@@ -43,6 +43,8 @@ pub(super) struct Run<'a, S: Storage> {
     pub(super) learners: BTreeSet<NodeId>,
     /// The members whose disks were wiped, until they are ready again.
     pub(super) wiped: BTreeSet<NodeId>,
+    /// An extra node that is off, and may still be a voter.
+    pub(super) leaving: Option<NodeId>,
     /// A copy of a data directory, and its disk id once it was restored. That disk must be replaced, so it does not count as a voter.
     pub(super) copy: Option<SimDir>,
     pub(super) old_disk: Option<u64>,
@@ -81,6 +83,7 @@ impl<'a, S: Storage> Run<'a, S> {
             outages: Outages::default(),
             learners: BTreeSet::new(),
             wiped: BTreeSet::new(),
+            leaving: None,
             copy: None,
             old_disk: None,
             notes: None,
@@ -213,7 +216,8 @@ impl<'a, S: Storage> Run<'a, S> {
 
     /// Healing needs a majority of the voters, so only a minority may have lost its disks at a time.
     pub(super) fn may_wipe(&self, node: NodeId) -> bool {
-        let others = self.wiped.iter().filter(|id| **id != node).count();
+        let missing = self.wiped.iter().chain(&self.leaving);
+        let others = missing.filter(|id| **id != node).count();
         2 * (others + 1) < self.cluster.setup.founders
     }
 

@@ -12,7 +12,8 @@ use super::outages::Outage::{self, Down, Full, Paused, SlowDisks, Split, Stalled
 use crate::cluster::Setup;
 use Step::{
     Add, AddLearner, Begin, Burst, Compact, CompactNow, CopyDirectory, DeleteDatabase, End, Lead,
-    Promote, Recover, Remove, RestoreCopy, Settle, Shrink, Stop, Submit, Wait, Wipe, Write,
+    Promote, Recover, Remove, RestoreCopy, ScaleDown, ScaleUp, Settle, Shrink, Stop, Submit, Wait,
+    Wipe, Write,
 };
 
 /// The election timeout of all scenarios.
@@ -46,6 +47,10 @@ pub(super) enum Step {
     Promote(NodeId),
     /// Removes a node, and then turns it off.
     Remove(NodeId),
+    /// Starts a spare node, and waits until it has become a voter by itself.
+    ScaleUp(NodeId),
+    /// Turns it off as soon as the cluster can survive that, and waits until the leader has removed it.
+    ScaleDown(NodeId),
     /// Shuts a node down gracefully. It stays [`Down`].
     Stop(NodeId),
     /// Restarts a node with an empty disk, as soon as the cluster can survive that.
@@ -216,6 +221,28 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         steps: &[Wipe(D), Settle],
         ..RUNNING
     },
+    Scenario {
+        name: "scaling",
+        nodes: (3, 1),
+        before: &[Lead(A), Write(A, SMALL)],
+        steps: &[ScaleUp(D), Write(D, SMALL), ScaleDown(D)],
+        ..RUNNING
+    },
+    // The old volume still says that the node is a voter.
+    Scenario {
+        name: "scaling-return",
+        nodes: (3, 1),
+        before: &[
+            Lead(A),
+            ScaleUp(D),
+            Write(D, SMALL),
+            ScaleDown(D),
+            Write(A, SMALL),
+        ],
+        steps: &[ScaleUp(D)],
+        after: &[Write(D, SMALL)],
+        ..RUNNING
+    },
     // Both peers have stored a later counter of the disk, so no single fault hides the old copy. Only the leader has the last write.
     Scenario {
         name: "old-copy",
@@ -363,6 +390,8 @@ impl Scenario {
             heals: true,
             ..Setup::default()
         };
+        let scales = self.steps.iter().any(|it| matches!(it, ScaleUp(_)));
+        setup.auto_scale = scales.then_some(10 * T);
         setup.options.election_timeout = T;
         setup.options.heartbeat_interval = T / 4;
         setup.limits.log = self.log_limit;

@@ -60,7 +60,7 @@ impl Step {
     pub(super) fn stuck_timeout(self) -> Duration {
         match self {
             // Long enough to replace a silent disk while the outage lasts.
-            Step::Settle => 14 * T,
+            Step::Settle | Step::ScaleUp(_) | Step::ScaleDown(_) => 14 * T,
             Step::Wait(timeouts) => (timeouts + 1) * T,
             _ => 6 * T,
         }
@@ -70,9 +70,12 @@ impl Step {
     pub(super) fn invariant(self) -> Promise {
         match self {
             Step::Lead(_) => Promise::Elects,
-            Step::Add(_) | Step::AddLearner(_) | Step::Promote(_) | Step::Remove(_) => {
-                Promise::ChangesMembers
-            }
+            Step::Add(_)
+            | Step::AddLearner(_)
+            | Step::Promote(_)
+            | Step::Remove(_)
+            | Step::ScaleUp(_)
+            | Step::ScaleDown(_) => Promise::ChangesMembers,
             Step::Wipe(_) | Step::DeleteDatabase(_) => Promise::Heals,
             Step::CompactNow(_) => Promise::FreesSpace,
             Step::Settle => Promise::CatchesUp,
@@ -101,6 +104,8 @@ impl<S: Storage> Run<'_, S> {
                 return Ok(self.change(Admin::Promote(node), progress));
             }
             Step::Remove(node) => return Ok(self.remove(node, progress)),
+            Step::ScaleUp(node) => return Ok(self.scale_up(node)),
+            Step::ScaleDown(node) => return Ok(self.scale_down(node)),
             Step::Settle => return Ok(self.unsettled()),
             Step::Stop(node) if self.cluster.view(node).is_some() => {
                 if is_first_attempt {
@@ -294,6 +299,27 @@ impl<S: Storage> Run<'_, S> {
             self.cluster.crash(node, Crash::Kill);
         }
         missing
+    }
+
+    fn scale_up(&mut self, node: NodeId) -> Missing {
+        if self.members.insert(node) {
+            self.restart_members();
+        }
+        (!self.is_ready(node)).then(|| format!("node {node} has not joined"))
+    }
+
+    fn scale_down(&mut self, node: NodeId) -> Missing {
+        if self.wiped.is_empty() && self.members.remove(&node) {
+            self.clients.forget(node);
+            self.cluster.crash(node, Crash::Kill);
+            self.leaving = Some(node);
+        }
+        let leader = self.cluster.leader().and_then(|id| self.cluster.member(id));
+        let has_left = leader.map(|it| it.member().state()).is_some_and(|it| {
+            it.membership().slot_of(node).is_none() && it.membership().since() <= it.commit()
+        });
+        let has_left = self.leaving.take_if(|_| has_left).is_some();
+        (!has_left).then(|| format!("node {node} has not left"))
     }
 
     fn change(&mut self, change: Admin, progress: &mut Progress) -> Missing {

@@ -89,11 +89,15 @@ impl Run<'_> {
             if node != survivor.id && !self.operator.spares.contains(&node) {
                 self.wipe(node);
                 self.add_victim(node);
+            } else if node != survivor.id && self.plan.scales {
+                // The volume of a node that has left belongs to the former cluster.
+                self.wipe(node);
             }
         }
         let (operator, heals) = (&mut self.operator, self.plan.heals());
         let change = operator.cancel_change();
         operator.removed.clear();
+        operator.banned.clear();
         // Either role is right for a node whose promotion was interrupted, so it stays off.
         let returns = |id: &NodeId| {
             let is_changing = [Change::Remove(*id), Change::Promote(*id)].map(Some);

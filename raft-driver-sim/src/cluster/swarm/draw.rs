@@ -101,6 +101,9 @@ impl<'r, 'a> Draw<'r, 'a> {
             if self.run.plan.has_database(node) && self.dice.one_in(8) {
                 self.database_fault(node, other)?;
             }
+            if self.run.plan.scales && self.dice.one_in(4) {
+                self.scale()?;
+            }
             if self.dice.one_in(20) {
                 self.begin_change()?;
             }
@@ -248,6 +251,22 @@ impl<'r, 'a> Draw<'r, 'a> {
         let (least, more) = dice.pick(&[(0, 1), (0, 20), (200, 60), (200, 400)]);
         let unit = run.plan.timeout() / 20;
         run.perform(Step::Wait(unit * least + dice.up_to(unit * more)))
+    }
+
+    /// Starts or stops a spare machine. The next fault then hits its join, or its removal.
+    fn scale(&mut self) -> Result<(), Failure> {
+        let (dice, run) = (&mut self.dice, &mut *self.run);
+        let node = NodeId(run.plan.initial_members as u64 + dice.below(run.plan.spares as u64));
+        let (step, timeouts) = match run.operator.voters.contains(&node) {
+            true => (
+                Step::ScaleDown(node, dice.pick(&CRASHES)),
+                dice.pick(&[0, 10]),
+            ),
+            false => (Step::ScaleUp(node), 0),
+        };
+        run.perform(step)?;
+        let timeout = run.plan.timeout();
+        run.perform(Step::Wait(timeout * timeouts + dice.up_to(2 * timeout)))
     }
 
     fn begin_change(&mut self) -> Result<(), Failure> {

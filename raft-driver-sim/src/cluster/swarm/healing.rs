@@ -157,7 +157,8 @@ impl Run<'_> {
         let members = self.operator.established().into_iter();
         let disks = members.map(|id| (id, self.cluster.host(id).disk)).collect();
         for (node, before) in std::mem::replace(&mut self.disks, disks) {
-            if self.disks.get(&node).is_some_and(|disk| *disk != before) {
+            // An extra node returns as a new disk after any long silence.
+            if self.disks.get(&node).is_some_and(|disk| *disk != before) && !self.is_extra(node) {
                 self.healed += 1;
                 if !self.victims.contains(&node) {
                     let text = format!("node {node} has given up an intact disk");
@@ -166,6 +167,8 @@ impl Run<'_> {
             }
         }
         self.victims.clear();
+        let operator = &mut self.operator;
+        operator.spares.append(&mut operator.gone);
         if were_lists_short {
             // A leader validates a change against the peer lists that it last received, so every node must send its new list before the
             // next fault.
@@ -228,9 +231,13 @@ impl Run<'_> {
 
     fn is_complete(&self) -> Option<bool> {
         let leader = self.cluster.member(self.leader()?)?.member();
+        let (members, gone) = (leader.state().membership(), &self.operator.gone);
+        let is_settled = gone.is_empty() || members.since() <= leader.state().commit();
+        if !is_settled || members.iter().any(|id| gone.contains(&id)) {
+            return Some(false);
+        }
         let is_ready = |id: &NodeId| {
             let member = self.cluster.member(*id)?.member();
-            let members = leader.state().membership();
             let has_its_role = members.voters().any(|voter| voter == *id)
                 || self.operator.learners.contains(id) && members.slot_of(*id).is_some();
             if !has_its_role && self.operator.change == Some(Change::Remove(*id)) {

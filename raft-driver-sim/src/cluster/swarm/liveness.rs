@@ -215,7 +215,13 @@ impl Run<'_> {
         })?;
         self.cluster.crash(node, Crash::Kill);
         self.operator.removed.retain(|id| *id != node);
-        if self.plan.heals() {
+        if self.plan.scales {
+            self.wipe(node);
+            self.cluster.settings_mut(node).learners.clear();
+            let commit = self.cluster.agreement.commit();
+            self.operator.banned.push((node, commit));
+            self.start(node);
+        } else if self.plan.heals() {
             // Its node id may be used again.
             self.wipe(node);
             self.disks.remove(&node);

@@ -25,6 +25,7 @@ mod operator;
 mod perform;
 mod plan;
 mod run;
+mod scaling;
 mod script;
 mod shrink;
 mod slow;
@@ -61,12 +62,12 @@ pub struct Swarm {
 impl Swarm {
     /// The run of a seed.
     pub fn new(seed: u64) -> Self {
-        Swarm::with_dice(seed, Dice::new(seed, None))
+        Swarm::with_dice(seed, None)
     }
 
     /// Creates a run for a fuzzer: each byte decides one choice about the cluster or a fault. The run is [brief](Self::brief).
     pub fn from_choices(choices: &[u8]) -> Self {
-        Swarm::with_dice(0, Dice::new(0, Some(choices))).brief()
+        Swarm::with_dice(0, Some(choices)).brief()
     }
 
     /// Parses a run from the text that [`shrink`](Self::shrink) returned.
@@ -103,8 +104,11 @@ impl Swarm {
         self.script.plan.heals()
     }
 
-    fn with_dice(seed: u64, mut dice: Dice) -> Self {
-        let (plan, steps) = (Plan::draw(&mut dice), Vec::new());
+    fn with_dice(seed: u64, choices: Option<&[u8]>) -> Self {
+        let mut dice = Dice::new(seed, choices);
+        let (mut plan, steps) = (Plan::draw(&mut dice), Vec::new());
+        // With dice of its own, this choice leaves the runs of all other seeds as they are.
+        plan.draw_scaling(&mut Dice::new(seed ^ 1 << 62, choices));
         Swarm {
             script: Script { seed, plan, steps },
             dice: Some(dice),

@@ -65,6 +65,7 @@ impl Run<'_> {
         saved.voters.iter().copied().find(|id| {
             self.operator.voters.contains(id)
                 && !self.victims.contains(id)
+                && !self.is_extra(*id)
                 && has_seen_later_disk(&self.cluster.disk(*id).copy(), node, &saved.dir)
         })
     }

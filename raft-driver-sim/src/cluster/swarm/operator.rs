@@ -1,6 +1,6 @@
 //! A simulated operator who starts nodes and changes the membership, one change at a time.
 
-use raft_core::NodeId;
+use raft_core::{LogIndex, NodeId};
 use raft_replica::member::{Admin, MemberChange, Reply, Start, Step, Token};
 
 use super::dice::Dice;
@@ -35,6 +35,12 @@ pub(super) struct Operator {
     pub(super) removed: Vec<NodeId>,
     pub(super) finished: u64,
     pub(super) spares: Vec<NodeId>,
+    /// With automatic scaling, the number of initial members.
+    permanent: Option<usize>,
+    /// The extra nodes that were stopped, and may still be voters.
+    pub(super) gone: Vec<NodeId>,
+    /// The removed nodes that keep asking to join, each with an entry that follows its removal.
+    pub(super) banned: Vec<(NodeId, LogIndex)>,
     asked: Option<Token>,
 }
 
@@ -51,6 +57,9 @@ impl Operator {
             removed: Vec::new(),
             finished: 0,
             spares,
+            permanent: cluster.setup.auto_scale.map(|_| cluster.setup.founders),
+            gone: Vec::new(),
+            banned: Vec::new(),
             asked: None,
         }
     }
@@ -79,8 +88,13 @@ impl Operator {
         voters
     }
 
-    /// Whether the others are a majority, before and after the pending change.
+    /// Whether the others are a majority, before and after the pending change. With automatic scaling, that must hold whichever extra nodes
+    /// are voters.
     pub(super) fn can_spare(&self, faulty: &[NodeId]) -> bool {
+        if let Some(permanent) = self.permanent {
+            let voters = self.voters.iter().filter(|id| faulty.contains(id));
+            return 2 * (voters.count() + self.gone.len()) < permanent;
+        }
         is_minority(faulty, &self.voters) && is_minority(faulty, &self.next_voters())
     }
 
@@ -105,6 +119,9 @@ impl Operator {
     ) {
         if let Some(id) = self.spares.pop() {
             self.change = Some(change(id));
+            if self.permanent.is_some() {
+                cluster.settings_mut(id).learners.insert(id);
+            }
             self.start(cluster, dice, id);
         }
     }

@@ -49,6 +49,8 @@ impl Run<'_> {
             Step::Promote(node) => self.operator.change = Some(Change::Promote(node)),
             Step::AddAgain(node, at) => _ = self.cluster.admin(at, Change::Add(node).request()),
             Step::RemoveMember(node) => self.operator.change = Some(Change::Remove(node)),
+            Step::ScaleUp(node) => self.scale_up(node),
+            Step::ScaleDown(node, crash) => self.scale_down(node, crash)?,
             Step::RequestChange(node) => self.operator.ask(&mut self.cluster, node),
             Step::EndFaults => self.end_faults()?,
             Step::Lasting(node, fault) => self.inject_lasting(node, fault)?,
@@ -89,6 +91,8 @@ impl Run<'_> {
             Step::AddMember | Step::AddLearner | Step::Promote(_) | Step::RemoveMember(_) => {
                 self.may_begin_change(step)
             }
+            Step::ScaleUp(node) => self.may_scale_up(node),
+            Step::ScaleDown(node, _) => self.may_scale_down(node),
             Step::AddAgain(node, at) => {
                 operator.learners.contains(&node)
                     && operator.change != Some(Change::Remove(node))
@@ -132,6 +136,12 @@ impl Run<'_> {
         let may_change = operator.change.is_none() && !self.may_be_bootstrapping();
         may_change
             && match step {
+                Step::AddMember | Step::Promote(_) if self.plan.scales => false,
+                Step::RemoveMember(node)
+                    if self.plan.scales && node.0 < self.plan.initial_members as u64 =>
+                {
+                    false
+                }
                 Step::AddLearner if operator.learners.is_empty() && !faulty.is_empty() => false,
                 Step::Promote(node) => {
                     !faulty.contains(&node) && operator.can_promote(node, &unreliable)
@@ -148,7 +158,12 @@ impl Run<'_> {
             Step::Loss(_, fault) => fault,
             Step::Lasting(_, fault) => fault,
             Step::Database(_, DatabaseFault::Copy) => return,
-            Step::Database(..) | Step::OldCopy(..) | Step::Upgrade(_) | Step::Recover(_) => &step,
+            Step::Database(..)
+            | Step::OldCopy(..)
+            | Step::Upgrade(_)
+            | Step::Recover(_)
+            | Step::ScaleUp(_)
+            | Step::ScaleDown(..) => &step,
             _ => return,
         };
         let mut kind = format!("{fault:?}");

@@ -15,6 +15,8 @@ use crate::settings::Conditions;
 pub(super) const ENTRY_OVERHEAD: u64 = 200;
 /// How many commands of one member are pending at a time.
 pub(super) const MAX_PENDING_COMMANDS: usize = 3;
+/// After this many election timeouts of silence, an extra node is removed. It is the minimum, so that faults often cause a removal.
+const SCALING_TIMEOUTS: u32 = 10;
 /// The log limit on small disks. Their reserve must hold a few entries and votes.
 const SMALL_DISK_LOG: u64 = 1 << 15;
 
@@ -27,6 +29,8 @@ pub(super) struct Plan {
     pub(super) spares: usize,
     /// Whether the operator also adds read replicas.
     pub(super) has_learners: bool,
+    /// Whether spare machines join and leave by themselves. The operator then adds no voters.
+    pub(super) scales: bool,
     pub(super) healing: Healing,
     pub(super) state: State,
     pub(super) disks: Disks,
@@ -93,6 +97,7 @@ impl Default for Plan {
             initial_members: 3,
             spares: 0,
             has_learners: false,
+            scales: false,
             healing: Healing::Off,
             state: State::InMemory,
             disks: Disks::Ample,
@@ -133,6 +138,7 @@ impl Plan {
             initial_members,
             spares,
             has_learners,
+            scales: false,
             healing: dice.pick(&[healing, Healing::Off, Healing::Off]),
             state: dice.pick(&[InMemory, InMemory, InMemory, Database, Database, Mixed]),
             disks,
@@ -163,6 +169,13 @@ impl Plan {
             plan.has_quota = dice.one_in(3);
         }
         plan
+    }
+
+    pub(super) fn draw_scaling(&mut self, dice: &mut Dice) {
+        if self.heals() && self.initial_members > 1 && dice.one_in(3) {
+            self.scales = true;
+            self.spares = 4;
+        }
     }
 
     pub(super) fn to_table(&self) -> toml::Table {
@@ -203,6 +216,9 @@ impl Plan {
                 return Err(format!("`{key}` must be from {least} to {most}"));
             }
         }
+        if self.scales && !self.heals() {
+            return Err("`scales` needs `healing`".to_owned());
+        }
         if self.real_transport && !cfg!(feature = "wire") {
             return Err("`real_transport` needs a build with --features wire".to_owned());
         }
@@ -221,6 +237,7 @@ impl Plan {
                 0
             },
             heals: self.healing == Healing::FromBootstrap,
+            auto_scale: self.scales.then_some(timeout * SCALING_TIMEOUTS),
             options: Options {
                 election_timeout: timeout,
                 heartbeat_interval: timeout / self.heartbeats_per_timeout,

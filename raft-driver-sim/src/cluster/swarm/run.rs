@@ -215,6 +215,7 @@ impl<'a> Run<'a> {
                 }
                 self.check_no_false_alarm(node)?;
                 self.check_learners(node)?;
+                self.check_scaling(node)?;
                 let observed = self.clients.observe(&mut self.cluster, node);
                 observed.map_err(|(invariant, text)| self.cluster.broken(invariant, text))?;
             }

@@ -37,6 +37,9 @@ pub(super) enum Step {
     /// The operator mistakenly asks the second node to add this read replica as a voter.
     AddAgain(NodeId, NodeId),
     RemoveMember(NodeId),
+    /// With automatic scaling, starts a spare machine, or stops it again.
+    ScaleUp(NodeId),
+    ScaleDown(NodeId, Crash),
     /// The operator repeats the pending membership change at this node.
     RequestChange(NodeId),
     /// Begins the recovery phase.
