@@ -13,6 +13,9 @@ use crate::keys::Keyring;
 
 /// The maximum length of a cluster name, in bytes.
 pub const MAX_CLUSTER_NAME: usize = 64;
+/// The member removes no node that has been silent for fewer election timeouts.
+#[cfg(feature = "replication")]
+const MIN_SCALING_TIMEOUTS: u32 = 10;
 
 /// The settings of a node.
 #[derive(Debug)]
@@ -45,6 +48,11 @@ pub struct Settings {
     /// Only for [`replicate`](crate::replicate). [`first_start`](Settings::first_start) and [`join`](Settings::join) take precedence.
     #[cfg(feature = "replication")]
     pub auto: bool,
+    /// Turns automatic scaling on, for [`auto`](Settings::auto). A node with a new id then joins as a voter by itself, and the leader
+    /// removes it again when it has been silent for this long, which must be at least ten election timeouts. The other
+    /// [`peers`](Settings::peers) are the initial members, which are never removed and must stay a majority. Give all nodes the same value.
+    #[cfg(feature = "replication")]
+    pub auto_scale: Option<Duration>,
     /// Whether to bootstrap: set this only for the node's very first start, which creates its state. Later starts require that state,
     /// because a node that has lost it could vote twice in one term. Such a node needs a new id.
     #[doc(alias = "bootstrap")]
@@ -121,6 +129,8 @@ impl Settings {
             state_dir: state_dir.into(),
             #[cfg(feature = "replication")]
             auto: false,
+            #[cfg(feature = "replication")]
+            auto_scale: None,
             first_start: false,
             #[cfg(feature = "replication")]
             join: false,
@@ -183,7 +193,37 @@ impl Settings {
             .into());
         }
         self.check_addresses()?;
+        #[cfg(feature = "replication")]
+        self.check_scaling()?;
         Ok(config)
+    }
+
+    #[cfg(feature = "replication")]
+    fn check_scaling(&self) -> Result<(), SettingsError> {
+        let Some(silence) = self.auto_scale else {
+            return Ok(());
+        };
+        let least = self.options.election_timeout * MIN_SCALING_TIMEOUTS;
+        let is_wildcard = self
+            .listen
+            .address()
+            .is_ok_and(|it| it.ip().is_unspecified());
+        let problem = if self.start() != Start::Auto {
+            "it needs --auto (Settings::auto), without --init or --join".to_owned()
+        } else if silence < least {
+            format!(
+                "{silence:?} is less than {MIN_SCALING_TIMEOUTS} election timeouts: use at least {least:?}"
+            )
+        } else if is_wildcard && own_address(&self.peers, self.id).is_none() {
+            format!(
+                "this node listens on all addresses, and cannot tell the others where it is: add {}=HOST:PORT to its --peer \
+                 (Settings::peers)",
+                self.id
+            )
+        } else {
+            return Ok(());
+        };
+        Err(format!("auto-scale: {problem}").into())
     }
 
     pub(crate) fn start(&self) -> Start {
@@ -232,6 +272,7 @@ impl Settings {
         #[cfg(feature = "replication")]
         {
             member.limits.log = self.max_log;
+            member.auto_scale = self.auto_scale;
             member.learners = self.learners.iter().copied().collect();
         }
         member

@@ -57,6 +57,10 @@ pub(crate) struct Options {
     /// voters with --peer
     #[arg(long, env = "RAFT_AUTO")]
     auto: bool,
+    /// With --auto, let new nodes join as voters by themselves, and remove them again when they have been silent for this long, such as
+    /// 30s. The bootstrap nodes in --peer are never removed, and must stay a majority. Must be the same on all nodes
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse, env = "RAFT_AUTO_SCALE")]
+    auto_scale: Option<Duration>,
     /// Bootstrap the cluster with the nodes in --peer, as an alternative to --auto. Use it only for this node's very first start: a node
     /// that has lost its data must rejoin with --auto, or with --join and a new --id
     #[arg(long)]
@@ -138,7 +142,11 @@ pub(crate) struct Options {
 impl Options {
     /// The settings of the node. Reads the key file.
     pub(crate) fn settings(&self) -> Result<Settings, String> {
-        let peers = self.peer.concat();
+        let mut peers = self.peer.concat();
+        if self.auto_scale.is_some() {
+            let next = peers::next_in_series(&peers, &peers::this_host());
+            peers.extend(next.filter(|(id, _)| self.id.is_none_or(|own| own == id.0)));
+        }
         let id = match self.id {
             Some(id) => NodeId(id),
             None => peers::own_id(&peers, &peers::this_host())?,
@@ -162,6 +170,7 @@ impl Options {
         settings.first_start = self.init;
         settings.join = self.join;
         settings.auto = self.auto;
+        settings.auto_scale = self.auto_scale;
         if self.kv.is_none() {
             settings.max_log = MAX_LOG;
         }

@@ -34,6 +34,23 @@ pub(super) fn own_id(peers: &[Peer], host: &str) -> Result<NodeId, String> {
     }
 }
 
+/// The entry of an unlisted host whose name continues those of the peers. If each peer `N` is at `raft-N.raft:7400`, the host `raft-3` is
+/// node 3 at `raft-3.raft:7400`. So all replicas of a service can share their options.
+pub(super) fn next_in_series(peers: &[Peer], host: &str) -> Option<Peer> {
+    let label = host.split('.').next()?.to_ascii_lowercase();
+    let stem = label.trim_end_matches(|c: char| c.is_ascii_digit());
+    let id: u64 = label.strip_prefix(stem)?.parse().ok()?;
+    let suffix = |(other, address): &Peer| {
+        let address = address.to_string().to_ascii_lowercase();
+        let rest = address.strip_prefix(&format!("{stem}{other}"))?;
+        (other.0 != id && rest.starts_with(['.', ':'])).then(|| rest.to_owned())
+    };
+    let first = suffix(peers.first()?)?;
+    let is_series = peers.iter().all(|it| suffix(it).as_ref() == Some(&first));
+    let address = format!("{label}{first}").parse().ok()?;
+    is_series.then_some((NodeId(id), address))
+}
+
 pub(crate) fn parse_peer(text: &str) -> Result<Peer, String> {
     let peer = text.split_once('=');
     let Some((id, address)) =
@@ -64,5 +81,24 @@ mod tests {
             [0, 1, 3, 5].map(Some)
         );
         assert_eq!(["raft", "db", "10", ""].map(find), [None; 4]);
+    }
+
+    #[test]
+    fn an_unlisted_host_continues_the_series_of_the_peers() {
+        for (list, host, expected) in [
+            ("0=db-0.db:1 1=db-1.db:1", "db-12", "12=db-12.db:1"),
+            ("1=raft1:1 2=raft2:1", "RAFT4.example", "4=raft4:1"),
+            ("1=raft1:1 2=raft2:1", "raft2", ""),
+            ("1=raft1:1 2=raft2:1", "other4", ""),
+            ("1=raft1:1 2=raft2:1", "raft", ""),
+            ("1=raft1:1 2=raft2:2", "raft4", ""),
+            ("1=raft0:1 2=raft1:1", "raft4", ""),
+            ("1=raft11:1", "raft4", ""),
+            ("1=10.0.0.1:1", "4", ""),
+        ] {
+            let peers = crate::input::list(list, parse_peer).expect("a list");
+            let next = next_in_series(&peers, host).map(|(id, at)| format!("{id}={at}"));
+            assert_eq!(next.unwrap_or_default(), expected, "{list} {host}");
+        }
     }
 }
