@@ -36,10 +36,12 @@ metadata:
   name: raft
 spec:
   serviceName: raft-peers
-  # Changing this does not change the membership. Also run `raft add` or `raft remove`, and update RAFT_PEER.
+  # From 3 to 5. The voters follow this number: see ../docs/scaling.md.
   replicas: 3
   # Bootstrap needs all members at once. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
+  # A restarted pod needs a few seconds to find the other pods that have new addresses.
+  minReadySeconds: 5
   selector:
     matchLabels: {app: raft}
   template:
@@ -55,7 +57,7 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
       affinity:
-        # This requires three Kubernetes nodes, because two members on one node would fail together.
+        # This requires a Kubernetes node for each replica, because two members on one node would fail together.
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
@@ -66,9 +68,9 @@ spec:
           # Replace this with the name under which you pushed the image.
           image: raft
           imagePullPolicy: IfNotPresent
-          args: [node, --auto]
+          args: [node, --auto, --auto-scale, 30s]
           env:
-            # Each member derives its id from the name of its pod.
+            # The bootstrap nodes. Each member derives its id and address from the name of its pod, also if it is not listed.
             - name: RAFT_PEER
               value: 0=raft-0.raft-peers:7400,1=raft-1.raft-peers:7400,2=raft-2.raft-peers:7400
             - {name: RAFT_LISTEN, value: "0.0.0.0:7400"}
