@@ -1,4 +1,8 @@
 # Three members. ../docs/install.md shows how to create the image and the two secrets.
+
+# Compose's own `secrets` mounts single files, which hides a file that an editor or `mv` has replaced.
+x-secrets: &secrets ./secrets:/run/secrets:ro
+
 x-member: &member
   image: ${IMAGE:-raft}
   command: [node, --auto]
@@ -11,7 +15,6 @@ x-member: &member
     RAFT_KV_PASSWORD_FILE: /run/secrets/password
     RAFT_HTTP: 0.0.0.0:7401
     RAFT_HTTP_PUBLIC: "true"
-  secrets: [key, password]
   restart: unless-stopped
   read_only: true
   cap_drop: [ALL]
@@ -20,23 +23,17 @@ services:
   raft1:
     <<: *member
     hostname: raft1
-    volumes: ["raft1:/var/lib/raft"]
+    volumes: ["raft1:/var/lib/raft", *secrets]
   raft2:
     <<: *member
     hostname: raft2
-    volumes: ["raft2:/var/lib/raft"]
+    volumes: ["raft2:/var/lib/raft", *secrets]
   raft3:
     <<: *member
     hostname: raft3
-    volumes: ["raft3:/var/lib/raft"]
+    volumes: ["raft3:/var/lib/raft", *secrets]
 
 volumes:
   raft1:
   raft2:
   raft3:
-
-secrets:
-  key:
-    file: secrets/key
-  password:
-    file: secrets/password

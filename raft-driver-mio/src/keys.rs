@@ -74,9 +74,13 @@ impl Keyring {
     fn read_private(path: &Path, forbidden: u32) -> Result<Keyring, KeyError> {
         let error = |problem| KeyError::new(path, problem);
         let io = |source: io::Error| {
-            error(format!(
-                "cannot be read: {source}; specify a readable file created by `raft keygen`"
-            ))
+            let remedy = match source.kind() {
+                io::ErrorKind::PermissionDenied => {
+                    "give it to this user, or to root with mode 0640 and one of this user's groups"
+                }
+                _ => "specify a readable file created by `raft keygen`",
+            };
+            error(format!("cannot be read: {source}; {remedy}"))
         };
         let file = File::open(path).map_err(io)?;
         let metadata = file.metadata().map_err(io)?;

@@ -87,7 +87,8 @@ class Project:
         self.additions: dict[str, object] = {}
         self.containers: dict[int, str] = {}
         shutil.copy(DEPLOY / "compose.yaml", directory)
-        (directory / "secrets").mkdir()
+        (directory / "secrets").mkdir(0o750)
+        os.chown(directory / "secrets", 0, USER)
         for name, text in (
             ("key", f"1:{secrets.token_hex(32)}"),
             ("password", self.password),

@@ -16,39 +16,18 @@ from tempfile import TemporaryDirectory
 
 sys.dont_write_bytecode = True
 
+from debian import PACKAGES, boot_hosts, raft_on
 from engine import (
     DEPLOY,
     MEMBERS,
     USER,
     Failure,
-    attempt,
     need,
     new_network,
     project,
     require,
     run,
-    unique_name,
-    wait_until,
 )
-
-PACKAGES = Path(
-    os.environ.get("CARGO_TARGET_DIR", DEPLOY / "../../target"), "packages"
-).resolve()
-# An image with systemd. It stays for the next run.
-DEBIAN = "raft-test-debian"
-# systemd needs a hierarchy of control groups that it can write, of the host's version.
-BOOT = """
-cd /sys/fs
-if [ -e cgroup/cgroup.controllers ]; then
-    mount -o remount,rw cgroup
-else
-    mount -t tmpfs none cgroup
-    mkdir cgroup/systemd
-    mount -t cgroup -o none,name=systemd none cgroup/systemd
-fi
-mount --make-rshared /
-exec /lib/systemd/systemd
-"""
 
 
 def check_cluster(rafts: list[list[str]], writes: bool = True) -> None:
@@ -111,51 +90,8 @@ def image(directory: Path, cleanup: ExitStack) -> None:
     cluster.wait_for_health("unhealthy", (1,))
 
 
-def boot(member: int, network: str, directory: Path, cleanup: ExitStack) -> list[str]:
-    """Starts a Debian with systemd, and returns the command that enters it."""
-    name = unique_name()
-    options = [
-        f"--name={name}",
-        f"--hostname=host{member}",
-        f"--volume={directory}:/mnt:ro",
-    ]
-    options += [
-        f"--network={network}",
-        f"--network-alias=host{member}",
-        "--env=container=docker",
-        "--tmpfs=/run",
-    ]
-    # The unit's sandbox consists of mounts.
-    options += [
-        "--cap-add=SYS_ADMIN",
-        "--security-opt=apparmor=unconfined",
-        "--cgroupns=private",
-    ]
-    cleanup.callback(attempt, "docker", "rm", "--force", name)
-    run("docker", "run", "--detach", *options, DEBIAN, "sh", "-ec", BOOT)
-    host = ["docker", "exec", name]
-    state = partial(attempt, *host, "systemctl", "is-active", "basic.target")
-    wait_until("systemd runs", lambda: state().returncode == 0, pause=1)
-    return host
-
-
 def deb(directory: Path, cleanup: ExitStack) -> None:
-    need("debootstrap")
-    if attempt("docker", "image", "inspect", DEBIAN).returncode != 0:
-        run(
-            "debootstrap",
-            "--variant=minbase",
-            "--include=systemd",
-            "bookworm",
-            directory / "root",
-        )
-        run("tar", "-cf", directory / "root.tar", "-C", directory / "root", ".")
-        run("docker", "import", directory / "root.tar", DEBIAN)
-    [package] = PACKAGES.glob("raft_*.deb")
-    shutil.copy(package, directory / "raft.deb")
-    run(PACKAGES / "raft", "keygen", directory / "key")
-    network = new_network(cleanup)
-    hosts = [boot(member, network, directory, cleanup) for member in MEMBERS]
+    hosts = boot_hosts(directory, cleanup)
     install = """
         dpkg -i /mnt/raft.deb
         cd /usr/share
@@ -165,15 +101,8 @@ def deb(directory: Path, cleanup: ExitStack) -> None:
     """
     for host in hosts:
         run(*host, "sh", "-ec", install)
-    rafts = [
-        [*host, "env", "RAFT_CONFIG=/etc/raft/cluster.toml", "raft"] for host in hosts
-    ]
+    rafts = [raft_on(host) for host in hosts]
     check_cluster(rafts)
-    run(*hosts[0], "systemctl", "reload", "raft")
-    wait_until(
-        "a reload",
-        lambda: "event=reloaded" in run(*hosts[0], "journalctl", "-u", "raft"),
-    )
     process = partial(run, *hosts[1], "systemctl", "show", "--property=MainPID", "raft")
     before = process()
     run(*hosts[1], "dpkg", "-i", "/mnt/raft.deb")
@@ -191,8 +120,14 @@ def deb(directory: Path, cleanup: ExitStack) -> None:
     run(*hosts[1], "ls", "/var/lib/raft/state")
 
 
+def policy(_directory: Path, _cleanup: ExitStack) -> None:
+    need("lintian")
+    [package] = PACKAGES.glob("raft_*.deb")
+    run("lintian", "--fail-on=error", package)
+
+
 def main() -> None:
-    checks = {check.__name__: check for check in (binary, image, deb)}
+    checks = {check.__name__: check for check in (binary, image, deb, policy)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--only", choices=checks, action="append")
     for name in parser.parse_args().only or checks:
