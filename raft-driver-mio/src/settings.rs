@@ -70,6 +70,10 @@ pub struct Settings {
     /// This value, capped at 64 MiB, is also the reserve: the disk space that a node needs beside two snapshots.
     #[cfg(feature = "replication")]
     pub max_log: u64,
+    /// The size in bytes of each queue of packets, requests and entries. A leader's uncommitted entries may use four times as much. The
+    /// default is 16 MiB. Reduce it if the process has little memory.
+    #[cfg(feature = "replication")]
+    pub max_queued: usize,
     /// Whether the node has a log. If so, the log determines the membership.
     pub(crate) has_log: bool,
     /// Whether to replace the stored voters with this node and its [`peers`](Settings::peers). Set it for one start only. Stop all nodes
@@ -136,6 +140,8 @@ impl Settings {
             join: false,
             #[cfg(feature = "replication")]
             max_log: 32 << 20,
+            #[cfg(feature = "replication")]
+            max_queued: member::Limits::default().backlog,
             has_log: false,
             replace_voters: false,
             keys: None,
@@ -273,6 +279,8 @@ impl Settings {
         {
             member.limits.log = self.max_log;
             member.auto_scale = self.auto_scale;
+            member.limits.backlog = self.max_queued.max(member.limits.packet);
+            member.limits.uncommitted = member.limits.backlog.saturating_mul(4);
             member.learners = self.learners.iter().copied().collect();
         }
         member

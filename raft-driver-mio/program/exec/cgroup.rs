@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::member::cgroup::locate;
+
 /// The nearest control group that limits this process's CPU time.
 pub(super) struct Quota {
     pub(super) dir: PathBuf,
@@ -20,7 +22,7 @@ impl Quota {
     }
 
     fn find_in(cgroups: &str, mounts: &str) -> Option<Quota> {
-        let (mount, own) = locate(cgroups, mounts)?;
+        let (mount, own) = locate("cpu", cgroups, mounts)?;
         let mut visible = own.ancestors().take_while(|dir| dir.starts_with(mount));
         visible.find_map(|dir| {
             Some(Quota {
@@ -39,32 +41,6 @@ impl Quota {
             .find_map(|line| line.strip_prefix("nr_throttled "));
         count?.parse().ok()
     }
-}
-
-/// Returns the mount point of the hierarchy that has the CPU controller, and the directory of this process's group.
-fn locate<'a>(cgroups: &str, mounts: &'a str) -> Option<(&'a str, PathBuf)> {
-    let has_cpu = |list: &str| list.split(',').any(|name| name == "cpu");
-    // A line is `ID:CONTROLLERS:PATH`. Version 2 lists no controllers, and has only those that version 1 does not use.
-    let groups = || {
-        cgroups
-            .lines()
-            .filter_map(|line| line.split_once(':')?.1.split_once(':'))
-    };
-    let v1 = groups().find(|(controllers, _)| has_cpu(controllers));
-    let (_, group) = v1.or_else(|| groups().find(|(controllers, _)| controllers.is_empty()))?;
-    mounts.lines().rev().find_map(|line| {
-        // A line is `ID PARENT DEVICE ROOT MOUNT_POINT ... - TYPE SOURCE OPTIONS`.
-        let (place, system) = line.split_once(" - ")?;
-        let (mut place, mut system) = (place.split(' '), system.split(' '));
-        let (root, mount) = (place.nth(3)?, place.next()?);
-        let is_wanted = match system.next()? {
-            "cgroup" => has_cpu(system.nth(1)?),
-            kind => kind == "cgroup2" && v1.is_none(),
-        };
-        // A container may have only its own part of the hierarchy mounted.
-        let below = Path::new(group).strip_prefix(root).ok()?;
-        is_wanted.then(|| (mount, Path::new(mount).join(below)))
-    })
 }
 
 /// The limit of one group, in CPUs. Without a limit, the quota is `max` in version 2 and `-1` in version 1.

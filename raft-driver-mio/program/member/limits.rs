@@ -1,12 +1,17 @@
 //! The limits of the key/value store, as options.
 
 use raft_driver_mio::MAX_COMMAND;
-use raft_driver_mio::kv::Limits;
+use raft_driver_mio::kv::{CONNECTIONS, Limits};
+use raft_replica::kv::MemoryPlan;
 
+use super::cgroup;
 use crate::input::{self, size};
 
 /// The space in a log entry for one request and the pipelined commands before it. The rest is reserved for the encoding.
 const ENTRY_CAPACITY: usize = MAX_COMMAND - (512 << 10);
+
+/// What a request needs in addition to its largest value.
+const REQUEST_OVERHEAD: usize = 64 << 10;
 
 // No doc comment, because clap would use it as the subcommand's description.
 #[derive(Clone, Debug, clap::Args)]
@@ -17,21 +22,23 @@ pub(crate) struct LimitOptions {
     /// Maximum size of a value. At most --kv-max-request
     #[arg(long, value_name = "SIZE", value_parser = size, env = "RAFT_KV_MAX_VALUE", default_value = "1MiB")]
     kv_max_value: usize,
-    /// Maximum size of a command or transaction. At most 4MiB, and at most 4.5MiB together with --kv-max-pipeline
-    #[arg(long, value_name = "SIZE", value_parser = size, env = "RAFT_KV_MAX_REQUEST", default_value = "4MiB")]
-    kv_max_request: usize,
-    /// Memory limit for all keys and values
-    #[arg(long, value_name = "SIZE", value_parser = size, env = "RAFT_KV_MAX_MEMORY", default_value = "1GiB")]
-    kv_max_memory: usize,
+    /// Maximum size of a command or transaction. At most 4MiB, and at most 4.5MiB together with --kv-max-pipeline [default: 4MiB,
+    /// or less under a cgroup memory limit]
+    #[arg(long, value_name = "SIZE", value_parser = size, env = "RAFT_KV_MAX_REQUEST")]
+    kv_max_request: Option<usize>,
+    /// Memory limit for all keys and values [default: 1GiB, or less under a cgroup memory limit]
+    #[arg(long, value_name = "SIZE", value_parser = size, env = "RAFT_KV_MAX_MEMORY")]
+    kv_max_memory: Option<usize>,
     /// Maximum size of one client's pipelined commands that run as a batch. Further commands wait
     #[arg(long, value_name = "SIZE", value_parser = size, env = "RAFT_KV_MAX_PIPELINE", default_value = "64KiB")]
     kv_max_pipeline: usize,
-    /// Memory limit for the request and response buffers of all clients of this member
-    #[arg(long, value_name = "SIZE", value_parser = size, env = "RAFT_KV_MAX_CLIENTS", default_value = "256MiB")]
-    kv_max_clients: usize,
-    /// Maximum number of connections to this member's store
-    #[arg(long, value_name = "N", value_parser = connections, env = "RAFT_KV_MAX_CONNECTIONS", default_value = "10000")]
-    pub(crate) kv_max_connections: usize,
+    /// Memory limit for the request and response buffers of all clients of this member [default: 256MiB,
+    /// or less under a cgroup memory limit]
+    #[arg(long, value_name = "SIZE", value_parser = size, env = "RAFT_KV_MAX_CLIENTS")]
+    kv_max_clients: Option<usize>,
+    /// Maximum number of connections to this member's store [default: 10000, or less under a cgroup memory limit]
+    #[arg(long, value_name = "N", value_parser = connections, env = "RAFT_KV_MAX_CONNECTIONS")]
+    kv_max_connections: Option<usize>,
 }
 
 fn connections(text: &str) -> Result<usize, &'static str> {
@@ -39,48 +46,98 @@ fn connections(text: &str) -> Result<usize, &'static str> {
     number.ok_or("expected a positive number, such as 10000")
 }
 
+/// The limits of a member, from its options and the memory that it may use.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Sizes {
+    pub(crate) store: Limits,
+    pub(crate) connections: usize,
+    /// The size of each queue of the node.
+    pub(crate) queued: usize,
+    /// The limit of the control group, and the memory for keys that is announced to the other members.
+    pub(crate) cgroup: Option<u64>,
+    pub(crate) capacity: Option<u64>,
+}
+
 impl LimitOptions {
     /// The limits, unless they contradict each other.
-    pub(crate) fn limits(&self) -> Result<Limits, String> {
-        let (key, value, request) = (self.kv_max_key, self.kv_max_value, self.kv_max_request);
-        let (pipeline, clients) = (self.kv_max_pipeline, self.kv_max_clients);
-        let entry = request.saturating_add(pipeline);
-        if entry > ENTRY_CAPACITY || request.max(pipeline) > 4 << 20 {
-            return Err(format!(
-                "kv-max-request and kv-max-pipeline: {request} and {pipeline} bytes do not fit into a log entry: use at most 4MiB \
-                 each, and 4.5MiB together"
-            ));
-        }
-        for (name, size, least, reason) in [
-            // The value limit applies to every argument, including the command's name.
-            ("value", value, 64, "the words of a command"),
-            ("value", value, key, "--kv-max-key"),
-            ("request", request, value, "--kv-max-value"),
-            ("memory", self.kv_max_memory, value, "--kv-max-value"),
-            // A buffer doubles when it grows.
-            (
-                "clients",
-                clients,
-                2 * entry,
-                "twice --kv-max-request and --kv-max-pipeline",
-            ),
-        ] {
-            if size < least {
-                return Err(format!(
-                    "kv-max-{name}: {size} bytes is too small for {reason}: use at least {least}"
-                ));
-            }
-        }
-        let memory = self.kv_max_memory as u64;
-        Ok(Limits {
+    pub(crate) fn sizes(&self) -> Result<Sizes, String> {
+        self.sizes_within(cgroup::memory_limit())
+    }
+
+    /// An option that is given always takes precedence over the plan.
+    fn sizes_within(&self, cgroup: Option<u64>) -> Result<Sizes, String> {
+        let (plan, defaults) = (
+            MemoryPlan::new(cgroup.unwrap_or(u64::MAX)),
+            Limits::default(),
+        );
+        let (key, value, pipeline) = (self.kv_max_key, self.kv_max_value, self.kv_max_pipeline);
+        let least_request = value.saturating_add(REQUEST_OVERHEAD).min(defaults.request);
+        let request = self
+            .kv_max_request
+            .unwrap_or(plan.request.max(least_request));
+        let least_clients = request.saturating_add(pipeline).saturating_mul(2);
+        let given_memory = self.kv_max_memory.map(|it| it as u64);
+        let capacity = plan.capacity.max(given_memory.unwrap_or(value as u64));
+        let store = Limits {
             key,
             value,
             request,
             pipeline,
-            memory,
-            clients,
+            memory: given_memory.unwrap_or(capacity.min(defaults.memory)),
+            clients: self
+                .kv_max_clients
+                .unwrap_or(plan.clients.max(least_clients)),
+        };
+        check(&store)?;
+        Ok(Sizes {
+            store,
+            connections: self
+                .kv_max_connections
+                .unwrap_or(plan.connections.clamp(1, CONNECTIONS)),
+            queued: plan.backlog,
+            cgroup,
+            capacity: cgroup.map(|_| capacity),
         })
     }
+}
+
+fn check(limits: &Limits) -> Result<(), String> {
+    let &Limits {
+        key,
+        value,
+        request,
+        pipeline,
+        clients,
+        ..
+    } = limits;
+    let entry = request.saturating_add(pipeline);
+    if entry > ENTRY_CAPACITY || request.max(pipeline) > 4 << 20 {
+        return Err(format!(
+            "kv-max-request and kv-max-pipeline: {request} and {pipeline} bytes do not fit into a log entry: use at most 4MiB \
+                 each, and 4.5MiB together"
+        ));
+    }
+    for (name, size, least, reason) in [
+        // The value limit applies to every argument, including the command's name.
+        ("value", value, 64, "the words of a command"),
+        ("value", value, key, "--kv-max-key"),
+        ("request", request, value, "--kv-max-value"),
+        ("memory", limits.memory as usize, value, "--kv-max-value"),
+        // A buffer doubles when it grows.
+        (
+            "clients",
+            clients,
+            2 * entry,
+            "twice --kv-max-request and --kv-max-pipeline",
+        ),
+    ] {
+        if size < least {
+            return Err(format!(
+                "kv-max-{name}: {size} bytes is too small for {reason}: use at least {least}"
+            ));
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -90,6 +147,10 @@ mod tests {
     use super::*;
 
     fn limits(options: &str) -> Result<Limits, String> {
+        sizes(options, None).map(|sizes| sizes.store)
+    }
+
+    fn sizes(options: &str, cgroup: Option<u64>) -> Result<Sizes, String> {
         let command = LimitOptions::augment_args(Command::new("raft").no_binary_name(true));
         let given = command.try_get_matches_from(
             options
@@ -98,7 +159,7 @@ mod tests {
         );
         LimitOptions::from_arg_matches(&given.expect("options"))
             .expect("options")
-            .limits()
+            .sizes_within(cgroup)
     }
 
     #[test]
@@ -114,6 +175,29 @@ mod tests {
             clients: 6_000_000,
         };
         assert_eq!(given, Ok(expected));
+    }
+
+    #[test]
+    fn a_cgroup_lowers_only_the_defaults() {
+        let free = sizes("", None).expect("sizes");
+        assert_eq!((free.connections, free.queued), (CONNECTIONS, 16 << 20));
+        assert_eq!(free.capacity, None);
+        let small = |options| sizes(options, Some(128 << 20)).expect(options);
+        let (planned, given) = (small(""), small("memory=56MB value=3MiB connections=9000"));
+        assert_eq!(
+            (planned.store.memory, planned.connections),
+            (28 << 20, 2_048)
+        );
+        assert_eq!(
+            (planned.capacity, planned.queued),
+            (Some(28 << 20), 2 << 20)
+        );
+        assert_eq!((given.store.memory, given.connections), (56_000_000, 9_000));
+        assert_eq!(given.capacity, Some(56_000_000));
+        assert_eq!(small("memory=2MB").capacity, planned.capacity);
+        for total in [0, 1 << 20, 1 << 40] {
+            assert!(sizes("", Some(total)).is_ok(), "{total}");
+        }
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! Starts a member of the cluster, for `raft node` and `raft exec`.
 
 pub(crate) mod background;
+mod capacity;
+pub(crate) mod cgroup;
 pub(crate) mod config;
 mod http;
 mod keys;
@@ -121,7 +123,7 @@ pub(crate) fn start(
             1,
         )
     })?;
-    let (access, limits) = (options.store.access(options.kv)?, options.limits.limits()?);
+    let (access, sizes) = (options.store.access(options.kv)?, options.limits.sizes()?);
     let (peers, keys) = (settings.peers.clone(), settings.keys.clone());
     let replacement_steps = replacement_steps(&settings);
     let started = replicate(settings, Store::default());
@@ -134,7 +136,8 @@ pub(crate) fn start(
     })?;
     crate::allocator::keep_freed_memory().map_err(thread)?;
     let handle = store.node().clone();
-    let most = options.limits.kv_max_connections;
+    capacity::announce(store.clone(), &sizes).map_err(thread)?;
+    let (limits, most) = (sizes.store, sizes.connections);
     let serve =
         |listener| kv::serve_with(listener, store, limits, most, access.clone()).map(Arc::new);
     let kv = kv.map(serve).transpose();

@@ -191,7 +191,7 @@ impl Options {
         };
         self.check_addresses()?;
         self.store.access(self.kv)?;
-        self.limits.limits()?;
+        settings.max_queued = self.limits.sizes()?.queued;
         Ok(settings)
     }
 

@@ -128,9 +128,7 @@ impl Sockets {
             let mut may_accept = next_refresh <= Instant::now();
             if may_accept {
                 next_refresh = Instant::now() + REFRESH_INTERVAL;
-                let status = self.member.store.latest();
-                let members = self.signal.access().members(status, self.address);
-                self.service.set_members(members);
+                self.refresh_members();
                 self.tls_failures.report();
             }
             for event in &events {
@@ -165,6 +163,18 @@ impl Sockets {
                 }
             }
         }
+    }
+
+    fn refresh_members(&mut self) {
+        let status = self.member.store.latest();
+        let members = status.log.iter().flat_map(|log| &log.members);
+        let ids: Vec<_> = members.map(|member| member.id).collect();
+        // A node that is still joining knows no members. All capacities count until it does.
+        if !ids.is_empty() {
+            self.service.set_member_ids(ids);
+        }
+        let members = self.signal.access().members(status, self.address);
+        self.service.set_members(members);
     }
 
     fn accept(&mut self) -> io::Result<()> {

@@ -9,6 +9,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use raft_core::NodeId;
+
 use super::call::{Call, Evaluate, Parsed};
 use super::command::Write;
 use super::limits::{Limits, once_memory};
@@ -29,6 +31,8 @@ pub struct Shared {
     uptime: AtomicU64,
     pub(crate) counters: Counters,
     load: Mutex<Load>,
+    /// The ids of the cluster's members, if the driver has reported them.
+    member_ids: Mutex<Option<Vec<NodeId>>>,
     scripts: Mutex<Scripts>,
     garbage: Mutex<Vec<Garbage>>,
 }
@@ -96,6 +100,16 @@ impl Shared {
         *lock(&self.load) = load;
     }
 
+    pub(crate) fn set_member_ids(&self, ids: Vec<NodeId>) {
+        *lock(&self.member_ids) = Some(ids);
+    }
+
+    /// The memory for keys that the smallest member of the cluster has.
+    pub(crate) fn capacity(&self, store: &Store) -> u64 {
+        let ids = lock(&self.member_ids);
+        store.capacity(|node| ids.as_ref().is_none_or(|ids| ids.contains(&node)))
+    }
+
     /// Whether the service has reported that some member supports only store version 1.
     pub(crate) fn has_version_1_member(&self) -> bool {
         lock(&self.load).version == 1
@@ -141,7 +155,7 @@ impl Shared {
     ) -> Vec<(&'static str, &'static str, u64)> {
         let (counters, load) = (&self.counters, *lock(&self.load));
         let (uptime, (keys, replies)) = (self.time(now).as_secs(), store.memory());
-        let scripts = self.scripts();
+        let (scripts, limit) = (self.scripts(), limits.memory.min(self.capacity(store)));
         vec![
             ("Server", "uptime_in_seconds", uptime),
             ("Server", "uptime_in_days", uptime / 86_400),
@@ -153,8 +167,8 @@ impl Shared {
             ("Clients", "maxclients", load.max_connections as u64),
             ("Memory", "used_memory_dataset", keys),
             ("Memory", "used_memory_once", replies),
-            ("Memory", "maxmemory", limits.memory),
-            ("Memory", "maxmemory_once", once_memory(limits.memory)),
+            ("Memory", "maxmemory", limit),
+            ("Memory", "maxmemory_once", once_memory(limit)),
             ("Memory", "mem_clients_normal", load.memory as u64),
             ("Memory", "number_of_cached_scripts", scripts.len() as u64),
             (

@@ -3,11 +3,13 @@
 
 use std::collections::VecDeque;
 use std::mem::take;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::host::{Host, ProposalResult};
 use crate::Refusal;
 use crate::kv::command::Command;
+use crate::kv::shared::Shared;
 
 /// How long a command or read waits for a leader. An election takes about a second.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -31,6 +33,7 @@ pub(super) struct Writes<H: Host> {
     in_flight: Vec<Batch<H>>,
     /// The recent peak number of waiting clients.
     busy: usize,
+    shared: Arc<Shared>,
 }
 
 struct Batch<H: Host> {
@@ -41,12 +44,13 @@ struct Batch<H: Host> {
 }
 
 impl<H: Host> Writes<H> {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(shared: Arc<Shared>) -> Self {
         Writes {
             queued: VecDeque::new(),
             size: 0,
             in_flight: Vec::new(),
             busy: 0,
+            shared,
         }
     }
 
@@ -101,8 +105,11 @@ impl<H: Host> Writes<H> {
                 clients.push((Some(client), command.answers()));
                 shared.append(command);
             }
-            for (clients, shared) in [deletions, others] {
+            // The entry carries the limit, so all members apply it alike, whichever announcements they know.
+            let capacity = host.peek(|store| self.shared.capacity(store));
+            for (clients, mut shared) in [deletions, others] {
                 if !clients.is_empty() {
+                    shared.memory = shared.memory.min(capacity.unwrap_or(u64::MAX));
                     self.in_flight.push(Batch {
                         proposal: host.propose(shared, now),
                         clients,

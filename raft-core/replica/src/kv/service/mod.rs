@@ -14,6 +14,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raft_core::NodeId;
 use tracing::warn;
 
 use super::connection::{Connection, Settings};
@@ -70,9 +71,10 @@ pub struct Service<H: Host, S> {
 impl<H: Host, S: Read + Write> Service<H, S> {
     /// Creates a service for at most `connections` clients. In all methods, `now` is the time on the member's monotonic clock.
     pub fn new(settings: Settings, connections: usize, now: Duration) -> Self {
+        let shared = Arc::<Shared>::default();
         Service {
             settings: Arc::new(settings),
-            shared: Arc::default(),
+            shared: Arc::clone(&shared),
             members: None,
             load: Load {
                 max_connections: connections,
@@ -81,7 +83,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
             clients: BTreeMap::new(),
             ready: Vec::new(),
             queue: VecDeque::new(),
-            writes: Writes::new(),
+            writes: Writes::new(shared),
             reads: Reads::new(),
             watchers: Watchers::new(),
             started: now,
@@ -96,6 +98,12 @@ impl<H: Host, S: Read + Write> Service<H, S> {
     /// Sets the members that `SENTINEL` reports. This member must be listed first.
     pub fn set_members(&mut self, members: Members) {
         self.members = Some(Arc::new(members));
+    }
+
+    /// Sets the ids of all current members, including read replicas. The [capacity](Store::announcement) of any other node no longer limits
+    /// writes.
+    pub fn set_member_ids(&mut self, ids: Vec<NodeId>) {
+        self.shared.set_member_ids(ids);
     }
 
     /// Sets the password for the clients that are accepted from now on.

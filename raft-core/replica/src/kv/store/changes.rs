@@ -15,7 +15,8 @@ const SNAPSHOT_CHANGES: usize = 10_000;
 const SNAPSHOT_CHANGE_BYTES: usize = 16 * 1024 * 1024;
 
 /// A single command can produce more changes than a snapshot contains. So a member also keeps all changes of this many microseconds, as
-/// long as they fit into [`RECENT_MEMORY`]. This may differ between members, because no log entry depends on these changes.
+/// long as they fit into [`RECENT_MEMORY`] and into a quarter of the memory limit. This may differ between members, because no log entry
+/// depends on these changes.
 const RECENT_MICROS: u64 = 3_000_000;
 const RECENT_MEMORY: usize = 64 * 1024 * 1024;
 
@@ -65,17 +66,22 @@ impl Changes {
         }
     }
 
-    /// Discards old changes. Called before the entry at `index` is applied at `time`.
-    pub(super) fn advance(&mut self, index: u64, time: u64) {
+    /// Discards old changes. Called before the entry at `index` is applied at `time`. `memory` is the entry's memory limit, or 0
+    /// if it has no commands.
+    pub(super) fn advance(&mut self, index: u64, time: u64, memory: u64) {
         if index < self.last.0 {
             // This state was used to bootstrap a new cluster, whose log indexes start over.
             *self = Changes::default();
         }
         self.time = time;
+        let max_memory = match memory {
+            0 => RECENT_MEMORY,
+            _ => (memory / 4).clamp(SNAPSHOT_CHANGE_BYTES as u64, RECENT_MEMORY as u64) as usize,
+        };
         while let Some(first) = self.blocks.front() {
             let (count, size) = (self.count - first.len(), self.size - first.size);
             let is_in_image = count < SNAPSHOT_CHANGES && size <= SNAPSHOT_CHANGE_BYTES;
-            let fits = self.size + self.count * CHANGE_OVERHEAD <= RECENT_MEMORY;
+            let fits = self.size + self.count * CHANGE_OVERHEAD <= max_memory;
             if is_in_image || (fits && time.saturating_sub(first.time) < RECENT_MICROS) {
                 return;
             }
@@ -209,7 +215,7 @@ mod tests {
             changes.size,
             model.iter().map(|(_, it)| it.size()).sum::<usize>()
         );
-        changes.advance(1, 0);
+        changes.advance(1, 0, 0);
         assert_eq!(changes.last(), ChangeId::default(), "a new log has new ids");
     }
 

@@ -64,7 +64,8 @@ impl Data {
         if !context.is_version_1 {
             self.keys.advance(context.now.saturating_add(1));
         }
-        self.changes.advance(context.index, context.now);
+        self.changes
+            .advance(context.index, context.now, context.memory);
         self.changes.ends_at_flush = !context.is_version_1;
         for _ in 0..MAX_REMOVALS_PER_ENTRY {
             match self.keys.expiring.iter().next() {

@@ -14,6 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::kv::bytes::{Bytes, Key};
 use crate::kv::reply::Reply;
 
+use super::capacities::Capacities;
 use super::changes::Changes;
 use super::data::Data;
 use super::keys::{Entry, Keys, MISSING_KEY_BUCKETS, NEVER};
@@ -45,6 +46,9 @@ pub(super) struct Image<A, E> {
     horizon: Option<u64>,
     #[serde(default, skip_serializing_if = "Tokens::is_unused")]
     tokens: Tokens,
+    /// Releases before 0.1.2 ignore this field.
+    #[serde(default, skip_serializing_if = "Capacities::is_empty")]
+    capacities: Capacities,
 }
 
 pub(super) type Loaded = Image<List<StoredReplies>, List<Keys>>;
@@ -52,7 +56,12 @@ pub(super) type Checked = Image<List<Dropped<StoredReplies>>, List<Dropped<Keys>
 
 impl Image<StoredReplies, Unwritten> {
     /// Captures the state. The result can be serialized only once.
-    pub(super) fn new(data: &Data, replies: &StoredReplies, tokens: Tokens) -> Self {
+    pub(super) fn new(
+        data: &Data,
+        replies: &StoredReplies,
+        tokens: Tokens,
+        capacities: &Capacities,
+    ) -> Self {
         let created = data.keys.created.iter().copied().enumerate();
         Image {
             created: created.filter(|(_, index)| *index > 0).collect(),
@@ -61,12 +70,13 @@ impl Image<StoredReplies, Unwritten> {
             entries: Unwritten(Cell::new(data.keys.clone())),
             horizon: Some(data.keys.horizon).filter(|it| *it > 0),
             tokens,
+            capacities: capacities.clone(),
         }
     }
 }
 
 impl Loaded {
-    pub(super) fn into_parts(self) -> (Data, StoredReplies, Tokens) {
+    pub(super) fn into_parts(self) -> (Data, StoredReplies, Tokens, Capacities) {
         let mut created = vec![0; MISSING_KEY_BUCKETS];
         for (bucket, index) in self.created {
             created[bucket % MISSING_KEY_BUCKETS] = index;
@@ -74,7 +84,8 @@ impl Loaded {
         let mut keys = self.entries.0;
         keys.created = Arc::new(created);
         keys.advance(self.horizon.unwrap_or(0));
-        (Data::new(keys, self.changes), self.replies.0, self.tokens)
+        let data = Data::new(keys, self.changes);
+        (data, self.replies.0, self.tokens, self.capacities)
     }
 }
 

@@ -11,6 +11,7 @@
 //! - fencing tokens rise with the term after a recovery or a restore.
 
 mod block;
+mod capacities;
 mod change;
 mod changes;
 mod data;
@@ -24,6 +25,7 @@ mod run;
 mod tokens;
 
 pub(crate) use block::ChangeRef;
+use capacities::Capacities;
 pub(crate) use change::{Change, ChangeId, Event};
 use changes::Changes;
 use data::{ApplyContext, Data};
@@ -39,7 +41,7 @@ use tokens::Tokens;
 use std::io::{BufReader, BufWriter, Write};
 use std::time::Duration;
 
-use raft_core::Term;
+use raft_core::{NodeId, Term};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::encoding::{decode, encode_to};
@@ -60,6 +62,7 @@ pub struct Store {
     data: Data,
     replies: StoredReplies,
     tokens: Tokens,
+    capacities: Capacities,
     /// The cluster time of the last entry, in microseconds.
     time: u64,
 }
@@ -85,6 +88,7 @@ impl StateMachine for Store {
             other_memory: 0,
             is_version_1,
         };
+        self.capacities.record(&command);
         self.data.begin(&context);
         self.replies.expire(self.time);
         let replies = self.run(command.writes, &context);
@@ -145,11 +149,12 @@ impl Serialize for Store {
 
 impl<'de> Deserialize<'de> for Store {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (data, replies, tokens) = Loaded::deserialize(deserializer)?.into_parts();
+        let (data, replies, tokens, capacities) = Loaded::deserialize(deserializer)?.into_parts();
         Ok(Store {
             data,
             replies,
             tokens,
+            capacities,
             time: 0,
         })
     }
@@ -163,6 +168,21 @@ impl Store {
         Some(Duration::from_micros(
             *due.min(&(self.time + TIME_ENTRY_INTERVAL)),
         ))
+    }
+
+    /// The command that member `node` must propose so that the others know its [capacity](super::MemoryPlan::capacity), or `None` if they
+    /// know enough. Each [`Service`](super::Service) then refuses writes at the smallest capacity of all members.
+    ///
+    /// Call this about once a second on every member, also on one without clients. A member without a limit passes `None`, which withdraws
+    /// what it announced before it was restarted.
+    pub fn announcement(&self, node: NodeId, capacity: Option<u64>) -> Option<Command> {
+        self.capacities
+            .announcement(node, capacity, self.keys().memory)
+    }
+
+    /// The smallest capacity that a node for which `is_member` holds has announced.
+    pub(crate) fn capacity(&self, is_member: impl Fn(NodeId) -> bool) -> u64 {
+        self.capacities.smallest(is_member)
     }
 
     pub(crate) fn keys(&self) -> &Keys {
@@ -199,7 +219,7 @@ impl Store {
     }
 
     fn to_image(&self) -> impl Serialize + Send + use<> {
-        Image::new(&self.data, &self.replies, self.tokens)
+        Image::new(&self.data, &self.replies, self.tokens, &self.capacities)
     }
 }
 

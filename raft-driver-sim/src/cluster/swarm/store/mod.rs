@@ -2,6 +2,7 @@
 
 mod client;
 mod history;
+mod memory;
 mod servers;
 
 use core::time::Duration;
@@ -23,6 +24,7 @@ use crate::timeline::{Recorder, Recording};
 use crate::world::Observer;
 use client::Client;
 use history::{Access, Age, History, Request};
+use memory::Capacities;
 use servers::Servers;
 
 /// The duration of the fault phase. After it, all clients must have their replies within `RECOVERY_PHASE`.
@@ -61,7 +63,8 @@ enum Fault {
 
 /// A run of a random cluster that replicates the [store](raft_replica::kv), with Redis clients on some of its members.
 ///
-/// Their replies must be [linearizable](Promise::Linearizable), and keys must [expire](Promise::Expires) in time.
+/// Their replies must be [linearizable](Promise::Linearizable), and keys must [expire](Promise::Expires) in time. Members with a
+/// memory limit must [stay within it](Promise::BoundedMemory).
 #[derive(Clone, Copy, Debug)]
 pub struct StoreSwarm {
     seed: u64,
@@ -110,6 +113,7 @@ struct Run<'a> {
     servers: Servers,
     clients: Vec<Client>,
     history: History,
+    capacities: Capacities,
     dice: Dice,
     /// If false, clients only acquire a lock and poll it, so no writes advance the cluster time.
     is_busy: bool,
@@ -139,6 +143,7 @@ impl<'a> Run<'a> {
             .filter(|node| node.0 == 0 || !dice.one_in(3))
             .collect();
         let is_busy = dice.one_in(2);
+        let capacities = Capacities::draw(seed, cluster.node_ids());
         Run {
             cluster,
             servers: Servers::default(),
@@ -152,10 +157,12 @@ impl<'a> Run<'a> {
             notes: vec![(
                 0,
                 format!(
-                    "{} members, services on {serving:?}, busy: {is_busy}",
-                    setup.founders
+                    "{} members, services on {serving:?}, busy: {is_busy}, {}",
+                    setup.founders,
+                    capacities.describe()
                 ),
             )],
+            capacities,
             totals: Totals::default(),
         }
     }
@@ -184,6 +191,8 @@ impl<'a> Run<'a> {
         ];
         let faults = [(); 3].map(|()| self.dice.pick(&all));
         let pause = Duration::from_secs(self.dice.pick(&[2, 4, 8]));
+        self.capacities.announce(&mut self.cluster)?;
+        self.age.now = self.cluster.now();
         while self.age.now < Time::default() + FAULT_PHASE {
             self.work(pause)?;
             let fault = self.dice.pick(&faults);
@@ -353,7 +362,7 @@ impl<'a> Run<'a> {
                 }
             }
         }
-        Ok(())
+        self.capacities.check(&self.cluster)
     }
 
     /// Whether a leader runs, has committed an entry, and reaches a majority.

@@ -1,0 +1,59 @@
+//! A member with a memory limit among members without one.
+#![cfg(target_os = "linux")]
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::process::Command;
+
+use crate::common::hosts::{Hosts, Node, leader};
+use crate::common::wait_until;
+
+/// Makes the root of the control groups show a limit of 128 MiB, in both versions. The real groups stay as they are.
+const SHOW_LIMIT: &str = "mount -t tmpfs none /sys/fs/cgroup; mkdir /sys/fs/cgroup/memory
+echo 134217728 | tee /sys/fs/cgroup/memory.max >/sys/fs/cgroup/memory/memory.limit_in_bytes
+exec \"$@\"";
+
+/// A command that runs its arguments in a mount namespace with that limit.
+fn limited() -> Command {
+    let mut command = Command::new("unshare");
+    command.args(["--map-root-user", "--mount", "sh", "-ec", SHOW_LIMIT, "sh"]);
+    command
+}
+
+#[test]
+fn roomy_members_stop_at_the_capacity_of_a_small_one_even_while_it_is_down() {
+    let probe = limited().arg("true").output();
+    if !probe.is_ok_and(|it| it.status.success()) {
+        return eprintln!("skipped: this machine allows no namespaces");
+    }
+    let hosts = Hosts::steady(3);
+    let kv = format!("--kv={}", hosts.address(1));
+    let (member, mut small) = (hosts.member("node", 3, &[]), limited());
+    small.arg(member.get_program()).args(member.get_args());
+    let small = Node::spawn(small, 3, hosts.state_dir(3));
+    let mut nodes = [hosts.start(1, &[&kv]), hosts.start(2, &[]), small];
+    nodes[0].line(&["kv_ready"]);
+    nodes[2].line(&["event=memory_limit", "limit=134217728"]);
+    leader(&nodes);
+    let mut client = BufReader::new(TcpStream::connect(hosts.address(1)).expect("a store"));
+    let mut run = |line: &str| {
+        let (request, mut reply) = (format!("{line}\r\nECHO end\r\n"), String::new());
+        client
+            .get_mut()
+            .write_all(request.as_bytes())
+            .expect("sent");
+        while !reply.ends_with("\nend\r\n") {
+            assert_ne!(client.read_line(&mut reply).expect("a reply"), 0);
+        }
+        reply
+    };
+    wait_until("the capacity of 28 MiB is known", || {
+        run("INFO memory").contains("\nmaxmemory:29360128\r")
+    });
+    nodes[2].kill();
+    let value = "v".repeat(60_000);
+    let is_full = |key: &usize| run(&format!("SET {key} {value}")).starts_with("-OOM");
+    assert_eq!((0..600).find(is_full), Some(487));
+    assert!(run("FLUSHALL").starts_with("+OK"));
+    assert!(run(&format!("SET a {value}")).starts_with("+OK"));
+}

@@ -1,0 +1,68 @@
+//! Members with different amounts of memory. No member may have to hold more than it has announced, whichever member accepts the writes.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use raft_core::NodeId;
+use raft_replica::StateMachine;
+use raft_replica::kv::Store;
+
+use super::super::dice::Dice;
+use crate::cluster::{Cluster, Failure, Promise};
+
+/// How long a cluster without faults may take to commit an announcement.
+const ANNOUNCE_TIME: Duration = Duration::from_secs(10);
+
+/// The capacities of the members that have a memory limit.
+pub(super) struct Capacities(BTreeMap<NodeId, u64>);
+
+impl Capacities {
+    /// Gives limits to a third of the clusters. A few keys fill the smallest.
+    pub(super) fn draw(seed: u64, nodes: impl Iterator<Item = NodeId>) -> Capacities {
+        // The rest of a seed's run does not depend on these choices.
+        let mut dice = Dice::new(!seed, None);
+        let has_limits = dice.one_in(3);
+        let limited = nodes.filter(|_| has_limits).filter_map(|node| {
+            let capacity = dice.pick(&[None, Some(1_500), Some(4_000), Some(20_000)]);
+            Some((node, capacity?))
+        });
+        Capacities(limited.collect())
+    }
+
+    pub(super) fn describe(&self) -> String {
+        format!("capacities: {:?}", self.0)
+    }
+
+    /// Lets each member announce its capacity, and waits until all have applied that.
+    pub(super) fn announce(&self, cluster: &mut Cluster<'_, Store>) -> Result<(), Failure> {
+        if self.0.is_empty() {
+            return Ok(());
+        }
+        for (&node, &capacity) in &self.0 {
+            let store = cluster.read(node, ANNOUNCE_TIME)?;
+            if let Some(command) = store.announcement(node, Some(capacity))
+                && let Err(error) = cluster.call(node, &command, ANNOUNCE_TIME)?
+            {
+                let text = format!("node {node} cannot announce its capacity: {error}");
+                return Err(cluster.broken(Promise::Answers, text));
+            }
+        }
+        let mut nodes = cluster.node_ids();
+        nodes.try_for_each(|node| cluster.read(node, ANNOUNCE_TIME).map(drop))
+    }
+
+    pub(super) fn check(&self, cluster: &Cluster<'_, Store>) -> Result<(), Failure> {
+        for (&node, &capacity) in &self.0 {
+            let store = cluster
+                .member(node)
+                .and_then(|it| it.machine().state().ok());
+            let size = store.and_then(Store::size_hint).unwrap_or(0);
+            // The replies of `RAFT ONCE` may use a quarter in addition.
+            if size > capacity + capacity / 4 {
+                let text = format!("node {node} holds {size} bytes, with a capacity of {capacity}");
+                return Err(cluster.broken(Promise::BoundedMemory, text));
+            }
+        }
+        Ok(())
+    }
+}
