@@ -17,7 +17,6 @@ pub(crate) mod systemd;
 mod table;
 mod variables;
 
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -115,14 +114,9 @@ pub(crate) fn start(
         .map(Http::bind)
         .transpose()
         .map_err(http_failed)?;
-    let kv = options.kv.map(TcpListener::bind).transpose();
-    let kv = kv.map_err(|error| {
-        let address = options.kv.map(|at| at.to_string()).unwrap_or_default();
-        refuse(
-            format!("kv: {address}: {error}: use a free port on this host"),
-            1,
-        )
-    })?;
+    let bind = |name, address| store::bind(name, address).map_err(|error| refuse(error, 1));
+    let kv = bind("kv", options.kv)?;
+    let sentinel = bind("kv-sentinel", options.kv.and(options.store.kv_sentinel))?;
     let (access, sizes) = (options.store.access(options.kv)?, options.limits.sizes()?);
     let (peers, keys) = (settings.peers.clone(), settings.keys.clone());
     let replacement_steps = replacement_steps(&settings);
@@ -138,8 +132,11 @@ pub(crate) fn start(
     let handle = store.node().clone();
     capacity::announce(store.clone(), &sizes).map_err(thread)?;
     let (limits, most) = (sizes.store, sizes.connections);
-    let serve =
-        |listener| kv::serve_with(listener, store, limits, most, access.clone()).map(Arc::new);
+    let serve = |listener| {
+        let server = kv::serve_with(listener, store, limits, most, access.clone())?;
+        let served = sentinel.map_or(Ok(()), |it| server.serve_sentinel(it));
+        served.map(|()| Arc::new(server))
+    };
     let kv = kv.map(serve).transpose();
     let kv = kv.map_err(|error| refuse(format!("kv: {error}"), EX_CONFIG))?;
     members::warn_if_members_differ(&handle, &peers);

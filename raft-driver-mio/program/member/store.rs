@@ -1,12 +1,12 @@
 //! The options for the clients of a member's key/value store.
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use raft_driver_mio::kv::Access;
 
 use super::peers::{Peer, parse_peer};
-use crate::input::{self, path};
+use crate::input::{self, address, path};
 
 // No doc comment, because clap would use it as the subcommand's description.
 #[derive(Clone, Debug, clap::Args)]
@@ -41,6 +41,9 @@ pub(crate) struct StoreOptions {
     /// Address at which clients reach each member's store, for SENTINEL responses. Required if the ports differ or are translated
     #[arg(long, value_name = "ID=HOST:PORT", value_parser = |text: &str| input::list(text, parse_peer), env = "RAFT_KV_ADDRESS")]
     kv_address: Vec<Box<[Peer]>>,
+    /// Also listen here as a Redis sentinel, for client libraries that do not accept the store's own port as one
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = address::listen, env = "RAFT_KV_SENTINEL", requires = "served")]
+    pub(super) kv_sentinel: Option<SocketAddr>,
 }
 
 impl StoreOptions {
@@ -56,6 +59,14 @@ impl StoreOptions {
             return Err(format!(
                 "kv: {listen} is not loopback, so anyone who can reach it could modify the store: use 127.0.0.1 or ::1, or pass \
                  --kv-password-file"
+            ));
+        }
+        if let Some(sentinel) = self.kv_sentinel
+            && listen.ip().is_loopback()
+            && !sentinel.ip().is_loopback()
+        {
+            return Err(format!(
+                "kv-sentinel: {sentinel} is not loopback, but the store on {listen} is: use the same host address for both"
             ));
         }
         match (&self.kv_tls_cert_file, &self.kv_tls_key_file) {
@@ -89,6 +100,15 @@ impl StoreOptions {
             .flatten()
             .any(|file| path::requires_systemd(file))
     }
+}
+
+/// Binds the address of the option `name`, if it is set.
+pub(super) fn bind(name: &str, address: Option<SocketAddr>) -> Result<Option<TcpListener>, String> {
+    let bind = |address| {
+        TcpListener::bind(address)
+            .map_err(|error| format!("{name}: {address}: {error}: use a free port on this host"))
+    };
+    address.map(bind).transpose()
 }
 
 /// Reads the file with the password of the key/value store.

@@ -46,6 +46,21 @@ impl Server {
         self.address
     }
 
+    /// Also serves clients on a port that identifies itself as a Redis sentinel, for libraries that check this. It has the store's password
+    /// and certificate. A second call replaces the port.
+    ///
+    /// # Errors
+    ///
+    /// The socket cannot be registered, or it is not on loopback although the store is, and so may lack a password.
+    pub fn serve_sentinel(&self, listener: StdTcpListener) -> io::Result<()> {
+        let (address, store) = (listener.local_addr()?, self.address);
+        if store.ip().is_loopback() && !address.ip().is_loopback() {
+            let text = format!("{address} is not loopback, but the store on {store} is");
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
+        }
+        self.signal.add_sentinel(listener)
+    }
+
     /// Replaces the password, the certificate and the addresses. Open connections keep the old password and certificate.
     ///
     /// # Errors

@@ -8,8 +8,10 @@ use std::task::Wake;
 use std::time::{Duration, Instant, SystemTime};
 
 use mio::net::TcpListener;
-use mio::{Events, Interest, Poll, Token, Waker};
-use raft_replica::kv::{Service, Settings, Store};
+use mio::{Events, Interest, Poll, Registry, Token, Waker};
+use raft_core::NodeId;
+use raft_replica::kv::{Leader, Service, Settings, Store};
+use raft_replica::member::Cause;
 use rustix::net::sockopt;
 use tracing::{info, warn};
 
@@ -19,18 +21,28 @@ use super::tls::{Failures, Stream};
 use crate::replicate::Replicated;
 
 const LISTENER: Token = Token(0);
-const WAKER: Token = Token(1);
+const SENTINEL: Token = Token(1);
+const WAKER: Token = Token(2);
 
 /// How often to refresh the member list, and to retry connections that could not be accepted for lack of file descriptors.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How soon to look again if the node has a new leader, but has not published its status yet.
+const STATUS_DELAY: Duration = Duration::from_millis(10);
+
 /// The idle time after which TCP keepalive probes start.
 const KEEPALIVE: Duration = Duration::from_secs(300);
+
+/// The most connections that may wait to be accepted. The kernel has its own limit.
+const MAX_BACKLOG: usize = 65_535;
 
 pub(super) struct Sockets {
     poll: Poll,
     listener: TcpListener,
     address: SocketAddr,
+    sentinel: Option<TcpListener>,
+    /// The leader that the service was last told of.
+    leader: Option<NodeId>,
     last_token: Token,
     member: Member,
     service: Service<Member, Stream>,
@@ -46,6 +58,9 @@ pub(super) struct Signal {
     is_woken: AtomicBool,
     is_stopping: AtomicBool,
     access: Mutex<Access>,
+    registry: Registry,
+    /// A listener for Sentinel clients that the loop has yet to take.
+    sentinel: Mutex<Option<TcpListener>>,
 }
 
 impl std::fmt::Debug for Signal {
@@ -57,6 +72,17 @@ impl std::fmt::Debug for Signal {
 impl Signal {
     pub(super) fn access(&self) -> MutexGuard<'_, Access> {
         self.access.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn sentinel(&self) -> MutexGuard<'_, Option<TcpListener>> {
+        self.sentinel.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn add_sentinel(&self, listener: StdTcpListener) -> io::Result<()> {
+        // Lock first, so that the loop finds the listener when it handles its first event.
+        let mut slot = self.sentinel();
+        *slot = Some(register(listener, &self.registry, SENTINEL, MAX_BACKLOG)?);
+        Ok(())
     }
 
     pub(super) fn end(&self) {
@@ -81,22 +107,22 @@ impl Sockets {
         settings: Settings,
         connections: usize,
     ) -> io::Result<Sockets> {
-        // After a failover, all clients connect at once. With the standard library's backlog of 128, the rest would wait a second to retry.
-        rustix::net::listen(&listener, connections.clamp(128, 65_535) as i32)?;
-        listener.set_nonblocking(true)?;
-        let (poll, mut listener) = (Poll::new()?, TcpListener::from_std(listener));
-        poll.registry()
-            .register(&mut listener, LISTENER, Interest::READABLE)?;
+        let poll = Poll::new()?;
+        let listener = register(listener, poll.registry(), LISTENER, connections)?;
         let signal = Arc::new(Signal {
             waker: Waker::new(poll.registry(), WAKER)?,
             is_woken: false.into(),
             is_stopping: false.into(),
             access: Mutex::default(),
+            registry: poll.registry().try_clone()?,
+            sentinel: Mutex::default(),
         });
         Ok(Sockets {
             poll,
             address: listener.local_addr()?,
             listener,
+            sentinel: None,
+            leader: None,
             last_token: WAKER,
             member: Member::new(store, Arc::clone(&signal).into()),
             service: Service::new(settings, connections, Duration::ZERO),
@@ -128,12 +154,14 @@ impl Sockets {
             let mut may_accept = next_refresh <= Instant::now();
             if may_accept {
                 next_refresh = Instant::now() + REFRESH_INTERVAL;
-                self.refresh_members();
                 self.tls_failures.report();
+            }
+            if may_accept || self.has_new_leader() {
+                self.refresh_members();
             }
             for event in &events {
                 match event.token() {
-                    LISTENER => may_accept = true,
+                    LISTENER | SENTINEL => may_accept = true,
                     WAKER => {}
                     Token(id) => {
                         let has_ended = event.is_read_closed() || event.is_error();
@@ -152,17 +180,21 @@ impl Sockets {
             wait = self
                 .service
                 .turn(&mut self.member, &|| started.elapsed(), unix);
+            if self.has_new_leader() {
+                wait = wait.min(STATUS_DELAY);
+            }
             // Accept after the turn, which frees the slots of closed connections. A new socket is writable, so the next poll returns at
             // once.
-            while may_accept {
-                if let Err(error) = self.accept() {
-                    may_accept = false;
-                    if error.kind() != ErrorKind::WouldBlock {
-                        warn!(event = "kv_refused", %error);
-                    }
-                }
+            if may_accept {
+                self.accept_all();
             }
         }
+    }
+
+    /// This is much cheaper than getting the status.
+    fn has_new_leader(&self) -> bool {
+        let node = self.member.store.node().shared();
+        node.with_view(|view, _| view.leader) != self.leader
     }
 
     fn refresh_members(&mut self) {
@@ -173,17 +205,41 @@ impl Sockets {
         if !ids.is_empty() {
             self.service.set_member_ids(ids);
         }
+        let cause = status.log.as_ref().and_then(|log| log.cannot_commit);
+        self.leader = status.leader;
+        self.service.set_leader(match status.leader {
+            _ if cause == Some(Cause::NoLeader) => Leader::Lost,
+            Some(id) => Leader::Known(id),
+            None => Leader::Pending,
+        });
         let members = self.signal.access().members(status, self.address);
         self.service.set_members(members);
     }
 
-    fn accept(&mut self) -> io::Result<()> {
-        let (mut socket, _) = self.listener.accept()?;
+    fn accept_all(&mut self) {
+        if let Some(new) = self.signal.sentinel().take() {
+            self.sentinel = Some(new);
+        }
+        for token in [LISTENER, SENTINEL] {
+            let error = std::iter::repeat_with(|| self.accept(token)).find_map(Result::err);
+            if let Some(error) = error.filter(|it| it.kind() != ErrorKind::WouldBlock) {
+                warn!(event = "kv_refused", %error);
+            }
+        }
+    }
+
+    fn accept(&mut self, token: Token) -> io::Result<()> {
+        let listener = match token {
+            SENTINEL => self.sentinel.as_ref().ok_or(ErrorKind::WouldBlock)?,
+            _ => &self.listener,
+        };
+        let (mut socket, _) = listener.accept()?;
         socket.set_nodelay(true)?;
         // Without keepalive, a connection to a crashed host would stay open forever.
         sockopt::set_socket_keepalive(&socket, true)?;
         sockopt::set_tcp_keepidle(&socket, KEEPALIVE)?;
-        let reached = socket.local_addr()?.ip().to_canonical();
+        let local = socket.local_addr()?;
+        let reached = local.ip().to_canonical();
         let access = self.signal.access();
         let is_configured = access.configured(self.member.store.id()).is_some();
         let reached = (self.address.ip().is_unspecified() && !is_configured).then_some(reached);
@@ -195,7 +251,28 @@ impl Sockets {
         let socket = Stream::new(socket, access.tls.clone(), &self.tls_failures)?;
         self.has_tls |= access.tls.is_some();
         self.service.set_password(access.password.as_deref());
-        self.service.accept(self.last_token.0, socket, reached);
+        let (id, offset) = (
+            self.last_token.0,
+            i32::from(local.port()) - i32::from(self.address.port()),
+        );
+        match token {
+            SENTINEL => self.service.accept_sentinel(id, socket, reached, offset),
+            _ => self.service.accept(id, socket, reached),
+        }
         Ok(())
     }
+}
+
+fn register(
+    listener: StdTcpListener,
+    registry: &Registry,
+    token: Token,
+    backlog: usize,
+) -> io::Result<TcpListener> {
+    // After a failover, all clients connect at once. With the standard library's backlog of 128, the rest would wait a second to retry.
+    rustix::net::listen(&listener, backlog.clamp(128, MAX_BACKLOG) as i32)?;
+    listener.set_nonblocking(true)?;
+    let mut listener = TcpListener::from_std(listener);
+    registry.register(&mut listener, token, Interest::READABLE)?;
+    Ok(listener)
 }

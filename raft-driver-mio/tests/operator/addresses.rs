@@ -1,13 +1,13 @@
 //! A peer list that all nodes share, and the addresses that are advertised to clients.
 
 use std::fs;
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 
 use rustix::process::Signal;
 
 use crate::common::hosts::{Hosts, Node, leader, raft, said};
-use crate::common::wait_until;
+use crate::common::{PATIENCE, wait_until};
 
 fn start(hosts: &Hosts, id: u64, more: &[&str]) -> Node {
     fs::write(hosts.path(format!("password{id}")), "secret").expect("a file");
@@ -115,4 +115,52 @@ fn each_node_of_a_file_has_its_own_store_and_http() {
     wait_until("the new name", || {
         sentinel(&one, "MASTER") == ["new.invalid:2"]
     });
+}
+
+#[test]
+fn the_sentinel_port_announces_the_leader_after_a_failover() {
+    let hosts = Hosts::steady(3);
+    let port = |id, port| hosts.address(id).replace(":7400", port);
+    let stores = [1, 2, 3].map(|id| format!("{id}={}", port(id, ":6379")));
+    let mut nodes = [1, 2, 3].map(|id| {
+        let options = [
+            format!("--kv={}", port(id, ":6379")),
+            format!("--kv-sentinel={}", port(id, ":26379")),
+            format!("--kv-address={}", stores.join(",")),
+        ];
+        let node = hosts.start(id, &options.each_ref().map(String::as_str));
+        node.line(&["kv_ready"]);
+        node
+    });
+    let old = leader(&nodes);
+    let asked = port(old % 3 + 1, ":26379");
+    wait_until("the leader is named", || {
+        sentinel(&asked, "MASTER") == [port(old, ":6379")]
+    });
+    assert_eq!(sentinel(&asked, "SENTINELS")[0], asked);
+    let mut socket = TcpStream::connect(&asked).expect("a sentinel");
+    socket.set_read_timeout(Some(PATIENCE)).expect("a socket");
+    socket
+        .write_all(b"ROLE\r\nSUBSCRIBE +switch-master\r\n")
+        .expect("sent");
+    let mut lines = BufReader::new(socket).lines().map(|it| it.expect("a line"));
+    assert_eq!(lines.nth(2).as_deref(), Some("sentinel"));
+    assert!(lines.any(|line| line == ":1"));
+    nodes[old as usize - 1].kill();
+    let survivors = (1..=3).filter(|id| *id != old);
+    let endings: Vec<_> = survivors.map(|id| port(id, " 6379")).collect();
+    assert!(
+        lines.any(|line| line.starts_with("raft ") && endings.iter().any(|it| line.ends_with(it)))
+    );
+}
+
+#[test]
+fn a_store_on_loopback_gets_no_public_sentinel() {
+    let options = ["--kv=127.0.0.1:0", "--kv-sentinel=0.0.0.0:0"];
+    let (status, error) = Hosts::new(1).refusal(1, &options);
+    assert_eq!(status, Some(78));
+    assert!(
+        error.contains("kv-sentinel: 0.0.0.0:0 is not loopback"),
+        "{error}"
+    );
 }

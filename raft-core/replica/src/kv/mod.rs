@@ -27,7 +27,7 @@ pub use command::Command;
 pub use connection::{Connection, Next, Settings, Stall};
 pub use contact::Contact;
 pub use limits::Limits;
-pub use now::{Members, Now};
+pub use now::{Leader, Members, Now};
 pub use plan::MemoryPlan;
 pub use reply::Reply;
 pub use scripts::RefusedScript;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::reply::Reply;
+use raft_core::NodeId;
 
 /// The context in which a connection is served.
 #[derive(Clone, Copy, Debug, Default)]
@@ -16,7 +16,7 @@ pub struct Now<'a> {
 }
 
 /// The addresses at which clients reach the members.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
     /// The name of the cluster, which `SENTINEL` clients use as the master name.
     pub cluster: String,
@@ -26,27 +26,15 @@ pub struct Members {
     pub leader: usize,
 }
 
-impl Members {
-    /// Describes a member in the format of `SENTINEL`.
-    pub(super) fn describe(&self, name: &str, index: usize, flags: &str) -> Reply {
-        let (host, port) = self.addresses.get(index).cloned().unwrap_or_default();
-        let others = self.addresses.len().saturating_sub(1).to_string();
-        let quorum = (self.addresses.len() / 2 + 1).to_string();
-        let facts = [
-            ("name", name),
-            ("ip", &host),
-            ("port", &port.to_string()),
-            ("flags", flags),
-            // Every member accepts writes, so none is reported as a replica.
-            ("num-slaves", "0"),
-            ("num-other-sentinels", &others),
-            ("quorum", &quorum),
-        ];
-        let facts = facts.map(|(name, fact)| (Reply::text(name), Reply::text(fact)));
-        Reply::Map(facts.into())
-    }
-
-    pub(super) fn leader(&self) -> Reply {
-        self.describe(&self.cluster, self.leader, "master")
-    }
+/// What a member knows about the leader. It decides what `SENTINEL` clients are told.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Leader {
+    /// This node leads. Subscribers of `+switch-master` are told whenever it changes.
+    Known(NodeId),
+    /// An election is in progress. Subscribers are told nothing, because this member may be the one that is cut off.
+    #[default]
+    Pending,
+    /// There has been no leader for longer than an election takes. The master is reported as down, so that clients ask another member.
+    Lost,
 }

@@ -14,7 +14,7 @@ use raft_core::NodeId;
 use super::call::{Call, Evaluate, Parsed};
 use super::command::Write;
 use super::limits::{Limits, once_memory};
-use super::now::Now;
+use super::now::{Leader, Now};
 use super::scripts::{RefusedScript, Scripts};
 use super::store::{Garbage, Store, micros};
 
@@ -33,6 +33,7 @@ pub struct Shared {
     load: Mutex<Load>,
     /// The ids of the cluster's members, if the driver has reported them.
     member_ids: Mutex<Option<Vec<NodeId>>>,
+    leader: Mutex<Leader>,
     scripts: Mutex<Scripts>,
     garbage: Mutex<Vec<Garbage>>,
 }
@@ -98,6 +99,14 @@ impl Shared {
     /// Sets the statistics for `INFO`.
     pub(crate) fn set_load(&self, load: Load) {
         *lock(&self.load) = load;
+    }
+
+    pub(crate) fn leader(&self) -> Leader {
+        *lock(&self.leader)
+    }
+
+    pub(crate) fn set_leader(&self, leader: Leader) {
+        *lock(&self.leader) = leader;
     }
 
     pub(crate) fn set_member_ids(&self, ids: Vec<NodeId>) {

@@ -14,6 +14,7 @@ mod redis;
 mod replay;
 mod scan;
 mod scripts;
+mod sentinel;
 mod service;
 mod time;
 mod tokens;

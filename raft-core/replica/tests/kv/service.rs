@@ -142,6 +142,14 @@ impl Server {
         self.pass(Duration::ZERO);
     }
 
+    /// Connects to a sentinel port that is 20,000 above the store's.
+    pub(super) fn connect_to_sentinel(&mut self) {
+        let (id, socket) = (self.sockets.len(), Socket::default());
+        self.service
+            .accept_sentinel(id, socket.clone(), None, 20_000);
+        self.sockets.insert(id, socket);
+    }
+
     /// Sends a text on an existing connection.
     pub(super) fn send_as(&mut self, id: usize, text: &str) {
         let input = format!("{text}\n");

@@ -14,7 +14,7 @@ use crate::kv::table::{Kind, Own, Spec};
 
 use super::own::{commands, configuration, script};
 use super::scan::KeysView;
-use super::sentinel;
+use super::sentinel::{self, Master, Port};
 use super::steps::{Step, Work};
 use super::subscriptions::Subscriptions;
 use super::transaction::{Queue, Watched};
@@ -48,6 +48,9 @@ pub(super) struct Client {
     pub(super) queue: Option<Queue>,
     pub(super) subscriptions: Subscriptions,
     pub(super) copy: Option<KeysView>,
+    pub(super) port: Port,
+    /// Set once the client has asked for the master, or has subscribed to its changes.
+    pub(super) master: Option<Box<Master>>,
 }
 
 impl Client {
@@ -63,6 +66,8 @@ impl Client {
             queue: None,
             subscriptions: Subscriptions::default(),
             copy: None,
+            port: Port::Store,
+            master: None,
             settings,
         }
     }
@@ -111,6 +116,9 @@ impl Client {
                 Write::Raise(_) if shared.has_version_1_member() => Work::Done(TOO_OLD),
                 write => Work::Write(write),
             }),
+            Kind::Read(_) if self.port != Port::Store && spec.name == "info" => {
+                Ok(Work::Done(sentinel::info()))
+            }
             Kind::Read(parse) => parse(call).map(Work::Read),
             Kind::Own(own) => Ok(Work::Done(self.run_own(own, call, shared))),
         };
@@ -152,15 +160,15 @@ impl Client {
                 Reply::OK
             }
             Own::Reset => {
-                *self = Client::new(self.id, Arc::clone(&self.settings));
+                let new = Client::new(self.id, Arc::clone(&self.settings));
+                self.port = std::mem::replace(self, new).port;
                 Reply::Status("RESET".into())
             }
-            Own::Role => Reply::Array(vec![
-                Reply::text("master"),
-                Reply::Integer(0),
-                Reply::Array(Vec::new()),
-            ]),
-            Own::Sentinel => sentinel::reply(call),
+            Own::Role => sentinel::role(call, self.port),
+            Own::Sentinel => {
+                self.note_master(call, shared);
+                sentinel::reply(call, shared.leader(), self.port)
+            }
             Own::Script => script(call, &mut shared.scripts()),
             // Any database other than 0 has already been rejected.
             Own::Select => {
@@ -181,6 +189,14 @@ impl Client {
                 Reply::OK
             }
             Own::Watch => Reply::error("ERR WATCH inside MULTI is not allowed"),
+        }
+    }
+
+    /// Remembers the master when a client first asks for it. If it changes before the client's subscription begins, the client is then
+    /// still told.
+    pub(super) fn note_master(&mut self, call: &Call, shared: &Shared) {
+        if self.master.is_none() {
+            self.master = Master::current(call.members, shared.leader()).map(Box::new);
         }
     }
 
@@ -248,12 +264,16 @@ impl Client {
             ));
         }
         self.version = version;
+        let mode = match self.port {
+            Port::Store => "standalone",
+            Port::Sentinel { .. } => "sentinel",
+        };
         let facts = [
             ("server", Reply::text("redis")),
             ("version", Reply::text(REDIS_VERSION)),
             ("proto", Reply::Integer(version.into())),
             ("id", Reply::Integer(self.id as i64)),
-            ("mode", Reply::text("standalone")),
+            ("mode", Reply::text(mode)),
             ("role", Reply::text("master")),
             ("modules", Reply::Array(Vec::new())),
         ];

@@ -32,6 +32,7 @@ pub use buffers::Stall;
 use client::Client;
 pub use client::Settings;
 use requests::Requests;
+pub(crate) use sentinel::Port;
 use steps::{Steps, Work, refusal};
 
 /// What the driver does next for a connection.
@@ -101,6 +102,10 @@ impl Connection {
             counted: Counted::default(),
             has_changes: false,
         }
+    }
+
+    pub(crate) fn set_port(&mut self, port: Port) {
+        self.client.port = port;
     }
 
     /// The memory that this connection currently uses, in bytes.
@@ -237,7 +242,12 @@ impl Connection {
         else {
             return false;
         };
+        let has_subscribed = matches!(work, Work::Subscribe { .. });
         self.steps.finish_first(reply);
+        if has_subscribed {
+            // A subscription waits for a leader, which may be a new one.
+            self.announce_master(now);
+        }
         true
     }
 
@@ -275,6 +285,7 @@ impl Connection {
 
     /// Completes a [`Next::Peek`] by reading from `store`.
     pub fn peek(&mut self, store: &Store, now: &Now) {
+        self.announce_master(now);
         let client = &mut self.client;
         match client
             .subscriptions

@@ -13,6 +13,7 @@ use super::buffers::Input;
 use super::client::Client;
 use super::follow::Follow;
 use super::scan::Scan;
+use super::sentinel::Port;
 use super::steps::{Step, Steps, Work};
 
 #[derive(Debug, Default)]
@@ -132,10 +133,13 @@ fn step(
             return client.execute(call, shared).unwrap_or_else(Step::done);
         }
         (Kind::Own(Own::Watch), None) => Work::Watch(call.keys()),
-        (Kind::Own(Own::Subscribe), _) => Work::Subscribe {
-            names: arguments.iter().skip(1).map(Bytes::from).collect(),
-            are_patterns: spec.name.starts_with('p'),
-        },
+        (Kind::Own(Own::Subscribe), _) => {
+            client.note_master(call, shared);
+            Work::Subscribe {
+                names: arguments.iter().skip(1).map(Bytes::from).collect(),
+                are_patterns: spec.name.starts_with('p'),
+            }
+        }
         (Kind::Own(Own::Follow), _) => Follow::parse(call).map_or_else(Work::Done, Work::Follow),
         (Kind::Write(_), None) if Scan::is(spec, call) => {
             Scan::parse(call).map_or_else(Work::Done, Work::Scan)
@@ -186,6 +190,11 @@ fn check(client: &Client, arguments: &Arguments) -> Result<&'static Spec, Reply>
     if !client.has_database && spec.uses_keys() {
         return Err(Reply::error(
             "ERR SELECT was refused, so this connection has no database. The store has only database 0: SELECT 0, and use a prefix for your keys",
+        ));
+    }
+    if client.port != Port::Store && spec.uses_keys() {
+        return Err(Reply::error(
+            "ERR this is the sentinel port: connect to the store, whose address SENTINEL MASTERS returns",
         ));
     }
     let limits = client.limits();

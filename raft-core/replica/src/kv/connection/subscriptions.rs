@@ -169,6 +169,20 @@ impl Subscriptions {
         Ok(true)
     }
 
+    /// Writes a message that is not in the log, if the client has subscribed to its channel.
+    pub(super) fn send_local(&self, channel: &[u8], text: &str, output: &mut Output, version: u8) {
+        let (channel, message) = (Bytes::from(channel), text.into());
+        if self.channels.contains(&channel) {
+            output.push(&[&"message".into(), &channel, &message], version);
+        }
+        let budget = &mut Budget::default();
+        for pattern in &self.patterns {
+            if matches(pattern, &channel, budget) == Ok(true) {
+                output.push(&[&"pmessage".into(), pattern, &channel, &message], version);
+            }
+        }
+    }
+
     /// The channel and payload of the next message for a change.
     fn next_message(&self, change: ChangeRef) -> Option<(Bytes, Bytes)> {
         if !self.wants_events && !matches!(change.event(), Event::Message(_)) {

@@ -1,10 +1,25 @@
-//! Lets the service skip a waiting client for the changes that do not concern it.
+//! Lets the service skip a waiting client for the changes that do not concern it, and tells subscribers about a new leader.
 
 use super::Connection;
+use super::sentinel::SWITCH_CHANNEL;
 use crate::kv::interest::Interest;
+use crate::kv::now::Now;
 use crate::kv::store::ChangeId;
 
 impl Connection {
+    /// Publishes `+switch-master` to this client, if the leader has changed since it was last told.
+    pub(super) fn announce_master(&mut self, now: &Now) {
+        let (client, output) = (&mut self.client, &mut self.steps.output);
+        if client.subscriptions.len() > 0
+            && let Some(master) = &mut client.master
+            && let Some(text) = master.update(now.members, self.shared.leader())
+        {
+            client
+                .subscriptions
+                .send_local(SWITCH_CHANNEL, &text, output, client.version);
+        }
+    }
+
     /// The changes that the client waits for with `XREAD`, or `None` if they are the same as at the last call.
     pub(crate) fn new_stream_interests(&mut self) -> Option<Vec<Interest>> {
         let Some(follow) = self.steps.blocked() else {

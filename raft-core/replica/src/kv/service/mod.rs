@@ -2,6 +2,7 @@
 
 mod batches;
 mod client;
+mod cluster;
 mod host;
 mod index;
 mod trie;
@@ -14,10 +15,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_core::NodeId;
 use tracing::warn;
 
-use super::connection::{Connection, Settings};
+use super::connection::{Connection, Port, Settings};
 use super::now::{Members, Now};
 use super::shared::{Load, Shared};
 use super::store::Store;
@@ -25,7 +25,7 @@ use crate::{CommandError, Refusal};
 use batches::{Reads, Writes};
 use client::{Client, Served, Serving};
 pub use host::Host;
-use watchers::Watchers;
+use watchers::{Due, Watchers};
 
 /// How much is read from a socket at a time, in bytes.
 const READ_BUFFER_BYTES: usize = 16 << 10;
@@ -95,17 +95,6 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         }
     }
 
-    /// Sets the members that `SENTINEL` reports. This member must be listed first.
-    pub fn set_members(&mut self, members: Members) {
-        self.members = Some(Arc::new(members));
-    }
-
-    /// Sets the ids of all current members, including read replicas. The [capacity](Store::announcement) of any other node no longer limits
-    /// writes.
-    pub fn set_member_ids(&mut self, ids: Vec<NodeId>) {
-        self.shared.set_member_ids(ids);
-    }
-
     /// Sets the password for the clients that are accepted from now on.
     pub fn set_password(&mut self, password: Option<&str>) {
         if self.settings.password.as_deref() != password {
@@ -132,6 +121,22 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         self.clients
             .insert(id, Client::new(connection, socket, reached));
         self.ready.push(id);
+    }
+
+    /// Like [`accept`](Service::accept), for a client on a port that identifies itself as a sentinel, and serves no keys. `port_offset` is
+    /// that port's number minus the store's. `SENTINEL SENTINELS` assumes the same offset on the other members.
+    pub fn accept_sentinel(
+        &mut self,
+        id: usize,
+        socket: S,
+        reached: Option<IpAddr>,
+        port_offset: i32,
+    ) {
+        self.accept(id, socket, reached);
+        if let Some(client) = self.clients.get_mut(&id) {
+            let offset = port_offset;
+            client.connection.set_port(Port::Sentinel { offset });
+        }
     }
 
     /// Reports that a socket has become writable or readable, or that its client has shut down the sending side.
@@ -354,6 +359,11 @@ impl<H: Host, S: Read + Write> Service<H, S> {
             return;
         };
         self.shared.tidy();
+        due.timed_out.iter().for_each(|id| self.enqueue(*id));
+        self.wake(due);
+    }
+
+    fn wake(&mut self, due: Due) {
         for id in due.changed {
             if let Some(client) = self.clients.get_mut(&id) {
                 client.connection.skip_to(due.skipped);
@@ -361,7 +371,6 @@ impl<H: Host, S: Read + Write> Service<H, S> {
                 self.enqueue(id);
             }
         }
-        due.timed_out.into_iter().for_each(|id| self.enqueue(id));
     }
 
     fn sweep(&mut self, host: &mut H, turn: &Serving) {

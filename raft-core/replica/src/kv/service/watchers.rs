@@ -111,6 +111,15 @@ impl<H: Host> Watchers<H> {
         }
     }
 
+    /// All clients, for a change that is not in the log.
+    pub(super) fn all(&self) -> Due {
+        Due {
+            changed: self.clients.keys().copied().collect(),
+            skipped: self.index.seen,
+            timed_out: Vec::new(),
+        }
+    }
+
     /// Requests a check even if no client is due.
     pub(super) fn check_soon(&mut self) {
         self.is_needed = true;
