@@ -69,13 +69,19 @@ impl Handle {
     }
 }
 
+/// The labels of all metrics of a node.
+pub(crate) fn labels(node: &Handle) -> String {
+    format!(
+        "cluster=\"{}\",node=\"{}\"",
+        node.latest().cluster,
+        node.id()
+    )
+}
+
 /// `status` is `None` if the node's event loop does not respond.
 fn render(node: &Handle, status: Option<&Status>, hook_failures: Option<u64>) -> String {
     let (latest, program) = (node.latest(), node.program());
-    let mut text = Text {
-        out: String::new(),
-        common: format!("cluster=\"{}\",node=\"{}\"", latest.cluster, node.id()),
-    };
+    let mut text = Text::new(labels(node));
     let active = node.serving().is_some();
     text.value("is_leader", "Whether the node is active.", u8::from(active));
     let lease = node.lease().map_or(0.0, |(_, left)| left.as_secs_f64());
@@ -120,6 +126,10 @@ fn render(node: &Handle, status: Option<&Status>, hook_failures: Option<u64>) ->
         let is_stuck = !status["log"]["cannot_commit"].is_null();
         let help = "Whether commands sent to this node cannot be committed.";
         text.value("log_cannot_commit", help, is_stuck);
+        let votes = samples(&status["log"], "member", "votes");
+        let learners = votes.iter().filter(|(_, votes)| **votes == false).count();
+        let help = "Number of members without a vote: read replicas, and nodes that are joining.";
+        text.value("learners", help, learners);
         for (name, label, field, help) in FROM_LOG {
             text.family(name, help, &samples(&status["log"], label, field));
         }
@@ -153,13 +163,18 @@ fn samples<'a>(status: &'a Value, label: &str, field: &str) -> Vec<(String, &'a 
 }
 
 /// Metrics as text. Every name begins with `raft_`, and every sample has the labels `common`.
-struct Text {
-    out: String,
+pub(crate) struct Text {
+    pub(crate) out: String,
     common: String,
 }
 
 impl Text {
-    fn value(&mut self, name: &str, help: &str, value: impl Into<Value>) {
+    pub(crate) fn new(common: String) -> Text {
+        let out = String::new();
+        Text { out, common }
+    }
+
+    pub(crate) fn value(&mut self, name: &str, help: &str, value: impl Into<Value>) {
         self.family(name, help, &[(String::new(), &value.into())]);
     }
 

@@ -140,10 +140,11 @@ pub(crate) fn start(
     let kv = kv.map(serve).transpose();
     let kv = kv.map_err(|error| refuse(format!("kv: {error}"), EX_CONFIG))?;
     members::warn_if_members_differ(&handle, &peers);
-    if let Some(http) = http {
-        http.serve(handle.clone()).map_err(http_failed)?;
-    }
     let server = kv.as_ref().map(Arc::downgrade).unwrap_or_default();
+    if let Some(http) = http {
+        http.serve(handle.clone(), server.clone())
+            .map_err(http_failed)?;
+    }
     let (options, values) = ((options, raw_options), Values { keys, access });
     let reloader = Reloader::new(handle.clone(), server, options, &peers, values)?;
     let reload = reloader.start().map_err(thread)?;

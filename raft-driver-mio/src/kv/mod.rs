@@ -6,6 +6,7 @@
 
 mod access;
 mod host;
+mod metrics;
 mod sockets;
 mod tls;
 
@@ -36,6 +37,8 @@ const RESERVED_FILES: u64 = 200;
 pub struct Server {
     address: SocketAddr,
     signal: Arc<Signal>,
+    /// The labels of every metric.
+    labels: String,
     /// Disconnects when all sockets are closed.
     running: Mutex<Receiver<()>>,
 }
@@ -147,6 +150,7 @@ pub fn serve_with(
     Ok(Server {
         address,
         signal,
+        labels: crate::metrics::labels(store.node()),
         running: running.into(),
     })
 }

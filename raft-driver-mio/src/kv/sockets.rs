@@ -1,5 +1,6 @@
 //! The event loop that serves the sockets of all clients.
 
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, TcpListener as StdTcpListener};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,7 +25,7 @@ const LISTENER: Token = Token(0);
 const SENTINEL: Token = Token(1);
 const WAKER: Token = Token(2);
 
-/// How often to refresh the member list, and to retry connections that could not be accepted for lack of file descriptors.
+/// How often to refresh the member list and the statistics, and to retry connections that could not be accepted for lack of file descriptors.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How soon to look again if the node has a new leader, but has not published its status yet.
@@ -58,6 +59,8 @@ pub(super) struct Signal {
     is_woken: AtomicBool,
     is_stopping: AtomicBool,
     access: Mutex<Access>,
+    /// A recent copy, so that a scrape never waits for the loop or for the state machine.
+    statistics: Mutex<BTreeMap<&'static str, u64>>,
     registry: Registry,
     /// A listener for Sentinel clients that the loop has yet to take.
     sentinel: Mutex<Option<TcpListener>>,
@@ -72,6 +75,12 @@ impl std::fmt::Debug for Signal {
 impl Signal {
     pub(super) fn access(&self) -> MutexGuard<'_, Access> {
         self.access.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn statistics(&self) -> MutexGuard<'_, BTreeMap<&'static str, u64>> {
+        self.statistics
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     fn sentinel(&self) -> MutexGuard<'_, Option<TcpListener>> {
@@ -114,6 +123,7 @@ impl Sockets {
             is_woken: false.into(),
             is_stopping: false.into(),
             access: Mutex::default(),
+            statistics: Mutex::default(),
             registry: poll.registry().try_clone()?,
             sentinel: Mutex::default(),
         });
@@ -155,6 +165,8 @@ impl Sockets {
             if may_accept {
                 next_refresh = Instant::now() + REFRESH_INTERVAL;
                 self.tls_failures.report();
+                let statistics = self.service.statistics(&self.member);
+                *self.signal.statistics() = statistics;
             }
             if may_accept || self.has_new_leader() {
                 self.refresh_members();

@@ -1,6 +1,8 @@
 //! Metrics, parsed as Prometheus parses them.
 
 use std::collections::BTreeMap;
+use std::io::Write;
+use std::net::TcpStream;
 
 use super::http::{ask, http_address, start};
 use crate::common::hosts::{Hosts, Node, leader};
@@ -106,6 +108,7 @@ fn the_metrics_agree_with_the_status() {
     let lease = value("lease_remaining_seconds", "");
     assert!(lease > 0.0 && lease <= 1.6, "{lease}");
     assert_eq!(value("quorum_voters", ""), 3.0);
+    assert_eq!(value("learners", ""), 0.0);
     assert_eq!(value("loop_responsive", ""), 1.0);
     let (won, lost) = (status.elections.won, status.elections.lost);
     assert_eq!(value("elections_total", ",result=\"won\""), won as f64);
@@ -169,5 +172,49 @@ fn times_and_datagrams_are_counted() {
     wait_until("it is counted", || {
         let metrics = Metrics::of(&hosts, first);
         metrics.find("datagrams_dropped_total", ",reason=\"version\"") == Some(1.0)
+    });
+}
+
+#[test]
+fn the_store_and_the_learners_are_counted() {
+    let hosts = Hosts::steady(1);
+    let (kv, http) = (hosts.address(1), http_address(&hosts, 1));
+    let node = hosts.start(1, &["--kv", &kv, "--http", &http, "--kv-max-memory=2MB"]);
+    node.wait_for_log("kv_ready");
+    let commands = "SET a 1\nSET b 22 EX 9999\nMGET a b c\nNONSENSE\nSUBSCRIBE news\n";
+    let mut client = TcpStream::connect(&kv).expect("a store");
+    client.write_all(commands.as_bytes()).expect("sent");
+    wait_until("the subscriber is counted", || {
+        Metrics::of(&hosts, 1).find("kv_subscribed_clients", "") == Some(1.0)
+    });
+    let metrics = Metrics::of(&hosts, 1);
+    for (name, expected) in [
+        ("kv_keys", 2),
+        ("kv_expiring_keys", 1),
+        ("kv_memory_bytes", 2 * 170 + 5),
+        ("kv_memory_limit_bytes", 2_000_000),
+        ("kv_clients", 1),
+        ("kv_commands_total", 5),
+        ("kv_errors_total", 1),
+        ("kv_hits_total", 2),
+        ("kv_misses_total", 1),
+        ("kv_received_bytes_total", commands.len()),
+    ] {
+        assert_eq!(metrics.value(name, ""), expected as f64, "{name}");
+    }
+    let names = metrics.samples.keys().filter_map(|it| it.split('{').next());
+    let names: Vec<_> = names.filter(|it| it.starts_with("raft_kv_")).collect();
+    for name in &names {
+        assert!(is_documented(name), "docs/status.md lacks {name}");
+    }
+    // A rule with a misspelled metric would never fire.
+    let rules = include_str!("../../deploy/alerts.yml");
+    for word in rules.split(|it: char| !it.is_ascii_lowercase() && it != '_') {
+        assert!(!word.starts_with("raft_") || is_documented(word), "{word}");
+    }
+    let learner = format!("2={}", hosts.address(2));
+    hosts.ask(1, &["add", "--learner", &learner, "--timeout=100ms"]);
+    wait_until("the learner is counted", || {
+        Metrics::of(&hosts, 1).value("learners", "") == 1.0
     });
 }

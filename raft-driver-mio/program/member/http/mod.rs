@@ -11,6 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use raft_driver_mio::Handle;
+use raft_driver_mio::kv::Server;
 use tracing::info;
 
 use routes::Response;
@@ -35,9 +36,9 @@ impl Http {
     }
 
     /// Serves requests in the background until the process exits.
-    pub(super) fn serve(self, node: Handle) -> io::Result<()> {
+    pub(super) fn serve(self, node: Handle, store: Weak<Server>) -> io::Result<()> {
         info!(event = "http", node = node.id().0, listen = %self.0.local_addr()?);
-        let source = Arc::new(Mutex::new(Source::new(node)));
+        let source = Arc::new(Mutex::new(Source::new(node, store)));
         thread::Builder::new()
             .name("raft-http".to_owned())
             .spawn(move || accept(&self.0, &source))

@@ -83,11 +83,9 @@ pub(super) fn respond(method: &str, target: &str, source: &Mutex<Source>) -> Res
         "/metrics" => {
             let headers = "text/plain; version=0.0.4; charset=utf-8";
             let (node, failures) = (source.node.clone(), hooks::FAILURES.load(Ordering::Relaxed));
-            Response::new(
-                OK,
-                headers,
-                node.metrics_of_binary(source.status(), failures),
-            )
+            let mut text = node.metrics_of_binary(source.status(), failures);
+            text.extend(source.store.upgrade().map(|store| store.metrics()));
+            Response::new(OK, headers, text)
         }
         _ => {
             let paths = "the paths are /leader, /livez, /readyz, /status and /metrics";

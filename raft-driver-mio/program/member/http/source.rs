@@ -1,8 +1,10 @@
 //! Caches the node's status for the HTTP server, so that a flood of requests cannot overload the node, and a hung node cannot block them.
 
+use std::sync::Weak;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError};
 use std::time::{Duration, Instant};
 
+use raft_driver_mio::kv::Server;
 use raft_driver_mio::{Handle, Status};
 
 /// How long a status is cached.
@@ -13,15 +15,18 @@ const STATUS_TIMEOUT: Duration = Duration::from_millis(250);
 pub(super) struct Source {
     /// Provides the lease and the last published status without blocking.
     pub(super) node: Handle,
+    /// Weak, because the store stops when the member drops it.
+    pub(super) store: Weak<Server>,
     latest: Option<(Instant, Status)>,
     /// A status request that timed out and is still outstanding.
     pending: Option<Receiver<Status>>,
 }
 
 impl Source {
-    pub(super) fn new(node: Handle) -> Source {
+    pub(super) fn new(node: Handle, store: Weak<Server>) -> Source {
         Source {
             node,
+            store,
             latest: None,
             pending: None,
         }
@@ -70,7 +75,7 @@ mod tests {
         let node = start(settings).expect("a node");
         let mut late = node.status().expect("it runs");
         late.uptime_seconds = 1e9;
-        let mut source = Source::new(node);
+        let mut source = Source::new(node, Weak::new());
         let (sender, response) = sync_channel(1);
         source.pending = Some(response);
         assert!(source.status().is_none(), "it hangs");

@@ -1,12 +1,13 @@
-//! What a driver tells the service about the cluster. Members join and leave, so it should do so about once a second.
+//! What a driver and the service tell each other about once a second: the members of the cluster, and the statistics.
 
+use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::sync::Arc;
 
 use raft_core::NodeId;
 
 use super::{Host, Service};
-use crate::kv::now::{Leader, Members};
+use crate::kv::now::{Leader, Members, Now};
 
 impl<H: Host, S: Read + Write> Service<H, S> {
     /// Sets the members that `SENTINEL` reports. This member must be listed first.
@@ -30,5 +31,23 @@ impl<H: Host, S: Read + Write> Service<H, S> {
     /// longer limits writes.
     pub fn set_member_ids(&mut self, ids: Vec<NodeId>) {
         self.shared.set_member_ids(ids);
+    }
+
+    /// The numbers of `INFO` by name, with `keys` and `expires`, as of this member's local state. Unlike `INFO`, this needs no leader. It is
+    /// empty if the state machine has panicked.
+    pub fn statistics(&self, host: &H) -> BTreeMap<&'static str, u64> {
+        let statistics = host.peek(|store| {
+            let keys = [
+                ("keys", store.keys().len()),
+                ("expires", store.keys().with_expiry()),
+            ];
+            let info = self
+                .shared
+                .info(store, &self.settings.limits, &Now::default());
+            let info = info.into_iter().map(|(_, name, value)| (name, value));
+            info.chain(keys.map(|(name, count)| (name, count as u64)))
+                .collect()
+        });
+        statistics.unwrap_or_default()
     }
 }

@@ -129,11 +129,11 @@ impl Keys {
         self.overdue > 0 && self.entries.get(key).is_some_and(|it| !self.is_live(it))
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.entries.len() - self.overdue
     }
 
-    pub(super) fn with_expiry(&self) -> usize {
+    pub(crate) fn with_expiry(&self) -> usize {
         self.expiring.len() - self.overdue
     }
 

@@ -1,0 +1,73 @@
+# Alert rules for Prometheus. Test them with: promtool test rules tests/alerts.yml
+#
+# No rule uses `up`, because a member that was scaled away may remain a scrape target. The leader knows which nodes should run.
+groups:
+  - name: raft
+    rules:
+      - alert: RaftAllMembersDown
+        # Without members there are no metrics, so compare with the past. `absent` takes over once that is forgotten.
+        expr: |
+          (group by (cluster) (last_over_time(raft_is_leader[1d])) unless on (cluster) raft_is_leader)
+            or on () absent(raft_is_leader)
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: No member responds to scrapes.}
+      - alert: RaftNoLeader
+        expr: sum by (cluster) (raft_is_leader) < 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: No member is the active leader.}
+      - alert: RaftCannotCommit
+        # A node that is joining, or that was removed, may have nothing to complain about. So the leader's report is enough.
+        expr: |
+          min by (cluster) (raft_log_cannot_commit) == 1
+            or max by (cluster) (raft_log_cannot_commit and raft_is_leader == 1) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: Writes cannot commit. `raft status` names the cause.}
+      - alert: RaftTwoLeaders
+        # Scrapes before and after a leadership transfer can briefly show two leaders.
+        expr: sum by (cluster) (raft_is_leader) > 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: Two members act as leader.}
+      - alert: RaftVoterDown
+        expr: max by (cluster) ((raft_quorum_voters - raft_quorum_reachable_voters) and raft_is_leader == 1) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: The leader does not hear from a voter.}
+      - alert: RaftOneFailureLeft
+        # A cluster of one or two voters never tolerates a failure, so that alone is no reason for an alert.
+        expr: |
+          max by (cluster) (
+            (raft_quorum_reachable_voters <= floor(raft_quorum_voters / 2) + 1) < raft_quorum_voters and raft_is_leader == 1
+          )
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: The next failure of a voter stops the cluster.}
+      - alert: RaftMemberBehind
+        expr: min by (cluster, member) (raft_log_caught_up and on (cluster, node) raft_is_leader == 1) < 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: A member lags behind the leader.}
+      - alert: RaftDiskFull
+        expr: min by (cluster, node) (raft_log_has_room) < 1
+        labels: {severity: warning}
+        annotations: {summary: A disk has no space for more entries.}
+      - alert: RaftStoreNearlyFull
+        expr: max by (cluster) (raft_kv_memory_bytes / raft_kv_memory_limit_bytes) > 0.9
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: The store is near the memory limit at which it refuses writes.}
+      - alert: RaftUnsettled
+        # A rolling restart may move the leadership once for each voter.
+        expr: max by (cluster) (increase(raft_leader_changes_total[10m])) > max by (cluster) (raft_quorum_voters) + 1
+        labels: {severity: warning}
+        annotations: {summary: The leader changes often.}
+      - alert: RaftMisconfigured
+        expr: |
+          sum by (cluster, node, reason) (increase(
+            raft_datagrams_dropped_total{reason=~"other_timing|other_voters|other_cluster|cloned_id|unknown_key|unauthentic"}[5m]
+          )) > 0
+        labels: {severity: warning}
+        annotations: {summary: A node drops datagrams whose sender has another configuration or key.}

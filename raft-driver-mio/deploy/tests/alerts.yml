@@ -1,0 +1,152 @@
+# Tests the alert rules: promtool test rules alerts.yml
+rule_files: [../alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: a healthy cluster, and one with a single node
+    interval: 1m
+    input_series:
+      - {series: 'raft_is_leader{cluster="a",node="1"}', values: 1x30}
+      - {series: 'raft_is_leader{cluster="a",node="2"}', values: 0x30}
+      - {series: 'raft_log_cannot_commit{cluster="a",node="1"}', values: 0x30}
+      - {series: 'raft_log_cannot_commit{cluster="a",node="2"}', values: 0x30}
+      - {series: 'raft_quorum_voters{cluster="a",node="1"}', values: 3x30}
+      - {series: 'raft_quorum_reachable_voters{cluster="a",node="1"}', values: 3x30}
+      - {series: 'raft_log_has_room{cluster="a",node="1"}', values: 1x30}
+      - {series: 'raft_log_caught_up{cluster="a",node="1",member="2"}', values: 1x30}
+      - {series: 'raft_kv_memory_bytes{cluster="a",node="1"}', values: 80x30}
+      - {series: 'raft_kv_memory_limit_bytes{cluster="a",node="1"}', values: 100x30}
+      - {series: 'raft_is_leader{cluster="b",node="1"}', values: 1x30}
+      - {series: 'raft_quorum_voters{cluster="b",node="1"}', values: 1x30}
+      - {series: 'raft_quorum_reachable_voters{cluster="b",node="1"}', values: 1x30}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 30m, exp_samples: []}
+
+  - name: node 4 is scaled away, and node 5 keeps running after its removal
+    interval: 1m
+    input_series:
+      - {series: 'raft_is_leader{cluster="a",node="1"}', values: 1x30}
+      - {series: 'raft_log_cannot_commit{cluster="a",node="1"}', values: 0x30}
+      - {series: 'raft_quorum_voters{cluster="a",node="1"}', values: 5x11 3x18}
+      - {series: 'raft_quorum_reachable_voters{cluster="a",node="1"}', values: 5x9 3x20}
+      - {series: 'raft_is_leader{cluster="a",node="4"}', values: 0x9 stale}
+      - {series: 'up{instance="node4"}', values: 1x9 0x20}
+      - {series: 'raft_is_leader{cluster="a",node="5"}', values: 0x30}
+      - {series: 'raft_log_cannot_commit{cluster="a",node="5"}', values: 0x9 1x20}
+      - {series: 'raft_quorum_voters{cluster="a",node="5"}', values: 5x30}
+      - {series: 'raft_quorum_reachable_voters{cluster="a",node="5"}', values: 5x9 1x20}
+      - {series: 'raft_log_caught_up{cluster="a",node="5",member="5"}', values: 1x9 0x20}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 30m, exp_samples: []}
+
+  - name: a rolling restart of five voters
+    interval: 1m
+    input_series:
+      - {series: 'raft_is_leader{cluster="a",node="1"}', values: 1x9 0 1x19}
+      - {series: 'raft_quorum_voters{cluster="a",node="1"}', values: 5x30}
+      - {series: 'raft_quorum_reachable_voters{cluster="a",node="1"}', values: 5x9 4x4 5x15}
+      - {series: 'raft_leader_changes_total{cluster="a",node="1"}', values: 1x9 2+1x4 6x15}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 30m, exp_samples: []}
+
+  - name: all members of one cluster are down
+    interval: 1m
+    input_series:
+      - {series: 'raft_is_leader{cluster="a",node="1"}', values: 1x9 stale}
+      - {series: 'raft_is_leader{cluster="a",node="2"}', values: 0x9 stale}
+      - {series: 'raft_is_leader{cluster="b",node="1"}', values: 1x30}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 9m, exp_samples: []}
+      - expr: 'group by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="RaftAllMembersDown",cluster="a"}', value: 1}
+      - expr: 'group by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="RaftAllMembersDown",cluster="a"}', value: 1}
+
+  - name: all members of the only cluster are down
+    interval: 1m
+    input_series:
+      - {series: 'raft_is_leader{cluster="a",node="1"}', values: 1x9 stale}
+    promql_expr_test:
+      - expr: 'group by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="RaftAllMembersDown",cluster="a"}', value: 1}
+
+  - name: no member was ever scraped
+    interval: 1m
+    input_series:
+      - {series: 'up{instance="node1"}', values: 0x9}
+    promql_expr_test:
+      - expr: 'group by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="RaftAllMembersDown"}', value: 1}
+
+  - name: the majority is lost
+    interval: 1m
+    input_series:
+      - {series: 'raft_is_leader{cluster="a",node="1"}', values: 1x9 0x9}
+      - {series: 'raft_log_cannot_commit{cluster="a",node="1"}', values: 0x9 1x9}
+      - {series: 'raft_is_leader{cluster="a",node="2"}', values: 0x9 stale}
+    promql_expr_test:
+      - expr: 'group by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="RaftNoLeader",cluster="a"}', value: 1}
+          - {labels: '{alertname="RaftCannotCommit",cluster="a"}', value: 1}
+
+  - name: the leader cannot commit, and a joining node does not notice
+    interval: 1m
+    input_series:
+      - {series: 'raft_is_leader{cluster="a",node="1"}', values: 1x20}
+      - {series: 'raft_log_cannot_commit{cluster="a",node="1"}', values: 0x9 1x9}
+      - {series: 'raft_is_leader{cluster="a",node="4"}', values: 0x20}
+      - {series: 'raft_log_cannot_commit{cluster="a",node="4"}', values: 0x20}
+    promql_expr_test:
+      - expr: 'group by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="RaftCannotCommit",cluster="a"}', value: 1}
+
+  - name: one of five voters fails, and then another
+    interval: 1m
+    input_series:
+      - {series: 'raft_is_leader{cluster="a",node="1"}', values: 1x30}
+      - {series: 'raft_quorum_voters{cluster="a",node="1"}', values: 5x30}
+      - {series: 'raft_quorum_reachable_voters{cluster="a",node="1"}', values: 4x14 3x15}
+    promql_expr_test:
+      - expr: 'group by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="RaftVoterDown",cluster="a"}', value: 1}
+      - expr: 'group by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="RaftVoterDown",cluster="a"}', value: 1}
+          - {labels: '{alertname="RaftOneFailureLeft",cluster="a"}', value: 1}
+
+  - name: all other alerts
+    interval: 1m
+    input_series:
+      - {series: 'raft_is_leader{cluster="a",node="1"}', values: 1x10}
+      - {series: 'raft_is_leader{cluster="a",node="2"}', values: 1x10}
+      - {series: 'raft_quorum_voters{cluster="a",node="1"}', values: 3x10}
+      - {series: 'raft_log_caught_up{cluster="a",node="1",member="3"}', values: 0x10}
+      - {series: 'raft_log_has_room{cluster="a",node="1"}', values: 0x10}
+      - {series: 'raft_kv_memory_bytes{cluster="a",node="1"}', values: 95x10}
+      - {series: 'raft_kv_memory_limit_bytes{cluster="a",node="1"}', values: 100x10}
+      - {series: 'raft_leader_changes_total{cluster="a",node="1"}', values: 0+1x10}
+      - {series: 'raft_datagrams_dropped_total{cluster="a",node="1",reason="unknown_key"}', values: 0+1x10}
+    promql_expr_test:
+      - expr: 'group by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="RaftTwoLeaders",cluster="a"}', value: 1}
+          - {labels: '{alertname="RaftMemberBehind",cluster="a"}', value: 1}
+          - {labels: '{alertname="RaftDiskFull",cluster="a"}', value: 1}
+          - {labels: '{alertname="RaftStoreNearlyFull",cluster="a"}', value: 1}
+          - {labels: '{alertname="RaftUnsettled",cluster="a"}', value: 1}
+          - {labels: '{alertname="RaftMisconfigured",cluster="a"}', value: 1}
