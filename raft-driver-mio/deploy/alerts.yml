@@ -59,6 +59,10 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations: {summary: The store is near the memory limit at which it refuses writes.}
+      - alert: RaftCertificateExpiring
+        expr: min by (cluster, node) (raft_kv_certificate_expiry_timestamp_seconds) - time() < 14 * 24 * 3600
+        labels: {severity: warning}
+        annotations: {summary: The store's certificate expires within 14 days.}
       - alert: RaftUnsettled
         # A rolling restart may move the leadership once for each voter.
         expr: max by (cluster) (increase(raft_leader_changes_total[10m])) > max by (cluster) (raft_quorum_voters) + 1

@@ -14,6 +14,7 @@ tests:
       - {series: 'raft_log_has_room{cluster="a",node="1"}', values: 1x30}
       - {series: 'raft_log_caught_up{cluster="a",node="1",member="2"}', values: 1x30}
       - {series: 'raft_kv_memory_bytes{cluster="a",node="1"}', values: 80x30}
+      - {series: 'raft_kv_certificate_expiry_timestamp_seconds{cluster="a",node="1"}', values: 1300000x30}
       - {series: 'raft_kv_memory_limit_bytes{cluster="a",node="1"}', values: 100x30}
       - {series: 'raft_is_leader{cluster="b",node="1"}', values: 1x30}
       - {series: 'raft_quorum_voters{cluster="b",node="1"}', values: 1x30}
@@ -137,6 +138,7 @@ tests:
       - {series: 'raft_log_caught_up{cluster="a",node="1",member="3"}', values: 0x10}
       - {series: 'raft_log_has_room{cluster="a",node="1"}', values: 0x10}
       - {series: 'raft_kv_memory_bytes{cluster="a",node="1"}', values: 95x10}
+      - {series: 'raft_kv_certificate_expiry_timestamp_seconds{cluster="a",node="1"}', values: 1200000x10}
       - {series: 'raft_kv_memory_limit_bytes{cluster="a",node="1"}', values: 100x10}
       - {series: 'raft_leader_changes_total{cluster="a",node="1"}', values: 0+1x10}
       - {series: 'raft_datagrams_dropped_total{cluster="a",node="1",reason="unknown_key"}', values: 0+1x10}
@@ -150,3 +152,4 @@ tests:
           - {labels: '{alertname="RaftStoreNearlyFull",cluster="a"}', value: 1}
           - {labels: '{alertname="RaftUnsettled",cluster="a"}', value: 1}
           - {labels: '{alertname="RaftMisconfigured",cluster="a"}', value: 1}
+          - {labels: '{alertname="RaftCertificateExpiring",cluster="a"}', value: 1}

@@ -1,5 +1,7 @@
 //! The metrics of the store.
 
+use std::time::UNIX_EPOCH;
+
 use super::Server;
 use crate::metrics::Text;
 
@@ -39,6 +41,10 @@ impl Server {
         for (name, field, help) in FROM_INFO {
             text.value(name, help, statistics.get(field).copied());
         }
+        let expiry = self.certificate_expiry();
+        let seconds = expiry.map(|at| at.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs());
+        let help = "When the first certificate in the store's chain expires.";
+        text.value("kv_certificate_expiry_timestamp_seconds", help, seconds);
         text.out
     }
 }
