@@ -30,6 +30,7 @@ use std::process::ExitCode;
 use ask::{leader, members, status, transfer, watch};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use definition::{command, parser};
+use reaper::Group;
 
 /// Run a Raft cluster that keeps a command running on exactly one host, and serves a replicated key/value store
 #[derive(Debug, Parser)]
@@ -85,11 +86,30 @@ fn main() -> ExitCode {
         Ok(cli) => cli.command,
         Err(error) => return print_help_or_error(&error),
     };
-    let is_process_1 = std::process::id() == 1;
+    match std::process::id() {
+        1 => run_as_process_1(subcommand),
+        _ => run(subcommand),
+    }
+}
+
+fn run_as_process_1(subcommand: Command) -> ExitCode {
     match subcommand {
-        Command::Node(_) if is_process_1 => reaper::run("node", 1),
+        Command::Node(_) => reaper::run("node", Group::Own, 1),
         #[cfg(target_os = "linux")]
-        Command::Exec(_) if is_process_1 => reaper::run("exec", 125),
+        Command::Exec(_) => reaper::run("exec", Group::Own, 125),
+        // CMD replaces the process, which removes its signal handlers.
+        Command::Fence(_) => reaper::run("fence", Group::Shared, 125),
+        // It handles signals itself, and stops its nodes first.
+        Command::Demo(_) => run(subcommand),
+        _ => {
+            reaper::exit_on_signals();
+            run(subcommand)
+        }
+    }
+}
+
+fn run(subcommand: Command) -> ExitCode {
+    match subcommand {
         Command::Node(_) => node::run(),
         #[cfg(target_os = "linux")]
         Command::Exec(args) => exec::run(*args),
