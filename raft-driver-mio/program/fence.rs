@@ -90,7 +90,8 @@ fn fence(args: &Args) -> Failure {
     let Some((program, arguments)) = args.command.split_first() else {
         return Failure::new("CMD is missing".to_owned(), FAILED);
     };
-    let error = ExecError::new(program, Command::new(program).args(arguments).exec());
+    let exec = || Command::new(program).args(arguments).exec();
+    let error = ExecError::new(program, crate::allocator::with_inherited_setting(exec));
     Failure::new(error.to_string(), error.status())
 }
 

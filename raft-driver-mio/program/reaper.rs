@@ -77,6 +77,6 @@ fn spawn(group: Group) -> io::Result<Pid> {
     if env::var_os("WATCHDOG_PID").is_some_and(|pid| pid == "1") {
         command.env_remove("WATCHDOG_PID");
     }
-    command.spawn()
+    crate::allocator::with_inherited_setting(|| command.spawn())
         .map(|child| Pid::from_child(&child))
 }

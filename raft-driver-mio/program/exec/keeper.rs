@@ -202,15 +202,14 @@ impl Keeper {
         if lease_end <= Instant::now() {
             return self.notify(&Notice::Ended(End::LeaseOver));
         }
-        let spawned = Command::new(CURRENT_EXE)
-            .arg0("raft")
+        let mut shim = Command::new(CURRENT_EXE);
+        shim.arg0("raft")
             .args(["exec-program", &getpid().to_string(), "--"])
             .args(&self.command)
             .envs(environment)
             .stdin(Stdio::null())
-            .process_group(0)
-            .spawn();
-        match spawned {
+            .process_group(0);
+        match crate::allocator::with_inherited_setting(|| shim.spawn()) {
             Ok(child) => {
                 let pid = Pid::from_child(&child);
                 self.program = Some(ChildProcess {

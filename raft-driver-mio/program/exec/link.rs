@@ -41,14 +41,15 @@ impl Keeper {
     ) -> io::Result<Keeper> {
         let (ours, theirs) = UnixStream::pair()?;
         let grace = u64::try_from(grace.as_nanos()).unwrap_or(u64::MAX);
-        let process = Command::new(CURRENT_EXE)
+        let mut keeper = Command::new(CURRENT_EXE);
+        keeper
             .arg0("raft")
             .args(["exec-keeper", &grace.to_string(), "--"])
             .args(command)
             .stdin(Stdio::from(OwnedFd::from(theirs)))
             // Ctrl-C and Ctrl-Z go to the supervisor only.
-            .process_group(0)
-            .spawn()?;
+            .process_group(0);
+        let process = crate::allocator::with_inherited_setting(move || keeper.spawn())?;
         let link = Link(Arc::new(ours));
         let keeper = Keeper { process, link };
         let from = Arc::clone(&keeper.link.0);

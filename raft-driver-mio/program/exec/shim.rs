@@ -39,7 +39,8 @@ pub(crate) fn run(args: Args) -> ExitCode {
     if let Some(quota) = Quota::find() {
         throttling::restrict(&quota);
     }
-    let error = ExecError::new(program, Command::new(program).args(arguments).exec());
+    let exec = || Command::new(program).args(arguments).exec();
+    let error = ExecError::new(program, crate::allocator::with_inherited_setting(exec));
     crate::output::print_last_error("exec", &error);
     ExitCode::from(error.status())
 }

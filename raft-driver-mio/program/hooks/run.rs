@@ -69,13 +69,13 @@ fn spawn(program: &Path, environment: Vec<(String, String)>, input: &str) -> io:
     let inherited = INHERITED
         .iter()
         .filter_map(|name| Some((*name, std::env::var_os(name)?)));
-    let mut child = Command::new(program)
-        .env_clear()
+    let mut hook = Command::new(program);
+    hook.env_clear()
         .envs(inherited)
         .envs(environment)
         .stdin(Stdio::piped())
-        .process_group(0)
-        .spawn()?;
+        .process_group(0);
+    let mut child = crate::allocator::with_inherited_setting(|| hook.spawn())?;
     if let Some(mut stdin) = child.stdin.take() {
         // The line fits into the pipe's buffer, so this does not block if the hook never reads it.
         let _ = stdin.write_all(input.as_bytes());

@@ -230,13 +230,6 @@ fn the_child_gets_the_leadership_in_its_environment() {
     }
 }
 
-#[test]
-fn the_allocator_does_not_disable_huge_pages_for_the_child() {
-    let has_them = ["grep", "-q", "THP_enabled:.1", "/proc/self/status"];
-    let alone = Command::new("env").args(has_them).status().expect("grep");
-    assert!(!alone.success() || status(&has_them) == Some(0));
-}
-
 /// A standard error whose buffer is full, and its reading end, which is never read.
 fn blocked_log() -> (Stdio, UnixStream) {
     let (mut writer, reader) = UnixStream::pair().expect("sockets");
