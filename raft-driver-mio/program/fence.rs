@@ -12,7 +12,7 @@ use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
 use raft_driver_mio::duration;
-
+use raft_files::Owner;
 use rustix::io::{FdFlags, fcntl_setfd};
 
 use crate::ask::Failure;
@@ -179,9 +179,7 @@ fn lock(state: &Path, wait: Option<Duration>) -> Result<File, Failure> {
     };
     let began = Instant::now();
     loop {
-        let mut options = OpenOptions::new();
-        let file = options.write(true).create(true).truncate(false);
-        let file = file.open(&path).map_err(failed)?;
+        let file = open_lock(&path, Owner::of(state)).map_err(failed)?;
         match wait {
             None => file.lock().map_err(failed)?,
             Some(wait) => lock_within(&file, wait, began).map_err(|error| match error {
@@ -195,6 +193,19 @@ fn lock(state: &Path, wait: Option<Duration>) -> Result<File, Failure> {
         if is_at(&file, &path).map_err(failed)? {
             return Ok(file);
         }
+    }
+}
+
+fn open_lock(path: &Path, owner: Owner) -> io::Result<File> {
+    let (existed, mut options) = (path.exists(), OpenOptions::new());
+    match options.write(true).create(true).truncate(false).open(path) {
+        // Another user has created it. Only NFS needs write access for a lock.
+        Err(error) if existed && error.kind() == ErrorKind::PermissionDenied => File::open(path),
+        Ok(file) if !existed => {
+            owner.give(path);
+            Ok(file)
+        }
+        opened => opened,
     }
 }
 
@@ -249,7 +260,7 @@ fn parse(bytes: &[u8]) -> Option<u64> {
 fn record(path: &Path, term: u64) -> io::Result<()> {
     use std::os::unix::fs::PermissionsExt;
     let directory = directory(path);
-    // The new file keeps the permissions of the old one.
+    // The new file keeps the permissions and the owner of the old one.
     let mode = match fs::metadata(path) {
         Ok(metadata) => metadata.permissions(),
         Err(_) => fs::Permissions::from_mode(0o644),
@@ -258,6 +269,7 @@ fn record(path: &Path, term: u64) -> io::Result<()> {
         .prefix(".raft-fence-")
         .permissions(mode)
         .tempfile_in(directory)?;
+    Owner::of(path).give(file.path());
     file.write_all(format(term).as_bytes())?;
     file.as_file().sync_all()?;
     file.persist(path).map_err(|error| error.error)?;

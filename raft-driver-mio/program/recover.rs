@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use raft_core::NodeId;
 use raft_driver_mio::{StartError, StoreError, Survivor, recover};
+use raft_files::Owner;
 
 use crate::ask::{self, Failure, NO, Target};
 use crate::member;
@@ -21,7 +22,8 @@ use crate::member;
 #[command(after_help = "\
 Exit status:
   0   this node is now the only member
-  1   nothing has changed: you did not confirm, or the node is running
+  1   nothing has changed: you did not confirm, the node is running, or the
+      command must be run as the owner of the data directory
   78  the data directory is missing or corrupt, or --state-dir is missing
 
 Example:
@@ -41,7 +43,16 @@ pub(crate) fn run(args: Args) -> ExitCode {
 }
 
 fn confirm_and_recover(args: &Args) -> Result<u8, Failure> {
-    let recovered = recover(&args.target.state_dir()?, |survivor| {
+    let state_dir = args.target.state_dir()?;
+    let state = state_dir.join("state");
+    if state.exists() && Owner::of(&state).is_out_of_reach() {
+        let error = format!(
+            "{} belongs to another user, and root lacks the capabilities to keep it so: run this command as that user",
+            state.display()
+        );
+        return Err(Failure::new(error, NO));
+    }
+    let recovered = recover(&state_dir, |survivor| {
         crate::output::print(describe(survivor));
         args.yes || confirms()
     });

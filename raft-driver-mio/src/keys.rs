@@ -147,12 +147,14 @@ impl Keyring {
         };
         let mut key = Zeroizing::new([0; KEY_LEN]);
         getrandom::fill(&mut *key).map_err(|error| failed(error.into()))?;
+        let owner = raft_files::Owner::of(path);
         let mut file = OpenOptions::new()
             .write(true)
             .create_new(true)
             .mode(0o600)
             .open(path)
             .map_err(failed)?;
+        owner.give(path);
         write_key(&mut file, id, &key)
             .and_then(|()| sync_directory_of(path))
             .map_err(|source| {

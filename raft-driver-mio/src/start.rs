@@ -9,15 +9,16 @@ use std::thread;
 use getrandom::SysRng;
 use mio::{Poll, Waker};
 use raft_core::{Config, Membership};
-use raft_files::StateDir;
+use raft_files::{Owner, StateDir};
 use raft_replica::member::{self, Member, Opening, Start};
 use rand_core::UnwrapErr;
 use rustix::net::sockopt::{set_socket_recv_buffer_size, socket_recv_buffer_size};
+use tracing::warn;
 
 use crate::address::Listen;
 use crate::clock::Instant;
 use crate::command::{Requests, Wakeup};
-use crate::control::Control;
+use crate::control::{Control, SOCKET_NAME};
 use crate::error::{NodeError, StartError};
 use crate::handle::Handle;
 use crate::node::{CONTROL, Driver, Lanes, Network, StateThread, WAKER};
@@ -66,6 +67,10 @@ pub(crate) fn start_with<T>(
     getrandom::fill(&mut [0; 8])
         .map_err(|error| StartError::System("random numbers", error.into()))?;
     let (dir, socket) = lock_and_bind(&settings)?;
+    if dir.owner().is_out_of_reach() && settings.state_dir.join("state").exists() {
+        let remedy = "run the node as the owner of its files, or that user can no longer start it";
+        warn!(event = "owner_not_kept", node = config.id().0, remedy);
+    }
     let listen = socket.local_addr().map_err(system("the socket"))?;
     let poll = Poll::new().map_err(system("epoll"))?;
     let waker = Arc::new(Waker::new(poll.registry(), WAKER).map_err(system("a waker"))?);
@@ -85,7 +90,7 @@ pub(crate) fn start_with<T>(
         shared: Arc::clone(&shared),
         network: Network::new(endpoint, socket, poll.registry(), waker)
             .map_err(system("the socket"))?,
-        control: control(&settings, &poll)?,
+        control: control(&settings, &poll, dir.owner())?,
         commands,
         registry: poll.registry().try_clone().map_err(system("epoll"))?,
         trace: trace(
@@ -163,12 +168,16 @@ fn enlarge_buffer(socket: &UdpSocket) {
     }
 }
 
-fn control(settings: &Settings, poll: &Poll) -> Result<Option<Control>, StartError> {
+fn control(settings: &Settings, poll: &Poll, owner: Owner) -> Result<Option<Control>, StartError> {
     if !settings.control_socket {
         return Ok(None);
     }
     let dir = &settings.state_dir;
     let control = Control::bind(dir, poll.registry(), CONTROL.0);
+    // A kill leaves the socket behind, and a failure the folder in which it is bound. The owner's next start must be able to remove both.
+    for name in [SOCKET_NAME, "control"] {
+        owner.give(&dir.join(name));
+    }
     let error = |error| StartError::Control(dir.clone(), error);
     control.map(Some).map_err(error)
 }

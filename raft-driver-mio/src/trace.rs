@@ -12,6 +12,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use raft_core::trace::{Header, Record, What};
 use raft_core::{Config, Membership, NodeId, State};
+use raft_files::Owner;
 use tracing::warn;
 
 use crate::clock::Instant;
@@ -116,7 +117,11 @@ struct Writer {
 
 impl Writer {
     fn open(path: &Path, header: String, max: u64) -> io::Result<Writer> {
+        let (existed, owner) = (path.exists(), Owner::of(path));
         let file = OpenOptions::new().create(true).append(true).open(path)?;
+        if !existed {
+            owner.give(path);
+        }
         let size = file.metadata()?.len();
         let mut writer = Writer {
             path: path.to_owned(),
@@ -162,8 +167,10 @@ impl Writer {
         self.out.flush()?;
         let mut aside = self.path.clone().into_os_string();
         aside.push(".1");
+        let owner = Owner::of(&self.path);
         std::fs::rename(&self.path, aside)?;
         *self = Writer::open(&self.path, std::mem::take(&mut self.header), self.max)?;
+        owner.give(&self.path);
         Ok(())
     }
 }

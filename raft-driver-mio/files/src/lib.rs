@@ -39,6 +39,8 @@
 //! [`Inline::next`](raft_replica::member::Inline::next). The examples `tokio` and `one_thread` are complete programs. If you do not need
 //! your own loop or transport, use `raft-driver-mio` instead.
 
+mod owner;
+
 use std::fs::{self, DirBuilder, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
@@ -48,15 +50,18 @@ use std::sync::{Arc, PoisonError, RwLock};
 use raft_replica::files::{Dir, File, StoreError};
 use rustix::io::Errno;
 
+pub use owner::Owner;
+
 /// A locked data directory.
 ///
 /// The lock keeps other processes out until this value is dropped or [closed](StateDir::close), or the process exits. Files are created
-/// with mode 0600, and directories with mode 0700.
+/// with mode 0600, and directories with mode 0700. If root creates them, they go to the [`Owner`] of the state file.
 #[doc(alias = "DataDir")]
 #[derive(Debug)]
 pub struct StateDir {
     path: PathBuf,
     lock: RwLock<Option<fs::File>>,
+    owner: Owner,
 }
 
 impl StateDir {
@@ -86,20 +91,29 @@ impl StateDir {
 
     fn lock(directory: &Path) -> Result<Arc<StateDir>, StoreError> {
         let path = directory.join("lock");
-        is_file(&path)?;
+        let (existed, owner) = (is_file(&path)?, Owner::of(&directory.join("state")));
         let file = options()
             .create(true)
             .truncate(false)
             .open(&path)
             .map_err(failed("open", &path))?;
+        if !existed {
+            owner.give(&path);
+        }
         match file.try_lock() {
             Ok(()) => Ok(Arc::new(StateDir {
                 path: directory.to_owned(),
                 lock: RwLock::new(Some(file)),
+                owner,
             })),
             Err(TryLockError::WouldBlock) => Err(StoreError::Locked(path)),
             Err(TryLockError::Error(error)) => Err(failed("lock", &path)(error)),
         }
+    }
+
+    /// The user who gets the files that root creates in this directory.
+    pub fn owner(&self) -> Owner {
+        self.owner
     }
 
     /// Releases the lock. After this, a thread that is still writing a snapshot can neither open nor rename a file.
@@ -135,10 +149,7 @@ impl Drop for StateDir {
 
 impl Dir for StateDir {
     fn path(&self, name: &str) -> PathBuf {
-        match name {
-            "" => self.path.clone(),
-            name => self.path.join(name),
-        }
+        join(&self.path, name)
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn File>> {
@@ -154,6 +165,7 @@ impl Dir for StateDir {
         // If the old file cannot be removed, `create_new` reports the error.
         let _ = self.remove(name);
         let file = self.while_locked(name, |path| options().create_new(true).open(path))?;
+        self.owner.give(&self.path(name));
         Ok(Box::new(OpenFile(file)))
     }
 
@@ -175,7 +187,7 @@ impl Dir for StateDir {
     }
 
     fn create_folder(&self, folder: &str) -> io::Result<()> {
-        self.while_locked(folder, create_folder)
+        self.while_locked(folder, |path| create_folder(path, self.owner))
     }
 
     fn sync(&self, folder: &str) -> io::Result<()> {
@@ -258,10 +270,24 @@ fn sync_folder(path: &Path) -> io::Result<()> {
     fs::File::open(path)?.sync_all()
 }
 
-fn create_folder(path: &Path) -> io::Result<()> {
+fn create_folder(path: &Path, owner: Owner) -> io::Result<()> {
     match DirBuilder::new().mode(0o700).create(path) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
-        made => made,
+        made => made.map(|()| owner.give(path)),
+    }
+}
+
+fn join(directory: &Path, name: &str) -> PathBuf {
+    match name {
+        "" => directory.to_owned(),
+        name => directory.join(name),
+    }
+}
+
+fn parent(path: &Path) -> &Path {
+    match path.parent() {
+        Some(parent) if !parent.as_os_str().is_empty() => parent,
+        Some(_) | None => Path::new("."),
     }
 }
 
@@ -273,12 +299,9 @@ fn create_with_parents(
     if path.is_dir() {
         return Ok(());
     }
-    let parent = match path.parent() {
-        Some(parent) if !parent.as_os_str().is_empty() => parent,
-        Some(_) | None => Path::new("."),
-    };
+    let parent = parent(path);
     create_with_parents(parent, sync)?;
-    create_folder(path)?;
+    create_folder(path, Owner::of(path))?;
     sync(parent)
 }
 
