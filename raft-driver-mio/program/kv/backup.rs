@@ -1,7 +1,7 @@
 //! `raft backup` and `raft restore`.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, BufWriter, Seek};
+use std::io::{self, BufRead, BufReader, BufWriter, IsTerminal, Seek, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -18,10 +18,11 @@ use crate::input::path;
 /// How many bytes are pipelined before the responses are read. A member packs about this much into one log entry.
 const BATCH_BYTES: usize = 64 << 10;
 
-/// Back up the key/value store to a file
+/// Back up the key/value store
 ///
 /// The backup is a consistent point-in-time copy. Other clients can keep reading and writing while it is taken. An existing FILE is
-/// replaced only after the new one is complete and synced to disk.
+/// replaced only after the new one is complete and synced to disk. A backup on standard output may be cut off, which raft verify and
+/// raft restore detect.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Each line is a JSON object with a key and its value. If the key has an expiry,
@@ -31,16 +32,17 @@ of all preceding lines, and the cluster's term with its own CRC-32.
 
 Exit status:
   0   success
-  1   the file cannot be written
+  1   the file or standard output cannot be written
   3   the store did not respond, or returned an error
   78  --kv is missing, or the configuration file is invalid
 
-Example:
-  raft backup /var/backups/billing.jsonl --kv 127.0.0.1:6379")]
+Examples:
+  raft backup /var/backups/billing.jsonl --kv 127.0.0.1:6379
+  raft backup - --kv 127.0.0.1:6379 | gzip > billing.jsonl.gz")]
 pub(crate) struct BackupArgs {
     #[command(flatten)]
     target: Target,
-    /// File to write
+    /// File to write, or `-` for standard output
     #[arg(value_parser = path::parser())]
     file: PathBuf,
 }
@@ -78,9 +80,13 @@ pub(crate) struct RestoreArgs {
 }
 
 pub(crate) fn backup(args: BackupArgs) -> ExitCode {
-    let saved = args.target.connect();
-    let saved = saved.and_then(|mut client| save(&mut client, &args.file));
-    ask::exit("backup", saved.map(print_count))
+    let saved = match args.file == Path::new("-") {
+        true => stream(&args.target).map(|()| 0),
+        false => (args.target.connect())
+            .and_then(|mut client| save(&mut client, &args.file))
+            .map(print_count),
+    };
+    ask::exit("backup", saved)
 }
 
 pub(crate) fn restore(args: RestoreArgs) -> ExitCode {
@@ -92,33 +98,57 @@ fn print_count(keys: u64) -> u8 {
     0
 }
 
-fn save(client: &mut Client, path: &Path) -> Result<u64, Failure> {
-    let failed = |error: io::Error| {
-        let remedy = "specify a file in a writable directory";
-        Failure::new(format!("{}: {error}: {remedy}", path.display()), NO)
-    };
-    // Renaming a file onto a device would replace the device.
-    if path == Path::new("-") || path.metadata().is_ok_and(|found| !found.is_file()) {
-        return Err(failed(io::Error::other("not a regular file")));
+/// Writes a backup to standard output, and nothing else: `kubectl exec` and `2>&1` can merge the two output streams.
+fn stream(target: &Target) -> Result<(), Failure> {
+    let output = io::stdout().lock();
+    if output.is_terminal() {
+        let error = "standard output is a terminal: redirect it to a file or a pipe, and run docker exec or kubectl exec without -t";
+        return Err(Failure::new(error.to_owned(), NO));
     }
-    let directory = match path.parent() {
-        Some(parent) if parent != Path::new("") => parent,
-        _ => Path::new("."),
+    let failed = |error: io::Error| {
+        let remedy = "the backup is incomplete, so check what receives it";
+        Failure::new(format!("standard output: {error}: {remedy}"), NO)
     };
-    let file = partial(path).map_err(failed)?;
-    let (mut file, mut summary) = (BufWriter::new(file), Summary::default());
+    dump(&mut target.connect()?, output, failed).map(drop)
+}
+
+/// Writes all lines, and returns the number of keys. The checksum comes last, so an output that an error has cut off is no valid backup.
+fn dump(
+    client: &mut Client,
+    output: impl Write,
+    failed: impl Fn(io::Error) -> Failure,
+) -> Result<u64, Failure> {
+    let mut output = BufWriter::with_capacity(BATCH_BYTES, output);
+    let mut summary = Summary::default();
     client.scan("", |key, value, expires| {
         let entry = Entry {
             key: key.into(),
             value: value.into(),
             expires,
         };
-        summary.write(&entry, &mut file).map_err(failed)
+        summary.write(&entry, &mut output).map_err(&failed)
     })?;
-    let term = fencing::term(client)?;
+    let keys = summary.finish(fencing::term(client)?, &mut output);
+    keys.and_then(|keys| output.flush().map(|()| keys))
+        .map_err(failed)
+}
+
+fn save(client: &mut Client, path: &Path) -> Result<u64, Failure> {
+    let failed = |error: io::Error| {
+        let remedy = "specify a file in a writable directory";
+        Failure::new(format!("{}: {error}: {remedy}", path.display()), NO)
+    };
+    // Renaming a file onto a device would replace the device.
+    if path.metadata().is_ok_and(|found| !found.is_file()) {
+        return Err(failed(io::Error::other("not a regular file")));
+    }
+    let directory = match path.parent() {
+        Some(parent) if parent != Path::new("") => parent,
+        _ => Path::new("."),
+    };
+    let mut file = partial(path).map_err(failed)?;
+    let keys = dump(client, &mut file, failed)?;
     let finish = || {
-        let keys = summary.finish(term, &mut file)?;
-        let file = file.into_inner()?;
         file.as_file().sync_all()?;
         file.persist(path)?;
         File::open(directory)?.sync_all()?;

@@ -135,9 +135,6 @@ fn a_damaged_backup_changes_nothing() {
     for key in ["a", "b"] {
         assert_eq!(run(&["kv", "set", key, "old", &at]), done(""));
     }
-    let (status, error) = run(&["backup", "-", &at]);
-    assert_eq!(status, 1, "{error}");
-    assert!(error.contains("-: not a regular file"), "{error}");
     assert_eq!(run(&["backup", &file, &at]), done("2 keys\n"));
     assert_eq!(run(&["kv", "set", "a", "new", &at]), done(""));
     let good = fs::read_to_string(&file).expect("a file");
