@@ -21,7 +21,7 @@ use crate::executable::ExecError;
 /// Exit status: the term is lower than the highest in the file.
 const STALE: u8 = 76;
 /// Exit status: another command holds the lock (EX_TEMPFAIL of sysexits.h).
-const BUSY: u8 = 75;
+pub(crate) const BUSY: u8 = 75;
 /// Exit status: raft itself failed, as in env(1) and timeout(1).
 const FAILED: u8 = 125;
 

@@ -23,6 +23,7 @@ mod reaper;
 mod recover;
 mod reload;
 mod tls;
+mod verify;
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
@@ -73,6 +74,7 @@ enum Command {
     Kv(kv::Args),
     Backup(kv::backup::BackupArgs),
     Restore(kv::backup::RestoreArgs),
+    Verify(verify::Args),
     Demo(demo::Args),
     Man(man::ManArgs),
     Completions(man::CompletionsArgs),
@@ -139,6 +141,7 @@ fn run(subcommand: Command) -> ExitCode {
         Command::Kv(args) => kv::run(args),
         Command::Backup(args) => kv::backup::backup(args),
         Command::Restore(args) => kv::backup::restore(args),
+        Command::Verify(args) => verify::run(args),
         Command::Demo(args) => demo::run(args),
         Command::Man(args) => man::man(args, command()),
         Command::Completions(args) => man::completions(args, command()),

@@ -40,6 +40,7 @@
 //! your own loop or transport, use `raft-driver-mio` instead.
 
 mod owner;
+mod read_only;
 
 use std::fs::{self, DirBuilder, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind};
@@ -51,6 +52,7 @@ use raft_replica::files::{Dir, File, StoreError};
 use rustix::io::Errno;
 
 pub use owner::Owner;
+pub use read_only::ReadOnlyDir;
 
 /// A locked data directory.
 ///

@@ -203,17 +203,29 @@ fn load(args: &RestoreArgs) -> Result<u64, Failure> {
 
 /// Verifies the whole backup. Returns a file from which it can be read again, and the backup's term.
 fn checked(path: &Path) -> io::Result<(File, Option<u64>)> {
-    if path == Path::new("-") && !path.exists() {
+    if is_standard_input(path) {
         return checked_copy(&mut io::stdin().lock());
     }
     let file = File::open(path)?;
     if !file.metadata()?.is_file() {
         return checked_copy(&mut BufReader::new(file));
     }
-    let mut reader = Reader::new(BufReader::new(&file));
-    while reader.entry()?.is_some() {}
-    let term = reader.term;
+    let (_, term) = check(BufReader::new(&file))?;
     Ok((file, term))
+}
+
+/// A file that is named `-` has precedence.
+pub(crate) fn is_standard_input(path: &Path) -> bool {
+    path == Path::new("-") && !path.exists()
+}
+
+/// Verifies a backup, and returns its number of keys and its term.
+pub(crate) fn check(input: impl BufRead) -> io::Result<(u64, Option<u64>)> {
+    let (mut reader, mut keys) = (Reader::new(input), 0);
+    while reader.entry()?.is_some() {
+        keys += 1;
+    }
+    Ok((keys, reader.term))
 }
 
 /// Verifies a pipe while copying it to an unnamed file, which disappears when this process exits.

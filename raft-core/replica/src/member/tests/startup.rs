@@ -7,7 +7,7 @@ use crate::files::tests::at;
 use crate::files::{Identity, StateFile};
 
 /// Node 1 of the cluster `raft`, which has voted for node 2 in term 1, as the first release wrote it.
-const FIRST_RELEASE: &[u8] = b"raftstat\x01\0\0\0?\0\0\0\x04\0raft\x01\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0e\xcd\x1d\xd4\xa2\x10\x1c";
+pub(super) const FIRST_RELEASE: &[u8] = b"raftstat\x01\0\0\0?\0\0\0\x04\0raft\x01\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0e\xcd\x1d\xd4\xa2\x10\x1c";
 
 fn upgraded(voters: &[u64], start: Start) -> Settings {
     Settings {

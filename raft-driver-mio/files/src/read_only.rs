@@ -1,0 +1,143 @@
+//! A view of a stopped member's data directory that cannot change it.
+
+use std::fs::{self, TryLockError};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use raft_replica::files::{Dir, File, StoreError};
+use rustix::fs::{Mode, OFlags};
+use rustix::io::Errno;
+
+use super::{OpenFile, failed, is_file};
+
+/// The data directory of a stopped member, for [`verify`](raft_replica::member::verify). It needs no permission to write, and rejects
+/// every change. No member can start in the directory until this value is dropped.
+#[derive(Debug)]
+pub struct ReadOnlyDir {
+    path: PathBuf,
+    /// `None` in a copy without the lock file, in which no member can be running.
+    lock: Option<fs::File>,
+}
+
+impl ReadOnlyDir {
+    /// Opens a directory that contains a node's state.
+    ///
+    /// # Errors
+    ///
+    /// As for [`StateDir::open`](crate::StateDir::open).
+    pub fn open(directory: &Path) -> Result<Arc<ReadOnlyDir>, StoreError> {
+        let [state, path] = ["state", "lock"].map(|name| directory.join(name));
+        let lock = is_file(&path)?.then(|| open(&path)).transpose();
+        let lock = lock.map_err(failed("open", &path))?;
+        match lock.as_ref().map(fs::File::try_lock_shared) {
+            Some(Err(TryLockError::WouldBlock)) => return Err(StoreError::Locked(path)),
+            Some(Err(TryLockError::Error(error))) => return Err(failed("lock", &path)(error)),
+            Some(Ok(())) | None => {}
+        }
+        let path = directory.to_owned();
+        let dir = Arc::new(ReadOnlyDir { path, lock });
+        match is_file(&state)? {
+            true => Ok(dir),
+            false => Err(StoreError::Absent(state)),
+        }
+    }
+}
+
+impl Drop for ReadOnlyDir {
+    fn drop(&mut self) {
+        // A child process between fork and exec shares the open file, and would keep the lock held.
+        let _ = self.lock.as_ref().map(fs::File::unlock);
+    }
+}
+
+/// Opens a file or a folder. Reading it leaves its access time unchanged, if this process is its owner's or root's.
+fn open(path: &Path) -> io::Result<fs::File> {
+    // Opening a FIFO would block forever.
+    let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK;
+    #[cfg(target_os = "linux")]
+    match rustix::fs::open(path, flags | OFlags::NOATIME, Mode::empty()) {
+        Err(rustix::io::Errno::PERM) => {}
+        opened => return Ok(opened?.into()),
+    }
+    Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
+}
+
+fn refuse<T>() -> io::Result<T> {
+    Err(Errno::ROFS.into())
+}
+
+impl Dir for ReadOnlyDir {
+    fn path(&self, name: &str) -> PathBuf {
+        super::join(&self.path, name)
+    }
+
+    fn open(&self, name: &str) -> io::Result<Box<dyn File>> {
+        Ok(Box::new(ReadOnlyFile(OpenFile(open(&self.path(name))?))))
+    }
+
+    fn list(&self, folder: &str) -> io::Result<Vec<String>> {
+        let entries = match open(&self.path(folder)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+            opened => rustix::fs::Dir::new(opened?)?,
+        };
+        let names = entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+        let mut names = names.collect::<io::Result<Vec<String>>>()?;
+        names.retain(|name| name != "." && name != "..");
+        Ok(names)
+    }
+
+    fn create(&self, _: &str) -> io::Result<Box<dyn File>> {
+        refuse()
+    }
+
+    fn rename(&self, _: &str, _: &str) -> io::Result<()> {
+        refuse()
+    }
+
+    fn remove(&self, _: &str) -> io::Result<()> {
+        refuse()
+    }
+
+    fn create_folder(&self, _: &str) -> io::Result<()> {
+        refuse()
+    }
+
+    fn sync(&self, _: &str) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn free(&self) -> io::Result<u64> {
+        Ok(u64::MAX)
+    }
+}
+
+#[derive(Debug)]
+struct ReadOnlyFile(OpenFile);
+
+impl File for ReadOnlyFile {
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read_at(offset, buffer)
+    }
+
+    fn length(&self) -> io::Result<u64> {
+        self.0.length()
+    }
+
+    fn drop_cache(&self) -> io::Result<()> {
+        self.0.drop_cache()
+    }
+
+    fn write_at(&self, _: u64, _: &[u8]) -> io::Result<()> {
+        refuse()
+    }
+
+    fn truncate(&self, _: u64) -> io::Result<()> {
+        refuse()
+    }
+
+    /// A start syncs what it reads, which some read-only file systems reject.
+    fn sync(&self) -> io::Result<()> {
+        Ok(())
+    }
+}
