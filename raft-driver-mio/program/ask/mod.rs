@@ -1,5 +1,6 @@
 //! Subcommands that talk to a running node over its control socket.
 
+mod changes;
 pub(crate) mod leader;
 pub(crate) mod members;
 pub(crate) mod status;

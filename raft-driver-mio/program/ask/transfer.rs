@@ -10,6 +10,7 @@ use raft_driver_mio::control::client::{self, AskError};
 use raft_driver_mio::duration;
 use serde_json::Value;
 
+use super::changes::Changes;
 use super::{Failure, NO, TIMED_OUT, Target};
 use crate::member::options::parse_id;
 
@@ -136,7 +137,7 @@ fn request_transfer(
 ) -> Result<Option<(NodeId, Term)>, Failure> {
     let deadline = Instant::now().checked_add(timeout);
     // Subscribe before sending the request, so that no change is missed.
-    let mut states = client::watch(state_dir)?;
+    let mut states = Changes::of(state_dir, client::TIMEOUT)?;
     states.next(deadline)?;
     let response = client::ask(state_dir, &Request::Transfer { to })?;
     let term = response.get("term").and_then(Value::as_u64);

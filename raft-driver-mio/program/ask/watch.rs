@@ -7,6 +7,7 @@ use raft_driver_mio::Status;
 use raft_driver_mio::control::client::{self, AskError};
 use raft_driver_mio::duration;
 
+use super::changes::Changes;
 use super::{Failure, TIMED_OUT, Target, UNREACHABLE, describe};
 
 /// The interval between attempts to reach a node that does not respond.
@@ -107,7 +108,7 @@ fn wait_for(args: &WaitArgs) -> Result<u8, Failure> {
     };
     let mut latest = None;
     loop {
-        let mut states = client::watch_within(&state_dir, left().min(client::TIMEOUT));
+        let mut states = Changes::of(&state_dir, left().min(client::TIMEOUT));
         // Follow the node until it stops or the timeout expires.
         loop {
             match states.as_mut().map(|states| states.next(deadline)) {
