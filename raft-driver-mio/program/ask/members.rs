@@ -9,10 +9,10 @@ use raft_core::NodeId;
 use raft_driver_mio::control::Request;
 use raft_driver_mio::control::client::{self, AskError};
 use raft_driver_mio::duration;
-use raft_driver_mio::{Member, MemberChange, PeerStatus, Step};
+use raft_driver_mio::{MemberChange, Step};
 
-use super::status::status_of_all;
-use super::{Failure, NO, TIMED_OUT, Target};
+use super::survey::Survey;
+use super::{Failure, NO, TIMED_OUT, Target, overview, verdict};
 use crate::member::options::parse_id;
 use crate::member::peers::{Peer, parse_peer};
 
@@ -21,10 +21,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a step must be stuck before its reason is printed. Most steps are faster.
 const REPORT_DELAY: Duration = Duration::from_secs(1);
 
-/// Show the members of the cluster
+/// Show the members, and how many failures the cluster tolerates
 ///
-/// ROLE is voter, joining, or learner for a read replica. LACKS is the number of log entries by which a member lags, or `-` if it does not
-/// respond.
+/// ROLE is leader, voter, joining, or learner for a read replica. LAG is a number of log entries, which is rarely 0 under load. LAST CONTACT
+/// is when this node last heard from the member. The last line begins with healthy, degraded, unavailable, or unknown if this node cannot
+/// tell. It does not affect the exit status.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
@@ -38,7 +39,7 @@ Example:
 pub(crate) struct MembersArgs {
     #[command(flatten)]
     target: Target,
-    /// Print one JSON array: id, votes, learner, address, lacks
+    /// Print one JSON array: id, votes, learner, extra, address, lacks
     #[arg(long)]
     json: bool,
 }
@@ -55,8 +56,8 @@ struct Change {
 
 /// Add a node to the cluster
 ///
-/// The new node catches up as a learner, and then becomes a voter, unless you pass --learner. Start it with --join, before or after this
-/// command, and list the current members in its --peer option. You can run this command on any member.
+/// The new node catches up as a learner, and then becomes a voter, unless you pass --learner. Start it with --auto or --join, before or
+/// after this command, and list the current members in its --peer option. You can run this command on any member.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
@@ -68,7 +69,7 @@ Exit status:
 
 Example (run the first command on any member, and the second on the new host):
   raft add 4=10.0.0.4:7400 --state-dir /var/lib/raft
-  raft node --config /etc/raft/cluster.toml --id 4 --join")]
+  raft node --config /etc/raft/cluster.toml --id 4 --auto")]
 pub(crate) struct AddArgs {
     /// An unused node id, and the address at which the other nodes reach the new one
     #[arg(value_name = "ID=HOST:PORT", value_parser = parse_peer)]
@@ -82,7 +83,7 @@ pub(crate) struct AddArgs {
 
 /// Make a read replica a voter
 ///
-/// The promotion waits until the node has caught up. You can run this command on any member.
+/// The promotion waits until the node responds to this member and has caught up. You can run this command on any member.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
@@ -105,7 +106,7 @@ pub(crate) struct PromoteArgs {
 /// Remove a node from the cluster
 ///
 /// The removal waits until enough of the remaining members respond to elect a leader without the node. Stop the node afterwards. Its id can
-/// be added again with an empty data directory. You can run this command on any member.
+/// be added again with an empty data directory, or with its old one if it uses --auto. You can run this command on any member.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
@@ -128,15 +129,15 @@ pub(crate) struct RemoveArgs {
 /// Replace a node with a new one
 ///
 /// Adds the new node and then removes the old one, like raft add followed by raft remove. A read replica is replaced by a read replica. You
-/// can run this command on any member.
+/// can run this command on any member. A node with --auto that has only lost its disk needs no replacement: it rejoins by itself.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status: as for raft add and raft remove
 
-Example: host 3 has lost its disk, and returns as node 4. Run the first command
-on any other member, and the second on host 3:
-  raft replace 3 4=10.0.0.3:7400 --state-dir /var/lib/raft
-  raft node --config /etc/raft/cluster.toml --id 4 --join")]
+Example: node 4 on a new host replaces node 3. Run the first command on any
+member, and the second on the new host:
+  raft replace 3 4=10.0.0.4:7400 --state-dir /var/lib/raft
+  raft node --config /etc/raft/cluster.toml --id 4 --auto")]
 pub(crate) struct ReplaceArgs {
     /// Id of the node to remove
     #[arg(value_parser = parse_id)]
@@ -153,25 +154,11 @@ pub(crate) fn members(args: MembersArgs) -> ExitCode {
 }
 
 fn show(args: &MembersArgs) -> Result<u8, Failure> {
-    let status = status_of_all(&args.target.state_dir()?, None)?;
-    let log = status.log.unwrap_or_default();
-    let report = |peer: &PeerStatus| {
-        let log = peer.reported.as_ref()?.log.as_ref()?;
-        Some((peer.id, log.commit))
-    };
-    let mut commits: Vec<_> = status.peers.iter().filter_map(report).collect();
-    commits.push((status.node_id, log.commit));
-    let newest = commits.iter().map(|(_, commit)| *commit).max();
-    let lag = |id| {
-        let (_, commit) = commits.iter().find(|(member, _)| *member == id)?;
-        Some(newest?.0 - commit.0)
-    };
-    let mut members = log.members;
-    members.sort_unstable_by_key(|member| member.id);
+    let survey = Survey::take(&args.target.state_dir()?, None)?;
+    let members = survey.ids().filter_map(|id| survey.member(id).cloned());
+    let mut members: Vec<_> = members.collect();
     for member in &mut members {
-        // The peers' reports do not show a state machine that lags.
-        let unapplied = member.lacks.filter(|_| member.caught_up == Some(false));
-        member.lacks = lag(member.id).max(unapplied);
+        member.lacks = survey.lag(member.id);
     }
     if members.is_empty() {
         let error = "this node has not joined its cluster yet: run raft add on a member";
@@ -179,35 +166,9 @@ fn show(args: &MembersArgs) -> Result<u8, Failure> {
     }
     crate::output::print(&match args.json {
         true => serde_json::to_string(&members).map_err(|_| AskError::Incomprehensible)? + "\n",
-        false => table(&members),
+        false => overview::of(&survey),
     });
     Ok(0)
-}
-
-fn table(members: &[Member]) -> String {
-    let unknown = || "-".to_owned();
-    let row = |member: &Member| {
-        [
-            member.id.to_string(),
-            member.address.clone().unwrap_or_else(unknown),
-            match (member.votes, member.learner) {
-                (true, _) => "voter",
-                (false, true) => "learner",
-                (false, false) => "joining",
-            }
-            .to_owned(),
-            member.lacks.map_or_else(unknown, |lag| lag.to_string()),
-        ]
-    };
-    let mut rows = vec![["ID", "ADDRESS", "ROLE", "LACKS"].map(str::to_owned)];
-    rows.extend(members.iter().map(row));
-    let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
-    let widths = [width(0), width(1), width(2)];
-    let line = |[id, address, role, lag]: &[String; 4]| {
-        let [first, second, third] = widths;
-        format!("{id:first$}  {address:second$}  {role:third$}  {lag}\n")
-    };
-    rows.iter().map(line).collect()
 }
 
 pub(crate) fn add(args: AddArgs) -> ExitCode {
@@ -311,16 +272,7 @@ fn repeat(
     let (mut latest, mut since) = (String::new(), Instant::now());
     let mut reported = BTreeSet::new();
     loop {
-        let response = match client::ask(state_dir, request) {
-            Err(AskError::Refused(error)) if error.contains("unknown variant") => {
-                let error = "this node runs a release before 0.1.2, and read replicas need 0.1.2 or later on all members: upgrade and \
-                    restart it first";
-                return Err(Failure::new(error.to_owned(), NO));
-            }
-            response => response?,
-        };
-        let step = response.get("step").cloned().unwrap_or_default();
-        match serde_json::from_value(step).map_err(|_| AskError::Incomprehensible)? {
+        match advance(state_dir, request)? {
             Step::Done => return Ok(()),
             Step::Refused(reason) => return Err(Failure::new(reason, NO)),
             Step::Waiting(reason) if reason != latest => {
@@ -334,8 +286,34 @@ fn repeat(
             }
         }
         if deadline.is_some_and(|at| at <= Instant::now()) {
-            return Err(Failure::new(format!("timeout: {latest}"), TIMED_OUT));
+            // The member knows what it waits for, but often not why.
+            let survey = Survey::take(state_dir, None).ok();
+            let state = survey.map(|it| format!(" (cluster: {})", verdict::of(&it)));
+            let error = format!("timeout: {latest}{}", state.unwrap_or_default());
+            return Err(Failure::new(error, TIMED_OUT));
         }
         std::thread::sleep(POLL_INTERVAL);
     }
+}
+
+/// Sends a change request once.
+fn advance(state_dir: &Path, request: &Request) -> Result<Step, Failure> {
+    // For a while after a replica has stopped, the leader still takes it for caught up. As a voter, it would use up a tolerated failure.
+    if let Request::Promote { id } = *request {
+        let survey = Survey::take(state_dir, None)?;
+        if survey.member(id).is_some_and(|it| !it.votes) && survey.report(id).is_none() {
+            let reason = format!("node {id} does not respond to this member: start it");
+            return Ok(Step::Waiting(reason));
+        }
+    }
+    let response = match client::ask(state_dir, request) {
+        Err(AskError::Refused(error)) if error.contains("unknown variant") => {
+            let error = "this node runs a release before 0.1.2, and read replicas need 0.1.2 or later on all members: upgrade and \
+                restart it first";
+            return Err(Failure::new(error.to_owned(), NO));
+        }
+        response => response?,
+    };
+    let step = response.get("step").cloned().unwrap_or_default();
+    Ok(serde_json::from_value(step).map_err(|_| AskError::Incomprehensible)?)
 }

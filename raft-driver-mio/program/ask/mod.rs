@@ -3,8 +3,11 @@
 mod changes;
 pub(crate) mod leader;
 pub(crate) mod members;
+mod overview;
 pub(crate) mod status;
+mod survey;
 pub(crate) mod transfer;
+mod verdict;
 pub(crate) mod watch;
 
 use std::net::SocketAddr;

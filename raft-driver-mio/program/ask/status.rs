@@ -1,23 +1,36 @@
 //! `raft status`: the state of a running node and of its peers.
 
-use std::path::Path;
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use raft_core::NodeId;
-use raft_driver_mio::control::Request;
 use raft_driver_mio::control::client::{self, AskError};
 use raft_driver_mio::duration;
-use raft_driver_mio::{Cause, LogStatus, ProgramEnd, ProgramStatus, Status};
+use raft_driver_mio::{Cause, LogStatus, PeerStatus, ProgramEnd, ProgramStatus, Status};
 
-use super::{Failure, NO, NO_LEADER, Target, describe_flags, describe_leader};
+use super::survey::Survey;
+use super::{Failure, NO, NO_LEADER, Target, overview};
 
-/// How often the request to the peers is repeated, because datagrams can be lost.
-const RESEND_INTERVAL: Duration = Duration::from_millis(100);
-const PEERS_TIMEOUT: Duration = Duration::from_secs(1);
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The reasons for which healthy clusters drop datagrams too, for example during a restart or a membership change. Only JSON shows them.
+const NORMAL_DROPS: [&str; 15] = [
+    "busy",
+    "isolated",
+    "message_stale",
+    "message_unknown_sender",
+    "other_disk",
+    "other_identity",
+    "send_too_long",
+    "send_unreachable",
+    "send_would_block",
+    "stale",
+    "stale_elsewhere",
+    "stream_refused",
+    "stream_unknown",
+    "unknown_peer",
+    "unresolved",
+];
 
-/// Show the status of a running node
+/// Show the status of a running node, or of the whole cluster
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
@@ -29,12 +42,12 @@ Exit status:
   78  --state-dir is missing, or the configuration file is invalid
 
 Examples:
-  raft status --state-dir /var/lib/raft
+  raft status --state-dir /var/lib/raft --all
   raft status --state-dir /var/lib/raft --json | jq .leader")]
 pub(crate) struct Args {
     #[command(flatten)]
     target: Target,
-    /// Also request the status of the other nodes
+    /// Also request the status of the other nodes, and print the table and the verdict of raft members
     #[arg(long)]
     all: bool,
     /// How long to wait for responses [default: 5s for this node, 1s for the others]
@@ -59,10 +72,14 @@ pub(crate) fn run(args: Args) -> ExitCode {
 
 fn show(args: &Args) -> Result<u8, Failure> {
     let state_dir = args.target.state_dir()?;
-    let status = if args.all {
-        status_of_all(&state_dir, args.timeout)?
+    let (status, others) = if args.all {
+        let survey = Survey::take(&state_dir, args.timeout)?;
+        let others = describe_strangers(&survey) + "\n" + &overview::of(&survey);
+        (survey.status, others)
     } else {
-        client::status_within(&state_dir, args.timeout.unwrap_or(client::TIMEOUT))?
+        let status = client::status_within(&state_dir, args.timeout.unwrap_or(client::TIMEOUT))?;
+        let others = describe_peers(&status);
+        (status, others)
     };
     let text = if args.json {
         let json = serde_json::to_string(&JsonOutput {
@@ -71,7 +88,7 @@ fn show(args: &Args) -> Result<u8, Failure> {
         });
         json.map_err(|_| AskError::Incomprehensible)? + "\n"
     } else {
-        describe(&status, args.all)
+        describe(&status) + &others
     };
     crate::output::print(&text);
     Ok(exit_status(&status, args.all))
@@ -97,36 +114,8 @@ fn exit_status(status: &Status, all: bool) -> u8 {
     }
 }
 
-/// Returns the node's status once all its peers have reported, or after the timeout.
-pub(super) fn status_of_all(
-    state_dir: &Path,
-    timeout: Option<Duration>,
-) -> Result<Status, Failure> {
-    let own_timeout = timeout.unwrap_or(client::TIMEOUT);
-    let began = Instant::now();
-    let mut requested: Option<Instant> = None;
-    loop {
-        if requested.is_none_or(|at| at.elapsed() >= RESEND_INTERVAL) {
-            client::ask_within(state_dir, &Request::AskPeers, own_timeout)?;
-            requested = Some(Instant::now());
-        }
-        // Measure before fetching the status, so that any report at most this old arrived after the command started.
-        let waited = began.elapsed();
-        let mut status = client::status_within(state_dir, own_timeout)?;
-        for peer in &mut status.peers {
-            let reported = peer.reported.take();
-            peer.reported = reported.filter(|it| it.age_seconds <= waited.as_secs_f64());
-        }
-        let all = status.peers.iter().all(|peer| peer.reported.is_some());
-        if all || waited >= timeout.unwrap_or(PEERS_TIMEOUT) {
-            return Ok(status);
-        }
-        std::thread::sleep(POLL_INTERVAL);
-    }
-}
-
-/// Formats one line for the node, and one each for its child process, its peers and its reasons for dropping datagrams.
-fn describe(status: &Status, all: bool) -> String {
+/// Formats one line for the node, and one each for its child process, its log and its problems.
+fn describe(status: &Status) -> String {
     let mut text = super::describe(status);
     if status.lease_remaining_seconds > 0.0 {
         text += &format!(", lease {:.3} s", status.lease_remaining_seconds);
@@ -152,27 +141,34 @@ fn describe(status: &Status, all: bool) -> String {
             text += &format!("  cannot commit: {cause}: {}\n", cause.remedy());
         }
     }
-    for peer in &status.peers {
-        let report = match &peer.reported {
-            _ if !all => String::new(),
-            Some(reported) => describe_report(reported) + ", ",
-            None => "no response, ".to_owned(),
-        };
+    let dropped = status.dropped.iter();
+    for (reason, count) in dropped.filter(|(it, _)| !NORMAL_DROPS.contains(&it.as_str())) {
+        text += &format!("  dropped {reason}: {count} since the start (see the log)\n");
+    }
+    text
+}
+
+fn describe_peers(status: &Status) -> String {
+    let describe = |peer: &PeerStatus| {
         let heard = match peer.last_received_seconds {
             Some(seconds) => format!("last seen {seconds:.3} s ago"),
             None => "not seen yet".to_owned(),
         };
         let member = status.log.as_ref().map(|log| describe_member(log, peer.id));
         let member = member.unwrap_or_default();
-        text += &format!(
-            "  node {} at {}: {report}{heard}{member}\n",
-            peer.id, peer.name
-        );
-    }
-    for (reason, count) in &status.dropped {
-        text += &format!("  dropped {reason}: {count}\n");
-    }
-    text
+        format!("  node {} at {}: {heard}{member}\n", peer.id, peer.name)
+    };
+    let refusals = status.log.iter().flat_map(|log| &log.refused_joins);
+    let refusals = refusals.map(|sentence| format!("  {sentence}\n"));
+    status.peers.iter().map(describe).chain(refusals).collect()
+}
+
+/// The peers that the table leaves out. --peer may still name a node that was replaced.
+fn describe_strangers(survey: &Survey) -> String {
+    let peers = survey.status.peers.iter();
+    let strangers = peers.filter(|peer| survey.ids().all(|id| id != peer.id));
+    let describe = |it: &PeerStatus| format!("  node {} at {}: not a member\n", it.id, it.name);
+    strangers.map(describe).collect()
 }
 
 fn describe_log(log: &LogStatus) -> String {
@@ -194,7 +190,7 @@ fn describe_log(log: &LogStatus) -> String {
         text += ", the disk is full: free some space";
     }
     if log.refused > 0 {
-        text += &format!(", {} requests refused", log.refused);
+        text += &format!(", {} requests refused since the start", log.refused);
     }
     text
 }
@@ -210,7 +206,9 @@ fn describe_member(log: &LogStatus, id: NodeId) -> String {
                 (false, true) => ", read replica",
                 (false, false) => ", joining",
             };
-            let lag = member.lacks.filter(|lag| *lag > 0);
+            // Some entries are always in flight.
+            let is_notable = |lag: &u64| *lag > 0 && member.caught_up != Some(true);
+            let lag = member.lacks.filter(is_notable);
             let lag = lag.map(|lag| format!(", lags by {lag} entries"));
             let behind = if member.caught_up == Some(false) {
                 ", not caught up"
@@ -241,23 +239,6 @@ fn describe_program(program: &ProgramStatus) -> String {
     format!("{state}; last run: {last}; restarts: {}", program.restarts)
 }
 
-fn describe_report(reported: &Status) -> String {
-    let leader = if reported.active {
-        format!("lease {:.3} s", reported.lease_remaining_seconds)
-    } else {
-        describe_leader(reported.leader, None)
-    };
-    let flags = describe_flags(&[
-        (reported.paused, "paused"),
-        (!reported.fit, "unfit"),
-        (reported.witness, "witness"),
-    ]);
-    format!(
-        "{}, term {}, {leader}{flags}, up {:.0} s, version {}",
-        reported.role, reported.term, reported.uptime_seconds, reported.version
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::{from_value, json};
@@ -279,6 +260,11 @@ mod tests {
                 json!({ "cannot_commit": "of_a_later_release" }),
                 [NO, NO],
                 "cannot commit",
+            ),
+            (
+                json!({ "refused_joins": ["node 6 cannot join"] }),
+                [0, 0],
+                "node 6 cannot join",
             ),
             (
                 json!({ "waits_for": "node 2" }),
@@ -312,7 +298,20 @@ mod tests {
             status.peers = from_value(json!([{ "id": 2, "name": "b:1" }])).unwrap();
             status.peers[0].reported = Some(Status::default());
             assert_eq!([false, true].map(|all| exit_status(&status, all)), codes);
-            assert!(describe(&status, false).contains(words), "{words}");
+            let text = describe(&status) + &describe_peers(&status);
+            assert!(text.contains(words), "{words}");
         }
+    }
+
+    #[test]
+    fn normal_counters_are_not_shown() {
+        let mut status = Status::default();
+        let member = json!({ "id": 2, "votes": true, "lacks": 900, "caught_up": true });
+        status.log = from_value(json!({ "members": [member], "has_room": true })).unwrap();
+        status.peers = from_value(json!([{ "id": 2, "name": "b:1" }])).unwrap();
+        status.dropped = from_value(json!({ "stale": 900, "unknown_key": 3 })).unwrap();
+        let text = describe(&status) + &describe_peers(&status);
+        assert!(!text.contains("900"), "{text}");
+        assert!(text.contains("dropped unknown_key: 3"), "{text}");
     }
 }

@@ -76,7 +76,7 @@ fn a_host_that_lost_its_disk_comes_back_with_the_command_that_its_error_names() 
         .find(|line| line.starts_with('4'))
         .expect("a row");
     assert!(
-        row.contains(&hosts.address(3)) && row.contains("voter"),
+        row.contains(&hosts.address(3)) && (row.contains("voter") || row.contains("leader")),
         "{table}"
     );
     // --peer still names node 3.
@@ -99,7 +99,7 @@ fn a_change_continues_when_it_is_repeated_on_another_member() {
         let (code, _, words) = hosts.ask(1, &["add", &fourth, "--timeout=50ms"]);
         assert_eq!(code, Some(124), "{words}");
         assert!(words.contains("timeout: "), "{words}");
-        words.contains("has not responded: start it with --join")
+        words.contains("has not responded: start it with --auto or --join")
     });
     let _fourth = join(&hosts, 4, &hosts.address(4));
     let (code, text, words) = hosts.ask(2, &["add", &fourth]);
@@ -257,7 +257,7 @@ fn a_read_replica_serves_the_store_heals_as_one_and_is_promoted() {
 
     replica.kill();
     fs::remove_dir_all(hosts.state_dir(4)).expect("a directory");
-    let replica = start(4);
+    let mut replica = start(4);
     wait_until("it has healed", || {
         replica.status().is_some_and(|it| it.is_ready())
     });
@@ -267,6 +267,13 @@ fn a_read_replica_serves_the_store_heals_as_one_and_is_promoted() {
     assert!(succeeds(4, &["members", "--json"]).contains(r#""votes":false,"learner":true"#));
     assert!(succeeds(4, &["status"]).contains("read replica"));
 
+    replica.kill();
+    let (code, _, words) = hosts.ask(3, &["promote", "4", "--timeout=1s"]);
+    assert_eq!(code, Some(124), "{words}");
+    assert!(words.contains("node 4 does not respond"), "{words}");
+    assert!(words.contains("(cluster: "), "{words}");
+    assert_eq!(voters(&hosts, 3), [1, 2, 3]);
+    let _replica = start(4);
     assert_eq!(succeeds(3, &["promote", "4"]), "node 4 is a voter\n");
     wait_for_voters(&hosts, 4, &[1, 2, 3, 4]);
 }

@@ -196,19 +196,18 @@ fn status_all_shows_the_reports_of_the_peers_and_marks_silent_ones() {
         });
         response
     };
-    let (code, text, _) = without_one(&[], ": no response");
+    let (code, text, _) = without_one(&[], "  does not respond");
     assert_eq!(code, Some(1), "{text}");
-    let line = |id: u64| {
-        let start = format!("  node {id} at ");
-        text.lines()
-            .find(|line| line.starts_with(&start))
-            .expect("a line")
+    let row = |id: u64| {
+        let row = text
+            .lines()
+            .find(|line| line.starts_with(&format!("{id} ")));
+        row.expect("a row").split_whitespace().collect::<Vec<_>>()
     };
-    assert!(line(silent).contains(": no response, last seen "), "{text}");
-    assert!(
-        line(first).contains(": leader, term ") && line(first).contains(", lease "),
-        "{text}"
-    );
+    let version = env!("CARGO_PKG_VERSION");
+    assert_eq!(row(first)[1..4], [&hosts.address(first), "leader", version]);
+    assert_eq!(row(silent)[2..5], ["voter", "-", "-"]);
+    assert_eq!(row(silent)[6..8], ["s", "ago"]);
     // Its earlier report must not be shown.
     let (code, all, _) = without_one(&["--json"], "\"reported\":null");
     let all = serde_json::from_str(&all).expect("JSON");
@@ -221,6 +220,50 @@ fn status_all_shows_the_reports_of_the_peers_and_marks_silent_ones() {
     wait_until("no leader is known", || {
         hosts.ask(asked, &["status", "--all", "--timeout=100ms"]).0 == Some(2)
     });
+}
+
+#[test]
+fn each_member_gives_the_same_verdict_as_the_cluster_shrinks() {
+    let hosts = Hosts::steady(3);
+    let mut nodes = three(&hosts);
+    let first = leader(&nodes);
+    let (second, third) = (first % 3 + 1, (first + 1) % 3 + 1);
+    nodes.push(hosts.start(4, &["--join"]));
+    let fourth = format!("4={}", hosts.address(4));
+    assert_eq!(hosts.ask(first, &["add", "--learner", &fourth]).0, Some(0));
+    let expect = |ids: &[u64], verdict: &str, status: i32| {
+        for id in ids {
+            for (command, status) in [(&["status", "--all"][..], status), (&["members"], 0)] {
+                wait_until(&format!("node {id} says {verdict}"), || {
+                    let (code, text, _) = hosts.ask(*id, command);
+                    code == Some(status) && text.lines().last() == Some(verdict)
+                });
+            }
+        }
+    };
+    expect(&[1, 2, 3, 4], "healthy, tolerates 1 failure", 0);
+    nodes[third as usize - 1].kill();
+    let degraded = format!("degraded, tolerates no failure: node {third} does not respond");
+    expect(&[first, second, 4], &degraded, 1);
+    nodes[second as usize - 1].kill();
+    let lost = "unavailable, no majority: this node reaches 1 of 3 voters, and needs 2";
+    expect(&[first, 4], lost, 2);
+}
+
+#[test]
+fn waiting_and_transfers_work_while_the_node_accepts_no_further_watcher() {
+    let hosts = Hosts::steady(3);
+    let nodes = three(&hosts);
+    let first = leader(&nodes);
+    let watch = || {
+        let mut watch = client::watch(&hosts.state_dir(first)).ok()?;
+        watch.next(None).is_ok().then_some(watch)
+    };
+    let _watchers: Vec<_> = std::iter::from_fn(watch).collect();
+    for command in [&["wait", "--ready", "--timeout=1m"][..], &["transfer"]] {
+        let (code, _, error) = hosts.ask(first, command);
+        assert_eq!(code, Some(0), "{error}");
+    }
 }
 
 #[test]

@@ -1,0 +1,102 @@
+//! The table of members and the verdict, as `raft status --all` and `raft members` print them.
+
+#[cfg(test)]
+mod tests;
+
+use raft_core::NodeId;
+
+use super::survey::Survey;
+use super::verdict;
+
+const HEADINGS: [&str; 7] = [
+    "ID",
+    "ADDRESS",
+    "ROLE",
+    "VERSION",
+    "LAG",
+    "LAST CONTACT",
+    "NOTES",
+];
+const UNKNOWN: &str = "-";
+
+type Row = [String; HEADINGS.len()];
+
+pub(super) fn of(survey: &Survey) -> String {
+    let mut rows: Vec<Row> = survey.ids().map(|id| row(survey, id)).collect();
+    let mut headings = HEADINGS.map(str::to_owned);
+    if rows.iter().all(|[.., notes]| notes.is_empty()) {
+        headings[HEADINGS.len() - 1].clear();
+    }
+    rows.insert(0, headings);
+    let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
+    let line = |row: &Row| {
+        let cells = row.iter().enumerate();
+        let cells = cells.map(|(column, cell)| format!("{cell:0$}  ", width(column)));
+        cells.collect::<String>().trim_end().to_owned() + "\n"
+    };
+    let table: String = rows.iter().map(line).collect();
+    let refusals = survey.status.log.iter().flat_map(|log| &log.refused_joins);
+    let refusals: String = refusals.map(|sentence| format!("{sentence}\n")).collect();
+    format!("{table}\n{refusals}{}\n", verdict::of(survey))
+}
+
+fn row(survey: &Survey, id: NodeId) -> Row {
+    let (status, report) = (&survey.status, survey.report(id));
+    let peer = status.peers.iter().find(|peer| peer.id == id);
+    let is_local = id == status.node_id;
+    let address = (survey.member(id).and_then(|member| member.address.clone()))
+        .or(peer.map(|peer| peer.name.clone()))
+        .or(is_local.then(|| status.listen.to_string()));
+    let contact = match (report, peer.and_then(|peer| peer.last_received_seconds)) {
+        _ if is_local => "this node".to_owned(),
+        (Some(_), _) => "now".to_owned(),
+        (None, Some(seconds)) => age(seconds),
+        (None, None) => "never".to_owned(),
+    };
+    let known = |cell: Option<String>| cell.unwrap_or_else(|| UNKNOWN.to_owned());
+    [
+        id.to_string(),
+        known(address),
+        role(survey, id).to_owned(),
+        known(report.map(|report| report.version.escape_debug().to_string())),
+        known(survey.lag(id).map(|lag| lag.to_string())),
+        contact,
+        notes(survey, id),
+    ]
+}
+
+fn role(survey: &Survey, id: NodeId) -> &'static str {
+    match survey.member(id) {
+        _ if survey.leader().is_some_and(|(leader, _)| leader == id) => "leader",
+        Some(member) if member.votes => "voter",
+        Some(member) if member.learner => "learner",
+        Some(_) => "joining",
+        None if survey.status.log.is_none() => "voter",
+        None => UNKNOWN,
+    }
+}
+
+fn age(seconds: f64) -> String {
+    match seconds as u64 {
+        seconds @ ..120 => format!("{seconds} s ago"),
+        seconds @ ..7200 => format!("{} min ago", seconds / 60),
+        seconds => format!("{} h ago", seconds / 3600),
+    }
+}
+
+fn notes(survey: &Survey, id: NodeId) -> String {
+    let problem = verdict::problem(survey, id).map(|problem| problem.to_string());
+    let flags = survey.report(id).into_iter().flat_map(|report| {
+        [
+            (report.paused, "paused"),
+            (!report.fit, "unfit to lead"),
+            (report.witness, "witness"),
+        ]
+    });
+    let is_extra = survey.member(id).is_some_and(|member| member.extra);
+    let flags = flags
+        .chain([(is_extra, "extra")])
+        .filter_map(|(is_set, name)| is_set.then_some(name));
+    let notes: Vec<&str> = problem.as_deref().into_iter().chain(flags).collect();
+    notes.join(", ")
+}

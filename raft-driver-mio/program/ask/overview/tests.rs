@@ -1,0 +1,230 @@
+use raft_core::{LogIndex, RoleKind, Term};
+use raft_driver_mio::{Cause, LogStatus, Status};
+use serde_json::{from_value, json};
+
+use super::*;
+
+/// A healthy cluster that node 1 leads, as node `local` sees it. The ids after the voters are read replicas.
+fn cluster(local: u64, voters: u64, learners: u64) -> Survey {
+    let report = |id: u64| {
+        let mut status = Status::default();
+        if id == 1 {
+            status.role = RoleKind::Leader;
+        }
+        (status.node_id, status.leader, status.term) = (NodeId(id), Some(NodeId(1)), Term(2));
+        (status.version, status.voters_reachable) = ("0.1.2".to_owned(), voters as usize);
+        status.log = from_value(json!({ "commit": 9 })).unwrap();
+        status
+    };
+    let mut survey = Survey {
+        status: report(local),
+        goal: Some(LogIndex(9)),
+    };
+    for id in 1..=voters + learners {
+        let address = format!("host{id}:7400");
+        let member =
+            json!({ "id": id, "votes": id <= voters, "learner": id > voters, "address": address });
+        log(&mut survey).members.push(from_value(member).unwrap());
+        if id != local {
+            let peer = json!({ "id": id, "name": address, "last_received_seconds": 200.5 });
+            survey.status.peers.push(from_value(peer).unwrap());
+            *slot(&mut survey, id) = Some(report(id));
+        }
+    }
+    survey
+}
+
+fn log(survey: &mut Survey) -> &mut LogStatus {
+    survey.status.log.as_mut().unwrap()
+}
+
+fn slot(survey: &mut Survey, id: u64) -> &mut Option<Status> {
+    let peer = survey.status.peers.iter_mut().find(|peer| peer.id.0 == id);
+    &mut peer.unwrap().reported
+}
+
+fn report(survey: &mut Survey, id: u64) -> &mut Status {
+    match survey.status.node_id.0 == id {
+        true => &mut survey.status,
+        false => slot(survey, id).as_mut().unwrap(),
+    }
+}
+
+fn silence(survey: &mut Survey, ids: &[u64]) {
+    ids.iter().for_each(|id| *slot(survey, *id) = None);
+}
+
+/// Checks that the leader and a follower both come to this verdict.
+#[track_caller]
+fn assert_verdict(voters: u64, change: impl Fn(&mut Survey), expected: &str) {
+    for local in [1, 2] {
+        let mut survey = cluster(local, voters, 1);
+        change(&mut survey);
+        assert_eq!(verdict::of(&survey), expected, "on node {local}");
+    }
+}
+
+#[test]
+fn the_table_shows_each_kind_of_member() {
+    let mut survey = cluster(2, 3, 2);
+    silence(&mut survey, &[3]);
+    log(&mut survey).members[4].learner = false;
+    report(&mut survey, 5).log.as_mut().unwrap().commit = LogIndex(2);
+    report(&mut survey, 1).version = "0.1.0".to_owned();
+    survey.status.paused = true;
+    log(&mut survey).members[4].extra = true;
+    log(&mut survey).refused_joins = vec!["node 6 cannot join: a reason".to_owned()];
+    let expected = "\
+ID  ADDRESS     ROLE     VERSION  LAG  LAST CONTACT  NOTES
+1   host1:7400  leader   0.1.0    0    now
+2   host2:7400  voter    0.1.2    0    this node     paused
+3   host3:7400  voter    -        -    3 min ago     does not respond
+4   host4:7400  learner  0.1.2    0    now
+5   host5:7400  joining  0.1.2    7    now           has not caught up, extra
+
+node 6 cannot join: a reason
+degraded, tolerates no failure: node 3 does not respond; node 5 has not caught up
+";
+    assert_eq!(of(&survey), expected);
+}
+
+#[test]
+fn only_voters_add_to_the_tolerance() {
+    for (voters, tolerates) in [
+        (1, "no failure"),
+        (2, "no failure"),
+        (3, "1 failure"),
+        (4, "1 failure"),
+        (5, "2 failures"),
+    ] {
+        assert_verdict(voters, |_| {}, &format!("healthy, tolerates {tolerates}"));
+    }
+    let expected = "degraded, tolerates 1 failure: node 4 does not respond";
+    assert_verdict(3, |it| silence(it, &[4]), expected);
+}
+
+#[test]
+fn a_voter_with_any_problem_does_not_count() {
+    let changes: [(fn(&mut Survey), _); 7] = [
+        (|it| silence(it, &[3]), "does not respond"),
+        (
+            |it| report(it, 3).leader = None,
+            "does not follow the leader",
+        ),
+        (
+            |it| report(it, 3).term = Term(1),
+            "does not follow the leader",
+        ),
+        (
+            |it| report(it, 3).log = Some(LogStatus::default()),
+            "has not caught up",
+        ),
+        (
+            |it| log(it).members[2].caught_up = Some(false),
+            "has not caught up",
+        ),
+        (
+            |it| log(it).members[2].trouble = Some(Cause::DiskFull),
+            "accepts no entries (a disk is full)",
+        ),
+        (
+            |it| log(it).lost.push(NodeId(3)),
+            "accepts no entries (a member has lost entries)",
+        ),
+    ];
+    for (change, words) in changes {
+        let expected = format!("degraded, tolerates 1 failure: node 3 {words}");
+        assert_verdict(5, change, &expected);
+    }
+}
+
+#[test]
+fn the_lag_of_a_busy_cluster_is_no_problem() {
+    let commits_more = |it: &mut Survey| report(it, 1).log.as_mut().unwrap().commit.0 += 5_000;
+    assert_verdict(3, commits_more, "healthy, tolerates 1 failure");
+}
+
+#[test]
+fn the_leader_must_have_a_successor() {
+    let pause = |it: &mut Survey| report(it, 2).paused = true;
+    assert_verdict(3, pause, "healthy, tolerates 1 failure");
+    let both = |it: &mut Survey| {
+        pause(it);
+        report(it, 3).witness = true;
+    };
+    let expected =
+        "degraded, tolerates no failure: too few of the other voters may become the leader";
+    assert_verdict(3, both, expected);
+}
+
+#[test]
+fn a_cluster_without_a_leader_or_a_majority_is_unavailable() {
+    let depose = |it: &mut Survey| {
+        report(it, 1).role = RoleKind::Follower;
+        (1..=6).for_each(|id| report(it, id).leader = None);
+    };
+    assert_verdict(5, depose, "unavailable, no leader: 5 of 5 voters respond");
+    let expected = "unavailable, no majority: this node reaches 2 of 5 voters, and needs 3";
+    let split = |it: &mut Survey| {
+        report(it, 1).voters_reachable = 2;
+        silence(it, &[3, 4, 5]);
+    };
+    // The leader has not stepped down yet, and the read replica does not help.
+    assert_verdict(5, split, expected);
+    assert_verdict(5, |it| (depose(it), split(it)).1, expected);
+}
+
+#[test]
+fn a_follower_does_not_judge_what_it_cannot_see() {
+    let mut survey = cluster(4, 3, 1);
+    silence(&mut survey, &[1]);
+    let expected = "unknown: the leader, node 1, does not respond";
+    assert_eq!(verdict::of(&survey), expected);
+    let mut survey = cluster(4, 3, 1);
+    silence(&mut survey, &[2, 3]);
+    assert!(verdict::of(&survey).starts_with("unknown: the leader reaches a majority, but"));
+    log(&mut survey).removed = true;
+    assert!(verdict::of(&survey).starts_with("unknown: this node was removed"));
+    *log(&mut survey) = LogStatus::default();
+    assert!(verdict::of(&survey).starts_with("unknown: this node has not joined"));
+}
+
+#[test]
+fn a_cluster_that_cannot_commit_is_unavailable_for_writes() {
+    for (local, full, cause, expected) in [
+        (
+            1,
+            &[][..],
+            Cause::Stalled,
+            "unavailable for writes: entries",
+        ),
+        (
+            2,
+            &[],
+            Cause::Stalled,
+            "unavailable for writes through this",
+        ),
+        (1, &[0], Cause::DiskFull, "unavailable for writes: a disk"),
+        (2, &[1], Cause::DiskFull, "degraded, tolerates no failure"),
+        (
+            2,
+            &[1, 2],
+            Cause::DiskFull,
+            "unavailable for writes: node 2",
+        ),
+    ] {
+        let mut survey = cluster(local, 3, 0);
+        log(&mut survey).cannot_commit = Some(cause);
+        for index in full {
+            log(&mut survey).members[*index].trouble = Some(cause);
+        }
+        let verdict = verdict::of(&survey);
+        assert!(verdict.starts_with(expected), "{verdict}");
+    }
+}
+
+#[test]
+fn the_voters_of_a_node_without_a_log_are_its_peers() {
+    let no_log = |it: &mut Survey| (it.status.log, it.goal) = (None, None);
+    assert_verdict(4, no_log, "healthy, tolerates 2 failures");
+}
