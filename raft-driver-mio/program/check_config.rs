@@ -28,6 +28,7 @@ Example:
 
 All hosts can share one file. Its keys are options of raft node and raft exec:
   cluster = \"billing\"
+  auto = true
   state-dir = \"/var/lib/raft\"
   key-file = \"/etc/raft/key\"
   election-timeout = \"500ms\"

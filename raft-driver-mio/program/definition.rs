@@ -24,7 +24,7 @@ pub(crate) fn command() -> Command {
     #[cfg(test)]
     set(<crate::Cli as clap::CommandFactory>::command);
     let subcommands = SUBCOMMANDS.get().expect("main defines them first");
-    subcommands().mut_subcommands(|command| command.mut_args(adjust))
+    crate::help::grouped(subcommands().mut_subcommands(|command| command.mut_args(adjust)))
 }
 
 /// The command line definition, ignoring environment variables that are empty, as they are in an unfilled template.

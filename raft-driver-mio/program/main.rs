@@ -10,6 +10,7 @@ mod demo;
 mod exec;
 mod executable;
 mod fence;
+mod help;
 mod hooks;
 mod input;
 mod keygen;
@@ -180,7 +181,8 @@ mod tests {
     /// The rest of the help is wrapped by clap.
     #[test]
     fn the_notes_in_the_help_fit_into_80_columns() {
-        for command in command().get_subcommands() {
+        let cli = command();
+        for command in cli.get_subcommands().chain([&cli]) {
             let notes = command.get_after_help().map(ToString::to_string);
             for line in notes.unwrap_or_default().lines() {
                 assert!(line.chars().count() <= 80, "{}: {line}", command.get_name());
