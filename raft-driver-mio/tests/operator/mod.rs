@@ -12,10 +12,13 @@ mod interface;
 mod kv;
 mod members;
 mod metrics;
+mod process;
+mod root;
 mod status;
 mod systemd;
 mod tls;
 mod tokens;
+mod verify;
 
 /// For tests that do not mind another election.
 const QUICK: &str = "--election-timeout=200ms";

@@ -7,6 +7,7 @@ mod log;
 mod order;
 mod progress;
 mod startup;
+mod verify;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
