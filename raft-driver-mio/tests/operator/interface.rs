@@ -102,7 +102,7 @@ fn released_routes_metrics_and_fields_remain() {
     // The child fails, so each member gains and loses leadership.
     let _nodes = [1, 2].map(|id| {
         let mut command = hosts.member("exec", id, &[QUICK, "--http", &http_address(&hosts, id)]);
-        command.args(["--", "false"]);
+        command.args(["--kv", &hosts.address(id), "--", "false"]);
         let node = Node::spawn(command, id, hosts.state_dir(id));
         node.wait_for_log("event=http");
         node

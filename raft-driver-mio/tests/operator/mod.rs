@@ -11,6 +11,7 @@ mod input;
 mod interface;
 mod kv;
 mod members;
+mod memory;
 mod metrics;
 mod process;
 mod root;
