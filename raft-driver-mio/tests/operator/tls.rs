@@ -47,6 +47,7 @@ fn start() -> (Hosts, Node) {
 fn serve(hosts: Hosts) -> (Hosts, Node) {
     let mut command = hosts.member("node", 1, &["--kv", &hosts.address(1), super::QUICK]);
     command.args(["--kv-tls-cert-file=own.crt", "--kv-tls-key-file=own.key"]);
+    command.args(["--http", &super::http::http_address(&hosts, 1)]);
     command.current_dir(hosts.dir.path());
     let node = Node::spawn(command, 1, hosts.path(1));
     node.line(&["kv_ready"]);

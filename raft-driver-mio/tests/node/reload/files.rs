@@ -1,12 +1,14 @@
 //! Secrets follow their files without a signal, and `raft reload` tells the truth about them.
 
 use std::fs::{self, File, Permissions};
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::net::UnixStream;
 
 use raft_driver_mio::control::{Request, client};
 use raft_driver_mio::start;
 
+use crate::common::PATIENCE;
 use crate::common::cluster::Cluster;
 use crate::common::hosts::{Hosts, Node, raft, said};
 
@@ -185,12 +187,34 @@ fn a_credential_follows_its_original_or_fails_the_reload() {
 }
 
 #[test]
-fn an_embedded_node_rejects_a_reload() {
+fn pending_reloads_are_limited_and_block_no_other_request() {
     let cluster = Cluster::bind(2, "127.0.0.1").expect("the loopback");
     let mut settings = cluster.members[0].settings(true);
     settings.control_socket = true;
     let dir = settings.state_dir.clone();
-    let _node = start(settings).expect("a node");
+    let node = start(settings).expect("a node");
     let error = client::ask(&dir, &Request::Reload).expect_err("nobody reloads");
     assert!(error.to_string().contains("does not reload"), "{error}");
+
+    // The test plays the binary, whose reload takes long.
+    let requests = node.reload_requests();
+    node.status().expect("it has taken the command");
+    let clients = [(); 8].map(|()| {
+        let mut client = UnixStream::connect(dir.join("control.sock")).expect("a socket");
+        client.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        let lines = b"{\"command\":\"reload\"}\n{\"command\":\"pause\"}\n";
+        client.write_all(lines).expect("sent");
+        client
+    });
+    assert!(!client::status(&dir).expect("a status").paused);
+    let error = client::ask(&dir, &Request::Reload).expect_err("one too many");
+    assert!(error.to_string().starts_with("8 reloads"), "{error}");
+    for request in requests.iter().take(8) {
+        node.respond_to_reload(request, &"done".into());
+    }
+    for client in clients {
+        let lines = BufReader::new(client).lines().map_while(Result::ok);
+        let lines: Vec<_> = lines.take(2).collect();
+        assert_eq!(lines, ["\"done\"", "{\"ok\":true}"]);
+    }
 }

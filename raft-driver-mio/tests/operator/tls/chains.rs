@@ -1,11 +1,13 @@
 //! Certificate chains, key types and expiry dates.
 
 use std::fs;
+use std::time::{Duration, UNIX_EPOCH};
 
 use raft_driver_mio::kv::Access;
 
 use super::{certify, check, openssl, serve};
 use crate::common::hosts::Hosts;
+use crate::operator::http::{ask, http_address};
 
 const NEW_KEY: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
 
@@ -34,6 +36,24 @@ fn issue(hosts: &Hosts) -> [String; 2] {
         );
     }
     ["own.crt", "middle.crt"].map(|name| read(hosts, name))
+}
+
+/// The expiry date of a certificate, according to OpenSSL.
+fn expiry(hosts: &Hosts, name: &str) -> String {
+    let line = openssl(
+        hosts,
+        &format!("x509 -in {name} -noout -enddate -dateopt iso_8601"),
+    );
+    line.trim().replace("notAfter=", "").replace(' ', "T")
+}
+
+fn exported_expiry(hosts: &Hosts) -> String {
+    let metrics = ask(&http_address(hosts, 1), "GET", "/metrics").2;
+    let is_sample = |line: &&str| line.starts_with("raft_kv_certificate_expiry_timestamp_seconds{");
+    let sample = metrics.lines().find(is_sample).expect("the metric");
+    let seconds = sample.rsplit(' ').next().and_then(|it| it.parse().ok());
+    let date = UNIX_EPOCH + Duration::from_secs(seconds.expect("a number"));
+    humantime::format_rfc3339_seconds(date).to_string()
 }
 
 fn length(chain: &str, key: &str) -> Result<usize, String> {
@@ -118,12 +138,9 @@ fn a_node_serves_a_whole_chain_warns_of_its_expiry_and_follows_a_renewal() {
         |hosts: &Hosts, name, text: &str| fs::write(hosts.path(name), text).expect("a file");
     write(&hosts, "own.crt", &format!("{}{middle}", own.trim_end()));
     let (hosts, node) = serve(hosts);
-    let end = openssl(
-        &hosts,
-        "x509 -in middle.crt -noout -enddate -dateopt iso_8601",
-    );
-    let end = end.trim().replace("notAfter", "expiry").replace(' ', "T");
+    let end = expiry(&hosts, "middle.crt");
     node.line(&["event=certificate_expiring", &end]);
+    assert_eq!(exported_expiry(&hosts), end);
 
     // A client reads all of its authorities too.
     certify(&hosts, "new", 1);
@@ -142,4 +159,5 @@ fn a_node_serves_a_whole_chain_warns_of_its_expiry_and_follows_a_renewal() {
     fs::rename(hosts.path("new.key"), hosts.path("own.key")).expect("a file");
     node.line(&["event=reloaded", "trigger=file changed=certificate"]);
     check(&hosts, "own.crt", "kv del a", 0, "");
+    assert_eq!(exported_expiry(&hosts), expiry(&hosts, "own.crt"));
 }
