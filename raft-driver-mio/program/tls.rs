@@ -25,9 +25,10 @@ pub(crate) fn client(authorities: &Path) -> Result<Arc<ClientConfig>, String> {
     const OPTION: &str = "kv-tls-ca-file";
     let mut roots = RootCertStore::empty();
     let text = read(OPTION, authorities)?;
-    let certificates = Access::read_certificates(&text);
+    let certificates =
+        Access::read_certificates(&text).map_err(|it| wrong(OPTION, authorities, it))?;
     // Each certificate has been parsed already, so none is skipped.
-    roots.add_parsable_certificates(certificates.map_err(|it| wrong(OPTION, authorities, it))?);
+    roots.add_parsable_certificates(certificates.into_iter().map(Into::into));
     let config = ClientConfig::builder_with_provider(default_provider().into())
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?

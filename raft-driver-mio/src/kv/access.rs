@@ -7,7 +7,6 @@ use std::time::SystemTime;
 
 use raft_core::NodeId;
 use raft_replica::kv::Members;
-use rustls::pki_types::CertificateDer;
 
 use super::tls;
 use crate::address::PeerAddress;
@@ -45,14 +44,17 @@ impl Access {
 
     /// For the `raft` binary, which compares chains at a reload.
     #[doc(hidden)]
-    pub fn chain(&self) -> &[CertificateDer<'static>] {
+    pub fn chain(&self) -> &[Vec<u8>] {
         self.tls.as_ref().map_or(&[], |tls| &tls.chain)
     }
 
     /// For the `raft` binary, whose clients read their trusted certificates by the same rules.
     #[doc(hidden)]
-    pub fn read_certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-        tls::read_certificates(pem)
+    pub fn read_certificates(pem: &str) -> Result<Vec<Vec<u8>>, String> {
+        Ok(tls::read_certificates(pem)?
+            .iter()
+            .map(|it| it.to_vec())
+            .collect())
     }
 
     pub(super) fn check(&self, listen: SocketAddr) -> io::Result<()> {

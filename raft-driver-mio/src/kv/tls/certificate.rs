@@ -29,7 +29,8 @@ const UNSUPPORTED_RSA: &str = "is an RSA key with an unsupported size or exponen
 #[derive(Debug)]
 pub(in crate::kv) struct Certificate {
     pub(super) server: Arc<ServerConfig>,
-    pub(in crate::kv) chain: Vec<CertificateDer<'static>>,
+    /// In DER format.
+    pub(in crate::kv) chain: Vec<Vec<u8>>,
     /// The earliest expiry date in the chain.
     pub(in crate::kv) expiry: Option<SystemTime>,
 }
@@ -62,7 +63,7 @@ impl Certificate {
         Ok(Certificate {
             server: Arc::new(server),
             expiry: chain.iter().filter_map(expiry).min(),
-            chain,
+            chain: chain.iter().map(|it| it.to_vec()).collect(),
         })
     }
 }
