@@ -44,6 +44,12 @@ impl Calls {
         is_admitted
     }
 
+    /// Whether any call was passed to the member within the last election timeout.
+    pub(crate) fn is_recent(&self, now: Duration) -> bool {
+        let mut times = self.recent.iter().map(|(_, _, at)| *at);
+        times.any(|at| now < at + self.election_timeout)
+    }
+
     pub(crate) fn has(&self, now: Duration, from: NodeId, address: &PeerAddress) -> bool {
         self.recent.iter().any(|(id, name, at)| {
             (*id, name) == (from, address)

@@ -263,7 +263,11 @@ impl Datagrams {
     ) -> Option<Event> {
         let name = reason.name();
         let peer = self.transport.sender();
-        self.drops.warn(now, name, peer, Some(source), None);
+        // A node that joins sends its first frames right after its call, before the member has made it a peer.
+        match reason == DropReason::UnknownPeer && self.calls.is_recent(now) {
+            true => self.drops.count(name),
+            false => self.drops.warn(now, name, peer, Some(source), None),
+        }
         (reason == DropReason::UnknownPeer
             && self.unknown_peer_limit.allows(1, self.interval / 4, now))
         .then(|| Event::link(self.id, LinkEvent::Called(None)))
@@ -286,18 +290,16 @@ impl Datagrams {
             .then(|| Event::link(from, LinkEvent::Called(Some(address.to_string()))))
     }
 
-    /// Announces this node's address to silent peers, which may not know about this node at all.
-    fn call_silent_peers(&mut self, now: Duration) {
-        for id in self
-            .peers
-            .ids(|peer| peer.silence(now) >= self.silence_timeout())
+    /// Announces this node's address to a peer that is silent or was never heard, and may not know about this node at all.
+    fn call_if_silent(&mut self, now: Duration, id: NodeId) {
+        let peer = self.peers.get(id);
+        if peer.is_some_and(|it| {
+            it.address.is_some() && !it.is_heard_within(self.silence_timeout(), now)
+        }) && let Some(address) = &self.address
+            && self.sends_to(now, id)
         {
-            if let Some(address) = &self.address
-                && self.sends_to(now, id)
-            {
-                _ = self.transport.seal_call(id, address);
-                self.send_encoded(id);
-            }
+            _ = self.transport.seal_call(id, address);
+            self.send_encoded(id);
         }
     }
 
@@ -324,10 +326,13 @@ impl Datagrams {
                 .iter_mut()
                 .for_each(|peer| peer.was_contacted = false);
         } else {
-            for peer in self.peers.ids(|peer| !peer.was_contacted) {
+            let uninformed = self.peers.ids(|peer| !peer.was_contacted);
+            for peer in self.peers.ids(|_| true) {
+                self.call_if_silent(now, peer);
+            }
+            for peer in uninformed {
                 self.send_challenge(now, peer);
             }
-            self.call_silent_peers(now);
             self.send_referrals(now);
         }
         if self.warn_of_silence.take_if(|at| *at <= now).is_some() {
@@ -378,6 +383,7 @@ impl Datagrams {
     }
 
     fn send_challenge_to_new_address(&mut self, now: Duration, id: NodeId) {
+        self.call_if_silent(now, id);
         // A caller gets this one frame even before it has been heard. The frame is shorter than the call, so a replayed call cannot amplify
         // traffic.
         if self.peers.get(id).is_some_and(|peer| peer.is_caller) || self.sends_to(now, id) {

@@ -141,7 +141,8 @@ class Cluster:
 
     def scale_down(self) -> None:
         """The hardest case: the leader is one of the pods that go."""
-        self.raft(0, "transfer", "4")
+        if (leader := self.leader()) != 4:
+            self.raft(leader, "transfer", "4")
         self.scale(3)
 
     def key_rotation(self) -> None:

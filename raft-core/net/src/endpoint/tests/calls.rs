@@ -38,9 +38,9 @@ fn name_caller(pair: &mut Pair, address: SocketAddr, is_former: bool) {
 fn a_node_calls_a_silent_peer_until_it_responds() {
     for is_former in [false, true] {
         let mut pair = unknown_caller();
-        pair.pass(T * 4);
-        assert_eq!(calls_of(&pair.a), 0);
-        pair.pass(T * 5);
+        pair.pass(T / 2);
+        assert_eq!(calls_of(&pair.a), 1);
+        pair.pass(T * 9 / 2);
         assert_eq!(pair.b.count(&called(address(A))), 3);
         assert_eq!(pair.b.sent, []);
         name_caller(&mut pair, address(A), is_former);
