@@ -375,6 +375,28 @@ mod tests {
     }
 
     #[test]
+    #[cfg(feature = "replication")]
+    fn scaling_needs_auto_an_address_and_a_long_enough_silence() {
+        let error = |listen: &str, auto, seconds| {
+            let listen: SocketAddr = listen.parse().expect("an address");
+            let mut settings = Settings::new("test", NodeId(4), listen, "unused");
+            settings.peers = vec![(NodeId(1), "host1:7400".parse().expect("an address"))];
+            settings.insecure = true;
+            settings.auto = auto;
+            settings.auto_scale = Some(Duration::from_secs(seconds));
+            settings
+                .validate()
+                .err()
+                .map(|it| it.to_string())
+                .unwrap_or_default()
+        };
+        assert_eq!(error("10.0.0.4:7400", true, 5), "");
+        assert!(error("10.0.0.4:7400", true, 4).contains("at least 5s"));
+        assert!(error("10.0.0.4:7400", false, 5).contains("needs --auto"));
+        assert!(error("0.0.0.0:7400", true, 5).contains("add 4=HOST:PORT"));
+    }
+
+    #[test]
     fn leadership_returns_to_preferred_voters_only_with_take_back() {
         let listen = SocketAddr::from(([127, 0, 0, 1], 0));
         let mut settings = Settings::new("test", NodeId(1), listen, "unused");

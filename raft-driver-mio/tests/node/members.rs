@@ -14,6 +14,10 @@ use crate::common::{PATIENCE, wait_until};
 
 /// Starts a new node that knows the address of one member, and returns it with its own address.
 fn join(cluster: &Cluster, id: u64) -> (Replicated<Visits>, String) {
+    start(cluster, id, |settings| settings.join = true)
+}
+
+fn start(cluster: &Cluster, id: u64, mode: fn(&mut Settings)) -> (Replicated<Visits>, String) {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
     let address = socket.local_addr().expect("an address").to_string();
     let first = cluster.member(NodeId(1));
@@ -23,7 +27,7 @@ fn join(cluster: &Cluster, id: u64) -> (Replicated<Visits>, String) {
     let mut settings = Settings::new("test", NodeId(id), socket, dir);
     (settings.keys, settings.options) = (like.keys, like.options);
     settings.peers = vec![(first.id, known.into())];
-    settings.join = true;
+    mode(&mut settings);
     (
         replicate(settings, Visits::default()).expect("a member"),
         address,
@@ -120,4 +124,22 @@ fn a_member_that_reports_its_removal_refuses_commands_although_its_state_machine
     drop(stall);
     let refused = Err(CommandError::Refused(Refusal::Removed));
     assert_eq!(proposal.wait(PATIENCE), refused);
+}
+
+#[test]
+fn a_removed_member_that_is_added_again_serves_clients_without_a_restart() {
+    let (cluster, members) = three();
+    assert_eq!(members[0].propose("home".to_owned()), Ok(1));
+    let (fourth, address) = start(&cluster, 4, |settings| settings.auto = true);
+    let add = MemberChange::Add(NodeId(4), address);
+    change(&members[0], &add);
+    change(&members[0], &MemberChange::Remove(NodeId(4)));
+    wait_until("it refuses reads", || {
+        fourth.read(|_| ()) == Err(Refusal::Removed)
+    });
+    change(&members[0], &add);
+    wait_until("it serves reads", || {
+        fourth.read(|it| it.0["home"]) == Ok(1)
+    });
+    assert_eq!(fourth.propose("home".to_owned()), Ok(2));
 }
