@@ -1,13 +1,13 @@
-# Three members. ../docs/install.md shows how to create the image and the two secrets.
+# Three members, and two more that start only when they are named. ../docs/install.md shows how to create the image and the two secrets.
 
 # Compose's own `secrets` mounts single files, which hides a file that an editor or `mv` has replaced.
 x-secrets: &secrets ./secrets:/run/secrets:ro
 
 x-member: &member
   image: ${IMAGE:-raft}
-  command: [node, --auto]
+  command: [node, --auto, --auto-scale, 30s]
   environment:
-    # Each member derives its id from its host name.
+    # The bootstrap nodes. Each member derives its id and address from its host name, also if it is not listed.
     RAFT_PEER: 1=raft1:7400,2=raft2:7400,3=raft3:7400
     RAFT_LISTEN: 0.0.0.0:7400
     RAFT_KEY_FILE: /run/secrets/key
@@ -32,8 +32,20 @@ services:
     <<: *member
     hostname: raft3
     volumes: ["raft3:/var/lib/raft", *secrets]
+  raft4:
+    <<: *member
+    hostname: raft4
+    volumes: ["raft4:/var/lib/raft", *secrets]
+    profiles: [extra]
+  raft5:
+    <<: *member
+    hostname: raft5
+    volumes: ["raft5:/var/lib/raft", *secrets]
+    profiles: [extra]
 
 volumes:
   raft1:
   raft2:
   raft3:
+  raft4:
+  raft5:

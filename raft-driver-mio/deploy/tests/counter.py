@@ -12,6 +12,8 @@ PODS = 5
 # In seconds.
 INTERVAL = 0.02
 RESPONSE_TIMEOUT = 5
+# Before each increment, so that the log is compacted and new pods need a snapshot.
+LOAD = "".join(f"SET load:{n} {'x' * 1000}\r\n" for n in range(20))
 
 
 class Write(NamedTuple):
@@ -66,7 +68,9 @@ class Counter:
                 began = time.monotonic()
                 with self.lock:
                     self.unknown += 1
-                connection.sendall(f"INCR {self.KEY}\r\n".encode())
+                connection.sendall(f"{LOAD}INCR {self.KEY}\r\n".encode())
+                if any(responses.readline() != b"+OK\r\n" for _ in LOAD.splitlines()):
+                    return
                 response = responses.readline()
                 if not response.startswith(b":") or not response.endswith(b"\r\n"):
                     return

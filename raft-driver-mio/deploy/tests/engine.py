@@ -141,4 +141,4 @@ def project(network: str) -> Iterator[Project]:
             print(made.compose("logs", "--no-color", "--tail=40"), flush=True)
             raise
         finally:
-            made.compose("down", "--volumes", "--timeout=1")
+            made.compose("--profile=extra", "down", "--volumes", "--timeout=1")
