@@ -13,11 +13,11 @@ pub(super) fn warn_if_members_differ(node: &Handle, peers: &[Peer]) {
     let log = node.latest().log.unwrap_or_default();
     let mut named: BTreeSet<NodeId> = peers.iter().map(|(id, _)| *id).collect();
     named.insert(node.id());
-    // A read replica need not be listed.
+    // A read replica or an extra node need not be listed.
     let members = log
         .members
         .iter()
-        .filter(|it| !it.learner || named.contains(&it.id));
+        .filter(|it| !(it.learner || it.extra) || named.contains(&it.id));
     let members: BTreeSet<NodeId> = members.map(|member| member.id).collect();
     // A joining node does not know the membership yet, and --peer is optional after the first start.
     if !members.is_empty() && !peers.is_empty() && members != named {
