@@ -64,7 +64,7 @@ impl Datagrams {
         let id = settings.identity.id();
         let interval = settings.election_timeout;
         let mut peers = Peers::default();
-        peers.set(&settings.peers, settings.listen, now);
+        peers.set(&settings.peers, settings.listen);
         transport.seed_nonces();
         transport.set_peers(&peers.ids(|_| true));
         Datagrams {
@@ -414,7 +414,7 @@ impl Datagrams {
             self.peers.get(*id).is_none_or(|peer| peer.name != *name)
         };
         let new: Vec<NodeId> = peers.iter().filter(is_new).map(|(id, _)| *id).collect();
-        let moved = self.peers.set(peers, self.listen, now);
+        let moved = self.peers.set(peers, self.listen);
         self.transport.set_peers(&self.peers.ids(|_| true));
         for peer in self.peers.iter_mut() {
             peer.is_former = is_former(peer.id);

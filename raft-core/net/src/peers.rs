@@ -51,8 +51,6 @@ pub struct Peer {
     pub(crate) was_contacted: bool,
     /// Whether the peer's address was learned from a call.
     pub(crate) is_caller: bool,
-    /// When it became a peer.
-    added: Duration,
     /// The source address of its last fresh datagram.
     source: Option<SocketAddr>,
     /// The peer's latest status report, and when it arrived.
@@ -78,7 +76,7 @@ struct StaleSeries {
 }
 
 impl Peer {
-    fn new(id: NodeId, name: &PeerAddress, listen: SocketAddr, now: Duration) -> Peer {
+    fn new(id: NodeId, name: &PeerAddress, listen: SocketAddr) -> Peer {
         let address = match name {
             PeerAddress::Address(address) => reachable_as(*address, listen),
             PeerAddress::Name { .. } => None,
@@ -95,7 +93,6 @@ impl Peer {
             is_former: false,
             was_contacted: false,
             is_caller: false,
-            added: now,
             source: None,
             report: None,
             handshake: None,
@@ -218,11 +215,6 @@ impl Peer {
         self.source = Some(source);
         self.last_received = Some(now);
         is_new_contact
-    }
-
-    /// The time since the peer was last heard, or since it was added if it has never been heard.
-    pub(crate) fn silence(&self, now: Duration) -> Duration {
-        now.saturating_sub(self.last_received.unwrap_or(self.added))
     }
 
     /// Counts a response to a stale frame, and returns whether it is within the rate limit.
@@ -382,12 +374,7 @@ mod tests {
 
     fn peer(name: &str) -> Peer {
         let name = name.parse().expect("an address");
-        Peer::new(
-            NodeId(2),
-            &name,
-            ME.parse().expect("an address"),
-            Duration::ZERO,
-        )
+        Peer::new(NodeId(2), &name, ME.parse().expect("an address"))
     }
 
     #[test]

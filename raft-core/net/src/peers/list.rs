@@ -22,7 +22,6 @@ impl Peers {
         &mut self,
         peers: &[(NodeId, PeerAddress)],
         listen: SocketAddr,
-        now: Duration,
     ) -> Vec<NodeId> {
         let stays = |peer: &Peer| peers.iter().any(|(id, _)| *id == peer.id);
         self.list.retain(stays);
@@ -34,7 +33,7 @@ impl Peers {
                     peer.is_some_and(|peer| peer.move_to(name, listen))
                 }
                 Err(index) => {
-                    self.list.insert(index, Peer::new(*id, name, listen, now));
+                    self.list.insert(index, Peer::new(*id, name, listen));
                     true
                 }
             };
