@@ -99,7 +99,7 @@ fn children_inherit_the_operators_setting_for_huge_pages() {
             return eprintln!("skipped: this machine has no Perl");
         };
         let [exec, hook] = [Hosts::new(1), Hosts::new(1)];
-        let mut commands = vec![exec.member("exec", 1, &[]), hook.member("node", 1, &[])];
+        let mut commands = [exec.member("exec", 1, &[]), hook.member("node", 1, &[])];
         commands[0].args(["--", &script]);
         commands[1].args(["--on-leader", &script]);
         let mut fence = [Some(Command::new("env")), as_process_1()];
