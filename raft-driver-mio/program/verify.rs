@@ -16,6 +16,7 @@ use crate::ask::{self, Failure, NO, Target};
 use crate::fence::BUSY;
 use crate::input::path;
 use crate::kv::backup;
+use crate::member::EX_CONFIG;
 
 /// The first bytes of a backup that an application has made with `Replicated::backup`.
 const IMAGE_PREFIX: &[u8] = b"raftimg";
@@ -55,6 +56,10 @@ pub(crate) fn run(args: Args) -> ExitCode {
             let error = format!("{}: {error}", path.display());
             Failure::new(error, NO)
         }),
+        None if args.target.is_missing() => Err(Failure::new(
+            "nothing to verify: pass a backup, a data directory, or --config".to_owned(),
+            EX_CONFIG,
+        )),
         None => args.target.state_dir().and_then(|path| directory(&path)),
     };
     let print = |report: String| {

@@ -42,6 +42,10 @@ pub(crate) struct Target {
 }
 
 impl Target {
+    pub(crate) fn is_missing(&self) -> bool {
+        self.state_dir.is_none() && self.config.is_none()
+    }
+
     pub(crate) fn state_dir(&self) -> Result<PathBuf, Failure> {
         let wrong = |error| Failure::new(error, EX_CONFIG);
         let dir = match (&self.state_dir, &self.config) {

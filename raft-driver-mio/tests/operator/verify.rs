@@ -137,6 +137,8 @@ fn a_directory_is_verified_only_when_stopped_and_nothing_in_it_changes() {
     fs::remove_file(dir.join("lock")).expect("a file");
     assert_eq!(verify(&dir).0, Some(0));
     assert!(!dir.join("lock").exists());
+    let (status, _, error) = said(&mut raft(["verify"]));
+    assert!(status == Some(78) && error.contains("a backup"), "{error}");
     let (status, text) = verify(hosts.dir.path());
     assert!(
         status == Some(1) && text.contains("not a data directory"),
