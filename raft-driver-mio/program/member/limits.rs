@@ -13,6 +13,9 @@ const ENTRY_CAPACITY: usize = MAX_COMMAND - (512 << 10);
 /// What a request needs in addition to its largest value.
 const REQUEST_OVERHEAD: usize = 64 << 10;
 
+/// Below this cgroup limit, the allocator must return freed memory at once. Under large writes it would otherwise hold tens of megabytes.
+const TIGHT_MEMORY: u64 = 512 << 20;
+
 // No doc comment, because clap would use it as the subcommand's description.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct LimitOptions {
@@ -56,6 +59,12 @@ pub(crate) struct Sizes {
     /// The limit of the control group, and the memory for keys that is announced to the other members.
     pub(crate) cgroup: Option<u64>,
     pub(crate) capacity: Option<u64>,
+}
+
+impl Sizes {
+    pub(crate) fn is_tight(&self) -> bool {
+        self.cgroup.is_some_and(|limit| limit < TIGHT_MEMORY)
+    }
 }
 
 impl LimitOptions {
@@ -181,18 +190,19 @@ mod tests {
     fn a_cgroup_lowers_only_the_defaults() {
         let free = sizes("", None).expect("sizes");
         assert_eq!((free.connections, free.queued), (CONNECTIONS, 16 << 20));
-        assert_eq!(free.capacity, None);
+        assert_eq!((free.capacity, free.is_tight()), (None, false));
         let small = |options| sizes(options, Some(128 << 20)).expect(options);
         let (planned, given) = (small(""), small("memory=56MB value=3MiB connections=9000"));
         assert_eq!(
             (planned.store.memory, planned.connections),
-            (28 << 20, 2_048)
+            (24 << 20, 2_048)
         );
         assert_eq!(
             (planned.capacity, planned.queued),
-            (Some(28 << 20), 2 << 20)
+            (Some(24 << 20), 2 << 20)
         );
         assert_eq!((given.store.memory, given.connections), (56_000_000, 9_000));
+        assert!(planned.is_tight());
         assert_eq!(given.capacity, Some(56_000_000));
         assert_eq!(small("memory=2MB").capacity, planned.capacity);
         for total in [0, 1 << 20, 1 << 40] {

@@ -132,7 +132,9 @@ pub(crate) fn start(
         ),
         _ => refuse(explain(&error), status_of(&error)),
     })?;
-    crate::allocator::keep_freed_memory().map_err(thread)?;
+    if !sizes.is_tight() {
+        crate::allocator::keep_freed_memory().map_err(thread)?;
+    }
     let handle = store.node().clone();
     capacity::announce(store.clone(), &sizes).map_err(thread)?;
     let (limits, most) = (sizes.store, sizes.connections);

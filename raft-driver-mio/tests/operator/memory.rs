@@ -47,13 +47,13 @@ fn roomy_members_stop_at_the_capacity_of_a_small_one_even_while_it_is_down() {
         }
         reply
     };
-    wait_until("the capacity of 28 MiB is known", || {
-        run("INFO memory").contains("\nmaxmemory:29360128\r")
+    wait_until("the capacity of 24 MiB is known", || {
+        run("INFO memory").contains("\nmaxmemory:25165824\r")
     });
     nodes[2].kill();
     let value = "v".repeat(60_000);
     let is_full = |key: &usize| run(&format!("SET {key} {value}")).starts_with("-OOM");
-    assert_eq!((0..600).find(is_full), Some(487));
+    assert_eq!((0..600).find(is_full), Some(418));
     assert!(run("FLUSHALL").starts_with("+OK"));
     assert!(run(&format!("SET a {value}")).starts_with("+OK"));
 }

@@ -5,8 +5,8 @@ use super::limits::Limits;
 const MIB: u64 = 1 << 20;
 
 /// The memory that does not shrink with the limit: the program, the change history that a snapshot contains (16 MiB), the applied entries
-/// that the log keeps (4 MiB), and the buffers of the network.
-const FIXED_MEMORY: u64 = 40 * MIB;
+/// that the log keeps (4 MiB), and the copies of a large entry on its way from the network to the disk.
+const FIXED_MEMORY: u64 = 48 * MIB;
 
 /// How many bytes of the limit allow one connection. It needs a tenth of that, including its socket in the kernel.
 const MEMORY_PER_CONNECTION: u64 = 64 << 10;
@@ -40,7 +40,8 @@ impl MemoryPlan {
             // The keys may need twice their size: a snapshot keeps overwritten values, the allocator rounds up, and the replies of
             // `RAFT ONCE` and the recent changes each get a quarter on top.
             capacity: (rest / 2).max(total / 8),
-            clients: share(8, defaults.clients),
+            // A command is copied several times before it is committed.
+            clients: share(16, defaults.clients),
             // A request with many tiny keys needs up to 60 times its size while it runs.
             request: share(128, defaults.request),
             connections: share(MEMORY_PER_CONNECTION, usize::MAX),

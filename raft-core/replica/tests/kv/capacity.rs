@@ -96,8 +96,8 @@ fn the_plan_is_the_one_in_the_manual() {
         let [clients, request] = [plan.clients, plan.request].map(|it| it as u64 / MIB);
         (plan.capacity / MIB, clients, request, plan.connections)
     };
-    assert_eq!(row(128), (28, 16, 1, 2_048));
-    assert_eq!(row(256), (76, 32, 2, 4_096));
-    assert_eq!(row(1_024), (364, 128, 4, 16_384));
+    assert_eq!(row(128), (24, 8, 1, 2_048));
+    assert_eq!(row(256), (72, 16, 2, 4_096));
+    assert_eq!(row(1_024), (360, 64, 4, 16_384));
     assert_eq!(row(32).0, 4, "a tiny member leaves some room for keys");
 }
