@@ -36,8 +36,8 @@ def compose(_directory: Path, cleanup: ExitStack) -> None:
     for count in ("1", "2"):
         cluster.compose("up", "--detach", "raft4", "raft5")
         await_voters(rafts[0], 5)
-        counted = cluster.compose("exec", "-T", "raft5", "raft", "kv", "incr", "rounds")
-        require(counted == count, f"round {count} has counted to {counted}")
+        cluster.compose("exec", "-T", "raft5", "raft", "kv", "set", "round", count)
+        require(run(*rafts[0], "kv", "get", "round") == count, "a write is missing")
         cluster.compose("stop", "raft4", "raft5")
         await_voters(rafts[0], 3)
     cluster.compose("stop", "raft3")
