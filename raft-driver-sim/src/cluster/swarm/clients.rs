@@ -121,6 +121,8 @@ impl Clients {
     /// Stops requiring later operations to see the commands so far.
     pub(super) fn accept_loss(&mut self) {
         self.forgotten += std::mem::take(&mut self.count);
+        // A command in the survivor's log may have begun after others that are lost now.
+        self.commands.iter_mut().for_each(|it| it.began_after = 0);
     }
 
     /// Makes the clients of a member stop waiting for their commands.

@@ -142,6 +142,12 @@ impl Run<'_> {
                 {
                     false
                 }
+                // Removing a node id that has never joined changes nothing, and `raft remove` refuses it.
+                Step::RemoveMember(node)
+                    if self.is_extra(node) && !self.disks.contains_key(&node) =>
+                {
+                    false
+                }
                 Step::AddLearner if operator.learners.is_empty() && !faulty.is_empty() => false,
                 Step::Promote(node) => {
                     !faulty.contains(&node) && operator.can_promote(node, &unreliable)

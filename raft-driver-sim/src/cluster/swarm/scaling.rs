@@ -50,6 +50,8 @@ impl Run<'_> {
     pub(super) fn scale_down(&mut self, node: NodeId, crash: Crash) -> Result<(), Failure> {
         self.clients.abandon(&mut self.cluster, node)?;
         self.cluster.crash(node, crash);
+        // Nothing else repairs a machine that is not a member.
+        self.cluster.heal(node);
         self.operator.voters.retain(|id| *id != node);
         self.operator.gone.push(node);
         Ok(())
