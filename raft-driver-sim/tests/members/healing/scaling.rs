@@ -324,3 +324,81 @@ fn empty_bootstrap_nodes_start_no_cluster_while_an_extra_node_has_the_data() {
         assert!(waits_for(&hosts, node).contains("node 3 has data"));
     }
 }
+
+/// Otherwise the extra nodes could continue beside a second cluster, after the one permanent voter has lost its disk too.
+#[test]
+fn extra_nodes_get_no_majority_while_the_bootstrap_nodes_rejoin() {
+    let has_extra_majority = |hosts: &Hosts| {
+        let voters = voters(hosts);
+        2 * voters.iter().filter(|id| **id >= D).count() > voters.len()
+    };
+    let mut hosts = five();
+    let before = [B, C].map(|id| member(&hosts, id).disk());
+    for node in [B, C] {
+        wipe(&mut hosts, node, Start::Auto);
+    }
+    assert!(
+        !hosts
+            .run_until(40 * T, |it| has_extra_majority(it))
+            .unwrap()
+    );
+    reaches(&mut hosts, 1, &[A, B, C, D, E]);
+    assert_ne!([B, C].map(|id| member(&hosts, id).disk()), before);
+
+    hosts.node_ids().for_each(|id| hosts.crash(id, Crash::Kill));
+    let random = Box::new(Random::new(1, Stream::Script));
+    recover(
+        Arc::new(hosts.disk(A).clone()),
+        random,
+        Duration::ZERO,
+        |_| true,
+    )
+    .unwrap();
+    hosts.start(A);
+    for node in [D, E] {
+        wipe(&mut hosts, node, Start::Auto);
+    }
+    assert!(
+        !hosts
+            .run_until(40 * T, |it| has_extra_majority(it))
+            .unwrap()
+    );
+    for node in [B, C] {
+        wipe(&mut hosts, node, Start::Auto);
+    }
+    reaches(&mut hosts, 40, &[A, B, C, D, E]);
+}
+
+#[test]
+fn an_operator_cannot_remove_the_majority_of_the_permanent_voters() {
+    let mut hosts = five();
+    for node in [A, B, C] {
+        let others = [A, B, C, D, E].into_iter().filter(|id| *id != node);
+        hosts.admin(
+            node,
+            Admin::SetAddresses(others.map(|id| (id, address(id))).collect()),
+        );
+    }
+    pass(&mut hosts, 2);
+    let refusal = hosts
+        .change_members(A, &MemberChange::Remove(C), 10 * T)
+        .unwrap_err();
+    assert!(
+        refusal.to_string().contains("first stop an extra node"),
+        "{refusal}"
+    );
+    hosts.crash(E, Crash::Kill);
+    reaches(&mut hosts, 2 * SILENCE, &[A, B, C, D]);
+    hosts
+        .change_members(A, &MemberChange::Remove(C), 10 * T)
+        .unwrap();
+}
+
+#[test]
+fn a_node_votes_although_its_addition_was_interrupted() {
+    let mut hosts = scaling();
+    hosts.admin(A, Admin::ChangeMembers(MemberChange::Add(D, address(D))));
+    pass(&mut hosts, 2);
+    hosts.start(D);
+    reaches(&mut hosts, 20, &[A, B, C, D]);
+}

@@ -12,6 +12,7 @@ use super::goal::Goal;
 use super::incarnations::{Incarnation, Leaving, Origin, Purpose};
 use super::learners;
 use super::record::Update;
+use super::scaling;
 use crate::files::disk_identity::DiskId;
 use crate::member::admin::{Step, TransferError};
 use crate::member::context::Context;
@@ -148,6 +149,17 @@ pub(crate) fn lead(
         ));
     }
     match change {
+        Goal::Remove(id) if scaling::needs_permanent(cx, directory, *id) => Step::Refused(format!(
+            "without node {id}, the permanent voters would no longer be a majority: first stop an extra node, or make one permanent \
+             by restarting it without --auto-scale"
+        )),
+        Goal::Remove(id)
+            if scaling::hands_majority_to_extra_nodes(cx, directory, Change::Remove(*id)) =>
+        {
+            waiting(
+                "the extra nodes would be a majority: start the permanent nodes that have to rejoin",
+            )
+        }
         Goal::Add(id, address) => {
             add(cx, &leadership.contacts, directory, *id, address).unwrap_or_else(identity)
         }
@@ -210,6 +222,11 @@ fn add(
         Some(false) => {
             learners::check_voter(cx, directory, id)?;
             let change = Change::Promote(id);
+            if scaling::hands_majority_to_extra_nodes(cx, directory, change) {
+                return Err(waiting(
+                    "this extra node votes when the permanent nodes have rejoined",
+                ));
+            }
             let checked = cx.node.raft().check_change(change, None);
             checked.map_err(|reason| not_caught_up(contacts, id, address, reason))?;
             Ok(start_change(cx, change))

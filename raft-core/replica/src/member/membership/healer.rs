@@ -112,14 +112,9 @@ impl Healer {
             let request = rejoin_requests.get(id).copied();
             self.next_step(cx, contacts, directory, *id, request)
         };
-        // If a voter that lags is full, the removal is never committed, and the previous disk cannot help even if it returns.
-        let is_possible = |change| {
-            cx.node.raft().check_change(change, None).is_ok()
-                && !matches!(change, Change::Remove(id) if !space.peers.is_stored_without(cx, id))
-        };
         let steps = incarnations.all.keys().filter_map(next_step);
         let steps: Vec<_> = steps
-            .filter(|it| it.change.is_none_or(is_possible))
+            .filter(|it| it.is_possible(cx, directory, space))
             .collect();
         let has_space = |step: &Transition| match (step.change, rejoin_requests.get(&step.id)) {
             (Some(Change::Remove(id)), Some(request)) => {
@@ -130,6 +125,17 @@ impl Healer {
         if let Some(step) = steps.into_iter().find(has_space) {
             return self.take_step(cx, directory, step);
         }
+        self.scale(cx, directory, space, contacts, rejoin_requests);
+    }
+
+    fn scale(
+        &mut self,
+        cx: &mut Context,
+        directory: &mut Directory,
+        space: &Space,
+        contacts: &Contacts,
+        rejoin_requests: &RejoinRequests,
+    ) {
         self.report_refusals(cx, directory);
         let peers = || cx.state().membership().peers_of(cx.id);
         let leaving = peers().filter_map(|id| {
@@ -140,11 +146,13 @@ impl Healer {
         let joining = rejoin_requests
             .iter()
             .filter_map(|(id, request)| scaling::join(cx, directory, *id, request));
-        let reclassified = peers().filter_map(|id| scaling::reclassify(cx, directory, id));
+        let reclassified = peers().filter_map(|id| {
+            scaling::promote(cx, directory, id).or_else(|| scaling::reclassify(cx, directory, id))
+        });
         let step = leaving
             .chain(joining)
             .chain(reclassified)
-            .find(|it| it.change.is_none_or(is_possible));
+            .find(|it| it.is_possible(cx, directory, space));
         if let Some(step) = step {
             self.take_scaling_step(cx, directory, step);
         }
@@ -170,7 +178,8 @@ impl Healer {
                 cx.mark(Marker::ExtraNodeLeft);
                 "node_left"
             }
-            (Some(_), _) => {
+            (Some(Change::Promote(_)), _) => "node_promoted",
+            (Some(Change::AddLearner(_)), _) => {
                 self.assigned.insert(step.id, cx.now);
                 cx.mark(match step.incarnation.number {
                     0 => Marker::ExtraNodeJoined,
@@ -317,6 +326,15 @@ impl Healer {
 }
 
 impl Transition {
+    fn is_possible(&self, cx: &Context, directory: &Directory, space: &Space) -> bool {
+        // If a voter that lags is full, the removal is never committed, and the previous disk cannot help even if it returns.
+        self.change.is_none_or(|change| {
+            cx.node.raft().check_change(change, None).is_ok()
+                && !matches!(change, Change::Remove(id) if !space.peers.is_stored_without(cx, id))
+                && !scaling::hands_majority_to_extra_nodes(cx, directory, change)
+        })
+    }
+
     /// Returns false if the core has refused the entry.
     fn propose(&self, cx: &mut Context, directory: &mut Directory) -> bool {
         let (incarnation, address) = (Some(self.incarnation), self.address.as_ref());

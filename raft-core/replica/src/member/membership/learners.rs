@@ -141,6 +141,9 @@ pub(super) fn promote(
     }
     check_voter(cx, directory, id)?;
     let change = Change::Promote(id);
+    if super::scaling::hands_majority_to_extra_nodes(cx, directory, change) {
+        return Err(refusal(ChangeRefusal::NoMajority));
+    }
     cx.node.raft().check_change(change, None).map_err(refusal)?;
     if is_read_replica {
         directory

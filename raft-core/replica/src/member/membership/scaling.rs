@@ -11,6 +11,7 @@
 //! - Only an extra node is removed for its silence. An initial member or a read replica is never one.
 //! - No node joins unless the other voters, the *permanent* ones, stay a majority. Otherwise they could bootstrap a second cluster after
 //!   losing their disks, while the extra nodes still run the first.
+//! - No promotion or removal makes the extra nodes a majority of the voters.
 //! - A node id that an operator has removed does not join.
 //! - No node joins while a member runs a release that would drop the marks.
 
@@ -152,6 +153,44 @@ pub(crate) fn refused(cx: &Context, directory: &Directory) -> Vec<(NodeId, Obsta
         .collect()
 }
 
+/// How many of these nodes are permanent, and how many are extra nodes.
+fn count(
+    cx: &Context,
+    directory: &Directory,
+    ids: impl IntoIterator<Item = NodeId>,
+) -> (usize, usize) {
+    ids.into_iter().fold((0, 0), |(permanent, extra), id| {
+        match directory.is_extra(cx, id) {
+            true => (permanent, extra + 1),
+            false => (permanent + 1, extra),
+        }
+    })
+}
+
+/// Whether a change would let the extra nodes commit on their own. A permanent node that waits for a new disk, as after a recovery, keeps
+/// its place in the limit of growth, but has no vote.
+pub(super) fn hands_majority_to_extra_nodes(
+    cx: &Context,
+    directory: &Directory,
+    change: Change,
+) -> bool {
+    let (permanent, extra) = count(cx, directory, cx.state().membership().voters());
+    let is_affected = match change {
+        Change::Promote(id) => directory.is_extra(cx, id),
+        Change::Remove(id) => cx.votes(id) == Some(true) && !directory.is_extra(cx, id),
+        Change::AddLearner(_) => false,
+    };
+    is_affected && extra >= permanent
+}
+
+/// Whether the permanent nodes would no longer outnumber the extra nodes without this one. An extra node could then not return.
+pub(super) fn needs_permanent(cx: &Context, directory: &Directory, id: NodeId) -> bool {
+    let voters = directory.voter_ids(cx);
+    let is_permanent = voters.contains(&id) && !directory.is_extra(cx, id);
+    let (permanent, extra) = count(cx, directory, voters);
+    is_permanent && extra > 0 && permanent <= extra + 1
+}
+
 fn check_join(
     cx: &Context,
     directory: &Directory,
@@ -162,12 +201,8 @@ fn check_join(
         return Err(Obstacle::Removed);
     }
     timeout(&cx.settings).ok_or(Obstacle::Off(cx.id))?;
-    let voters = directory.voter_ids(cx);
-    let permanent = voters
-        .iter()
-        .filter(|it| !directory.is_extra(cx, **it))
-        .count();
-    if 2 * permanent <= voters.len() + 1 {
+    let (permanent, extra) = count(cx, directory, directory.voter_ids(cx));
+    if permanent <= extra + 1 {
         return Err(Obstacle::NoPermanentMajority(permanent as u8));
     }
     if let Some(other) =
@@ -241,6 +276,20 @@ pub(super) fn leave(
     })
 }
 
+/// Finishes an interrupted `raft add` of a node that scales. It would otherwise hold a place without ever voting or leaving.
+pub(super) fn promote(cx: &Context, directory: &Directory, id: NodeId) -> Option<Transition> {
+    timeout(&cx.settings)?;
+    let scales = *scaling_of(&cx.handshakes.get(&id)?.0) == Scaling::On;
+    let is_waiting = cx.votes(id) == Some(false) && directory.purpose(cx, id) == Purpose::Voter;
+    (scales && is_waiting).then_some(Transition {
+        id,
+        incarnation: directory.incarnation(cx, id)?,
+        address: None,
+        purpose: Purpose::Voter,
+        change: Some(Change::Promote(id)),
+    })
+}
+
 /// Corrects the mark of a voter. One that no longer scales could not return after a removal, so it becomes permanent. One that an operator
 /// has added becomes an extra node if it scales and no other member lists it, as after `raft remove` and `raft add` of a pod.
 pub(super) fn reclassify(cx: &Context, directory: &Directory, id: NodeId) -> Option<Transition> {
@@ -260,12 +309,17 @@ pub(super) fn reclassify(cx: &Context, directory: &Directory, id: NodeId) -> Opt
         let mut others = cx.state().membership().voters().filter(|it| *it != id);
         others.all(|other| lists(other).is_some_and(|list| !list.contains(&id)))
     };
+    let has_place = || {
+        let (permanent, extra) = count(cx, directory, directory.voter_ids(cx));
+        permanent > extra + 2
+    };
     let purpose = match (directory.is_extra(cx, id), scaling_of(handshake)) {
         (true, Scaling::Off) => Purpose::Voter,
         (false, Scaling::On)
             if timeout(&cx.settings).is_some()
                 && !directory.initial_members().contains(&id)
                 && is_unlisted()
+                && has_place()
                 && check_releases(cx, directory).is_ok() =>
         {
             Purpose::Extra
