@@ -161,7 +161,7 @@ fn show(args: &MembersArgs) -> Result<u8, Failure> {
         member.lacks = survey.lag(member.id);
     }
     if members.is_empty() {
-        let error = "this node has not joined its cluster yet: run raft add on a member";
+        let error = "this node has not joined its cluster yet: raft status says what it waits for";
         return Err(Failure::new(error.to_owned(), NO));
     }
     crate::output::print(&match args.json {
