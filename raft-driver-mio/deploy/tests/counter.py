@@ -33,7 +33,9 @@ class Counter:
         self.unknown = 0
         self.lock = threading.Lock()
         self.stop = threading.Event()
-        self.threads = [threading.Thread(target=self.serve, args=(pod,)) for pod in range(PODS)]
+        self.threads = [
+            threading.Thread(target=self.serve, args=(pod,)) for pod in range(PODS)
+        ]
 
     def __enter__(self) -> Self:
         for thread in self.threads:
@@ -47,9 +49,17 @@ class Counter:
 
     def serve(self, pod: int) -> None:
         """Forwards a port, because the test may run outside the cluster's network."""
-        command = [*self.kubectl, "port-forward", f"pod/raft-{pod}", "--address=127.0.0.1", ":6379"]
+        command = [
+            *self.kubectl,
+            "port-forward",
+            f"pod/raft-{pod}",
+            "--address=127.0.0.1",
+            ":6379",
+        ]
         while not self.stop.is_set():
-            with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as forward:
+            with subprocess.Popen(
+                command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True
+            ) as forward:
                 assert forward.stdout
                 # Forwarding from 127.0.0.1:PORT -> 6379
                 if line := forward.stdout.readline():
@@ -59,7 +69,9 @@ class Counter:
             self.stop.wait(2)
 
     def count(self, port: int) -> None:
-        with socket.create_connection(("127.0.0.1", port), RESPONSE_TIMEOUT) as connection:
+        with socket.create_connection(
+            ("127.0.0.1", port), RESPONSE_TIMEOUT
+        ) as connection:
             responses = connection.makefile("rb")
             connection.sendall(f"AUTH {self.password}\r\n".encode())
             if responses.readline() != b"+OK\r\n":
@@ -76,7 +88,9 @@ class Counter:
                     return
                 with self.lock:
                     self.unknown -= 1
-                    self.writes.append(Write(began, time.monotonic(), int(response[1:])))
+                    self.writes.append(
+                        Write(began, time.monotonic(), int(response[1:]))
+                    )
 
     def acknowledged(self) -> int:
         return len(self.writes)
@@ -84,7 +98,11 @@ class Counter:
     def longest_pause(self, since: float) -> float:
         """The longest time in which no client got an acknowledgement."""
         with self.lock:
-            ends = [since, *(it.ended for it in self.writes if it.ended > since), time.monotonic()]
+            ends = [
+                since,
+                *(it.ended for it in self.writes if it.ended > since),
+                time.monotonic(),
+            ]
         return max(later - earlier for earlier, later in pairwise(ends))
 
     def check(self, total: int) -> str | None:

@@ -53,9 +53,13 @@ class Cluster:
         self.password = secrets.token_hex(16)
         self.replicas = 3
 
-    def attempt(self, *arguments: str, stdin: str = "") -> "subprocess.CompletedProcess[str]":
+    def attempt(
+        self, *arguments: str, stdin: str = ""
+    ) -> "subprocess.CompletedProcess[str]":
         command = [*self.command, *arguments]
-        return subprocess.run(command, input=stdin, text=True, capture_output=True, check=False)
+        return subprocess.run(
+            command, input=stdin, text=True, capture_output=True, check=False
+        )
 
     def kubectl(self, *arguments: str, stdin: str = "") -> str:
         result = self.attempt(*arguments, stdin=stdin)
@@ -74,7 +78,9 @@ class Cluster:
             "apiVersion": "v1",
             "kind": "Secret",
             "metadata": {"name": "raft"},
-            "data": {k: base64.b64encode(v.encode()).decode() for k, v in files.items()},
+            "data": {
+                k: base64.b64encode(v.encode()).decode() for k, v in files.items()
+            },
         }
         self.kubectl("apply", "--filename=-", stdin=json.dumps(secret))
 
@@ -92,12 +98,16 @@ class Cluster:
         for pod in range(self.replicas):
             self.raft(pod, "wait", "--ready", f"--timeout={PATIENCE}s")
         for it in self.pods():
-            restarts = sum(c["restartCount"] for c in it["status"].get("containerStatuses", []))
+            restarts = sum(
+                c["restartCount"] for c in it["status"].get("containerStatuses", [])
+            )
             require(restarts == 0, f"{it['metadata']['name']} has exited by itself")
 
     def first_start(self) -> None:
         self.apply_secret()
-        manifest = MANIFEST.read_text().replace("image: raft\n", f"image: {self.image}\n")
+        manifest = MANIFEST.read_text().replace(
+            "image: raft\n", f"image: {self.image}\n"
+        )
         self.kubectl("apply", "--filename=-", stdin=manifest)
 
     def rollout(self) -> None:
@@ -114,7 +124,9 @@ class Cluster:
         before = uid()
         remove()
         wait_until("a new pod", lambda: uid() not in ("", before))
-        self.kubectl("wait", f"pod/raft-{pod}", "--for=condition=Ready", f"--timeout={PATIENCE}s")
+        self.kubectl(
+            "wait", f"pod/raft-{pod}", "--for=condition=Ready", f"--timeout={PATIENCE}s"
+        )
 
     def deleted_volume(self) -> None:
         pod = self.leader()
@@ -125,12 +137,18 @@ class Cluster:
 
     def eviction(self) -> None:
         pod = self.leader()
-        body = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": f"raft-{pod}"}}
+        body = {
+            "apiVersion": "policy/v1",
+            "kind": "Eviction",
+            "metadata": {"name": f"raft-{pod}"},
+        }
         path = f"/api/v1/namespaces/{self.namespace}/pods/raft-{pod}/eviction"
 
         def evict() -> bool:
             # The disruption budget refuses while it counts another pod as unavailable.
-            answer = self.attempt("create", f"--raw={path}", "--filename=-", stdin=json.dumps(body))
+            answer = self.attempt(
+                "create", f"--raw={path}", "--filename=-", stdin=json.dumps(body)
+            )
             return answer.returncode == 0
 
         self.replace_pod(pod, lambda: wait_until("an eviction", evict))
@@ -165,7 +183,9 @@ class Cluster:
 
     def print_logs(self) -> None:
         print(self.attempt("get", "pods", "--output=wide").stdout)
-        print(self.attempt("logs", "--selector=app=raft", "--prefix", "--tail=40").stdout)
+        print(
+            self.attempt("logs", "--selector=app=raft", "--prefix", "--tail=40").stdout
+        )
 
 
 def run(cluster: Cluster) -> None:
@@ -190,13 +210,18 @@ def run(cluster: Cluster) -> None:
             cluster.settle()
             took, pause = time.monotonic() - began, counter.longest_pause(began)
             writes = counter.acknowledged() - before
-            print(f"{name:20} {took:4.0f} s {writes:6} writes, longest pause {pause:.2f} s", flush=True)
+            print(
+                f"{name:20} {took:4.0f} s {writes:6} writes, longest pause {pause:.2f} s",
+                flush=True,
+            )
             require(pause < OUTAGE, f"writes stopped during: {name}")
     # This also shows that the service for clients works.
     total = int(cluster.raft(0, "kv", "get", counter.KEY, "--kv=raft:6379"))
     problem = counter.check(total)
     require(problem is None, str(problem))
-    print(f"passed: {counter.acknowledged()} acknowledged, {counter.unknown} without a response, counter {total}")
+    print(
+        f"passed: {counter.acknowledged()} acknowledged, {counter.unknown} without a response, counter {total}"
+    )
 
 
 def main() -> None:
@@ -208,7 +233,12 @@ def main() -> None:
         sys.exit(77)
     cluster.kubectl("create", "namespace", cluster.namespace)
     try:
-        cluster.kubectl("label", "namespace", cluster.namespace, "pod-security.kubernetes.io/enforce=restricted")
+        cluster.kubectl(
+            "label",
+            "namespace",
+            cluster.namespace,
+            "pod-security.kubernetes.io/enforce=restricted",
+        )
         run(cluster)
     except SystemExit:
         cluster.print_logs()

@@ -46,7 +46,9 @@ def compose(_directory: Path, cleanup: ExitStack) -> None:
 
 def systemd(directory: Path, cleanup: ExitStack) -> None:
     hosts = boot_hosts(directory, cleanup)
-    network = run("docker", "inspect", "--format={{.HostConfig.NetworkMode}}", hosts[0][-1])
+    network = run(
+        "docker", "inspect", "--format={{.HostConfig.NetworkMode}}", hosts[0][-1]
+    )
     fourth = boot(4, network, directory, cleanup)
     install = """
         dpkg -i /mnt/raft.deb
