@@ -159,8 +159,12 @@ class Cluster:
 
     def scale_down(self) -> None:
         """The hardest case: the leader is one of the pods that go."""
-        if (leader := self.leader()) != 4:
-            self.raft(leader, "transfer", "4")
+
+        def leads() -> bool:
+            self.attempt("exec", f"raft-{self.leader()}", "--", "raft", "transfer", "4")
+            return self.leader() == 4
+
+        wait_until("raft-4 leads", leads)
         self.scale(3)
 
     def key_rotation(self) -> None:
