@@ -210,11 +210,12 @@ fn the_log_is_synced_after_each_write() {
     let disk = Stopped::new(member.pid(), "raft-log");
     client.write_all(b"SET key value\r\n").expect("sent");
     let mut calls = Vec::new();
-    // The first job may only measure the free space.
+    // The first job may only measure the free space, or fill the reserve.
     while calls.is_empty() {
         calls.extend(
             disk.calls()
                 .filter(|(call, _)| [SYS_pwrite64, SYS_fdatasync].contains(call))
+                .filter(|(_, file)| !file.parent().is_some_and(|it| it.ends_with("reserve")))
                 .take(2),
         );
     }
