@@ -97,10 +97,6 @@ pub(crate) fn start(
 ) -> Result<Member, Refusal> {
     let refuse = |error, status| Refusal { error, status };
     let thread = |error| refuse(format!("a thread cannot be started: {error}"), 1);
-    // Before the first log line, so that a wrong option prints nothing but its error.
-    settings
-        .validate()
-        .map_err(|error| explain(&StartError::Settings(error)))?;
     let log = log::start(options.log_level, options.log_format).map_err(thread)?;
     let (version, cluster) = (env!("CARGO_PKG_VERSION"), settings.cluster.as_str());
     info!(event = "starting", node = settings.id.0, version, cluster);

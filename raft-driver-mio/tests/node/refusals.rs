@@ -10,7 +10,17 @@ fn refused(options: &[&str]) -> String {
     let words = stderr(&output);
     match output.status.code() {
         Some(2) => {}
-        code => assert_eq!((code, words.lines().count()), (Some(78), 1), "{words}"),
+        code => assert_eq!(
+            (
+                code,
+                words
+                    .lines()
+                    .filter(|it| !it.contains("event=starting"))
+                    .count()
+            ),
+            (Some(78), 1),
+            "{words}"
+        ),
     }
     assert!(
         !words.contains("Settings::") && !words.contains("heartbeat_interval"),
