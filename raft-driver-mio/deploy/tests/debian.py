@@ -1,14 +1,13 @@
 """Containers that run Debian with systemd, for the .deb."""
 
-import os
 import shutil
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
 from engine import (
-    DEPLOY,
     MEMBERS,
+    PACKAGES,
     attempt,
     need,
     new_network,
@@ -17,9 +16,6 @@ from engine import (
     wait_until,
 )
 
-PACKAGES = Path(
-    os.environ.get("CARGO_TARGET_DIR", DEPLOY / "../../target"), "packages"
-).resolve()
 # An image with systemd. It stays for the next run.
 DEBIAN = "raft-test-debian"
 # systemd needs a hierarchy of control groups that it can write, of the host's version.
@@ -61,7 +57,7 @@ def boot(member: int, network: str, directory: Path, cleanup: ExitStack) -> list
     run("docker", "run", "--detach", *options, DEBIAN, "sh", "-ec", BOOT)
     host = ["docker", "exec", name]
     state = partial(attempt, *host, "systemctl", "is-active", "basic.target")
-    wait_until("systemd runs", lambda: state().returncode == 0, pause=1)
+    wait_until("systemd runs", lambda: state().returncode == 0)
     return host
 
 

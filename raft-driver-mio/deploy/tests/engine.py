@@ -1,5 +1,6 @@
-"""Docker, and a copy of compose.yaml that runs outside the checkout."""
+"""What the tests share: Docker, and a copy of compose.yaml that runs outside the checkout."""
 
+import argparse
 import json
 import os
 import secrets
@@ -14,11 +15,14 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 DEPLOY = Path(__file__).resolve().parent.parent
+PACKAGES = Path(
+    os.environ.get("CARGO_TARGET_DIR", DEPLOY / "../../target"), "packages"
+).resolve()
 MEMBERS = (1, 2, 3)
 # The user and the group of the image.
 USER = 65532
 # In seconds. No machine that works takes so long.
-PATIENCE = 120
+PATIENCE = 300
 
 
 class Failure(Exception):
@@ -30,7 +34,7 @@ def require(condition: object, failure: str) -> None:
         raise Failure(failure)
 
 
-def wait_until(goal: str, condition: Callable[[], object], pause: float = 0.1) -> None:
+def wait_until(goal: str, condition: Callable[[], object], pause: float = 1) -> None:
     deadline = time.monotonic() + PATIENCE
     while not condition():
         require(time.monotonic() < deadline, f"never: {goal}")
@@ -128,7 +132,7 @@ class Project:
                 states[n]["State"]["Health"]["Status"] == health for n in members
             )
 
-        wait_until(f"members {members} are {health}", holds, pause=1)
+        wait_until(f"members {members} are {health}", holds)
 
 
 @contextmanager
@@ -142,3 +146,18 @@ def project(network: str) -> Iterator[Project]:
             raise
         finally:
             made.compose("--profile=extra", "down", "--volumes", "--timeout=1")
+
+
+def main(description: str, *functions: Callable[[Path, ExitStack], None]) -> None:
+    """Runs the checks that the command line selects, each in a directory of its own."""
+    checks = {check.__name__: check for check in functions}
+    parser = argparse.ArgumentParser(description=description)
+    parser.add_argument("--only", choices=checks, action="append")
+    for name in parser.parse_args().only or checks:
+        try:
+            require((PACKAGES / "raft").exists(), f"run {DEPLOY}/build first")
+            with TemporaryDirectory() as directory, ExitStack() as cleanup:
+                checks[name](Path(directory), cleanup)
+        except Failure as failure:
+            raise SystemExit(f"{name}: FAILED: {failure}") from None
+        print(f"{name}: passed", flush=True)

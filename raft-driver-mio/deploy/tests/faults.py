@@ -119,7 +119,7 @@ class Trial:
             self.starts()
             return condition()
 
-        wait_until(goal, holds)
+        wait_until(goal, holds, pause=0.1)
 
     def is_whole(self) -> bool:
         def sees_three_voters(member: int) -> bool:

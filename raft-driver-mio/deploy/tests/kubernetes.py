@@ -14,30 +14,16 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 sys.dont_write_bytecode = True
 
 from counter import Counter
+from engine import DEPLOY, PATIENCE, Failure, require, wait_until
 
-MANIFEST = Path(__file__).resolve().parent.parent / "kubernetes.yaml"
-# In seconds. No cluster that works takes so long.
-PATIENCE = 300
-# A failover takes about a second. Waiting for DNS or for a removal takes 30.
+MANIFEST = DEPLOY / "kubernetes.yaml"
+# In seconds. A failover takes about a second. Waiting for DNS or for a removal takes 30.
 OUTAGE = 10
-
-
-def require(condition: bool, failure: str) -> None:
-    if not condition:
-        raise SystemExit(f"FAILED: {failure}")
-
-
-def wait_until(goal: str, condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while not condition():
-        require(time.monotonic() < deadline, f"never: {goal}")
-        time.sleep(1)
 
 
 def new_key(number: int) -> str:
@@ -244,9 +230,9 @@ def main() -> None:
             "pod-security.kubernetes.io/enforce=restricted",
         )
         run(cluster)
-    except SystemExit:
+    except Failure as failure:
         cluster.print_logs()
-        raise
+        sys.exit(f"FAILED: {failure}")
     finally:
         cluster.attempt("delete", "namespace", cluster.namespace)
 

@@ -4,7 +4,6 @@
 Exit status 77: this machine cannot run it.
 """
 
-import argparse
 import os
 import shutil
 import subprocess
@@ -12,16 +11,15 @@ import sys
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 sys.dont_write_bytecode = True
 
-from debian import PACKAGES, boot_hosts, raft_on
+from debian import boot_hosts, raft_on
 from engine import (
-    DEPLOY,
     MEMBERS,
+    PACKAGES,
     USER,
-    Failure,
+    main,
     need,
     new_network,
     project,
@@ -126,19 +124,5 @@ def policy(_directory: Path, _cleanup: ExitStack) -> None:
     run("lintian", "--fail-on=error", package)
 
 
-def main() -> None:
-    checks = {check.__name__: check for check in (binary, image, deb, policy)}
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--only", choices=checks, action="append")
-    for name in parser.parse_args().only or checks:
-        try:
-            require((PACKAGES / "raft").exists(), f"run {DEPLOY}/build first")
-            with TemporaryDirectory() as directory, ExitStack() as cleanup:
-                checks[name](Path(directory), cleanup)
-        except Failure as failure:
-            sys.exit(f"{name}: FAILED: {failure}")
-        print(f"{name}: passed", flush=True)
-
-
 if __name__ == "__main__":
-    main()
+    main(__doc__, binary, image, deb, policy)

@@ -4,7 +4,6 @@
 It needs the results of `build`. Exit status 77: this machine cannot run it.
 """
 
-import argparse
 import json
 import os
 import signal
@@ -13,15 +12,14 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 sys.dont_write_bytecode = True
 
-from debian import PACKAGES, boot_hosts, raft_on
+from debian import boot_hosts, raft_on
 from engine import (
-    DEPLOY,
-    Failure,
+    PACKAGES,
     attempt,
+    main,
     need,
     new_network,
     project,
@@ -55,7 +53,7 @@ def check_cluster(rafts: list[Raft]) -> None:
 def wait_for_reloads(log: Callable[[], str], what: str, count: int) -> None:
     """Waits for reloads that nobody has requested."""
     event = f"trigger=file changed={what}"
-    wait_until(f"{count} times {event}", lambda: log().count(event) == count, pause=1)
+    wait_until(f"{count} times {event}", lambda: log().count(event) == count)
 
 
 def check_keys(raft: Raft, keys: str) -> None:
@@ -184,19 +182,5 @@ def systemd(directory: Path, cleanup: ExitStack) -> None:
     check_cluster(rafts)
 
 
-def main() -> None:
-    checks = {check.__name__: check for check in (compose, single_file, systemd)}
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--only", choices=checks, action="append")
-    for name in parser.parse_args().only or checks:
-        try:
-            require((PACKAGES / "raft").exists(), f"run {DEPLOY}/build first")
-            with TemporaryDirectory() as directory, ExitStack() as cleanup:
-                checks[name](Path(directory), cleanup)
-        except Failure as failure:
-            sys.exit(f"{name}: FAILED: {failure}")
-        print(f"{name}: passed", flush=True)
-
-
 if __name__ == "__main__":
-    main()
+    main(__doc__, compose, single_file, systemd)

@@ -4,17 +4,15 @@
 It needs the results of `build`. Exit status 77: this machine cannot run it.
 """
 
-import argparse
 import json
 import sys
 from contextlib import ExitStack
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 sys.dont_write_bytecode = True
 
 from debian import boot, boot_hosts, raft_on
-from engine import Failure, need, new_network, project, require, run, wait_until
+from engine import main, need, new_network, project, require, run, wait_until
 from packages import check_cluster
 
 
@@ -23,7 +21,7 @@ def await_voters(raft: list[str], count: int) -> None:
         members = json.loads(run(*raft, "members", "--json"))
         return [it["votes"] for it in members] == [True] * count
 
-    wait_until(f"{count} voters", holds, pause=1)
+    wait_until(f"{count} voters", holds)
 
 
 def compose(_directory: Path, cleanup: ExitStack) -> None:
@@ -71,18 +69,5 @@ def systemd(directory: Path, cleanup: ExitStack) -> None:
         run(*fourth, "systemctl", "enable", "--now", "raft")
 
 
-def main() -> None:
-    checks = {check.__name__: check for check in (compose, systemd)}
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--only", choices=checks, action="append")
-    for name in parser.parse_args().only or checks:
-        try:
-            with TemporaryDirectory() as directory, ExitStack() as cleanup:
-                checks[name](Path(directory), cleanup)
-        except Failure as failure:
-            sys.exit(f"{name}: FAILED: {failure}")
-        print(f"{name}: passed", flush=True)
-
-
 if __name__ == "__main__":
-    main()
+    main(__doc__, compose, systemd)
