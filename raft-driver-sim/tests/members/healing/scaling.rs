@@ -99,6 +99,24 @@ fn a_cluster_follows_its_replicas_up_and_down_and_no_write_waits() {
 }
 
 #[test]
+fn an_extra_leader_that_stops_passes_over_the_other_extra_node() {
+    for (leader, other) in [(D, E), (E, D)] {
+        let mut hosts = five();
+        hosts.admin(A, Admin::Transfer(Some(leader)));
+        until(&mut hosts, 10, |it| it.leader() == Some(leader));
+        let count = write(&mut hosts, B);
+        pass(&mut hosts, 2);
+        let terms = hosts.leaders().len();
+        for node in [leader, other] {
+            hosts.admin(node, Admin::ShutDown(Work::Ended));
+        }
+        let result = hosts.call(B, &Write::put(0, 500), T / 2).unwrap();
+        assert_eq!(result.unwrap().count, count + 1);
+        assert_eq!(hosts.leaders().len(), terms + 1);
+    }
+}
+
+#[test]
 fn a_new_node_votes_only_when_it_has_caught_up() {
     let mut hosts = scaling();
     hosts.start(D);

@@ -333,13 +333,13 @@ impl LeadershipState {
         }
     }
 
-    /// Stops the member, after a leadership transfer if it leads.
-    pub(crate) fn shut_down(&mut self, cx: &mut Context, work: Work) {
+    /// Stops the member, after a leadership transfer if it leads. Without `to`, the core chooses the successor.
+    pub(crate) fn shut_down(&mut self, cx: &mut Context, to: Option<NodeId>, work: Work) {
         if self.shutdown.is_some() {
             return;
         }
         info!(event = "stopping", node = cx.id.0);
-        let begun = self.begin(cx, None, work);
+        let begun = self.begin(cx, to, work);
         if !cx.leads() || begun.is_err_and(|error| error != ALREADY_STARTED) {
             return self.end_now();
         }

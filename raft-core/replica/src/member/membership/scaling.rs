@@ -28,6 +28,7 @@ use super::healer::{RejoinRequest, Transition};
 use super::incarnations::{Incarnation, Leaving, Origin, Purpose};
 use crate::member::context::Context;
 use crate::member::identity::handshake::{Handshake, configured_ids};
+use crate::member::leadership::contacts::Contacts;
 use crate::member::settings::{Settings, Start};
 use crate::member::status::trailer;
 
@@ -189,6 +190,26 @@ pub(super) fn needs_permanent(cx: &Context, directory: &Directory, id: NodeId) -
     let is_permanent = voters.contains(&id) && !directory.is_extra(cx, id);
     let (permanent, extra) = count(cx, directory, voters);
     is_permanent && extra > 0 && permanent <= extra + 1
+}
+
+/// The voter to which an extra leader transfers leadership when it stops. Extra nodes tend to stop together, and a transfer to one that is
+/// stopping ends in an election timeout. The permanent voters are a majority, so the best of them has all committed entries.
+pub(crate) fn successor(
+    cx: &Context,
+    directory: &Directory,
+    contacts: &Contacts,
+) -> Option<NodeId> {
+    if !directory.is_extra(cx, cx.id) {
+        return None;
+    }
+    let voters = cx.state().membership().voters();
+    let permanent = voters.filter(|id| !directory.is_extra(cx, *id) && cx.is_in_touch(*id));
+    let ranked = permanent.filter_map(|id| {
+        let progress = cx.progress(id).filter(|it| it.can_campaign)?;
+        // In an idle cluster, a dead voter may also have the whole log.
+        Some((progress.matched, contacts.get(id)?.heard, id))
+    });
+    ranked.max().map(|(.., id)| id)
 }
 
 fn check_join(

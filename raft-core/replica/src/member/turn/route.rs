@@ -15,6 +15,7 @@ use crate::member::jobs::{Done, Finished};
 use crate::member::leadership::LeadershipState;
 use crate::member::markers::Marker;
 use crate::member::membership::goal::Goal;
+use crate::member::membership::scaling;
 use crate::member::packet::{Channel, LinkEvent, Packet};
 use crate::member::plausibility::accepts_term;
 use crate::member::replication::Replication;
@@ -205,7 +206,9 @@ impl Member {
             }
             Admin::SetLastLog(position) => _ = cx.step(Event::LogTailMoved(position)),
             Admin::ShutDown(work) => {
-                leadership.shut_down(cx, work);
+                let directory = self.log.as_ref().map(|log| &log.replication.directory);
+                let to = directory.and_then(|it| scaling::successor(cx, it, &leadership.contacts));
+                leadership.shut_down(cx, to, work);
                 self.start_drain();
             }
             Admin::Compact => match self.log.as_mut().filter(|_| is_admitted) {
