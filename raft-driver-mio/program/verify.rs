@@ -144,6 +144,8 @@ fn describe(path: &Path, verified: &Verified) -> String {
         "intact, but not for raft node or raft exec of this release"
     } else if has(|it| matches!(it, Finding::TornWrite(..))) {
         "intact, except for a torn write that a start repairs"
+    } else if has(|it| matches!(it, Finding::NoDiskRecord(_))) {
+        "intact, except for a missing file"
     } else {
         "intact"
     };

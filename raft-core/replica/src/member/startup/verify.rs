@@ -17,6 +17,7 @@ use super::log_files::UnopenedLog;
 use super::mode::{check_status, identity};
 use super::refusal::Refusal;
 use crate::files::disk_identity::DiskStatus;
+use crate::files::disk_record::{self, DiskRecord};
 use crate::files::snapshots::Snapshots;
 use crate::files::{Dir, StateFile, StoreError, founding, log_end, segments};
 use crate::member::error::OpenError;
@@ -51,6 +52,8 @@ pub enum Finding {
     /// The given state machine cannot load the state, for this reason. So only the checksums of the state were verified, and a start needs
     /// the application that wrote it.
     OtherStateMachine(String),
+    /// This file, by which the other members recognize an old copy, is missing. A recovery removes it, and 0.1.1 does not write it.
+    NoDiskRecord(PathBuf),
 }
 
 impl fmt::Display for Finding {
@@ -67,6 +70,12 @@ impl fmt::Display for Finding {
             Finding::OtherStateMachine(reason) => write!(
                 f,
                 "the state belongs to another application or release ({reason}), so only its checksums were verified"
+            ),
+            Finding::NoDiskRecord(path) => write!(
+                f,
+                "{}: no such file; that is normal after a recovery or if 0.1.1 ran last, but otherwise the other members will take this \
+                 directory for an old copy",
+                path.display()
             ),
         }
     }
@@ -96,6 +105,9 @@ pub fn verify<S: Storage>(
     };
     findings.extend(log_findings(&mut files, &*dir)?);
     findings.extend(unread_damage(&dir)?);
+    if last != LogPosition::default() && DiskRecord::read(&*dir)?.is_none() {
+        findings.push(Finding::NoDiskRecord(dir.path(disk_record::NAME)));
+    }
     Ok(Verified {
         id: settings.config.id(),
         cluster: settings.cluster,

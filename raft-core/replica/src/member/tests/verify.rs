@@ -95,6 +95,14 @@ fn short_missing_and_outdated_files_are_refused_exactly_if_a_start_refuses_them(
 }
 
 #[test]
+fn a_missing_disk_record_is_reported() {
+    let [_, mut files] = histories();
+    files.remove("disk");
+    let expected = Finding::NoDiskRecord("disk".into());
+    assert_eq!(findings(&files, "no record"), Ok(vec![expected]));
+}
+
+#[test]
 fn a_torn_write_is_told_from_damage() {
     let [files, _] = histories();
     let name = "log/0000000001";
