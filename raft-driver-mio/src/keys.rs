@@ -82,7 +82,10 @@ impl Keyring {
             };
             error(format!("cannot be read: {source}; {remedy}"))
         };
-        let file = File::open(path).map_err(io)?;
+        // Opening a named pipe would wait for a writer.
+        let flags = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
+        let file = File::options().read(true).custom_flags(flags).open(path);
+        let file = file.map_err(io)?;
         let metadata = file.metadata().map_err(io)?;
         if !metadata.is_file() {
             return Err(error(

@@ -3,13 +3,38 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
+
+use rustix::fs::OFlags;
 
 const MAX_LENGTH: usize = 1 << 20;
 
 /// Caches the content of pipes, which can be read only once, because a process parses its options several times.
 static PIPES: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::new());
+
+static REFUSES_NEW_PIPES: AtomicBool = AtomicBool::new(false);
+
+/// From now on, [`read`] never waits. A pipe without a writer would otherwise block all later reloads.
+pub(crate) fn refuse_new_pipes() {
+    REFUSES_NEW_PIPES.store(true, Ordering::Relaxed);
+}
+
+fn open(path: &Path) -> io::Result<File> {
+    if !REFUSES_NEW_PIPES.load(Ordering::Relaxed) {
+        return File::open(path);
+    }
+    let flags = OFlags::NONBLOCK.bits().cast_signed();
+    let file = File::options().read(true).custom_flags(flags).open(path)?;
+    match file.metadata()?.is_file() {
+        true => Ok(file),
+        false => Err(io::Error::other(
+            "a running node reads only regular files: replace it with one",
+        )),
+    }
+}
 
 /// Reads a file or a pipe as text, and removes any byte order mark.
 pub(crate) fn read(path: &Path) -> io::Result<String> {
@@ -17,7 +42,7 @@ pub(crate) fn read(path: &Path) -> io::Result<String> {
     if let Some(text) = pipes.get(path) {
         return Ok(text.clone());
     }
-    let (file, mut bytes) = (File::open(path)?, Vec::new());
+    let (file, mut bytes) = (open(path)?, Vec::new());
     (&file)
         .take(MAX_LENGTH as u64 + 1)
         .read_to_end(&mut bytes)?;

@@ -80,6 +80,7 @@ impl Reloader {
 
     /// Watches the files and serves `raft reload` until the node stops. Returns the task for SIGHUP.
     pub(super) fn start(self) -> io::Result<Task> {
+        crate::input::file::refuse_new_pipes();
         let (node, started) = (self.node.clone(), Instant::now());
         let requests = node.reload_requests();
         let reloader = Arc::new(Mutex::new(self));

@@ -1,7 +1,8 @@
 //! Tells whether a process has written to a file and not closed it yet. A writer that stalls, such as `ssh host cat key > key`, leaves a
 //! file that is both stable and incomplete.
 //!
-//! This needs inotify, and sees only processes on the same host. Where it fails, no file counts as being written.
+//! This needs inotify, and sees only processes on the same host. Writes from before a file was watched show only in `/proc`, which hides
+//! the processes of other users and containers. Where both fail, no file counts as being written.
 
 #[cfg(target_os = "linux")]
 pub(super) use linux::Writers;
@@ -62,7 +63,13 @@ mod linux {
                 let watch = inotify::add_watch(inotify, place, events | WatchFlags::EXCL_UNLINK);
                 Some((watch.ok()?, name))
             });
-            for old in self.watches.insert(path.to_owned(), new.collect())? {
+            let new: Vec<Watch> = new.collect();
+            let before = self.watches.insert(path.to_owned(), new.clone())?;
+            // The watch comes first, so that it sees the close.
+            if new != before && has_writer(&target) {
+                self.open.extend(new.into_iter().next());
+            }
+            for old in before {
                 let current = || self.watches.values().flatten();
                 if !current().any(|watch| *watch == old) {
                     self.open.remove(&old);
@@ -94,6 +101,17 @@ mod linux {
                 }
             }
         }
+    }
+
+    /// Whether a visible process has the file open for writing.
+    fn has_writer(target: &Path) -> bool {
+        let list = |directory: PathBuf| directory.read_dir().into_iter().flatten().flatten();
+        let mut descriptors = list("/proc".into()).flat_map(|it| list(it.path().join("fd")));
+        // The mode of such a link is that with which the file was opened. Following it could hang on an unrelated file system.
+        descriptors.any(|link| {
+            link.path().read_link().is_ok_and(|it| it == target)
+                && link.metadata().is_ok_and(|it| !it.permissions().readonly())
+        })
     }
 
     #[cfg(test)]
@@ -139,6 +157,9 @@ mod linux {
             let _file = begin(&path);
             assert!(writers.is_writing(&path), "a new file");
             fs::rename(&other, &path).expect("a file");
+            assert!(writers.is_writing(&path), "renamed while it is open");
+            let _reader = File::open(&link).expect("a file");
+            fs::rename(&link, &path).expect("a file");
             assert!(!writers.is_writing(&path));
         }
     }

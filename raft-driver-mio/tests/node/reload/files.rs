@@ -4,6 +4,7 @@ use std::fs::{self, File, Permissions};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::os::unix::net::UnixStream;
+use std::process::Command;
 
 use raft_driver_mio::control::{Request, client};
 use raft_driver_mio::start;
@@ -132,6 +133,41 @@ fn a_stalled_writer_changes_nothing_until_it_closes_the_file() {
     drop(file);
     let replaced = node.line(&["event=keys_replaced"]);
     assert!(replaced.ends_with("opens=2,1,3"), "{replaced}");
+}
+
+#[test]
+fn a_link_to_a_file_that_is_still_open_changes_nothing() {
+    let (hosts, node) = start_node(&[1]);
+    fs::create_dir(hosts.path("new")).expect("a directory");
+    let mut file = File::create(hosts.path("new/password")).expect("a file");
+    file.write_all(b"sec").expect("written");
+    symlink("new/password", hosts.path("next")).expect("a link");
+    fs::rename(hosts.path("next"), hosts.path("password")).expect("a link");
+    let line = node.line(&["event=reload", "trigger=file"]);
+    assert!(line.contains("still writing"), "{line}");
+    assert!(accepts(&hosts, "first"));
+    file.write_all(b"ond").expect("written");
+    drop(file);
+    node.line(&["event=reloaded", "changed=password"]);
+    assert!(accepts(&hosts, "second"));
+}
+
+#[test]
+fn a_named_pipe_is_refused_and_blocks_no_later_reload() {
+    let (hosts, node) = start_node(&[1]);
+    for (name, text) in [("key", &*keys(&[1, 2])), ("password", "second\n")] {
+        fs::remove_file(hosts.path(name)).expect("a file");
+        let made = Command::new("mkfifo").arg(hosts.path(name)).status();
+        assert!(made.expect("mkfifo").success());
+        let (status, error) = reload(&hosts);
+        assert!(
+            status == Some(1) && error.contains("regular file"),
+            "{error}"
+        );
+        fs::remove_file(hosts.path(name)).expect("a pipe");
+        write(&hosts, name, text);
+        node.line(&["event=reloaded", &format!("trigger=file changed={name}")]);
+    }
 }
 
 #[test]
