@@ -49,6 +49,7 @@ pub(crate) fn run(mut driver: Driver, mut poll: Poll, wakeup: &Wakeup) -> Result
     let node = driver.member.settings().config.id().0;
     let term = driver.member.state().current_term().0;
     info!(event = "ready", node, term, listen = %driver.network.listen);
+    driver.refresh_address();
     driver.process_outputs();
     let owner = Owner(Arc::new(Mutex::new(Slot {
         driver: Some(driver),

@@ -119,9 +119,7 @@ impl Driver {
                 began.since_start() + self.member.settings().config.election_timeout() / 2;
             // An earlier error may have left datagrams or connections pending without a new readiness event.
             self.network.socket.is_readable = true;
-            if self.lanes.state.is_some() {
-                self.network.endpoint.set_address(self.member.address());
-            }
+            self.refresh_address();
             self.control.iter_mut().for_each(Control::retry);
         }
         let mut has_more = self.serve_commands();
@@ -154,6 +152,13 @@ impl Driver {
     }
 
     /// This needs no timer, because every heartbeat causes a turn. With half the interval, an early heartbeat is not skipped.
+    /// Tells the endpoint which address to announce. Without one, it cannot introduce this node to a peer that does not know it.
+    pub(crate) fn refresh_address(&mut self) {
+        if self.lanes.state.is_some() {
+            self.network.endpoint.set_address(self.member.address());
+        }
+    }
+
     fn refresh_status(&mut self, now: Duration) {
         if self.turn.next_status <= now {
             self.turn.next_status = now + self.member.settings().config.heartbeat_interval() / 2;

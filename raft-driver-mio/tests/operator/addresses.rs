@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::net::{TcpStream, UdpSocket};
 
 use rustix::process::Signal;
 
@@ -163,4 +163,17 @@ fn a_store_on_loopback_gets_no_public_sentinel() {
         error.contains("kv-sentinel: 0.0.0.0:0 is not loopback"),
         "{error}"
     );
+}
+
+/// A peer that does not know the node would otherwise warn about its first datagrams.
+#[test]
+fn a_node_introduces_itself_before_it_sends_anything_else() {
+    let hosts = Hosts::new(2);
+    let peer = UdpSocket::bind(hosts.address(2)).expect("a socket");
+    peer.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    let kv = format!("--kv={}", hosts.address(1));
+    let _node = hosts.start(1, &[&kv, "--election-timeout=30s"]);
+    let mut datagram = [0; 1500];
+    peer.recv(&mut datagram).expect("a datagram");
+    assert_eq!(&datagram[..5], b"\xc0call");
 }
