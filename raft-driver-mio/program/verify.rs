@@ -80,7 +80,8 @@ fn file(path: &Path) -> io::Result<String> {
     let input = BufReader::new(first.as_slice().chain(input));
     let content = match first == IMAGE_PREFIX {
         true => image(input).map(|()| "an application's state".to_owned()),
-        false => backup::check(input).map(|(keys, _)| format!("{keys} keys")),
+        false => backup::check(input)
+            .map(|(keys, _)| format!("{keys} key{}", if keys == 1 { "" } else { "s" })),
     };
     Ok(format!("{}: intact backup of {}", path.display(), content?))
 }

@@ -39,7 +39,7 @@ Example:
 pub(crate) struct MembersArgs {
     #[command(flatten)]
     target: Target,
-    /// Print one JSON array: id, votes, learner, extra, address, lacks
+    /// Print one JSON array: id, votes, learner, extra, address, lacks, caught_up, trouble
     #[arg(long)]
     json: bool,
 }
@@ -71,7 +71,7 @@ Example (run the first command on any member, and the second on the new host):
   raft add 4=10.0.0.4:7400 --state-dir /var/lib/raft
   raft node --config /etc/raft/cluster.toml --id 4 --auto")]
 pub(crate) struct AddArgs {
-    /// An unused node id, and the address at which the other nodes reach the new one
+    /// A new or removed node id, and the address at which the other nodes reach that node
     #[arg(value_name = "ID=HOST:PORT", value_parser = parse_peer)]
     node: Peer,
     /// Add a read replica, which serves clients but does not vote until you run raft promote. All members must run 0.1.2 or later

@@ -179,7 +179,8 @@ fn describe_log(log: &LogStatus) -> String {
         return "none yet: run raft add on a member of the cluster".to_owned();
     }
     if log.removed {
-        return "this node was removed from the cluster: stop it".to_owned();
+        return "this node was removed from the cluster: stop it, or run raft add on a member"
+            .to_owned();
     }
     let (last, commit) = (log.last, log.commit);
     let mut text = format!(

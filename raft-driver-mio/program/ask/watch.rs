@@ -58,7 +58,7 @@ pub(crate) struct WaitArgs {
     /// Wait until this node knows any leader
     #[arg(long, group = "condition")]
     any: bool,
-    /// Wait until this node is a voter, has caught up, and can commit
+    /// Wait until this node is a voter or a read replica, has caught up, and can commit
     #[arg(long, group = "condition")]
     ready: bool,
     /// How long to wait [default: no limit]

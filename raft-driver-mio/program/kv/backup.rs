@@ -28,7 +28,7 @@ const BATCH_BYTES: usize = 64 << 10;
 Each line is a JSON object with a key and its value. If the key has an expiry,
 `expires` is that time in Unix milliseconds. A key or value that is not UTF-8 is
 written as an array of bytes. The last line holds the number of keys, the CRC-32
-of all preceding lines, and the cluster's term with its own CRC-32.
+of all preceding lines, and the term of the latest write with its own CRC-32.
 
 Exit status:
   0   success

@@ -142,6 +142,10 @@ fn read(input: &mut impl BufRead) -> io::Result<Values> {
         let text = line.get(1..).unwrap_or_default().trim_end();
         match (line.as_bytes().first(), text.parse::<u32>()) {
             (None, _) => return Err(io::Error::other("the member closed the connection")),
+            (Some(b'-'), _) if text.starts_with("NOAUTH") => {
+                let error = "NOAUTH the store needs a password: pass --kv-password-file";
+                return Err(io::Error::other(error));
+            }
             (Some(b'-'), _) => return Err(io::Error::other(text)),
             (Some(b'+'), _) => {}
             (Some(b'$' | b'*'), _) if text == "-1" => {}

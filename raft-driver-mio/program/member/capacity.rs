@@ -12,7 +12,7 @@ use super::limits::Sizes;
 /// The announcement is checked repeatedly, because the log may still be replaying, and a snapshot from an older release omits it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The interval while an announcement waits for a leader. Until it is committed, roomier members do not know this one's limit.
+/// The interval while an announcement waits for a leader. Until it is committed, members with more memory do not know this one's limit.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Keeps the announcement up to date until the node stops. A member without `--kv` stores the keys too, so it also needs this.

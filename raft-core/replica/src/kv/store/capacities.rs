@@ -50,7 +50,7 @@ impl Capacities {
         let capacity = capacity.unwrap_or(UNLIMITED).max(1);
         let is_due = match self.0.iter().find(|(it, _)| *it == node) {
             Some((_, announced)) => *announced != capacity,
-            // A roomy member writes nothing to the log until its capacity could matter.
+            // A member with ample memory writes nothing to the log until its capacity could matter.
             None => capacity < Limits::default().memory || used > capacity / 4,
         };
         is_due.then(|| Command {

@@ -108,7 +108,7 @@ impl Disk {
             Renew::Drain(_) | Renew::Bind(_) => {}
             Renew::SetAside { may_bootstrap } => {
                 if let Some(folder) = aside::set_aside(&**dir, *may_bootstrap)? {
-                    warn!(event = "files_set_aside", path = %dir.path(&folder).display(), remedy = "delete this folder when the cluster is whole");
+                    warn!(event = "files_set_aside", path = %dir.path(&folder).display(), remedy = "delete this folder once this node has rejoined and the cluster is healthy");
                 }
             }
             Renew::CreateLog(new, record) => {
