@@ -57,7 +57,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// The extra nodes never reach half of the voters, and one that the operator has removed never joins.
+    /// The extra nodes are never a majority of the voters, except for the survivor of a recovery. A node that the operator has removed
+    /// never joins.
     pub(super) fn check_scaling(&self, node: NodeId) -> Result<(), Failure> {
         let member = self.cluster.member(node).filter(|_| self.plan.scales);
         let Some(state) = member.map(|it| it.member().state()) else {
@@ -70,7 +71,8 @@ impl Run<'_> {
                 && *since < members.since()
                 && members.since() <= state.commit()
         };
-        let text = if extra >= self.plan.initial_members {
+        let is_majority = extra > 1 && 2 * extra > members.voters().count();
+        let text = if is_majority || extra >= self.plan.initial_members {
             format!("node {node} has {extra} extra voters")
         } else if let Some((id, _)) = self.operator.banned.iter().find(has_returned) {
             format!("node {id} has joined although the operator has removed it")

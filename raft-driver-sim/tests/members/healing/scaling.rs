@@ -57,6 +57,21 @@ fn five() -> Hosts {
     hosts
 }
 
+/// Recovers a node that is down, and starts it.
+fn recover_and_start(hosts: &mut Hosts, node: NodeId) {
+    let random = Box::new(Random::new(1, Stream::Script));
+    let disk = Arc::new(hosts.disk(node).clone());
+    recover(disk, random, Duration::ZERO, |_| true).unwrap();
+    hosts.start(node);
+}
+
+/// Stops all nodes, and lets one of them run alone after a recovery.
+fn continue_from(hosts: &mut Hosts, node: NodeId) {
+    hosts.node_ids().for_each(|id| hosts.crash(id, Crash::Kill));
+    recover_and_start(hosts, node);
+    pass(hosts, 10);
+}
+
 fn refused_joins(hosts: &Hosts, node: NodeId) -> String {
     member(hosts, node)
         .stats()
@@ -306,16 +321,7 @@ fn extra_nodes_stay_extra_through_a_lost_disk_and_a_recovery() {
     let count = write(&mut hosts, E);
     pass(&mut hosts, 2);
 
-    hosts.node_ids().for_each(|id| hosts.crash(id, Crash::Kill));
-    let random = Box::new(Random::new(1, Stream::Script));
-    recover(
-        Arc::new(hosts.disk(D).clone()),
-        random,
-        Duration::ZERO,
-        |_| true,
-    )
-    .unwrap();
-    hosts.start(D);
+    continue_from(&mut hosts, D);
     for node in [A, B, C, E] {
         wipe(&mut hosts, node, Start::Auto);
     }
@@ -363,16 +369,7 @@ fn extra_nodes_get_no_majority_while_the_bootstrap_nodes_rejoin() {
     reaches(&mut hosts, 1, &[A, B, C, D, E]);
     assert_ne!([B, C].map(|id| member(&hosts, id).disk()), before);
 
-    hosts.node_ids().for_each(|id| hosts.crash(id, Crash::Kill));
-    let random = Box::new(Random::new(1, Stream::Script));
-    recover(
-        Arc::new(hosts.disk(A).clone()),
-        random,
-        Duration::ZERO,
-        |_| true,
-    )
-    .unwrap();
-    hosts.start(A);
+    continue_from(&mut hosts, A);
     for node in [D, E] {
         wipe(&mut hosts, node, Start::Auto);
     }
@@ -385,6 +382,91 @@ fn extra_nodes_get_no_majority_while_the_bootstrap_nodes_rejoin() {
         wipe(&mut hosts, node, Start::Auto);
     }
     reaches(&mut hosts, 40, &[A, B, C, D, E]);
+}
+
+#[test]
+fn empty_bootstrap_nodes_rejoin_a_recovered_extra_node_that_they_do_not_list() {
+    let mut hosts = five();
+    let count = write(&mut hosts, D);
+    continue_from(&mut hosts, D);
+    for node in [A, B, C] {
+        wipe(&mut hosts, node, Start::Auto);
+    }
+    reaches(&mut hosts, 40, &[A, B, C, D]);
+    assert_eq!(write(&mut hosts, A), count + 1);
+}
+
+#[test]
+fn empty_bootstrap_nodes_keep_waiting_while_the_survivor_is_stopped_for_its_recovery() {
+    let mut hosts = five();
+    let count = write(&mut hosts, D);
+    for node in [A, B, C] {
+        wipe(&mut hosts, node, Start::Auto);
+    }
+    pass(&mut hosts, 10);
+    [D, E]
+        .into_iter()
+        .for_each(|id| hosts.crash(id, Crash::Kill));
+    pass(&mut hosts, 3 * SILENCE);
+    recover_and_start(&mut hosts, D);
+    reaches(&mut hosts, 40, &[A, B, C, D]);
+    assert_eq!(write(&mut hosts, A), count + 1);
+}
+
+#[test]
+fn an_extra_node_waits_for_its_vote_so_that_a_permanent_voter_can_always_heal() {
+    let mut hosts = five();
+    continue_from(&mut hosts, A);
+    for node in [B, D] {
+        wipe(&mut hosts, node, Start::Auto);
+    }
+    reaches(&mut hosts, 40, &[A, B, D]);
+    wipe(&mut hosts, E, Start::Auto);
+    pass(&mut hosts, SILENCE);
+    assert_eq!(votes(&hosts, A, E), Some(false));
+    for reason in [waits_for(&hosts, E), refused_joins(&hosts, A)] {
+        assert!(reason.contains("too few of the permanent"), "{reason}");
+    }
+    wipe(&mut hosts, B, Start::Auto);
+    until(&mut hosts, 60, |it| is_ready(it, B));
+}
+
+/// With or without scaling, A, B and C could otherwise bootstrap beside D and E.
+#[test]
+fn unlisted_voters_get_no_majority_while_the_listed_ones_rejoin() {
+    let mut hosts = five();
+    for node in [D, E] {
+        hosts.settings_mut(node).auto_scale = None;
+        restart(&mut hosts, node, Start::Auto);
+        pass(&mut hosts, 10);
+    }
+    continue_from(&mut hosts, A);
+    wipe(&mut hosts, D, Start::Auto);
+    reaches(&mut hosts, 40, &[A, D]);
+    wipe(&mut hosts, E, Start::Auto);
+    pass(&mut hosts, SILENCE);
+    assert_eq!(votes(&hosts, A, E), Some(false));
+    wipe(&mut hosts, B, Start::Auto);
+    reaches(&mut hosts, 40, &[A, B, D, E]);
+}
+
+#[test]
+fn a_voter_becomes_an_extra_node_only_if_the_permanent_ones_stay_ahead() {
+    let is_extra = |hosts: &Hosts| {
+        let members = member(hosts, A).stats().log.unwrap().members;
+        members.iter().any(|it| it.id == D && it.extra)
+    };
+    let mut hosts = scaling();
+    continue_from(&mut hosts, A);
+    let add = MemberChange::Add(D, address(D));
+    hosts.admin(A, Admin::ChangeMembers(add));
+    pass(&mut hosts, 2);
+    hosts.start(D);
+    reaches(&mut hosts, 20, &[A, D]);
+    pass(&mut hosts, 10);
+    assert!(!is_extra(&hosts));
+    wipe(&mut hosts, B, Start::Auto);
+    until(&mut hosts, 40, is_extra);
 }
 
 #[test]

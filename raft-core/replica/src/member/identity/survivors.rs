@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use raft_core::NodeId;
 
-use super::announcer::HANDSHAKE_TIMEOUTS;
 use super::handshake::configured_ids;
 use crate::files::disk_identity::DiskStatus;
 use crate::member::context::Context;
@@ -16,14 +15,10 @@ use crate::member::context::Context;
 /// A transport calls a peer after at most six election timeouts of silence.
 const LISTEN_TIMEOUTS: u32 = 8;
 
-/// A node with data that is not listed, and has recently sent a handshake.
+/// A node that is not listed, and had data at its latest handshake. It still counts after it has stopped, as it must for a recovery.
 pub(super) fn find(cx: &Context) -> Option<NodeId> {
     let listed = cx.settings.auto_scale.and(configured_ids(&cx.settings))?;
-    let mut recent = cx
-        .handshakes
-        .iter()
-        .filter(|(_, (_, at))| cx.since(*at) <= 2 * HANDSHAKE_TIMEOUTS * cx.election_timeout());
-    let (id, _) = recent.find(|(id, (it, _))| {
+    let (id, _) = cx.handshakes.iter().find(|(id, (it, _))| {
         !listed.contains(id) && it.disk_identity.status != DiskStatus::Empty
     })?;
     Some(*id)

@@ -57,7 +57,7 @@ impl fmt::Display for Reason {
                  raft recover. If the cluster has never run, empty the damaged directories",
             ),
             Reason::Survivor(id) => write!(f, "node {id} has data, so the empty nodes start no new cluster: start a majority of the \
-                 previous voters, run raft recover on a node with data, or stop the nodes with data to start empty"),
+                 previous voters, run raft recover on a node with data, or, to start empty, stop the nodes with data and restart this one"),
             Reason::OtherPeerList(id) => write!(f, "node {id} lists other members: give all initial members the same list"),
             Reason::SilentPeer(id) => write!(f, "node {id} has not responded, and a new cluster needs all listed nodes: \
                  start it with --auto"),
@@ -83,18 +83,19 @@ pub(super) fn reason(cx: &Context, own: &DiskIdentity, directory: &Directory) ->
     if let Some(id) = foreign.filter(|_| cx.known_leader().is_none()) {
         return Some(Reason::ForeignPeer(id));
     }
+    // A follower may not have heard of every member, so the leader's reason comes first.
+    let histories = recent
+        .clone()
+        .filter_map(|(_, (it, _))| it.history.as_ref());
+    let best = histories.max_by_key(|it| (it.leads, it.obstacle.is_some()));
+    let obstacle = best.and_then(|it| it.obstacle).map(Reason::CannotJoin);
     if own.is_admitted() {
-        return is_catching_up(cx, own, directory).then_some(Reason::CatchingUp);
+        return is_catching_up(cx, own, directory).then(|| obstacle.unwrap_or(Reason::CatchingUp));
     }
     let is_replica = cx.settings.learners.contains(&cx.id);
     if find(&|it| it.leader.is_some()).is_some() {
-        // A follower may not have heard of every member, so the leader's reason comes first.
-        let histories = recent
-            .clone()
-            .filter_map(|(_, (it, _))| it.history.as_ref());
-        let best = histories.max_by_key(|it| (it.leads, it.obstacle.is_some()));
-        if let Some(obstacle) = best.and_then(|it| it.obstacle) {
-            return Some(Reason::CannotJoin(obstacle));
+        if obstacle.is_some() {
+            return obstacle;
         }
         let scales = matches!(Scaling::of(&cx.settings, false), Scaling::Joins(_));
         let knows_this_id = |it: &Handshake| {

@@ -11,12 +11,11 @@ use super::directory::Directory;
 use super::goal::Goal;
 use super::incarnations::{Incarnation, Leaving, Origin, Purpose};
 use super::learners;
+use super::majorities::{self, TOO_FEW_REJOINED};
 use super::record::Update;
-use super::scaling;
 use crate::files::disk_identity::DiskId;
 use crate::member::admin::{Step, TransferError};
 use crate::member::context::Context;
-use crate::member::identity::handshake::{configured_ids, is_majority};
 use crate::member::leadership::LeadershipState;
 use crate::member::leadership::contacts::Contacts;
 use crate::member::markers::Marker;
@@ -142,23 +141,21 @@ pub(crate) fn lead(
             "node {id} is a read replica: use raft promote to make it a voter, or raft add --learner to keep it one"
         ));
     }
-    if let Some(id) = member_with_short_peer_list(cx, directory, change) {
+    if let Some(id) = majorities::member_with_short_peer_list(cx, directory, change) {
         return Step::Refused(format!(
             "node {id} runs with --auto, and its peers would no longer be a majority of the voters, so they could bootstrap \
              a second cluster: list all present and future voters there first"
         ));
     }
     match change {
-        Goal::Remove(id) if scaling::needs_permanent(cx, directory, *id) => Step::Refused(format!(
-            "without node {id}, the permanent voters would no longer be a majority: first stop an extra node, or make one permanent \
+        Goal::Remove(id) if majorities::needs_permanent(cx, directory, *id) => {
+            Step::Refused(format!(
+                "without node {id}, the permanent voters would no longer be a majority: first stop an extra node, or make one permanent \
              by restarting it without --auto-scale"
-        )),
-        Goal::Remove(id)
-            if scaling::hands_majority_to_extra_nodes(cx, directory, Change::Remove(*id)) =>
-        {
-            waiting(
-                "the extra nodes would be a majority: start the permanent nodes that have to rejoin",
-            )
+            ))
+        }
+        Goal::Remove(id) if majorities::must_wait(cx, directory, Change::Remove(*id)) => {
+            waiting(TOO_FEW_REJOINED)
         }
         Goal::Add(id, address) => {
             add(cx, &leadership.contacts, directory, *id, address).unwrap_or_else(identity)
@@ -179,35 +176,6 @@ pub(crate) fn lead(
     }
 }
 
-/// Finds a member with `Start::Auto` whose configured nodes would no longer be a majority of the voters after the change.
-pub(super) fn member_with_short_peer_list(
-    cx: &Context,
-    directory: &Directory,
-    change: &Goal,
-) -> Option<NodeId> {
-    let before = directory.voter_ids(cx);
-    let (mut after, mut members) = (before.clone(), directory.node_ids(cx));
-    match change {
-        Goal::Add(id, _) => after.insert(*id),
-        Goal::Promote(id) if members.contains(id) => after.insert(*id),
-        Goal::Remove(id) => members.remove(id) && after.remove(id),
-        Goal::Known(_) | Goal::AddLearner(..) | Goal::Promote(_) => return None,
-    };
-    members.extend(&after);
-    let list = |id| {
-        if id == cx.id {
-            configured_ids(&cx.settings)
-        } else {
-            cx.handshakes.get(&id)?.0.configured_ids.clone()
-        }
-    };
-    members.into_iter().find(|id| {
-        // A node that is not on its own list never bootstraps.
-        let list = list(*id).filter(|list| list.contains(id));
-        list.is_some_and(|list| is_majority(&list, &before) && !is_majority(&list, &after))
-    })
-}
-
 /// Like the other steps, this fails with the reason why it has changed nothing.
 fn add(
     cx: &mut Context,
@@ -222,10 +190,8 @@ fn add(
         Some(false) => {
             learners::check_voter(cx, directory, id)?;
             let change = Change::Promote(id);
-            if scaling::hands_majority_to_extra_nodes(cx, directory, change) {
-                return Err(waiting(
-                    "this extra node votes when the permanent nodes have rejoined",
-                ));
+            if majorities::must_wait(cx, directory, change) {
+                return Err(waiting(TOO_FEW_REJOINED));
             }
             let checked = cx.node.raft().check_change(change, None);
             checked.map_err(|reason| not_caught_up(contacts, id, address, reason))?;

@@ -17,6 +17,7 @@ use tracing::{info, warn};
 
 use super::directory::Directory;
 use super::incarnations::{Incarnation, Incarnations, Leaving, Origin, Purpose};
+use super::majorities;
 use super::scaling::{self, Obstacle};
 use crate::files::disk_identity::{DiskId, DiskIdentity};
 use crate::member::context::Context;
@@ -331,7 +332,7 @@ impl Transition {
         self.change.is_none_or(|change| {
             cx.node.raft().check_change(change, None).is_ok()
                 && !matches!(change, Change::Remove(id) if !space.peers.is_stored_without(cx, id))
-                && !scaling::hands_majority_to_extra_nodes(cx, directory, change)
+                && !majorities::must_wait(cx, directory, change)
         })
     }
 

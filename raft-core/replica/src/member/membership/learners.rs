@@ -16,6 +16,7 @@ use super::changes::{self, not_proposed, refusal, start_change};
 use super::directory::Directory;
 use super::goal::Goal;
 use super::incarnations::{Leaving, Origin, Purpose};
+use super::majorities;
 use crate::member::admin::Step;
 use crate::member::context::Context;
 use crate::member::leadership::contacts::Contacts;
@@ -141,8 +142,8 @@ pub(super) fn promote(
     }
     check_voter(cx, directory, id)?;
     let change = Change::Promote(id);
-    if super::scaling::hands_majority_to_extra_nodes(cx, directory, change) {
-        return Err(refusal(ChangeRefusal::NoMajority));
+    if majorities::must_wait(cx, directory, change) {
+        return Err(Step::Waiting(majorities::TOO_FEW_REJOINED.to_owned()));
     }
     cx.node.raft().check_change(change, None).map_err(refusal)?;
     if is_read_replica {

@@ -9,6 +9,7 @@
 //! - [`changes`] carries out an operator's `add` and `remove`. Each request names its [`goal`].
 //! - [`learners`] adds and promotes read replicas.
 //! - [`healer`] replaces a lost disk without an operator, and carries out the decisions of [`scaling`].
+//! - [`majorities`] refuses or delays a change that would allow a second cluster.
 //!
 //! These invariants hold:
 //!
@@ -23,5 +24,6 @@ pub(super) mod goal;
 pub(super) mod healer;
 pub(super) mod incarnations;
 mod learners;
+mod majorities;
 pub(super) mod record;
 pub(super) mod scaling;

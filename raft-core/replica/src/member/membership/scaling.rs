@@ -9,9 +9,7 @@
 //! volume holds. These invariants hold:
 //!
 //! - Only an extra node is removed for its silence. An initial member or a read replica is never one.
-//! - No node joins unless the other voters, the *permanent* ones, stay a majority. Otherwise they could bootstrap a second cluster after
-//!   losing their disks, while the extra nodes still run the first.
-//! - No promotion or removal makes the extra nodes a majority of the voters.
+//! - The other voters, the *permanent* ones, [stay a majority](super::majorities).
 //! - A node id that an operator has removed does not join.
 //! - No node joins while a member runs a release that would drop the marks.
 
@@ -21,13 +19,13 @@ use std::time::Duration;
 use raft_core::{Change, Membership, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::changes::member_with_short_peer_list;
 use super::directory::Directory;
 use super::goal::Goal;
 use super::healer::{RejoinRequest, Transition};
 use super::incarnations::{Incarnation, Leaving, Origin, Purpose};
+use super::majorities::{self, count, member_with_short_peer_list};
 use crate::member::context::Context;
-use crate::member::identity::handshake::{Handshake, configured_ids};
+use crate::member::identity::handshake::Handshake;
 use crate::member::leadership::contacts::Contacts;
 use crate::member::settings::{Settings, Start};
 use crate::member::status::trailer;
@@ -70,6 +68,8 @@ pub(crate) enum Obstacle {
     UnknownRelease(NodeId),
     TooManyMembers,
     TooManyIds,
+    /// The node has a place, but its next step [must wait](majorities::must_wait).
+    TooFewRejoined,
 }
 
 impl fmt::Display for Obstacle {
@@ -108,6 +108,7 @@ impl fmt::Display for Obstacle {
                 f,
                 "the cluster has used {MAX_KNOWN_IDS} node ids: give this node an id that has left"
             ),
+            Obstacle::TooFewRejoined => f.write_str(majorities::TOO_FEW_REJOINED),
         }
     }
 }
@@ -132,14 +133,18 @@ pub(crate) fn requested_address<'a>(cx: &Context, handshake: &'a Handshake) -> O
     }
 }
 
-/// Why this member, as the leader, would not let a node join. `None` also if that node does not ask for it, or only has to heal.
+/// Why this member, as the leader, would not let a node join or vote. `None` also if that node does not ask for it.
 pub(crate) fn obstacle(cx: &Context, directory: &Directory, id: NodeId) -> Option<Obstacle> {
     let (handshake, _) = cx.handshakes.get(&id)?;
-    if handshake.disk_identity.is_admitted() || directory.incarnations(cx).is_none() {
-        return None;
+    directory.incarnations(cx)?;
+    let waits_for =
+        |change| majorities::must_wait(cx, directory, change).then_some(Obstacle::TooFewRejoined);
+    if handshake.disk_identity.is_admitted() {
+        let awaits_vote = cx.votes(id) == Some(false) && !directory.is_read_replica(cx, id);
+        return awaits_vote.then(|| waits_for(Change::Promote(id)))?;
     }
     match requested_address(cx, handshake) {
-        _ if directory.node_ids(cx).contains(&id) => None,
+        _ if directory.node_ids(cx).contains(&id) => waits_for(Change::Remove(id)),
         Some(address) => check_join(cx, directory, id, address).err(),
         None => directory.has_left(cx, id).then_some(Obstacle::Off(id)),
     }
@@ -152,44 +157,6 @@ pub(crate) fn refused(cx: &Context, directory: &Directory) -> Vec<(NodeId, Obsta
     recent
         .filter_map(|(id, _)| Some((*id, obstacle(cx, directory, *id)?)))
         .collect()
-}
-
-/// How many of these nodes are permanent, and how many are extra nodes.
-fn count(
-    cx: &Context,
-    directory: &Directory,
-    ids: impl IntoIterator<Item = NodeId>,
-) -> (usize, usize) {
-    ids.into_iter().fold((0, 0), |(permanent, extra), id| {
-        match directory.is_extra(cx, id) {
-            true => (permanent, extra + 1),
-            false => (permanent + 1, extra),
-        }
-    })
-}
-
-/// Whether a change would let the extra nodes commit on their own. A permanent node that waits for a new disk, as after a recovery, keeps
-/// its place in the limit of growth, but has no vote.
-pub(super) fn hands_majority_to_extra_nodes(
-    cx: &Context,
-    directory: &Directory,
-    change: Change,
-) -> bool {
-    let (permanent, extra) = count(cx, directory, cx.state().membership().voters());
-    let is_affected = match change {
-        Change::Promote(id) => directory.is_extra(cx, id),
-        Change::Remove(id) => cx.votes(id) == Some(true) && !directory.is_extra(cx, id),
-        Change::AddLearner(_) => false,
-    };
-    is_affected && extra >= permanent
-}
-
-/// Whether the permanent nodes would no longer outnumber the extra nodes without this one. An extra node could then not return.
-pub(super) fn needs_permanent(cx: &Context, directory: &Directory, id: NodeId) -> bool {
-    let voters = directory.voter_ids(cx);
-    let is_permanent = voters.contains(&id) && !directory.is_extra(cx, id);
-    let (permanent, extra) = count(cx, directory, voters);
-    is_permanent && extra > 0 && permanent <= extra + 1
 }
 
 /// The voter to which an extra leader transfers leadership when it stops. Extra nodes tend to stop together, and a transfer to one that is
@@ -311,33 +278,30 @@ pub(super) fn promote(cx: &Context, directory: &Directory, id: NodeId) -> Option
     })
 }
 
-/// Corrects the mark of a voter. One that no longer scales could not return after a removal, so it becomes permanent. One that an operator
+/// Corrects the mark of a member. One that no longer scales could not return after a removal, so it becomes permanent. One that an operator
 /// has added becomes an extra node if it scales and no other member lists it, as after `raft remove` and `raft add` of a pod.
 pub(super) fn reclassify(cx: &Context, directory: &Directory, id: NodeId) -> Option<Transition> {
     let (handshake, _) = cx.handshakes.get(&id)?;
     let (theirs, incarnation) = (&handshake.disk_identity, directory.incarnation(cx, id)?);
-    if cx.votes(id) != Some(true)
-        || !theirs.is_admitted()
-        || theirs.incarnation != incarnation.number
-    {
+    if cx.votes(id).is_none() || !theirs.is_admitted() || theirs.incarnation != incarnation.number {
         return None;
     }
     let is_unlisted = || {
-        let lists = |other: NodeId| match other == cx.id {
-            true => configured_ids(&cx.settings),
-            false => cx.handshakes.get(&other)?.0.configured_ids.clone(),
-        };
         let mut others = cx.state().membership().voters().filter(|it| *it != id);
-        others.all(|other| lists(other).is_some_and(|list| !list.contains(&id)))
+        others.all(|other| majorities::list_of(cx, other).is_some_and(|list| !list.contains(&id)))
     };
     let has_place = || {
-        let (permanent, extra) = count(cx, directory, directory.voter_ids(cx));
-        permanent > extra + 2
+        let places = count(cx, directory, directory.voter_ids(cx));
+        let voters = count(cx, directory, cx.state().membership().voters());
+        [places, voters]
+            .iter()
+            .all(|(permanent, extra)| *permanent > extra + 2)
     };
     let purpose = match (directory.is_extra(cx, id), scaling_of(handshake)) {
         (true, Scaling::Off) => Purpose::Voter,
         (false, Scaling::On)
             if timeout(&cx.settings).is_some()
+                && cx.votes(id) == Some(true)
                 && !directory.initial_members().contains(&id)
                 && is_unlisted()
                 && has_place()

@@ -123,10 +123,12 @@ impl Directory {
             addresses.extend(better.clone());
         }
         addresses.remove(&cx.id);
+        // Empty nodes that do not list this member must hear from it, or they would bootstrap a second cluster.
+        let awaits = |id| cx.settings.auto_scale.is_some() && !self.has_left(cx, id);
         let peer = |(id, address)| Peer {
             id,
             address,
-            is_former: self.was_removed(cx, id) || self.is_vacant(cx, id),
+            is_former: self.was_removed(cx, id) || self.is_vacant(cx, id) && !awaits(id),
         };
         let peers: Vec<Peer> = addresses.into_iter().map(peer).collect();
         if peers != self.peers {
