@@ -29,6 +29,7 @@ markers! {
     CorruptSnapshotReplaced,
     CorruptEntriesReplaced,
     CompactedOnDemand,
+    ShrunkStateDropsEntries,
     // Databases.
     ExportDeleted,
     ExportFailed,

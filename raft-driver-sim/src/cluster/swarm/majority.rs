@@ -117,11 +117,23 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Whether the running process of a node has taken the branch of this name.
+    pub(super) fn has_marker(&self, node: NodeId, marker: &str) -> bool {
+        let markers = self.cluster.member(node).map(|it| it.member().markers());
+        let (names, bits) = markers.unwrap_or_default();
+        (0..)
+            .zip(names)
+            .any(|(bit, name)| bits >> bit & 1 == 1 && *name == marker)
+    }
+
     /// Checks the number of snapshot transfers, and restarts any member that has exited late because of a fault from the fault phase.
     pub(super) fn supervise(&mut self) -> Result<(), Failure> {
         let leaders = self.cluster.leaders().len();
+        // Each time that the state shrinks, the leader frees its disk, and a follower that lags needs the smaller snapshot.
+        let leader = self.cluster.leader();
+        let frees_space = leader.is_some_and(|it| self.has_marker(it, "ShrunkStateDropsEntries"));
         let before = match self.minority.received.take() {
-            Some((known, counts)) if known == leaders => counts,
+            Some((known, counts)) if known == leaders && !frees_space => counts,
             _ => self
                 .cluster
                 .node_ids()

@@ -115,11 +115,7 @@ impl Run<'_> {
             let text = format!("node {node} has stopped: {error}");
             return Err(self.cluster.broken(Promise::Durable, text));
         }
-        let markers = self.cluster.member(node).map(|it| it.member().markers());
-        let (names, bits) = markers.unwrap_or_default();
-        let is_refused = (0..)
-            .zip(names)
-            .any(|(bit, name)| bits >> bit & 1 == 1 && *name == REFUSED);
+        let is_refused = self.has_marker(node, REFUSED);
         let last = self.old_copies.restored.get(&node);
         if is_refused && last.is_none_or(|last| *last < self.cluster.counts(node).starts) {
             let text = format!("node {node} mistakes its own disk for an old copy");

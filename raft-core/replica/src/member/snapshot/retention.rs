@@ -2,7 +2,8 @@
 //!
 //! A short tail stays until the next restart, for followers that lag a little. For a follower that lags more, or is downloading a
 //! snapshot, the leader also keeps the entries of the two previous snapshot intervals. So a follower whose link can carry the write
-//! load needs only one snapshot, and a slower one costs a bounded amount of disk space and no memory. When space is short, nothing stays.
+//! load needs only one snapshot, and a slower one costs a bounded amount of disk space and no memory. Nothing stays when space is short,
+//! or after deletions have shrunk the state.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use raft_core::{Event, LogIndex, LogPosition};
 
 use super::compaction::Attempt;
 use crate::member::context::Context;
+use crate::member::markers::Marker;
 use crate::member::replication::log::Log;
 
 /// The tail is this fraction of [`Limits::log`](crate::member::Limits::log).
@@ -143,6 +145,9 @@ impl Retention {
             return;
         };
         let through = LogPosition { term, index };
+        if empties && self.frees_space && needed < snapshot {
+            cx.mark(Marker::ShrunkStateDropsEntries);
+        }
         if empties {
             self.emptied = snapshot;
             log.end_segment(through);
