@@ -16,8 +16,8 @@ use crate::member;
 /// entry has the highest term, and then the highest index. The command removes all other members. Afterwards, start this node, and then
 /// start the others with --auto and empty data directories (or see raft add).
 ///
-/// A read replica becomes a voter by this command. First add it to --peer on the other nodes, and take it out of --learners. Otherwise they
-/// would bootstrap a second cluster without it.
+/// The other nodes must list this one in --peer, and not in --learners, or they would bootstrap a second cluster without it. An extra node
+/// of --auto-scale need not be listed if it runs before they start. A read replica becomes a voter by this command.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
@@ -59,7 +59,8 @@ fn confirm_and_recover(args: &Args) -> Result<u8, Failure> {
     match recovered {
         Ok(true) => {
             crate::output::print(
-                "done: start this node, then start the others with --auto and empty data directories, or add nodes with raft add\n",
+                "done: start this node, then start the others with --auto and empty data directories, or add nodes with raft add. \
+                 They must list this node in --peer, unless it is an extra node\n",
             );
             Ok(0)
         }

@@ -20,7 +20,7 @@ use crate::member::identity::handshake::{configured_ids, is_majority};
 
 /// Why a change [must wait](must_wait).
 pub(super) const TOO_FEW_REJOINED: &str = "too few of the permanent voters have rejoined, and they could bootstrap a second cluster: start \
-     them, or list their successors in --peer on all nodes";
+     them, or, if they are gone, list the remaining nodes in --peer and run them without --auto-scale";
 
 /// The nodes with which a member would bootstrap, if it is known to do so.
 pub(super) fn list_of(cx: &Context, id: NodeId) -> Option<BTreeSet<NodeId>> {
