@@ -194,7 +194,7 @@ impl Link {
                     let forged = forge(usize::from(end), inner);
                     self.open_anything(usize::from(end), &forged);
                     self.open_anything(usize::from(end), &[b"\xc0more", &forged[..]].concat());
-                    self.forge_call(usize::from(end), inner);
+                    self.forge_addresses(usize::from(end), inner);
                 }
             }
             Operation::Decode(bytes) => decode(bytes),
@@ -228,14 +228,16 @@ impl Link {
         self.transmit(to, bytes, content);
     }
 
-    /// A correct call with any bytes as its address.
-    fn forge_call(&mut self, to: usize, address: &[u8]) {
+    /// A correct call and a correct referral, with any bytes as their address.
+    fn forge_addresses(&mut self, to: usize, address: &[u8]) {
         let empty = self.ends[1 - to].seal(NODES[to], None);
         // Between the header and the checksum.
         let body = &empty[9..empty.len() - 4];
-        let frame = forge(to, &[body, &[0x82, 1], address].concat());
-        self.open_anything(to, &frame);
-        self.open_anything(to, &[b"\xc0call", &frame[..]].concat());
+        let kinds: [&[u8]; 2] = [&[0x82, 1], &[0x86, 7, 0, 0, 0, 0, 0, 0, 0]];
+        for frame in kinds.map(|kind| forge(to, &[body, kind, address].concat())) {
+            self.open_anything(to, &frame);
+            self.open_anything(to, &[b"\xc0call", &frame[..]].concat());
+        }
     }
 
     fn transmit(&mut self, to: usize, bytes: Vec<u8>, content: Content) {
