@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use raft_core::trace::What;
 use raft_core::{ConfigError, LogIndex, Membership, NodeId, Term};
+use raft_replica::files::Dir;
 use raft_replica::member::{
     Input, Lane, LinkOrder, Member, Notice, Output, Packet, Reply, Settings, Start, Token, View,
 };
@@ -283,9 +284,11 @@ impl<'a> Hosts<'a> {
 
     /// Records that a member failed to start or exited by itself. This is a failure unless a fault explains it.
     pub(super) fn exited(&mut self, node: NodeId, error: String) {
-        // Only a start without a log must write the disk record, and a new node needs space for its first files.
-        let cannot_begin =
-            self.view(node).is_none() && error.starts_with("cannot write disk: no storage space");
+        // A node that starts without a log needs space for its first files.
+        let is_full = ["no storage space", "quota exceeded"].map(|it| error.contains(it));
+        let segments = self.disk(node).list("log").unwrap_or_default();
+        let has_log = segments.iter().any(|name| name.parse::<u64>().is_ok());
+        let cannot_begin = self.view(node).is_none() && is_full.contains(&true) && !has_log;
         if !self.disk(node).take_injected_error()
             && !cannot_begin
             && !self.disk(node).is_damaged()
