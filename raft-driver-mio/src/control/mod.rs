@@ -67,6 +67,9 @@ pub enum Request {
         /// The change.
         change: raft_replica::member::MemberChange,
     },
+    /// Returns the [`Status`], with `ok`, immediately and after each change, one per line. A slow client may miss intermediate states, but
+    /// always receives the latest one. The connection accepts no further requests.
+    Watch,
     /// As [`ChangeMembers`](Request::ChangeMembers), to add a read replica.
     #[cfg(feature = "replication")]
     AddLearner {
@@ -81,9 +84,6 @@ pub enum Request {
         /// Its node id.
         id: NodeId,
     },
-    /// Returns the [`Status`], with `ok`, immediately and after each change, one per line. A slow client may miss intermediate states, but
-    /// always receives the latest one. The connection accepts no further requests.
-    Watch,
     /// Makes the `raft` binary reload its secrets and addresses. The response lists what has `changed`, and what is now `in_use`. A node
     /// that another program embeds rejects this request.
     Reload,
