@@ -273,6 +273,11 @@ impl<'r, 'a> Draw<'r, 'a> {
         let voters = &self.run.operator.voters;
         if self.run.plan.spares == 0 {
             Ok(())
+        } else if let Some(&node) = self.run.operator.removed.last()
+            && self.run.may_readmit(node)
+            && self.dice.one_in(2)
+        {
+            self.run.perform(Step::Readmit(node))
         } else if self.run.plan.has_learners && !self.dice.one_in(3) {
             self.change_learners()
         } else if voters.len() as u64 <= 1 + self.dice.below(4) {

@@ -81,6 +81,25 @@ impl Run<'_> {
         self.start(node);
     }
 
+    /// A removed node can return with its directory once all nodes heal. With scaling, the operator adds no voters.
+    pub(super) fn may_readmit(&self, node: NodeId) -> bool {
+        !self.disks.is_empty()
+            && !self.plan.scales
+            && self.operator.change.is_none()
+            && self.operator.removed.contains(&node)
+            && !self.victims.contains(&node)
+            && !self.minority.faulty.contains(&node)
+    }
+
+    pub(super) fn readmit(&mut self, node: NodeId) {
+        self.operator.removed.retain(|id| *id != node);
+        self.operator.change = Some(Change::Add(node));
+        // It returns as a new disk.
+        self.disks.remove(&node);
+        self.cluster.disk(node).undo_damage();
+        self.start(node);
+    }
+
     /// Gives a machine an empty disk of the same size, and returns the former one.
     pub(super) fn wipe(&mut self, node: NodeId) -> SimDir {
         let former = self.cluster.wipe(node);

@@ -49,6 +49,7 @@ impl Run<'_> {
             Step::Promote(node) => self.operator.change = Some(Change::Promote(node)),
             Step::AddAgain(node, at) => _ = self.cluster.admin(at, Change::Add(node).request()),
             Step::RemoveMember(node) => self.operator.change = Some(Change::Remove(node)),
+            Step::Readmit(node) => self.readmit(node),
             Step::ScaleUp(node) => self.scale_up(node),
             Step::ScaleDown(node, crash) => self.scale_down(node, crash)?,
             Step::RequestChange(node) => self.operator.ask(&mut self.cluster, node),
@@ -91,6 +92,7 @@ impl Run<'_> {
             Step::AddMember | Step::AddLearner | Step::Promote(_) | Step::RemoveMember(_) => {
                 self.may_begin_change(step)
             }
+            Step::Readmit(node) => self.may_readmit(node),
             Step::ScaleUp(node) => self.may_scale_up(node),
             Step::ScaleDown(node, _) => self.may_scale_down(node),
             Step::AddAgain(node, at) => {
@@ -190,6 +192,7 @@ fn is_disruptive(step: Step) -> bool {
             | Step::Promote(_)
             | Step::AddAgain(..)
             | Step::RemoveMember(_)
+            | Step::Readmit(_)
             | Step::RequestChange(_)
             | Step::EndFaults
             | Step::Lasting(..)

@@ -37,6 +37,8 @@ pub(super) enum Step {
     /// The operator mistakenly asks the second node to add this read replica as a voter.
     AddAgain(NodeId, NodeId),
     RemoveMember(NodeId),
+    /// The operator adds a removed node again. It keeps its directory, and its process if that still runs.
+    Readmit(NodeId),
     /// With automatic scaling, starts a spare machine, or stops it again.
     ScaleUp(NodeId),
     ScaleDown(NodeId, Crash),

@@ -80,6 +80,7 @@ syntax! {
         (Step::Promote(node)) = ["promote" node],
         (Step::AddAgain(node, at)) = ["add-again" node "at" at],
         (Step::RemoveMember(node)) = ["remove-member" node],
+        (Step::Readmit(node)) = ["readmit" node],
         (Step::ScaleUp(node)) = ["scale-up" node],
         (Step::ScaleDown(node, crash)) = ["scale-down" node "by" crash],
         (Step::RequestChange(node)) = ["request-change" "at" node],
