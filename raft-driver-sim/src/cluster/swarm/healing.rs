@@ -81,9 +81,10 @@ impl Run<'_> {
         self.start(node);
     }
 
-    /// A removed node can return with its directory once all nodes heal. With scaling, the operator adds no voters.
+    /// A removed node can return with its directory if it knows the cluster id. Otherwise it may be the survivor of another cluster, and
+    /// waits for an operator. With scaling, the operator adds no voters.
     pub(super) fn may_readmit(&self, node: NodeId) -> bool {
-        !self.disks.is_empty()
+        self.disks.contains_key(&node)
             && !self.plan.scales
             && self.operator.change.is_none()
             && self.operator.removed.contains(&node)
