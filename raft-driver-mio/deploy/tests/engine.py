@@ -22,7 +22,7 @@ MEMBERS = (1, 2, 3)
 # The user and the group of the image.
 USER = 65532
 # In seconds. No machine that works takes so long.
-PATIENCE = 300
+PATIENCE = 120
 
 
 class Failure(Exception):
@@ -34,8 +34,13 @@ def require(condition: object, failure: str) -> None:
         raise Failure(failure)
 
 
-def wait_until(goal: str, condition: Callable[[], object], pause: float = 1) -> None:
-    deadline = time.monotonic() + PATIENCE
+def wait_until(
+    goal: str,
+    condition: Callable[[], object],
+    pause: float = 1,
+    patience: float = PATIENCE,
+) -> None:
+    deadline = time.monotonic() + patience
     while not condition():
         require(time.monotonic() < deadline, f"never: {goal}")
         time.sleep(pause)

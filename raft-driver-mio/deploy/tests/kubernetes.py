@@ -14,16 +14,22 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 sys.dont_write_bytecode = True
 
+import engine
 from counter import Counter
-from engine import DEPLOY, PATIENCE, Failure, require, wait_until
+from engine import DEPLOY, Failure, require
 
 MANIFEST = DEPLOY / "kubernetes.yaml"
-# In seconds. A failover takes about a second. Waiting for DNS or for a removal takes 30.
+# In seconds. No cluster that works takes so long.
+PATIENCE = 300
+# A failover takes about a second. Waiting for DNS or for a removal takes 30.
 OUTAGE = 10
+
+wait_until = partial(engine.wait_until, patience=PATIENCE)
 
 
 def new_key(number: int) -> str:
