@@ -46,7 +46,7 @@ pub enum Promise {
     /// A self-healing cluster bootstraps, and regains all its voters. An intact disk is replaced only if a second disk uses its node id.
     Heals,
     /// A member that says it is ready has applied what was committed a bounded time ago, and one that is healthy and has caught up says so.
-    /// No member reports a lag that does not exist.
+    /// No member reports a lag that does not exist, or fails to report a missing voter or a second cluster.
     ReportsHealth,
     /// If only the leader is slow, the latency of commands on the other members returns to normal.
     Latency,
@@ -54,6 +54,10 @@ pub enum Promise {
     Ordered,
     /// A read replica becomes a voter only if the operator promotes it.
     StaysLearner,
+    /// A host at an address that nobody has configured neither leads nor takes the place of a member.
+    StaysOut,
+    /// The members of a cluster exit soon after they can reach the cluster that was recovered from it.
+    StopsPredecessor,
 }
 
 /// A violated invariant.

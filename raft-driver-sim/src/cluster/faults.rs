@@ -64,14 +64,18 @@ impl Hosts<'_> {
     pub fn make_twin(&mut self, machine: NodeId, node: NodeId) {
         self.wipe(machine);
         self.host_mut(machine).settings = self.host(node).settings.clone();
-        self.names.twins.insert(machine, node);
-        self.names.routes.retain(|_, target| *target != machine);
+        self.wires.names.twins.insert(machine, node);
+        self.wires
+            .names
+            .routes
+            .retain(|_, target| *target != machine);
     }
 
     /// Routes the packets that `sender` addresses to the node id of `machine` to that machine.
     pub fn route(&mut self, sender: NodeId, machine: NodeId) {
-        let node_id = self.names.node_id(machine);
+        let node_id = self.wires.names.node_id(machine);
         let before = self
+            .wires
             .names
             .routes
             .insert((sender, node_id), machine)

@@ -8,6 +8,7 @@ use raft_core::NodeId;
 use raft_replica::member::{Done, Input, Job, Lane, LinkEvent, Packet, Settings, View};
 
 use super::dir::SimDir;
+use super::placement::Placement;
 use crate::random::{Random, Stream};
 use crate::time::{LocalTime, Time, nanos};
 use crate::world::Clock;
@@ -111,6 +112,7 @@ pub(super) struct Host {
     /// The disk id of the latest process.
     pub(super) disk: u64,
     pub(super) may_stop: bool,
+    pub(super) placement: Placement,
     pub(super) drops_handshakes: bool,
     /// Whether the member has stopped, and is only waiting for its jobs to finish.
     pub(super) is_stopping: bool,
@@ -146,6 +148,7 @@ impl Host {
             is_paused: false,
             disk: 0,
             may_stop: false,
+            placement: Placement::Configured,
             drops_handshakes: false,
             is_stopping: false,
             wake: NEVER,

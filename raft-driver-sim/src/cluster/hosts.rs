@@ -10,6 +10,7 @@ use raft_replica::member::{
     Input, Lane, LinkOrder, Member, Notice, Output, Packet, Reply, Settings, Start, Token, View,
 };
 
+use super::addresses::Addresses;
 use super::agreement::Agreement;
 use super::dir::SimDir;
 use super::failure::{Failure, Promise};
@@ -17,6 +18,7 @@ use super::health::Health;
 use super::host::{Counts, Crash, Host, LaneItem, Moment, NEVER};
 use super::names::Names;
 use super::packets::Packets;
+use super::placement::Placement;
 use super::safety::Safety;
 use super::setup::Setup;
 use super::traffic::Traffic;
@@ -39,9 +41,7 @@ pub struct Hosts<'a> {
     pub(super) replies: BTreeMap<Token, Reply>,
     pub(super) failure: Option<Failure>,
     pub(super) safety: Safety,
-    pub(super) names: Names,
     pub(super) waived: Vec<Promise>,
-    pub(super) traffic: Traffic,
     pub(super) agreement: Agreement,
     health: Health,
     observer: Option<&'a mut dyn Observer>,
@@ -79,6 +79,9 @@ impl<'a> Hosts<'a> {
                 now: Time::default(),
                 network: Network::new(nodes, setup.network, setup.network, random),
                 bandwidths: vec![vec![setup.bandwidth; nodes]; nodes],
+                addresses: Addresses::new(setup),
+                names: Names::default(),
+                traffic: Traffic::default(),
                 woken: 0,
             },
             transport: match setup {
@@ -89,9 +92,7 @@ impl<'a> Hosts<'a> {
             replies: BTreeMap::new(),
             failure: None,
             safety: Safety::default(),
-            names: Names::default(),
             waived: Vec::new(),
-            traffic: Traffic::default(),
             agreement: Agreement::default(),
             health: Health::default(),
             observer,
@@ -275,6 +276,10 @@ impl<'a> Hosts<'a> {
         self.transport
             .start(&mut self.wires, node.0 as usize, member);
         self.wires.wake(node.0 as usize);
+        self.host_mut(node).placement.started(member);
+        if !self.host(node).placement.may_count() {
+            return;
+        }
         self.agreement.started(node, member);
         self.health.started(node);
         if let Err(explanation) = self.safety.started(node, disk, member.state()) {
@@ -301,11 +306,13 @@ impl<'a> Hosts<'a> {
 
     pub(super) fn compare(
         &mut self,
+        node: NodeId,
         index: LogIndex,
         digest: Result<u64, String>,
         has_restarted: bool,
     ) {
         let explanation = match digest {
+            _ if self.host(node).placement == Placement::FormerSite => return,
             Ok(digest) if self.safety.agrees(index, digest) => return,
             Ok(_) if has_restarted => format!(
                 "after a crash the state differs from the one that was saved after entry {index}"
@@ -330,21 +337,13 @@ impl<'a> Hosts<'a> {
             if matches!(&output, Output::Run(job) if job.lane() == Lane::State) {
                 self.hosts[index].disk = process.member().disk().unwrap_or_default();
             }
-            self.check_agreement(node, process.member(), &output);
-            self.health.follow_log(process.member());
+            if self.hosts[index].placement.may_count() {
+                self.check_agreement(node, process.member(), &output);
+                self.health.follow_log(process.member());
+            }
             match output {
                 Output::Send { to, packet } => self.send(node, to, packet),
-                Output::Link(order) => {
-                    if let LinkOrder::Peers(peers) = &order {
-                        self.hosts[index].peers = peers.iter().map(|peer| peer.id).collect();
-                    }
-                    let order = self.names.order(
-                        node,
-                        order,
-                        self.node_ids().skip(self.setup.nodes() - self.setup.twins),
-                    );
-                    self.transport.order(&mut self.wires, index, order);
-                }
+                Output::Link(order) => self.order(node, order),
                 Output::Run(job) => self.hosts[index].push_job(job, self.wires.now),
                 Output::Publish(view) => self.publish(node, view),
                 Output::Notice(notice) => self.notice(node, notice),
@@ -363,6 +362,9 @@ impl<'a> Hosts<'a> {
                     if let Err(violation) = process.member().check() {
                         self.fail(Promise::Runs, format!("node {node}: {violation}"));
                     }
+                    if let Err(text) = self.hosts[index].placement.check(node, process.member()) {
+                        self.fail(Promise::StaysOut, text);
+                    }
                     self.check_health(node, process.member());
                     let host = &mut self.hosts[index];
                     host.wake = host
@@ -374,6 +376,18 @@ impl<'a> Hosts<'a> {
                 }
             }
         }
+    }
+
+    fn order(&mut self, node: NodeId, mut order: LinkOrder) {
+        if let LinkOrder::Peers(peers) = &order {
+            self.host_mut(node).peers = peers.iter().map(|peer| peer.id).collect();
+        }
+        if !self.transport.is_real() {
+            let twins = self.node_ids().skip(self.setup.nodes() - self.setup.twins);
+            order = self.wires.names.order(node, order, twins);
+        }
+        self.transport
+            .order(&mut self.wires, node.0 as usize, order);
     }
 
     fn check_agreement(&mut self, node: NodeId, member: &Member, output: &Output) {
@@ -388,11 +402,13 @@ impl<'a> Hosts<'a> {
         }
     }
 
-    /// A run that waives an invariant may have two histories, and a node id that has a twin has two states.
+    /// A run that waives an invariant may have two histories, and a node id that has a twin or a replaced host has two states.
     fn check_health(&mut self, node: NodeId, member: &Member) {
         let (now, commit) = (self.now(), self.agreement.commit());
         if self.waived.is_empty()
-            && self.names.twins.is_empty()
+            && self.wires.names.twins.is_empty()
+            && self.host(node).placement == Placement::Configured
+            && (self.hosts.iter()).all(|it| it.placement != Placement::Replaced)
             && let Err(explanation) = self.health.check(now, node, member, commit)
         {
             self.fail(Promise::ReportsHealth, explanation);
@@ -416,7 +432,10 @@ impl<'a> Hosts<'a> {
                     }
                 ))
             {
-                process.handle(self.names.input(input));
+                process.handle(match self.transport.is_real() {
+                    true => input,
+                    false => self.wires.names.input(input),
+                });
             }
             any = true;
         }
@@ -426,13 +445,15 @@ impl<'a> Hosts<'a> {
     fn send(&mut self, from: NodeId, to: NodeId, packet: Packet) {
         let (mut is_request, mut bytes) = (true, packet.size());
         if let Some(message) = packet.message() {
-            self.safety.sent(self.host(from).disk, to, &message);
+            if self.host(from).placement.may_count() {
+                self.safety.sent(self.host(from).disk, to, &message);
+            }
             is_request = message.kind().is_request();
             bytes = raft_core::wire::encode(&message, &mut [0; raft_core::wire::MAX_LEN]).len();
         } else if self.host(from).drops_handshakes && matches!(packet, Packet::Hello(_)) {
             return;
         }
-        let to = self.names.machine(from, to);
+        let to = self.wires.names.machine(from, to);
         if to.0 < self.hosts.len() as u64 {
             if self.host(to).drops_handshakes && is_numbered_request(&packet) {
                 let text =
@@ -453,12 +474,16 @@ impl<'a> Hosts<'a> {
 
     fn publish(&mut self, node: NodeId, view: View) {
         self.host_mut(node).view = Some(view);
-        if let Err(explanation) = self.safety.published(node, self.host(node).disk, &view) {
+        if self.host(node).placement.may_count()
+            && let Err(explanation) = self.safety.published(node, self.host(node).disk, &view)
+        {
             self.fail(Promise::OneLeader, explanation);
         }
         let has_lease = |id: &NodeId| {
-            self.view(*id)
-                .is_some_and(|it| it.lease.is_some() && it.lease_at(self.local_time(*id)).is_some())
+            self.host(*id).placement != Placement::FormerSite
+                && self.view(*id).is_some_and(|it| {
+                    it.lease.is_some() && it.lease_at(self.local_time(*id)).is_some()
+                })
         };
         let mut with_lease = self.node_ids().filter(has_lease);
         if let (Some(a), Some(b)) = (with_lease.next(), with_lease.next()) {

@@ -152,7 +152,7 @@ impl<'a, S: Storage> Cluster<'a, S> {
                 let replica = member.machine().replica();
                 if replica.has_begun() {
                     self.hosts
-                        .compare(replica.applied().index, (self.digest)(replica), true);
+                        .compare(node, replica.applied().index, (self.digest)(replica), true);
                 }
                 self.members[node.0 as usize] = Some(member);
             }
@@ -215,7 +215,7 @@ impl<'a, S: Storage> Cluster<'a, S> {
         let replica = member.machine().replica();
         if survives && comparable_at(replica).is_some_and(|position| Some(position) != before) {
             self.hosts
-                .compare(replica.applied().index, (self.digest)(replica), false);
+                .compare(node, replica.applied().index, (self.digest)(replica), false);
         }
         survives
     }

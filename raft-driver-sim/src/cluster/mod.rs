@@ -23,6 +23,11 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+#[cfg_attr(
+    not(feature = "wire"),
+    allow(dead_code, reason = "only the real transport routes by address")
+)]
+mod addresses;
 mod agreement;
 mod any_ledger;
 mod applied;
@@ -38,6 +43,7 @@ mod ledger;
 mod members;
 mod names;
 mod packets;
+mod placement;
 mod safety;
 pub mod search;
 mod setup;

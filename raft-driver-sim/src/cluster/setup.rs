@@ -6,6 +6,7 @@ use core::time::Duration;
 use raft_core::{Config, ConfigError, NodeId, Options};
 use raft_replica::member::{Limits, Settings, Start};
 
+use super::addresses::name;
 use super::transport::address;
 use crate::settings::Conditions;
 use crate::timeline::{Header, header_of};
@@ -19,8 +20,7 @@ pub struct Setup {
     pub founders: usize,
     /// The number of additional machines. A node on one of them joins the cluster when it is started. Default: 2.
     pub spares: usize,
-    /// The number of further machines that are reserved for [twins](super::Hosts::make_twin). The real transport does not support them.
-    /// Default: 0.
+    /// The number of further machines that are reserved for [twins](super::Hosts::make_twin). Default: 0.
     pub twins: usize,
     /// Whether all nodes start with [`Start::Auto`], which enables self-healing. Default: false.
     pub heals: bool,
@@ -41,6 +41,16 @@ pub struct Setup {
     pub wire: bool,
     /// The duration of a job. Default: 0.1 to 2 ms.
     pub jobs: RangeInclusive<Duration>,
+    /// The number of further machines that are reserved for [strays](super::placement). This and the next fields need the real transport.
+    pub(crate) strays: usize,
+    /// Whether the settings hold host names instead of IP addresses.
+    pub(crate) has_names: bool,
+    #[cfg_attr(
+        not(feature = "wire"),
+        allow(dead_code, reason = "only the real transport encrypts")
+    )]
+    pub(crate) has_key: bool,
+    pub(crate) behind_nat: Option<NodeId>,
 }
 
 impl Default for Setup {
@@ -59,13 +69,27 @@ impl Default for Setup {
             #[cfg(feature = "wire")]
             wire: false,
             jobs: Duration::from_micros(100)..=Duration::from_millis(2),
+            strays: 0,
+            has_names: false,
+            has_key: false,
+            behind_nat: None,
         }
     }
 }
 
 impl Setup {
     pub(super) fn nodes(&self) -> usize {
-        self.founders + self.spares + self.twins
+        self.founders + self.spares + self.twins + self.strays
+    }
+
+    /// The same setup with the real transport, if this build has it.
+    pub(super) fn on_wire(self, strays: usize) -> Setup {
+        Setup {
+            #[cfg(feature = "wire")]
+            wire: true,
+            strays,
+            ..self
+        }
     }
 
     /// The settings for the first start of a node. Its peers are the initial members.
@@ -78,6 +102,7 @@ impl Setup {
         } else {
             Start::Join
         };
+        let address = if self.has_names { name } else { address };
         let mut settings = Settings::new("sim", Config::new(id, self.options)?, start);
         let peers = founders.map(NodeId).filter(|peer| *peer != id);
         settings.peers = peers.map(|peer| (peer, address(peer))).collect();

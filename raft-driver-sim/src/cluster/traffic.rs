@@ -7,6 +7,7 @@ use raft_core::NodeId;
 use raft_replica::member::{Channel, Packet};
 
 use super::hosts::Hosts;
+use super::transport::Wires;
 use crate::settings::Conditions;
 
 /// The datagrams, or the packets in streams, from one machine to another.
@@ -20,7 +21,7 @@ pub(super) struct Flow {
 /// What happens to the next packet of a flow.
 #[derive(Clone, Copy)]
 pub(super) enum PacketFault {
-    /// A stream cannot lose a single packet, so its connection breaks.
+    /// A stream of the model cannot lose a single packet, so its connection breaks.
     Drop,
     /// In a stream, later packets wait behind it.
     Delay(Duration),
@@ -33,20 +34,29 @@ pub(super) struct Traffic {
     pub(super) packet_faults: Vec<(Flow, PacketFault)>,
 }
 
+impl Wires {
+    /// Records a packet on a flow, and returns the fault that is waiting for it.
+    pub(super) fn fault_of(&mut self, flow: Flow) -> Option<PacketFault> {
+        let Traffic {
+            used,
+            packet_faults,
+        } = &mut self.traffic;
+        if let Some(used) = used
+            && !self
+                .network
+                .is_cut(flow.from.0 as usize, flow.to.0 as usize)
+        {
+            used.insert(flow);
+        }
+        let index = packet_faults.iter().position(|it| it.0 == flow)?;
+        Some(packet_faults.remove(index).1)
+    }
+}
+
 impl Hosts<'_> {
     pub(super) fn transmit(&mut self, from: NodeId, to: NodeId, packet: Packet) {
         let (a, b) = (from.0 as usize, to.0 as usize);
         let is_stream = packet.channel() != Channel::Datagram;
-        let flow = Flow {
-            from,
-            to,
-            is_stream,
-        };
-        if let Some(used) = &mut self.traffic.used
-            && !self.wires.network.is_cut(a, b)
-        {
-            used.insert(flow);
-        }
         let limit = self
             .host(from)
             .largest_packet
@@ -54,12 +64,13 @@ impl Hosts<'_> {
         if matches!(packet, Packet::Frame(_)) && packet.size() > limit {
             return self.disconnect(from, to);
         }
-        let index = self
-            .traffic
-            .packet_faults
-            .iter()
-            .position(|it| it.0 == flow);
-        match index.map(|index| self.traffic.packet_faults.remove(index).1) {
+        // The real transport gets these faults in its own datagrams.
+        let flow = (!self.transport.is_real()).then_some(Flow {
+            from,
+            to,
+            is_stream,
+        });
+        match flow.and_then(|flow| self.wires.fault_of(flow)) {
             None => self.transport.send(&mut self.wires, a, b, packet),
             Some(PacketFault::Drop) if is_stream => self.disconnect(from, to),
             Some(PacketFault::Drop) => {}

@@ -7,15 +7,18 @@ use std::collections::BinaryHeap;
 use raft_core::NodeId;
 use raft_replica::member::{Input, LinkOrder, Member, Packet};
 
+use super::addresses::Addresses;
+use super::names::Names;
+use super::traffic::Traffic;
 use crate::time::Time;
 use crate::world::Network;
 
-/// The address of a node. No socket is ever opened.
+/// The initial address of a node. No socket is ever opened.
 pub fn address(node: NodeId) -> String {
     format!("192.0.2.{}:7000", node.0 + 1)
 }
 
-/// The transports of all nodes. A node's id is its index.
+/// The transports of all machines, by index.
 pub(super) trait Transport {
     /// A process has started.
     fn start(&mut self, wires: &mut Wires, node: usize, member: &Member);
@@ -27,6 +30,10 @@ pub(super) trait Transport {
     fn receive(&mut self, wires: &mut Wires, node: usize, member: &Member) -> Option<Input>;
     /// Breaks the connection between two nodes, as a fault.
     fn disconnect(&mut self, wires: &mut Wires, a: usize, b: usize);
+    /// Whether this is the real transport, which routes by address and has its own datagrams below the packets.
+    fn is_real(&self) -> bool {
+        false
+    }
     /// A digest of the real datagrams so far.
     fn digest(&self) -> Option<u64> {
         None
@@ -37,10 +44,13 @@ pub(super) trait Transport {
     fn advance(&mut self, wires: &mut Wires);
 }
 
-/// The time, and the links with their bandwidths.
+/// The time, the addresses, and the links with their bandwidths.
 pub(super) struct Wires {
     pub(super) now: Time,
     pub(super) network: Network,
+    pub(super) addresses: Addresses,
+    pub(super) names: Names,
+    pub(super) traffic: Traffic,
     /// In bytes per second, indexed by sender and receiver.
     pub(super) bandwidths: Vec<Vec<u64>>,
     /// A bit for each node that needs a turn.

@@ -1,7 +1,7 @@
 //! The real transport: an [`Endpoint`] for each process, on simulated links.
 //!
 //! The content of QUIC datagrams differs from run to run, but their sizes and times do not. To stay deterministic, no fault depends on the
-//! content. The members have no cluster key, because encrypting and authenticating with it would dominate the run time.
+//! content. Few setups have a cluster key, because encrypting and authenticating with it dominates the run time.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -10,11 +10,12 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Instant;
 
 use raft_core::NodeId;
-use raft_net::{Endpoint, Event, Settings};
+use raft_net::{Endpoint, Event, Keyring, Settings};
 use raft_replica::member::{Channel, Input, LinkOrder, Member, Packet};
 
 use super::setup::Setup;
-use super::transport::{Agenda, Transport, Wires, address};
+use super::traffic::{Flow, PacketFault};
+use super::transport::{Agenda, Transport, Wires};
 use crate::random::{Random, Stream};
 use crate::time::Time;
 
@@ -27,11 +28,11 @@ const TIMER_RESOLUTION: Duration = Duration::from_micros(100);
 
 pub(super) struct Endpoints {
     ends: Vec<Option<End>>,
-    addresses: Vec<SocketAddr>,
+    keys: Option<Keyring>,
     /// Indexed by sender and receiver.
     lines: Vec<Vec<Line>>,
-    /// Datagrams in flight, with their sender and receiver.
-    agenda: Agenda<(usize, usize, Vec<u8>)>,
+    /// Datagrams in flight, with their source address and their receiver.
+    agenda: Agenda<(SocketAddr, usize, Vec<u8>)>,
     /// A link drops a datagram that would wait for longer than this, as a router does.
     max_wait: Duration,
     seeds: Random,
@@ -55,13 +56,19 @@ fn clock(wires: &Wires) -> Duration {
     wires.now.since(Time::default())
 }
 
+/// Handshakes, calls and referrals only pretend to be QUIC.
+fn is_quic(datagram: &[u8]) -> bool {
+    let prefixes = [b"\xc0more", b"\xc0call", b"\xc0near"];
+    datagram[0] & 0x40 != 0 && !prefixes.iter().any(|it| datagram.starts_with(*it))
+}
+
 impl Endpoints {
     pub(super) fn new(setup: &Setup, seed: u64) -> Self {
         let nodes = setup.nodes();
-        let parse = |id| address(NodeId(id)).parse().expect("an IP address");
+        let keys = || Keyring::parse(&format!("1:{}", "5a".repeat(32))).expect("a key");
         Endpoints {
             ends: (0..nodes).map(|_| None).collect(),
-            addresses: (0..nodes as u64).map(parse).collect(),
+            keys: setup.has_key.then(keys),
             lines: vec![vec![Line::default(); nodes]; nodes],
             agenda: Agenda::new(),
             max_wait: setup.options.election_timeout / 8,
@@ -71,11 +78,30 @@ impl Endpoints {
     }
 
     fn transmit(&mut self, wires: &mut Wires, from: usize, sent: Vec<(SocketAddr, Vec<u8>)>) {
+        // A twin has the address of its original, and each sender reaches one of the two.
+        let sender = NodeId(from as u64);
+        let source = wires.addresses.source_of(wires.names.node_id(sender));
         for (address, bytes) in sent {
             (wires.now.as_nanos(), from, address, bytes.len()).hash(&mut self.digest);
-            let Some(to) = self.addresses.iter().position(|it| *it == address) else {
+            let receiver = wires.addresses.machine_at(address);
+            let receiver = receiver.map(|it| wires.names.machine(sender, it));
+            let is_reached = |it: &NodeId| *it != sender && wires.addresses.connects(sender, *it);
+            let Some(receiver) = receiver.filter(is_reached) else {
                 continue;
             };
+            let (to, is_stream) = (receiver.0 as usize, is_quic(&bytes));
+            match wires.fault_of(Flow {
+                from: sender,
+                to: receiver,
+                is_stream,
+            }) {
+                None => {}
+                Some(PacketFault::Drop) => continue,
+                Some(PacketFault::Delay(delay)) => {
+                    self.agenda.push(wires.now + delay, (source, to, bytes));
+                    continue;
+                }
+            }
             let line = &mut self.lines[from][to];
             if line.free_at > wires.now + self.max_wait {
                 continue;
@@ -90,7 +116,7 @@ impl Endpoints {
                     arrives = arrives.max(line.last_arrival);
                     line.last_arrival = arrives;
                 }
-                self.agenda.push(arrives, (from, to, bytes.clone()));
+                self.agenda.push(arrives, (source, to, bytes.clone()));
             }
         }
     }
@@ -128,10 +154,12 @@ impl Endpoints {
 
 impl Transport for Endpoints {
     fn start(&mut self, wires: &mut Wires, node: usize, member: &Member) {
+        let listen = wires.addresses.of(wires.names.node_id(NodeId(node as u64)));
         // Only durations since this instant are used, so reading the real clock does not make the run nondeterministic.
-        let settings = Settings::of(member, self.addresses[node], Instant::now());
+        let settings = Settings::of(member, listen, Instant::now());
         let mut settings = settings.expect("the setup has valid initial members");
         settings.may_fragment = false;
+        settings.keys.clone_from(&self.keys);
         let random = Random::new(self.seeds.below(u64::MAX), Stream::Network);
         let mut endpoint = Endpoint::new(clock(wires), &settings, Box::new(random));
         endpoint.set_address(member.address());
@@ -152,7 +180,8 @@ impl Transport for Endpoints {
         };
         let mut sent = Vec::new();
         end.timer = None;
-        end.endpoint.send(clock(wires), NodeId(to as u64), packet);
+        let to = wires.names.node_id(NodeId(to as u64));
+        end.endpoint.send(clock(wires), to, packet);
         end.endpoint.flush_datagrams(&mut sent);
         self.transmit(wires, from, sent);
     }
@@ -166,16 +195,24 @@ impl Transport for Endpoints {
 
     fn receive(&mut self, wires: &mut Wires, node: usize, member: &Member) -> Option<Input> {
         loop {
-            // Other events can be ignored: simulated nodes have no host names to resolve, and request no reports.
-            if let Event::Input(input) = self.next_event(wires, node, member)? {
-                return Some(input);
+            match self.next_event(wires, node, member)? {
+                Event::Input(input) => return Some(input),
+                Event::Resolve(lookup) => {
+                    let (machine, end) = (NodeId(node as u64), self.ends[node].as_mut()?);
+                    let found = wires.addresses.resolve(machine, &lookup.host, wires.now);
+                    let result = Ok(found.into_iter().collect());
+                    end.endpoint.resolved(clock(wires), lookup, result);
+                    end.timer = None;
+                }
+                Event::ReportRequest(_) => {}
             }
         }
     }
 
     fn disconnect(&mut self, wires: &mut Wires, a: usize, b: usize) {
         for (node, peer) in [(a, b), (b, a)] {
-            self.order(wires, node, LinkOrder::Reset(NodeId(peer as u64)));
+            let peer = wires.names.node_id(NodeId(peer as u64));
+            self.order(wires, node, LinkOrder::Reset(peer));
             wires.wake(node);
         }
     }
@@ -194,15 +231,19 @@ impl Transport for Endpoints {
             }
         }
         while self.agenda.due().is_some_and(|at| at <= wires.now)
-            && let Some((from, to, bytes)) = self.agenda.pop()
+            && let Some((source, to, bytes)) = self.agenda.pop()
         {
             if let Some(end) = &mut self.ends[to]
                 && end.socket.len() < SOCKET_BUFFER_DATAGRAMS
             {
-                end.socket.push_back((self.addresses[from], bytes));
+                end.socket.push_back((source, bytes));
                 wires.wake(to);
             }
         }
+    }
+
+    fn is_real(&self) -> bool {
+        true
     }
 
     fn digest(&self) -> Option<u64> {

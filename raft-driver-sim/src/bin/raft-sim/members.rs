@@ -35,15 +35,12 @@ impl Mode {
         shrink: |seed| Swarm::new(seed).shrink(),
         flags: "--members",
     };
-    #[cfg(feature = "wire")]
-    pub(crate) const WIRE: Option<Mode> = Some(Mode {
+    pub(crate) const WIRE: Mode = Mode {
         run: |seed, observer| Swarm::new(seed).on_wire().run(observer),
         record: |seed| Swarm::new(seed).on_wire().record(),
         shrink: |seed| Swarm::new(seed).on_wire().shrink(),
         flags: "--members --wire",
-    });
-    #[cfg(not(feature = "wire"))]
-    pub(crate) const WIRE: Option<Mode> = None;
+    };
     pub(crate) const STORE: Mode = Mode {
         run: |seed, observer| StoreSwarm::new(seed).run(observer),
         record: |seed| StoreSwarm::new(seed).record(),

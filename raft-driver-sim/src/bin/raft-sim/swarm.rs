@@ -40,7 +40,7 @@ pub(crate) struct Arguments {
     /// Simulate complete nodes, with storage, snapshots and clients, instead of only the Raft core.
     #[arg(long, conflicts_with = "nodes")]
     members: bool,
-    /// With --members: use the real transport protocol. Requires a build with --features wire.
+    /// With --members: use the real transport in every run, instead of in three of five.
     #[arg(long, requires = "members", conflicts_with = "kv")]
     wire: bool,
     /// With --members: keep running seeds until N hours of cluster time have been simulated.
@@ -77,7 +77,7 @@ fn campaign_of_members(arguments: &Arguments) -> Result<bool, String> {
     let mode = if arguments.kv {
         Mode::STORE
     } else if arguments.wire {
-        Mode::WIRE.ok_or("--wire is not in this build: rebuild with --features wire")?
+        Mode::WIRE
     } else {
         Mode::LEDGER
     };

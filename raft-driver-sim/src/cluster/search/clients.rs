@@ -98,7 +98,8 @@ impl Clients {
     }
 
     pub(super) fn read_everywhere<S: Storage>(&mut self, cluster: &mut Cluster<'_, S>) {
-        for node in cluster.node_ids() {
+        let configured = cluster.setup.nodes() - cluster.setup.strays;
+        for node in cluster.node_ids().take(configured) {
             if let Some(token) = cluster.begin_read(node) {
                 let client = self.by_node.entry(node).or_default();
                 client.reads.push_back((token, self.applied));

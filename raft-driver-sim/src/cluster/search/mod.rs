@@ -67,7 +67,7 @@ pub fn check_every_fault<S: Storage + Clone>(
     command: impl Fn(&mut Random) -> S::Command,
 ) -> Result<(), CheckFailure> {
     Search::all()
-        .filter(|it| !it.scenario.has_database)
+        .filter(|it| !it.scenario.has_database && !it.scenario.has_addresses)
         .try_for_each(|search| search.run_with(initial.clone(), &command).map(drop))
 }
 
@@ -113,15 +113,16 @@ impl Search {
     pub fn new(scenario: &str) -> Result<Search, String> {
         let found = Search::all().find(|it| it.scenario() == scenario);
         found.ok_or_else(|| {
-            let names: Vec<_> = SCENARIOS.iter().map(|it| it.name).collect();
+            let names: Vec<_> = Search::all().map(|it| it.scenario()).collect();
             let names = names.join(", ");
             format!("there is no scenario {scenario:?}: choose one of {names}")
         })
     }
 
-    /// A search for each scenario.
+    /// A search for each scenario. Those with hosts that move need the feature `wire`.
     pub fn all() -> impl Iterator<Item = Search> {
-        SCENARIOS.iter().map(|scenario| Search {
+        let is_built = |it: &&Scenario| !it.has_addresses || cfg!(feature = "wire");
+        SCENARIOS.iter().filter(is_built).map(|scenario| Search {
             scenario,
             seed: 1,
             kinds: KINDS.to_vec(),
@@ -177,8 +178,7 @@ impl Search {
     ///
     /// The text is not a plan for this scenario.
     pub fn replay(self, plan: &str) -> Result<Search, String> {
-        let (members, spares) = self.scenario.nodes;
-        let plan = parse_plan(plan, (members + spares) as u64)?;
+        let plan = parse_plan(plan, self.scenario.setup().nodes() as u64)?;
         Ok(Search { plan, ..self }.faults(0))
     }
 

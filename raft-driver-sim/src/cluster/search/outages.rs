@@ -25,6 +25,8 @@ pub(super) enum Outage {
     Stalled(NodeId, Lane),
     /// Each sync of these nodes takes longer than an election timeout.
     SlowDisks(Nodes),
+    /// The node has restarted with a new IP address, and its name still resolves to the old one.
+    Moved(NodeId),
 }
 
 /// When an outage ends. A stuck scenario ends them in this order.
@@ -69,6 +71,8 @@ impl Outages {
         match outage {
             Outage::Down(node) if lasts => hosts.crash(node, Crash::Kill),
             Outage::Down(_) => {}
+            Outage::Moved(node) if lasts => hosts.move_host(node, || 1_000 * T),
+            Outage::Moved(_) => hosts.wires.addresses.flush(),
             Outage::Paused(node) => hosts.set_paused(node, lasts),
             Outage::Full(node) if lasts => hosts.disk(node).fill(0),
             Outage::Quota(node) if lasts => hosts.disk(node).use_up_quota(0),

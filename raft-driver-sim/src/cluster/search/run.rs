@@ -15,6 +15,7 @@ use super::fault::{Fault, Injection, Nodes};
 use super::outages::{Outage, Outages, Until};
 use super::scenarios::{EPILOGUE, Scenario, Step, T};
 use super::script::Progress;
+use crate::cluster::placement::Placement;
 use crate::cluster::traffic::PacketFault;
 use crate::cluster::{Cluster, Crash, Failure, Moment, Promise, SimDir, hash};
 use crate::time::Time;
@@ -148,6 +149,9 @@ impl<'a, S: Storage> Run<'a, S> {
     /// Runs members until the state of one changes, or until this time.
     fn wait_for_change(&mut self, until: Time) -> Result<(), Failure> {
         while let Some(node) = self.cluster.step(until)? {
+            if self.cluster.host(node).placement != Placement::Configured {
+                continue;
+            }
             let observed = self.clients.observe(&mut self.cluster, node);
             observed.map_err(|(invariant, text)| self.cluster.broken(invariant, text))?;
             self.check_learners(node)?;
@@ -244,7 +248,7 @@ impl<'a, S: Storage> Run<'a, S> {
             self.inject(fault);
         }
         self.points += 1;
-        self.cluster.traffic.used = Some(BTreeSet::new());
+        self.cluster.wires.traffic.used = Some(BTreeSet::new());
         let all: Nodes = self.members.iter().copied().collect();
         let mut faults = vec![Fault::PowerCut(all)];
         for node in all.iter() {
@@ -271,7 +275,7 @@ impl<'a, S: Storage> Run<'a, S> {
     /// Lists the faults that could hit a packet or a job after the latest point. They are known only once the next point is reached.
     fn close_point(&mut self) {
         let mut faults = BTreeSet::new();
-        for flow in self.cluster.traffic.used.take().into_iter().flatten() {
+        for flow in self.cluster.wires.traffic.used.take().into_iter().flatten() {
             faults.extend([Fault::DroppedPacket(flow), Fault::DelayedPacket(flow)]);
         }
         for (node, lane, calls) in std::mem::take(&mut self.jobs) {
@@ -315,10 +319,13 @@ impl<'a, S: Storage> Run<'a, S> {
                     Until::Time(now + INJECTED_DELAY),
                 );
             }
-            Fault::DroppedPacket(flow) => {
-                hosts.traffic.packet_faults.push((flow, PacketFault::Drop))
-            }
+            Fault::DroppedPacket(flow) => hosts
+                .wires
+                .traffic
+                .packet_faults
+                .push((flow, PacketFault::Drop)),
             Fault::DelayedPacket(flow) => hosts
+                .wires
                 .traffic
                 .packet_faults
                 .push((flow, PacketFault::Delay(INJECTED_DELAY))),

@@ -8,12 +8,12 @@ use raft_core::NodeId;
 use raft_replica::member::Lane;
 
 use super::fault::Nodes;
-use super::outages::Outage::{self, Down, Full, Paused, SlowDisks, Split, Stalled};
+use super::outages::Outage::{self, Down, Full, Moved, Paused, SlowDisks, Split, Stalled};
 use crate::cluster::Setup;
 use Step::{
-    Add, AddLearner, Begin, Burst, Compact, CompactNow, CopyDirectory, DeleteDatabase, End, Lead,
-    Promote, Recover, Remove, RestoreCopy, ScaleDown, ScaleUp, Settle, Shrink, Stop, Submit, Wait,
-    Wipe, Write,
+    Add, AddLearner, Begin, Burst, CloneHost, Compact, CompactNow, CopyDirectory, DeleteDatabase,
+    End, Lead, Promote, Recover, RecoverBesideSite, Remove, RestoreCopy, ScaleDown, ScaleUp,
+    Settle, Shrink, SiteReturns, Stop, Submit, Wait, Wipe, Write,
 };
 
 /// The election timeout of all scenarios.
@@ -65,6 +65,12 @@ pub(super) enum Step {
     Shrink(NodeId, u64),
     /// Cuts the power of all nodes, recovers the one with the longest log, and gives the others empty disks.
     Recover,
+    /// The same, but the other hosts keep running out of reach, and their nodes get new hosts.
+    RecoverBesideSite,
+    /// Makes those hosts reachable, and waits until they have exited.
+    SiteReturns,
+    /// Starts a copy of a node's host on the machine `D`, at an address that nobody has configured.
+    CloneHost(NodeId),
     Begin(Outage),
     End(Outage),
     /// Waits for this many election timeouts.
@@ -85,6 +91,8 @@ pub(super) struct Scenario {
     /// How many bytes of entries cause a snapshot.
     log_limit: u64,
     pub(super) has_database: bool,
+    /// Whether it uses the real transport with host names, and has two machines for strays.
+    pub(super) has_addresses: bool,
     /// Faults are injected during `steps` only, but may last through `after`.
     pub(super) before: &'static [Step],
     pub(super) steps: &'static [Step],
@@ -111,6 +119,7 @@ const RUNNING: Scenario = Scenario {
     nodes: (3, 0),
     log_limit: 8_000,
     has_database: false,
+    has_addresses: false,
     before: &[Lead(A), Write(A, SMALL), Write(B, SMALL)],
     steps: &[],
     after: &[],
@@ -323,6 +332,46 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         steps: &[Write(A, SMALL), Recover, Write(A, SMALL), Settle],
         ..RUNNING
     },
+    // A fault that hides the orderly stop makes the node wait for DNS.
+    Scenario {
+        name: "moved-host",
+        has_addresses: true,
+        steps: &[
+            Stop(C),
+            Begin(Moved(C)),
+            End(Down(C)),
+            Write(C, SMALL),
+            Settle,
+        ],
+        ..RUNNING
+    },
+    // Nothing is written meanwhile, so the clone is as new as its original.
+    Scenario {
+        name: "clone",
+        has_addresses: true,
+        before: &[Lead(A), Write(A, SMALL), Wait(8)],
+        steps: &[
+            CloneHost(B),
+            Begin(Split(Nodes(0b1100))),
+            Wait(12),
+            End(Split(Nodes(0b1100))),
+            Write(C, SMALL),
+        ],
+        ..RUNNING
+    },
+    Scenario {
+        name: "returning-site",
+        has_addresses: true,
+        before: &[
+            Lead(A),
+            Write(A, SMALL),
+            RecoverBesideSite,
+            Write(A, SMALL),
+            Settle,
+        ],
+        steps: &[Submit(A, SMALL), SiteReturns],
+        ..RUNNING
+    },
     Scenario {
         name: "database-bootstrap",
         before: &[],
@@ -397,6 +446,10 @@ impl Scenario {
         setup.limits.log = self.log_limit;
         // A snapshot travels in several pieces.
         setup.limits.packet = self.log_limit as usize;
-        setup
+        setup.has_names = self.has_addresses;
+        match self.has_addresses {
+            true => setup.on_wire(2),
+            false => setup,
+        }
     }
 }

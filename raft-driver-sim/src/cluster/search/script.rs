@@ -80,6 +80,7 @@ impl Step {
             Step::CompactNow(_) => Promise::FreesSpace,
             Step::Settle => Promise::CatchesUp,
             Step::Stop(_) => Promise::Runs,
+            Step::SiteReturns => Promise::StopsPredecessor,
             _ => Promise::Answers,
         }
     }
@@ -131,7 +132,9 @@ impl<S: Storage> Run<'_, S> {
             }
             Step::Burst(node, count) => self.burst(node, count)?,
             Step::Shrink(node, bytes) => self.cluster.disk(node).set_capacity(bytes),
-            Step::Recover => self.recover()?,
+            Step::Recover | Step::RecoverBesideSite => self.recover(step)?,
+            Step::SiteReturns => return Ok(self.site_returns()),
+            Step::CloneHost(node) => self.clone_host(node),
             Step::Begin(outage) => self.begin(outage),
             Step::End(outage) => {
                 let ends = |until, other| until == Until::Step && other == outage;
@@ -161,6 +164,19 @@ impl<S: Storage> Run<'_, S> {
         self.wiped.insert(node);
     }
 
+    fn clone_host(&mut self, node: NodeId) {
+        let machine = self.cluster.stray_machines().next();
+        let machine = machine.expect("the scenario has addresses");
+        self.cluster.clone_host(node, machine);
+        self.cluster.start(machine);
+    }
+
+    fn site_returns(&mut self) -> Missing {
+        self.cluster.wires.addresses.unreachable.clear();
+        let machine = self.cluster.former_host()?;
+        Some(format!("machine {machine} still runs the former cluster"))
+    }
+
     fn restore_copy(&mut self, node: NodeId) {
         let copy = self.copy.take().expect("the scenario has taken a copy");
         let disk = self.cluster.host(node).disk;
@@ -172,7 +188,7 @@ impl<S: Storage> Run<'_, S> {
 
     fn repair(&mut self) {
         self.outages.end_if(&mut self.cluster, |_, _| true);
-        self.cluster.traffic.packet_faults.clear();
+        self.cluster.wires.traffic.packet_faults.clear();
         for node in self.cluster.node_ids() {
             self.cluster.heal(node);
             self.cluster.disk(node).set_capacity(u64::MAX);
@@ -352,7 +368,7 @@ impl<S: Storage> Run<'_, S> {
     }
 
     /// The longest log holds every committed entry, because at most a minority of the disks was wiped.
-    fn recover(&mut self) -> Result<(), Failure> {
+    fn recover(&mut self, step: Step) -> Result<(), Failure> {
         self.cut_all_power();
         let ids = self.members.clone();
         ids.iter()
@@ -364,9 +380,13 @@ impl<S: Storage> Run<'_, S> {
             return Err(self.cluster.broken(Promise::Runs, text));
         };
         self.wiped.clear();
-        for node in ids.into_iter().filter(|id| *id != survivor) {
-            self.wipe(node);
+        let others: Vec<_> = ids.into_iter().filter(|id| *id != survivor).collect();
+        if matches!(step, Step::RecoverBesideSite) {
+            self.cluster.lose_site(&others);
+            let site = self.cluster.stray_machines();
+            site.for_each(|machine| self.cluster.start(machine));
         }
+        others.into_iter().for_each(|node| self.wipe(node));
         self.restart_members();
         Ok(())
     }

@@ -9,7 +9,7 @@ use raft_replica::member::{OpenError, Survivor, recover};
 use super::operator::Change;
 use super::plan::Disks;
 use super::run::{CRASHES, Run};
-use super::step::Load;
+use super::step::{Load, OtherHosts};
 use crate::cluster::{Failure, Promise, Write};
 use crate::random::{Random, Stream};
 
@@ -17,8 +17,9 @@ use crate::random::{Random, Stream};
 const RESPONSE_TIMEOUTS: u32 = 30;
 
 impl Run<'_> {
-    pub(super) fn recover(&mut self, calls: u64) -> Result<(), Failure> {
+    pub(super) fn recover(&mut self, calls: u64, others: OtherHosts) -> Result<(), Failure> {
         self.set_load(Load::None);
+        self.restore_lists();
         for node in self.cluster.node_ids() {
             self.cluster.crash(node, self.dice.pick(&CRASHES[1..]));
             self.cluster.heal(node);
@@ -41,6 +42,14 @@ impl Run<'_> {
         }
         self.databases = Default::default();
         self.old_copies.discard();
+        self.switch_strays_off();
+        if others != OtherHosts::Wiped && self.plan.real_transport && self.plan.heals() {
+            self.node_ids().for_each(|id| self.remove_twin(id, false));
+            self.lose_site(node);
+        }
+        if others == OtherHosts::Returning {
+            self.cluster.wires.addresses.unreachable.clear();
+        }
         self.replace_others(&survivor);
         self.expect_first_response(node)
     }

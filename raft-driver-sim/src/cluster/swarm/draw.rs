@@ -10,10 +10,10 @@ use raft_replica::member::{Lane, Work};
 
 use super::dice::Dice;
 use super::plan::{Disks, ENTRY_OVERHEAD};
-use super::run::{CRASHES, Run};
+use super::run::{CRASHES, Phase, Run};
 use super::step::{
-    Check, DatabaseFault, Fault, File, Lasting, Load, Loss, Network, Slowness, Step, Syncs, Target,
-    Transfer,
+    Check, DatabaseFault, Fault, File, HostFault, Lasting, Load, Loss, Network, OtherHosts,
+    Slowness, Step, Stopping, Syncs, Target, Transfer,
 };
 use crate::cluster::Failure;
 use crate::cluster::host::LANES;
@@ -59,6 +59,12 @@ impl<'r, 'a> Draw<'r, 'a> {
                 return Ok(());
             }
         }
+        if heals && self.dice.one_in(3) {
+            self.run.perform(Step::EndFaults)?;
+            self.run.perform(Step::Expect(Check::Responses))?;
+            self.run.perform(Step::ShortenLists(u32::MAX.into()))?;
+            self.run.perform(Step::Rebuild(self.dice.one_in(2)))?;
+        }
         self.run.perform(Step::RiskMajority)?;
         self.fault_phase()?;
         self.recover()?;
@@ -66,11 +72,63 @@ impl<'r, 'a> Draw<'r, 'a> {
     }
 
     fn recover(&mut self) -> Result<(), Failure> {
+        use OtherHosts::{Returning, Unreachable, Wiped};
+
+        let others = match self.run.plan.real_transport && self.run.plan.heals() {
+            true => self.dice.pick(&[Wiped, Unreachable, Returning]),
+            false => Wiped,
+        };
         self.run
-            .perform(Step::Recover(self.dice.below(RECOVER_CALLS)))
+            .perform(Step::Recover(self.dice.below(RECOVER_CALLS), others))
+    }
+
+    /// A bit set of machines.
+    fn some_machines(&mut self) -> u64 {
+        let machines = self.run.cluster.node_ids();
+        machines.map(|id| self.dice.below(2) << id.0).sum()
+    }
+
+    /// Rolls a short list out, and often takes the disks of several nodes at once, so that their healings overlap.
+    fn shorten_lists(&mut self) -> Result<(), Failure> {
+        self.run.perform(Step::EndFaults)?;
+        self.run.perform(Step::Expect(Check::Responses))?;
+        let owners = self.some_machines() | self.some_machines();
+        self.run.perform(Step::ShortenLists(owners))?;
+        if self.dice.one_in(2) {
+            for node in self.run.operator.voters.clone() {
+                self.run.perform(Step::Loss(node, Loss::Wipe))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A stray matters when it is on one side of a partition and its original on the other, for longer than an election takes.
+    fn change_host(&mut self, node: NodeId) -> Result<(), Failure> {
+        let (some, timeout) = (self.some_machines(), self.run.plan.timeout());
+        let informed = self.dice.pick(&[0, some, u32::MAX.into()]);
+        let fault = self.dice.pick(&[
+            HostFault::Move(Stopping::Orderly, informed),
+            HostFault::Move(Stopping::Killed, informed),
+            HostFault::Replace(informed),
+            HostFault::Clone,
+            HostFault::Clone,
+            HostFault::CopySettings,
+        ]);
+        self.run.perform(Step::Host(node, fault))?;
+        if self.dice.one_in(2) {
+            self.run.perform(Step::PowerOnStrays)?;
+            let side = self.some_machines();
+            self.run.perform(Step::Split(side))?;
+            self.run
+                .perform(Step::Wait(self.dice.up_to(20 * timeout)))?;
+        }
+        Ok(())
     }
 
     fn fault_phase(&mut self) -> Result<(), Failure> {
+        if self.run.phase == Phase::Recovered && self.run.plan.heals() && self.dice.one_in(4) {
+            self.shorten_lists()?;
+        }
         let load = self.dice.pick(&[Load::Busy, Load::Busy, Load::Light(1)]);
         self.run.perform(Step::Load(load))?;
         if load == Load::Busy && !self.is_brief && self.dice.one_in(16) {
@@ -97,6 +155,9 @@ impl<'r, 'a> Draw<'r, 'a> {
             }
             if self.run.plan.heals() && self.dice.one_in(4) {
                 self.old_copy(other)?;
+            }
+            if self.run.plan.real_transport && self.dice.one_in(12) {
+                self.change_host(node)?;
             }
             if self.run.plan.has_database(node) && self.dice.one_in(8) {
                 self.database_fault(node, other)?;
@@ -216,9 +277,10 @@ impl<'r, 'a> Draw<'r, 'a> {
         if candidates.is_empty() {
             return self.run.perform(Step::CopyDirectory(node));
         }
+        let node = self.dice.pick(&candidates);
         let delay = self.dice.up_to(self.run.plan.timeout() / 2);
-        self.run
-            .perform(Step::OldCopy(self.dice.pick(&candidates), delay))
+        let steps = [Step::OldCopy(node, delay), Step::LateOldCopy(node)];
+        self.run.perform(self.dice.pick(&steps))
     }
 
     fn loss(&mut self) -> Result<(), Failure> {
@@ -346,7 +408,12 @@ impl<'r, 'a> Draw<'r, 'a> {
             let node = self.dice.pick(&self.run.healthy());
             self.run.perform(Step::Expect(Check::Compaction(node)))?;
         }
-        self.slow_machines()
+        self.slow_machines()?;
+        if self.run.plan.has_names && self.dice.one_in(2) {
+            let node = self.dice.pick(&self.run.healthy());
+            self.run.perform(Step::Expect(Check::MovedPod(node)))?;
+        }
+        Ok(())
     }
 
     fn slow_machines(&mut self) -> Result<(), Failure> {

@@ -95,6 +95,7 @@ impl Run<'_> {
                 _ = cluster.admin(node, Admin::HandOver(to, work))
             }
             Fault::ShutDown(work) => {
+                self.sites.stopped.insert(node);
                 Stop::request(self.clients.stop(cluster, node), cluster, node, work)
             }
             Fault::NoCampaigns => _ = cluster.admin(node, Admin::SetPaused(true)),
@@ -120,6 +121,14 @@ impl Run<'_> {
             self.pass(Duration::ZERO)?;
         }
         Ok(())
+    }
+
+    pub(super) fn split(&mut self, machines: u64) {
+        let side = self
+            .cluster
+            .node_ids()
+            .filter(|id| machines >> id.0 & 1 == 1);
+        self.cluster.partition(&side.collect::<Vec<_>>());
     }
 
     pub(super) fn corrupt(&mut self, node: NodeId, file: File) {

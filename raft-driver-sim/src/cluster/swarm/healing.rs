@@ -4,13 +4,13 @@
 //! victim's node id with another disk.
 
 use raft_core::NodeId;
-use raft_replica::member::{Admin, Start};
+use raft_replica::member::Start;
 
 use super::operator::Change;
-use super::plan::{Disks, Healing};
+use super::plan::{Disks, Healing, TWINS};
 use super::run::Run;
 use super::step::Loss;
-use crate::cluster::{Crash, Failure, Moment, Promise, SimDir, Write, address};
+use crate::cluster::{Crash, Failure, Moment, Promise, SimDir, Write};
 
 /// The time limit for self-healing, in election timeouts. The leader's wait doubles with each earlier disk replacement.
 const HEALING_TIMEOUTS: u32 = 2_000;
@@ -38,6 +38,7 @@ impl Run<'_> {
 
     pub(super) fn risk_majority(&mut self) {
         self.is_majority_at_risk = true;
+        self.restore_lists();
         for node in self.operator.voters.clone().into_iter().skip(1) {
             self.add_victim(node);
         }
@@ -50,7 +51,11 @@ impl Run<'_> {
     pub(super) fn lose_disk(&mut self, node: NodeId, loss: Loss) {
         self.add_victim(node);
         self.upgrade(node);
-        let mut twin_machines = self.cluster.node_ids().skip(self.node_ids().count());
+        let mut twin_machines = self
+            .cluster
+            .node_ids()
+            .skip(self.node_ids().count())
+            .take(TWINS);
         let existing = self.twin_of(node);
         let twin = existing.or_else(|| twin_machines.find(|id| !self.twins.contains(id)));
         match (loss, twin) {
@@ -110,7 +115,7 @@ impl Run<'_> {
 
     pub(super) fn twin_of(&self, node: NodeId) -> Option<NodeId> {
         let mut twins = self.twins.iter().copied();
-        twins.find(|twin| self.cluster.names.node_id(*twin) == node)
+        twins.find(|twin| self.cluster.wires.names.node_id(*twin) == node)
     }
 
     /// Switches a node's twin off, if it has one. One of their two disks stays with the node.
@@ -142,18 +147,11 @@ impl Run<'_> {
         }
     }
 
-    /// The ids of all machines except those reserved for twins.
+    /// The ids of all machines except those reserved for twins and strays.
     pub(super) fn node_ids(&self) -> impl Iterator<Item = NodeId> + use<> {
         self.cluster
             .node_ids()
             .take(self.plan.initial_members + self.plan.spares)
-    }
-
-    fn list_all_peers(&mut self, node: NodeId) {
-        let others = self.node_ids().filter(|id| *id != node);
-        self.cluster.settings_mut(node).peers = others.map(|id| (id, address(id))).collect();
-        let peers = self.cluster.host(node).settings.peers.clone();
-        self.cluster.admin(node, Admin::SetAddresses(peers));
     }
 
     /// Ends all faults and switches the twins off. The cluster must then get all its members back by itself.
@@ -167,9 +165,26 @@ impl Run<'_> {
                 self.wipe(node);
             }
         }
+        // An empty node that has heard such a directory waits for a restart.
+        if self.cluster.leaders().is_empty() {
+            for node in self.operator.members() {
+                let log = self
+                    .cluster
+                    .member(node)
+                    .and_then(|it| it.member().stats().log);
+                if log
+                    .and_then(|it| it.waits_for)
+                    .is_some_and(|it| it.ends_with(&format!("restart node {node}")))
+                {
+                    self.cluster.crash(node, Crash::Kill);
+                }
+            }
+        }
         self.node_ids().for_each(|node| self.upgrade(node));
         self.wait_until_complete()?;
-        let were_lists_short = self.may_be_bootstrapping() && self.plan.spares > 0;
+        self.settle_hosts()?;
+        let were_lists_short =
+            self.short_list.take().is_some() || self.may_be_bootstrapping() && self.plan.spares > 0;
         for node in self.node_ids() {
             self.cluster.disk(node).undo_damage();
             self.list_all_peers(node);

@@ -80,6 +80,11 @@ impl Run<'_> {
                 self.complete_change(None)?;
                 self.expect_normal_latency(slowness)
             }
+            Check::MovedPod(node) => {
+                self.complete_change(None)?;
+                self.phase = Phase::Faults;
+                self.expect_moved_pod(node)
+            }
         }
     }
 

@@ -77,6 +77,7 @@ impl Run<'_> {
         for node in self.operator.members() {
             self.repair(node);
         }
+        self.power_on_strays();
         for &node in &self.operator.removed {
             self.cluster.heal(node);
             self.cluster.set_bandwidth(node, self.plan.bandwidth());
@@ -84,6 +85,7 @@ impl Run<'_> {
                 self.cluster.crash(node, Crash::Kill);
             }
         }
+        self.update_addresses();
         self.set_load(Load::Light(1));
     }
 

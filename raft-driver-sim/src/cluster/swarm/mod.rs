@@ -17,7 +17,9 @@ mod disaster;
 mod draw;
 mod faults;
 mod healing;
+mod hosts;
 mod learners;
+mod lists;
 mod liveness;
 mod majority;
 mod old_copies;
@@ -60,9 +62,13 @@ pub struct Swarm {
 }
 
 impl Swarm {
-    /// The run of a seed.
+    /// The run of a seed. With the feature `wire`, three of five seeds use the real transport.
     pub fn new(seed: u64) -> Self {
-        Swarm::with_dice(seed, None)
+        let mut swarm = Swarm::with_dice(seed, None);
+        if cfg!(feature = "wire") && seed % 5 < 3 {
+            swarm.use_real_transport();
+        }
+        swarm
     }
 
     /// Creates a run for a fuzzer: each byte decides one choice about the cluster or a fault. The run is [brief](Self::brief).
@@ -95,8 +101,13 @@ impl Swarm {
     #[cfg(feature = "wire")]
     #[must_use]
     pub fn on_wire(mut self) -> Self {
-        self.script.plan.real_transport = true;
+        self.use_real_transport();
         self
+    }
+
+    fn use_real_transport(&mut self) {
+        let Script { seed, plan, .. } = &mut self.script;
+        plan.draw_real_transport(&mut Dice::new(*seed ^ 1 << 61, None));
     }
 
     /// Whether this run loses and heals disks.

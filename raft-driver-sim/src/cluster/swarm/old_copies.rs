@@ -1,7 +1,7 @@
 //! Data directories that are restored from an old copy.
 //!
-//! An old copy is detected only if a *witness*, a peer that has stored a later counter of that disk, exchanges a handshake with it within
-//! two election timeouts. So the swarm restores a copy only if there is a witness, and repairs just these two machines in time.
+//! An old copy is detected only by a *witness*, a peer that has stored a later counter of that disk. So the swarm restores a copy only if
+//! there is one. It connects the two within the two election timeouts for which the copy waits, or before the copy reaches anyone else.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -9,11 +9,14 @@ use std::collections::BTreeMap;
 use raft_core::NodeId;
 use raft_replica::files::has_seen_later_disk;
 
+use super::operator::Change;
 use super::run::Run;
 use crate::cluster::{Failure, Promise, SimDir};
 
 /// How many election timeouts an old copy may run after its witness is back.
 const DETECTION_TIMEOUTS: u32 = 4;
+/// After this many election timeouts, a copy has stopped waiting, and the late packets of the previous process have arrived.
+const ISOLATION_TIMEOUTS: u32 = 5;
 /// The member's marker for discarding its disk as an old copy.
 const REFUSED: &str = "OldCopyRefused";
 /// A part of the error of a member that finds its committed entries replaced.
@@ -24,6 +27,15 @@ pub(super) struct OldCopies {
     saved: BTreeMap<NodeId, Saved>,
     /// For each node, the number of the last process that ran on an old copy.
     restored: BTreeMap<NodeId, u32>,
+    late: Option<Meeting>,
+}
+
+/// An old copy and its witness, since this time on the clock of the witness.
+struct Meeting {
+    node: NodeId,
+    witness: NodeId,
+    disk: u64,
+    since: Duration,
 }
 
 struct Saved {
@@ -70,14 +82,19 @@ impl Run<'_> {
         })
     }
 
-    /// Restarts a node from its copy. The witness is cut off for at most half an election timeout, and all other faults continue.
-    pub(super) fn restore_copy(&mut self, node: NodeId, delay: Duration) -> Result<(), Failure> {
-        let (Some(witness), Some(saved)) =
-            (self.witness(node), self.old_copies.saved.remove(&node))
-        else {
-            return Ok(());
-        };
-        let timeout = self.plan.timeout();
+    pub(super) fn may_restore_copy(&self, node: NodeId) -> bool {
+        self.witness(node).is_some()
+            && self.operator.established().contains(&node)
+            && self.may_lose_disk(node)
+            && self.operator.change != Some(Change::Remove(node))
+            && !self.sites.has_stale_addresses
+    }
+
+    /// Restarts a node from its copy. Returns the witness and the disk id.
+    fn start_copy(&mut self, node: NodeId) -> (NodeId, u64) {
+        let witness = self.witness(node).expect("the step needs a witness");
+        let saved = self.old_copies.saved.remove(&node);
+        let saved = saved.expect("only a copy has a witness");
         self.add_victim(node);
         self.old_copies.restored.insert(node, u32::MAX);
         self.cluster.swap_disk(node, saved.dir);
@@ -85,16 +102,49 @@ impl Run<'_> {
         let network = self.plan.network();
         self.cluster.set_conditions(network, network);
         self.repair(node);
+        (witness, saved.disk)
+    }
+
+    fn isolate(&mut self, node: NodeId) {
         for peer in self.cluster.node_ids() {
-            self.cluster.set_cut(witness, peer, true);
-            self.cluster.set_cut(peer, witness, true);
+            self.cluster.set_cut(node, peer, true);
+            self.cluster.set_cut(peer, node, true);
         }
-        self.pass(delay.min(timeout / 2))?;
+    }
+
+    /// The witness is cut off for at most half an election timeout, and all other faults continue.
+    pub(super) fn restore_copy(&mut self, node: NodeId, delay: Duration) -> Result<(), Failure> {
+        let (witness, disk) = self.start_copy(node);
+        self.isolate(witness);
+        self.pass(delay.min(self.plan.timeout() / 2))?;
         self.repair(witness);
+        self.expect_refusal(node, witness, disk)
+    }
+
+    /// However late the two meet, the witness accepts no message from the copy.
+    pub(super) fn restore_copy_late(&mut self, node: NodeId) -> Result<(), Failure> {
+        let (witness, disk) = self.start_copy(node);
+        self.repair(witness);
+        self.isolate(node);
+        self.pass(self.plan.timeout() * ISOLATION_TIMEOUTS)?;
+        self.cluster.set_cut(node, witness, false);
+        self.cluster.set_cut(witness, node, false);
+        self.old_copies.late = Some(Meeting {
+            node,
+            witness,
+            disk,
+            since: self.cluster.local_time(witness),
+        });
+        self.expect_refusal(node, witness, disk)?;
+        self.old_copies.late = None;
+        Ok(())
+    }
+
+    fn expect_refusal(&mut self, node: NodeId, witness: NodeId, disk: u64) -> Result<(), Failure> {
         for _ in 0..4 * DETECTION_TIMEOUTS {
             // The pause also lets the node store its refusal before the next fault.
-            let is_refused = self.cluster.host(node).disk != saved.disk;
-            self.pass(timeout / 4)?;
+            let is_refused = self.cluster.host(node).disk != disk;
+            self.pass(self.plan.timeout() / 4)?;
             if is_refused {
                 let starts = self.cluster.counts(node).starts;
                 self.old_copies.restored.insert(node, starts);
@@ -107,6 +157,23 @@ impl Run<'_> {
             "node {node} runs on an old copy, although node {witness} has seen a later one"
         );
         Err(self.cluster.broken(Promise::Heals, text))
+    }
+
+    pub(super) fn check_copy_is_ignored(&self) -> Result<(), Failure> {
+        let is_counted = |it: &&Meeting| {
+            let witness = self.cluster.member(it.witness);
+            let contact = witness.and_then(|witness| witness.member().contact(it.node));
+            self.cluster.host(it.node).disk == it.disk
+                && contact.is_some_and(|c| c.heard > it.since)
+        };
+        match self.old_copies.late.as_ref().filter(is_counted) {
+            Some(Meeting { node, witness, .. }) => {
+                let text =
+                    format!("node {witness} has accepted a message from an old copy of {node}");
+                Err(self.cluster.broken(Promise::Durable, text))
+            }
+            None => Ok(()),
+        }
     }
 
     /// No other fault may look like an old copy, and no fault of the swarm may look like a replaced entry.

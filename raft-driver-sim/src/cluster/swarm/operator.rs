@@ -5,7 +5,7 @@ use raft_replica::member::{Admin, MemberChange, Reply, Start, Step, Token};
 
 use super::dice::Dice;
 use crate::cluster::any_ledger::AnyLedger;
-use crate::cluster::{Cluster, address};
+use crate::cluster::{Cluster, Hosts};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
@@ -16,7 +16,8 @@ pub(super) enum Change {
 }
 
 impl Change {
-    pub(super) fn request(self) -> Admin {
+    pub(super) fn request(self, hosts: &Hosts<'_>) -> Admin {
+        let address = |id| hosts.address_of(id);
         match self {
             Change::Add(id) => Admin::ChangeMembers(MemberChange::Add(id, address(id))),
             Change::AddLearner(id) => Admin::AddLearner(id, address(id)),
@@ -146,7 +147,7 @@ impl Operator {
         }
         self.asked = self
             .change
-            .map(|change| cluster.admin(node, change.request()));
+            .map(|change| cluster.admin(node, change.request(cluster)));
     }
 
     /// Starts a node, often with a corrected list of peers.
@@ -159,12 +160,13 @@ impl Operator {
         if cluster.view(node).is_some() {
             return;
         }
-        let settings = cluster.settings_mut(node);
-        if settings.start == Start::Join
-            || settings.start != Start::Auto && !self.removed.contains(&node) && dice.one_in(2)
+        let start = cluster.settings_mut(node).start;
+        if start == Start::Join
+            || start != Start::Auto && !self.removed.contains(&node) && dice.one_in(2)
         {
             let peers = self.voters.iter().filter(|id| **id != node);
-            settings.peers = peers.map(|id| (*id, address(*id))).collect();
+            let peers = peers.map(|id| (*id, cluster.address_of(*id))).collect();
+            cluster.settings_mut(node).peers = peers;
         }
         cluster.start(node);
     }

@@ -6,13 +6,13 @@ use super::operator::Change;
 use super::plan::Disks;
 use super::run::{Phase, Run};
 use super::slow::MAX_SYNC_PERCENT;
-use super::step::{Check, DatabaseFault, Slowness, Step, Syncs, Target};
+use super::step::{Check, DatabaseFault, OtherHosts, Slowness, Step, Syncs, Target};
 use super::syntax;
 use crate::cluster::Failure;
 
 impl Run<'_> {
     pub(super) fn perform(&mut self, step: Step) -> Result<(), Failure> {
-        if !self.is_possible(step) {
+        if self.has_ended || !self.is_possible(step) {
             return Ok(());
         }
         self.steps.push(step);
@@ -37,6 +37,12 @@ impl Run<'_> {
             Step::Loss(node, loss) => self.lose_disk(node, loss),
             Step::CopyDirectory(node) => self.copy_directory(node),
             Step::OldCopy(node, delay) => self.restore_copy(node, delay)?,
+            Step::LateOldCopy(node) => self.restore_copy_late(node)?,
+            Step::Host(node, fault) => self.change_host(node, fault)?,
+            Step::PowerOnStrays => self.power_on_strays(),
+            Step::Split(machines) => self.split(machines),
+            Step::ShortenLists(owners) => self.shorten_lists(owners)?,
+            Step::Rebuild(listens) => self.rebuild(listens)?,
             Step::Database(node, fault) => self.change_database(node, fault)?,
             Step::Upgrade(node) => self.upgrade(node),
             Step::KeepTwin(node) => self.remove_twin(node, true),
@@ -47,7 +53,10 @@ impl Run<'_> {
                 .add(&mut self.cluster, &mut self.dice, Change::Add),
             Step::AddLearner => self.add_learner(),
             Step::Promote(node) => self.operator.change = Some(Change::Promote(node)),
-            Step::AddAgain(node, at) => _ = self.cluster.admin(at, Change::Add(node).request()),
+            Step::AddAgain(node, at) => {
+                let request = Change::Add(node).request(&self.cluster);
+                self.cluster.admin(at, request);
+            }
             Step::RemoveMember(node) => self.operator.change = Some(Change::Remove(node)),
             Step::Readmit(node) => self.readmit(node),
             Step::ScaleUp(node) => self.scale_up(node),
@@ -56,7 +65,7 @@ impl Run<'_> {
             Step::EndFaults => self.end_faults()?,
             Step::Lasting(node, fault) => self.inject_lasting(node, fault)?,
             Step::Expect(check) => self.check(check)?,
-            Step::Recover(calls) => self.recover(calls)?,
+            Step::Recover(calls, others) => self.recover(calls, others)?,
         }
         Ok(())
     }
@@ -66,7 +75,10 @@ impl Run<'_> {
         let is_live = !self.is_majority_at_risk;
         match step {
             Step::Wait(time) => !time.is_zero(),
-            Step::Load(_) | Step::Network(_) => true,
+            Step::Load(_) | Step::Network(_) | Step::Split(_) | Step::PowerOnStrays => true,
+            Step::Host(node, fault) => self.may_change_host(node, fault),
+            Step::ShortenLists(_) => self.may_shorten_lists(),
+            Step::Rebuild(_) => self.may_rebuild(),
             Step::Fault(Target::Node(node), fault) => self.may_inject(node, fault),
             Step::Fault(Target::Leader, fault) => self
                 .cluster
@@ -76,12 +88,7 @@ impl Run<'_> {
                 operator.established().contains(&node) && self.may_lose_disk(node)
             }
             Step::CopyDirectory(node) => self.may_copy(node),
-            Step::OldCopy(node, _) => {
-                self.witness(node).is_some()
-                    && operator.established().contains(&node)
-                    && self.may_lose_disk(node)
-                    && operator.change != Some(Change::Remove(node))
-            }
+            Step::OldCopy(node, _) | Step::LateOldCopy(node) => self.may_restore_copy(node),
             Step::Database(node, fault) => self.may_change_database(node, fault),
             Step::Upgrade(node) => {
                 self.machines().contains(&node) && self.cluster.host(node).drops_handshakes
@@ -92,7 +99,7 @@ impl Run<'_> {
             Step::AddMember | Step::AddLearner | Step::Promote(_) | Step::RemoveMember(_) => {
                 self.may_begin_change(step)
             }
-            Step::Readmit(node) => self.may_readmit(node),
+            Step::Readmit(node) => self.may_readmit(node) && self.short_list.is_none(),
             Step::ScaleUp(node) => self.may_scale_up(node),
             Step::ScaleDown(node, _) => self.may_scale_down(node),
             Step::AddAgain(node, at) => {
@@ -111,23 +118,38 @@ impl Run<'_> {
                     && !self.change_needs(node)
                     && operator.can_spare(&[&faulty[..], &[node]].concat())
             }
-            Step::Expect(Check::Change(_)) => is_live && operator.change.is_some(),
-            Step::Expect(Check::Removal(node)) => {
-                is_live && operator.removed.contains(&node) && !self.minority.faulty.contains(&node)
-            }
-            Step::Expect(Check::Compaction(node)) => is_live && self.healthy().contains(&node),
-            Step::Expect(Check::FreeSpace) => is_live && self.minority.slow.is_empty(),
-            Step::Expect(Check::SlowDisks(Syncs::About(percent) | Syncs::UpTo(percent), _)) => {
-                is_live && percent <= MAX_SYNC_PERCENT
-            }
-            Step::Expect(Check::SlowLeader(slowness)) => {
-                // Small disks may refuse the writes that fill the leader's backlog.
-                is_live
-                    && (slowness != Slowness::StuckStateMachine || self.plan.disks == Disks::Ample)
-            }
-            Step::EndFaults | Step::Expect(_) => is_live,
+            Step::Expect(check) => is_live && self.may_check(check),
+            Step::EndFaults => is_live,
             // Nothing heals before all members have recorded each other's disks.
-            Step::Recover(_) => !self.plan.heals() || !self.disks.is_empty(),
+            Step::Recover(..) => !self.plan.heals() || !self.disks.is_empty(),
+        }
+    }
+
+    fn may_check(&self, check: Check) -> bool {
+        let (operator, minority) = (&self.operator, &self.minority);
+        match check {
+            Check::Change(_) => operator.change.is_some(),
+            Check::Removal(node) => {
+                operator.removed.contains(&node) && !minority.faulty.contains(&node)
+            }
+            Check::Compaction(node) => self.healthy().contains(&node),
+            Check::FreeSpace => minority.slow.is_empty(),
+            Check::SlowDisks(Syncs::About(percent) | Syncs::UpTo(percent), _) => {
+                percent <= MAX_SYNC_PERCENT
+            }
+            // Small disks may refuse the writes that fill the leader's backlog.
+            Check::SlowLeader(slowness) => {
+                slowness != Slowness::StuckStateMachine || self.plan.disks == Disks::Ample
+            }
+            // A full disk cannot record the stop, and the leader may remove an extra node meanwhile.
+            Check::MovedPod(node) => {
+                self.plan.has_names
+                    && self.plan.disks == Disks::Ample
+                    && minority.faulty.is_empty()
+                    && self.healthy().contains(&node)
+                    && !self.is_extra(node)
+            }
+            Check::CatchUp(_) | Check::Responses | Check::StableLeader(..) => true,
         }
     }
 
@@ -135,7 +157,8 @@ impl Run<'_> {
         let (operator, faulty) = (&self.operator, &self.minority.faulty);
         let unreliable = [&self.victims[..], faulty].concat();
         // Until the cluster has bootstrapped, its nodes list only the initial members.
-        let may_change = operator.change.is_none() && !self.may_be_bootstrapping();
+        let may_change =
+            operator.change.is_none() && !self.may_be_bootstrapping() && self.short_list.is_none();
         may_change
             && match step {
                 Step::AddMember | Step::Promote(_) if self.plan.scales => false,
@@ -165,11 +188,17 @@ impl Run<'_> {
             Step::Network(fault) => fault,
             Step::Loss(_, fault) => fault,
             Step::Lasting(_, fault) => fault,
+            Step::Host(_, fault) => fault,
+            Step::Recover(_, others @ (OtherHosts::Unreachable | OtherHosts::Returning)) => others,
             Step::Database(_, DatabaseFault::Copy) => return,
             Step::Database(..)
             | Step::OldCopy(..)
             | Step::Upgrade(_)
-            | Step::Recover(_)
+            | Step::LateOldCopy(_)
+            | Step::Split(_)
+            | Step::ShortenLists(_)
+            | Step::Rebuild(_)
+            | Step::Recover(..)
             | Step::ScaleUp(_)
             | Step::ScaleDown(..) => &step,
             _ => return,

@@ -17,6 +17,9 @@ pub(super) const ENTRY_OVERHEAD: u64 = 200;
 pub(super) const MAX_PENDING_COMMANDS: usize = 3;
 /// After this many election timeouts of silence, an extra node is removed. It is the minimum, so that faults often cause a removal.
 const SCALING_TIMEOUTS: u32 = 10;
+/// How many machines are reserved for twins, and for strays. Three strays are a majority of a former site.
+pub(super) const TWINS: usize = 2;
+const STRAYS: usize = 3;
 /// The log limit on small disks. Their reserve must hold a few entries and votes.
 const SMALL_DISK_LOG: u64 = 1 << 15;
 
@@ -40,7 +43,12 @@ pub(super) struct Plan {
     has_quota: bool,
     /// Whether leaders transfer leadership to node 0.
     pub(super) prefers_node_0: bool,
+    /// The next three settings need this one.
     pub(super) real_transport: bool,
+    /// Whether the nodes know each other by host names.
+    pub(super) has_names: bool,
+    has_key: bool,
+    behind_nat: Option<u64>,
     election_timeout_ms: u64,
     heartbeats_per_timeout: u32,
     entries_in_flight: u32,
@@ -105,6 +113,9 @@ impl Default for Plan {
             has_quota: false,
             prefers_node_0: false,
             real_transport: false,
+            has_names: false,
+            has_key: false,
+            behind_nat: None,
             election_timeout_ms: 1_000,
             heartbeats_per_timeout: 4,
             entries_in_flight: 4_096,
@@ -146,6 +157,9 @@ impl Plan {
             has_quota: false,
             prefers_node_0: dice.one_in(10),
             real_transport: false,
+            has_names: false,
+            has_key: false,
+            behind_nat: None,
             election_timeout_ms: dice.pick(&[500, 500, 1_000, 2_000, 4_000, 8_000]),
             heartbeats_per_timeout: dice.pick(&[4, 4, 5]),
             entries_in_flight: dice.pick(&[8, 64, 4_096]),
@@ -176,6 +190,13 @@ impl Plan {
             self.scales = true;
             self.spares = 4;
         }
+    }
+
+    pub(super) fn draw_real_transport(&mut self, dice: &mut Dice) {
+        self.real_transport = true;
+        self.has_names = dice.one_in(2);
+        self.has_key = dice.one_in(16);
+        self.behind_nat = dice.pick(&[None, None, None, None, Some(0), Some(1)]);
     }
 
     pub(super) fn to_table(&self) -> toml::Table {
@@ -222,20 +243,19 @@ impl Plan {
         if self.real_transport && !cfg!(feature = "wire") {
             return Err("`real_transport` needs a build with --features wire".to_owned());
         }
+        if self.has_names && !self.real_transport {
+            return Err("`has_names` needs `real_transport`".to_owned());
+        }
         Ok(())
     }
 
     pub(super) fn setup(&self) -> Setup {
         let (timeout, limits) = (self.timeout(), self.limits());
         let job = (timeout / self.jobs_per_timeout).min(Duration::from_millis(50));
-        Setup {
+        let setup = Setup {
             founders: self.initial_members,
             spares: self.spares,
-            twins: if self.heals() && !self.real_transport {
-                2
-            } else {
-                0
-            },
+            twins: if self.heals() { TWINS } else { 0 },
             heals: self.healing == Healing::FromBootstrap,
             auto_scale: self.scales.then_some(timeout * SCALING_TIMEOUTS),
             options: Options {
@@ -248,10 +268,15 @@ impl Plan {
             network: self.network(),
             bandwidth: self.bandwidth(),
             window: limits.packet * self.window_in_packets as usize,
-            #[cfg(feature = "wire")]
-            wire: self.real_transport,
             jobs: job / 20..=job,
+            has_names: self.has_names,
+            has_key: self.has_key,
+            behind_nat: self.behind_nat.map(NodeId),
             ..Setup::default()
+        };
+        match self.real_transport {
+            true => setup.on_wire(STRAYS),
+            false => setup,
         }
     }
 

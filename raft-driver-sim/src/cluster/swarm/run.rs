@@ -10,7 +10,9 @@ use raft_replica::member::Admin;
 use super::clients::Clients;
 use super::databases::Databases;
 use super::dice::Dice;
+use super::hosts::Sites;
 use super::learners::LearnersSince;
+use super::lists::ShortList;
 use super::majority::Minority;
 use super::old_copies::OldCopies;
 use super::operator::Operator;
@@ -19,6 +21,7 @@ use super::script::Script;
 use super::step::{Load, Step};
 use super::totals::Totals;
 use crate::cluster::any_ledger::AnyLedger;
+use crate::cluster::placement::Placement;
 use crate::cluster::{Cluster, Crash, Failure, Promise, Write};
 use crate::time::Time;
 use crate::world::Observer;
@@ -55,7 +58,11 @@ pub(super) struct Run<'a> {
     pub(super) twins: Vec<NodeId>,
     pub(super) old_copies: OldCopies,
     pub(super) databases: Databases,
+    pub(super) sites: Sites,
+    pub(super) short_list: Option<ShortList>,
     pub(super) is_majority_at_risk: bool,
+    /// Whether a step has left a cluster on which no further one makes sense.
+    pub(super) has_ended: bool,
     /// The disk id of each voter when the cluster was last complete.
     pub(super) disks: BTreeMap<NodeId, u64>,
     pub(super) healed: u64,
@@ -95,7 +102,10 @@ impl<'a> Run<'a> {
             steps: Vec::new(),
             phase: Phase::Faults,
             minority: Minority::default(),
+            sites: Sites::default(),
+            short_list: None,
             is_majority_at_risk: false,
+            has_ended: false,
             clients: Clients::default(),
             avoided: Vec::new(),
             victims: Vec::new(),
@@ -213,7 +223,12 @@ impl<'a> Run<'a> {
                 {
                     self.markers = (names, self.markers.1 | bits);
                 }
+                if self.cluster.host(node).placement != Placement::Configured {
+                    continue;
+                }
                 self.check_no_false_alarm(node)?;
+                self.check_copy_is_ignored()?;
+                self.check_lists(node)?;
                 self.check_learners(node)?;
                 self.check_scaling(node)?;
                 let observed = self.clients.observe(&mut self.cluster, node);
@@ -222,6 +237,7 @@ impl<'a> Run<'a> {
             if self.clients.count.abs_diff(self.checked) >= 8 {
                 self.checked = self.clients.count;
                 self.check_bounds()?;
+                self.check_missing_voters()?;
             }
             if until == end {
                 return Ok(());

@@ -22,6 +22,17 @@ pub(super) enum Step {
     CopyDirectory(NodeId),
     /// Restarts a node from that copy, if a peer can tell that it is old. That peer is cut off for this long.
     OldCopy(NodeId, Duration),
+    /// The same, but the copy is cut off until it has stopped waiting for handshakes, and then reaches only that peer.
+    LateOldCopy(NodeId),
+    Host(NodeId, HostFault),
+    /// Switches the replaced hosts and the other strays on.
+    PowerOnStrays,
+    /// Cuts the links between the machines in this bit set and the rest.
+    Split(u64),
+    /// The nodes in this bit set list only a majority of the voters, until the cluster is complete again.
+    ShortenLists(u64),
+    /// All listed nodes get empty disks, which ends the run. One of them starts long before the others if this is true.
+    Rebuild(bool),
     Database(NodeId, DatabaseFault),
     /// Restarts a node that behaved like a release without handshakes.
     Upgrade(NodeId),
@@ -50,7 +61,36 @@ pub(super) enum Step {
     Lasting(NodeId, Lasting),
     Expect(Check),
     /// Cuts the power of all machines, and runs `recover` on the longest log. Its first attempt dies after this many file calls.
-    Recover(u64),
+    Recover(u64, OtherHosts),
+}
+
+/// What becomes of the hosts beside the survivor of a recovery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OtherHosts {
+    Wiped,
+    /// They keep running, and their nodes get new hosts. They reach the survivor when these have joined.
+    Unreachable,
+    /// The same, but they reach it at once.
+    Returning,
+}
+
+/// The numbers are bit sets of the nodes that learn a new address at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum HostFault {
+    /// The node restarts with its disk at a new address.
+    Move(Stopping, u64),
+    /// The node gets an empty disk at a new address. The old host is switched off, and keeps both.
+    Replace(u64),
+    /// A copy of the host starts at another address.
+    Clone,
+    /// The same with an empty disk.
+    CopySettings,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stopping {
+    Orderly,
+    Killed,
 }
 
 /// Naming the leader by its role keeps a step meaningful when the shrinker changes who wins an election.
@@ -229,4 +269,6 @@ pub(super) enum Check {
     SlowDisks(Syncs, Load),
     /// While only the leader is slow, the latency on a follower returns to normal, and stays so.
     SlowLeader(Slowness),
+    /// This node restarts in order at a new address, and finds the leader before its name resolves there.
+    MovedPod(NodeId),
 }

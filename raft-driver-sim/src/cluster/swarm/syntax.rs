@@ -6,8 +6,8 @@ use raft_core::NodeId;
 use raft_replica::member::{Lane, Work};
 
 use super::step::{
-    Check, DatabaseFault, Fault, File, Lasting, Load, Loss, Network, Slowness, Step, Syncs, Target,
-    Transfer,
+    Check, DatabaseFault, Fault, File, HostFault, Lasting, Load, Loss, Network, OtherHosts,
+    Slowness, Step, Stopping, Syncs, Target, Transfer,
 };
 use crate::cluster::Crash;
 use crate::scenario::Span;
@@ -70,6 +70,13 @@ syntax! {
         (Step::Loss(node, loss)) = ["node" node loss],
         (Step::CopyDirectory(node)) = ["node" node "copy-directory"],
         (Step::OldCopy(node, delay)) = ["node" node "restore-copy" "witness-after" delay],
+        (Step::LateOldCopy(node)) = ["node" node "restore-copy" "and-connect-late"],
+        (Step::Host(node, fault)) = ["host" "of" node fault],
+        (Step::PowerOnStrays) = ["power-on-strays"],
+        (Step::Split(machines)) = ["split" "machines" machines],
+        (Step::ShortenLists(owners)) = ["shorten-lists" "on" owners],
+        (Step::Rebuild(true)) = ["rebuild-listed-hosts" "one-first"],
+        (Step::Rebuild(false)) = ["rebuild-listed-hosts"],
         (Step::Database(node, fault)) = ["node" node "database" fault],
         (Step::Upgrade(node)) = ["node" node "upgrade"],
         (Step::KeepTwin(node)) = ["node" node "keep-twin"],
@@ -87,7 +94,22 @@ syntax! {
         (Step::EndFaults) = ["end-faults"],
         (Step::Lasting(node, fault)) = ["node" node "stays" fault],
         (Step::Expect(check)) = ["expect" check],
-        (Step::Recover(calls)) = ["recover" "crash-after-calls" calls],
+        (Step::Recover(calls, others)) = ["recover" "crash-after-calls" calls others],
+    }
+    OtherHosts {
+        (OtherHosts::Unreachable) = ["beside" "unreachable-site"],
+        (OtherHosts::Returning) = ["beside" "returning-site"],
+        (OtherHosts::Wiped) = ["wiping-the-others"],
+    }
+    HostFault {
+        (HostFault::Move(stopping, informed)) = ["move" "after" stopping "known-to" informed],
+        (HostFault::Replace(informed)) = ["replace" "known-to" informed],
+        (HostFault::Clone) = ["clone"],
+        (HostFault::CopySettings) = ["copy-settings"],
+    }
+    Stopping {
+        (Stopping::Orderly) = ["orderly-stop"],
+        (Stopping::Killed) = ["kill"],
     }
     Target {
         (Target::Leader) = ["leader"],
@@ -172,6 +194,7 @@ syntax! {
         (Check::Compaction(node)) = ["compaction" "on" node],
         (Check::SlowDisks(syncs, load)) = ["progress" "with-slow-syncs" syncs "load" load],
         (Check::SlowLeader(slowness)) = ["normal-latency" "with-leader" slowness],
+        (Check::MovedPod(node)) = ["moved-pod" node],
     }
     Syncs {
         (Syncs::About(percent)) = ["percent-of-timeout" "about" percent],

@@ -1,0 +1,152 @@
+//! Moves, replaces and clones hosts, and keeps the invariants of those that no configuration names.
+//!
+//! The machine with a node's id is always the host that the operator means by it. A host that loses this role moves, with its address,
+//! its disk and its settings, to one of the machines that are reserved for *strays*.
+
+use core::time::Duration;
+
+use raft_core::NodeId;
+use raft_replica::member::{Admin, Member};
+
+use super::addresses::name;
+use super::host::Crash;
+use super::hosts::Hosts;
+
+/// What the configuration of the cluster says about a machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Placement {
+    /// It is the host of a node id, or its twin.
+    Configured,
+    /// Another host has its node id, but some nodes may still have its address.
+    Replaced,
+    /// No node has its address. It may keep this disk id, but must neither lead nor be admitted with another one.
+    Stray { disk: u64 },
+    /// The cluster was recovered without it. It has a history and leases of its own.
+    FormerSite,
+}
+
+impl Placement {
+    /// Whether its votes and acknowledgements may count.
+    pub(super) fn may_count(self) -> bool {
+        matches!(self, Placement::Configured | Placement::Replaced)
+    }
+
+    /// A stray may keep a disk that belonged to the cluster when its process started.
+    pub(super) fn started(&mut self, member: &Member) {
+        if let Placement::Stray { disk } = self {
+            let was_member = member.identity().is_some() || member.view().term.0 > 0;
+            *disk = member.disk().filter(|_| was_member).unwrap_or_default();
+        }
+    }
+
+    pub(super) fn check(self, machine: NodeId, member: &Member) -> Result<(), String> {
+        let Placement::Stray { disk } = self else {
+            return Ok(());
+        };
+        let deed = if member.view().tenure.is_some() {
+            "leads"
+        } else if member.identity().is_some() && member.disk() != Some(disk) {
+            "was admitted"
+        } else {
+            return Ok(());
+        };
+        let id = member.settings().config.id();
+        Err(format!(
+            "machine {machine} {deed} as node {id} at an address that nobody has configured"
+        ))
+    }
+}
+
+impl Hosts<'_> {
+    /// What the operator writes for a node: its name, or its current IP address.
+    pub(super) fn address_of(&self, node: NodeId) -> String {
+        match self.setup.has_names {
+            true => name(node),
+            false => self.wires.addresses.of(node).to_string(),
+        }
+    }
+
+    pub(super) fn stray_machines(&self) -> impl Iterator<Item = NodeId> + use<> {
+        self.node_ids().skip(self.setup.nodes() - self.setup.strays)
+    }
+
+    /// Kills the process of a node, and gives its machine a new IP address. `cache_time` says how long each machine resolves the old one.
+    pub(super) fn move_host(&mut self, node: NodeId, mut cache_time: impl FnMut() -> Duration) {
+        self.crash(node, Crash::Kill);
+        for machine in self.node_ids() {
+            if self.host(machine).placement != Placement::FormerSite {
+                let (now, time) = (self.now(), Some(cache_time()));
+                self.wires.addresses.cache(machine, node, now, time);
+            }
+        }
+        self.wires.addresses.renew(node);
+        self.settings_mut(node).address = Some(self.address_of(node));
+    }
+
+    /// Writes the current addresses of its peers into a node's settings. Returns the request that makes its process reload them.
+    pub(super) fn update_addresses(&mut self, node: NodeId) -> Admin {
+        let mut peers = self.host(node).settings.peers.clone();
+        for (id, address) in &mut peers {
+            *address = self.address_of(*id);
+        }
+        self.settings_mut(node).peers.clone_from(&peers);
+        Admin::SetAddresses(peers)
+    }
+
+    /// Gives a stray machine the settings of a node, an empty disk and a new address.
+    pub(super) fn copy_settings(&mut self, node: NodeId, machine: NodeId) {
+        self.wipe(machine);
+        self.heal(machine);
+        let addresses = &mut self.wires.addresses;
+        addresses.renew(machine);
+        addresses.unreachable.remove(&machine);
+        addresses.clear_cache_of(machine);
+        let (settings, drops_handshakes) = {
+            let original = self.host(node);
+            (original.settings.clone(), original.drops_handshakes)
+        };
+        let host = self.host_mut(machine);
+        host.settings = settings;
+        host.drops_handshakes = drops_handshakes;
+        host.may_stop = true;
+        host.placement = Placement::Stray { disk: 0 };
+    }
+
+    /// The same with a copy of the node's disk, as when a virtual machine is cloned.
+    pub(super) fn clone_host(&mut self, node: NodeId, machine: NodeId) {
+        self.copy_settings(node, machine);
+        self.swap_disk(machine, self.disk(node).copy());
+    }
+
+    /// Hands the address, the disk and the settings of a node to a stray machine. The node has an empty disk, and must be
+    /// [moved](Self::move_host) next.
+    pub(super) fn set_host_aside(&mut self, node: NodeId, machine: NodeId, placement: Placement) {
+        self.copy_settings(node, machine);
+        let (disk, address) = (self.wipe(node), self.wires.addresses.of(node));
+        self.swap_disk(machine, disk);
+        self.wires.addresses.set(machine, address);
+        self.host_mut(machine).placement = placement;
+    }
+
+    /// Makes these hosts an unreachable site with its own DNS, as far as there are stray machines. All of the nodes get new hosts.
+    pub(super) fn lose_site(&mut self, nodes: &[NodeId]) {
+        for (node, machine) in nodes.iter().zip(self.stray_machines()) {
+            self.set_host_aside(*node, machine, Placement::FormerSite);
+            let now = self.now();
+            self.wires.addresses.unreachable.insert(machine);
+            for id in self.node_ids() {
+                self.wires.addresses.cache(machine, id, now, None);
+            }
+        }
+        for node in nodes {
+            self.move_host(*node, || Duration::ZERO);
+        }
+    }
+
+    /// A host of a former site that is still running.
+    pub(super) fn former_host(&self) -> Option<NodeId> {
+        self.stray_machines().find(|id| {
+            self.host(*id).placement == Placement::FormerSite && self.view(*id).is_some()
+        })
+    }
+}
