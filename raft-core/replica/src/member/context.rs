@@ -14,7 +14,7 @@ use rand_core::Rng;
 
 use super::identity::divergence::CommittedTerms;
 use super::identity::gate::Gate;
-use super::identity::handshake::Handshakes;
+use super::identity::handshake::{Handshakes, Level};
 use super::io::{Notice, Output};
 use super::jobs::{Job, Task};
 use super::latency::Latencies;
@@ -90,6 +90,11 @@ impl Context {
 
     pub(crate) fn since(&self, earlier: Duration) -> Duration {
         self.now.saturating_sub(earlier)
+    }
+
+    /// Whether a peer has this protocol level. `None` until its handshake has arrived, which never happens with 0.1.0.
+    pub(crate) fn peer_has(&self, peer: NodeId, level: Level) -> Option<bool> {
+        Some(self.handshakes.get(&peer)?.0.level() >= level)
     }
 
     pub(crate) fn uses_database(&self) -> bool {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use raft_core::NodeId;
 
-use super::handshake::{Handshake, History, configured_ids};
+use super::handshake::{Handshake, History, Process, configured_ids};
 use super::rules::LocalNode;
 use crate::files::disk_identity::DiskId;
 use crate::member::context::Context;
@@ -52,6 +52,7 @@ impl Announcer {
         local: &LocalNode<'_>,
         directory: &Directory,
         history: impl Fn(&Context, NodeId) -> History,
+        process: impl Fn(&Context) -> Process,
     ) -> Option<Duration> {
         cx.handshakes
             .retain(|id, _| directory.of_peer(*id).is_some());
@@ -79,6 +80,7 @@ impl Announcer {
                 let handshake = Handshake {
                     wants_response,
                     history: Some(history(cx, peer.id)),
+                    process: Some(process(cx)),
                     ..handshake_for(cx, local, directory, peer.id)
                 };
                 cx.send(peer.id, Packet::Hello(handshake.encode()));
@@ -114,5 +116,6 @@ fn handshake_for(
         incarnation: directory.committed_incarnation(cx, to),
         fenced: cx.gate.fenced(to),
         history: None,
+        process: None,
     }
 }

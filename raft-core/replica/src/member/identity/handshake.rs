@@ -16,7 +16,20 @@ use crate::member::membership::scaling::{Obstacle, Scaling};
 use crate::member::packet::Packet;
 use crate::member::settings::{Settings, Start};
 
-/// Everything in a handshake is durable at the sender. Later releases may append fields to its [`History`].
+/// What a release understands. A new rule or message starts only when its receiver has the level for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Level(u8);
+
+impl Level {
+    /// 0.1.1 has handshakes and headers.
+    pub(crate) const HANDSHAKES: Level = Level(1);
+    /// 0.1.2 adds the [`History`], trailers, pipelining, exports, read replicas and extra nodes.
+    pub(crate) const HISTORY: Level = Level(2);
+    /// 0.1.3 adds the [`Process`], and names it in headers. From this level on, a handshake states its level.
+    pub(crate) const PROCESS: Level = Level(3);
+}
+
+/// Everything in a handshake about the disk is durable at the sender. Later releases may append fields to its [`Process`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Handshake {
     pub(crate) disk_identity: DiskIdentity,
@@ -36,10 +49,19 @@ pub(crate) struct Handshake {
     /// `None` from 0.1.1, which ignores it.
     #[serde(skip)]
     pub(crate) history: Option<History>,
+    /// `None` from 0.1.2 and earlier, which ignore it. It follows the history.
+    #[serde(skip)]
+    pub(crate) process: Option<Process>,
 }
 
-/// The evidence for detecting old copies and lost writes. It follows the other fields, and is followed by the CRC-32 of the whole
-/// handshake, because a flipped bit must not make a member give up its disk.
+/// What the sending process is and has heard. [`Handshake::process_id`] identifies it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Process {
+    pub(crate) level: Level,
+}
+
+/// The evidence for detecting old copies and lost writes. It follows the other fields. A handshake that has it ends with its
+/// CRC-32, because a flipped bit must not make a member give up its disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct History {
     pub(crate) counter: Counter,
@@ -72,6 +94,23 @@ pub(crate) struct Counter {
 pub(crate) type Handshakes = BTreeMap<NodeId, (Handshake, Duration)>;
 
 impl Handshake {
+    pub(crate) fn level(&self) -> Level {
+        match (&self.process, &self.history) {
+            (Some(process), _) => process.level,
+            (None, Some(_)) => Level::HISTORY,
+            (None, None) => Level::HANDSHAKES,
+        }
+    }
+
+    /// The random number of the sending process, if its headers carry that.
+    pub(crate) fn process_id(&self) -> Option<u64> {
+        let history = self
+            .history
+            .as_ref()
+            .filter(|_| self.level() >= Level::PROCESS)?;
+        Some(history.counter.now.process)
+    }
+
     /// In a very large cluster, the oldest term starts are left out so that the rest fits into a packet.
     pub(crate) fn encode(mut self) -> Bytes {
         loop {
@@ -90,6 +129,9 @@ impl Handshake {
         let mut bytes = postcard::to_extend(self, Vec::new()).unwrap_or_default();
         if let Some(history) = &self.history {
             bytes = postcard::to_extend(history, bytes).unwrap_or_default();
+            if let Some(process) = &self.process {
+                bytes = postcard::to_extend(process, bytes).unwrap_or_default();
+            }
             bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
         }
         bytes.into()
@@ -102,7 +144,11 @@ impl Handshake {
             if crc32fast::hash(contents).to_le_bytes() != *checksum {
                 return None;
             }
-            handshake.history = Some(postcard::from_bytes(rest).ok()?);
+            let (history, rest) = postcard::take_from_bytes(rest.strip_suffix(checksum)?).ok()?;
+            handshake.history = Some(history);
+            if !rest.is_empty() {
+                handshake.process = Some(postcard::from_bytes(rest).ok()?);
+            }
         }
         (bytes.len() <= Packet::MAX_HELLO && handshake.disk_identity.disk_id() != DiskId::NONE)
             .then_some(handshake)

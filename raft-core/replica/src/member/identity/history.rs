@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raft_core::{LogIndex, NodeId};
 
-use super::handshake::{Handshake, History};
+use super::handshake::{Handshake, History, Level, Process};
 use super::rules::{Decision, Unfit};
 use super::{Admission, divergence, local_node};
 use crate::member::context::Context;
@@ -76,8 +76,11 @@ impl Admission {
                 obstacle: scaling::obstacle(cx, directory, to),
             }
         };
+        let process = |_: &Context| Process {
+            level: Level::PROCESS,
+        };
         let local = local_node(cx, &self.disk_identity);
-        self.announcer.send(cx, &local, directory, history)
+        self.announcer.send(cx, &local, directory, history, process)
     }
 
     /// Writes the disk record if it has changed, and returns when to call this again.

@@ -37,6 +37,7 @@ fn handshake(disk_identity: &DiskIdentity) -> Handshake {
         incarnation: None,
         fenced: None,
         history: None,
+        process: None,
     };
     Handshake::decode(&handshake.encode()).unwrap()
 }

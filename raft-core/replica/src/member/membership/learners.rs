@@ -19,13 +19,13 @@ use super::incarnations::{Leaving, Origin, Purpose};
 use super::majorities;
 use crate::member::admin::Step;
 use crate::member::context::Context;
+use crate::member::identity::handshake::Level;
 use crate::member::leadership::contacts::Contacts;
 use crate::member::markers::Marker;
-use crate::member::status::trailer;
 
 /// Fails unless a peer is known to run a release with read replicas. `responds` is whether any message has come from it.
 fn check_release(cx: &Context, id: NodeId, responds: bool) -> Result<(), Step> {
-    match trailer::is_supported_by(cx, id) {
+    match cx.peer_has(id, Level::HISTORY) {
         Some(true) => Ok(()),
         // Only 0.1.0 responds without a handshake, and a cluster with an id has no such member.
         None if !responds || cx.gate.cluster_id().is_some() => Err(Step::Waiting(format!(
@@ -51,7 +51,7 @@ pub(super) fn check_forwarding(cx: &Context, leader: NodeId, goal: &Goal) -> Res
 
 /// Fails if a node would, as a leader, forget the cluster's read replicas or extra nodes.
 pub(super) fn check_voter(cx: &Context, directory: &Directory, id: NodeId) -> Result<(), Step> {
-    match trailer::is_supported_by(cx, id) {
+    match cx.peer_has(id, Level::HISTORY) {
         Some(false) if directory.has_marks(cx) => Err(older_release(id)),
         _ => Ok(()),
     }

@@ -25,10 +25,9 @@ use super::healer::{RejoinRequest, Transition};
 use super::incarnations::{Incarnation, Leaving, Origin, Purpose};
 use super::majorities::{self, count, member_with_short_peer_list};
 use crate::member::context::Context;
-use crate::member::identity::handshake::Handshake;
+use crate::member::identity::handshake::{Handshake, Level};
 use crate::member::leadership::contacts::Contacts;
 use crate::member::settings::{Settings, Start};
-use crate::member::status::trailer;
 
 /// The log remembers every node id that was ever a member. No new id joins by itself beyond this number.
 const MAX_KNOWN_IDS: usize = 1_024;
@@ -211,7 +210,7 @@ fn check_join(
 /// After the first mark, a silent member is no obstacle: it has shown its release before.
 fn check_releases(cx: &Context, directory: &Directory) -> Result<(), Obstacle> {
     for peer in cx.state().membership().peers_of(cx.id) {
-        match trailer::is_supported_by(cx, peer) {
+        match cx.peer_has(peer, Level::HISTORY) {
             Some(false) => return Err(Obstacle::OlderRelease(peer)),
             None if !directory.has_marks(cx) => return Err(Obstacle::UnknownRelease(peer)),
             Some(true) | None => {}

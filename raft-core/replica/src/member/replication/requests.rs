@@ -11,6 +11,7 @@ use super::frames::Frame;
 use super::links::Links;
 use super::log::Log;
 use crate::member::context::Context;
+use crate::member::identity::handshake::Level;
 use crate::member::invariants::{MAX_RECOUNTED, Violation, ensure};
 use crate::member::io::{News, Notice};
 use crate::member::markers::Marker;
@@ -44,8 +45,7 @@ pub(crate) struct Requests {
 /// Whether a leader knows [sequence numbers](crate::sequence).
 fn checks_order(cx: &Context, leader: NodeId) -> bool {
     // Earlier releases send no history in their handshakes.
-    let handshake = cx.handshakes.get(&leader);
-    leader == cx.id || handshake.is_some_and(|(it, _)| it.history.is_some())
+    leader == cx.id || cx.peer_has(leader, Level::HISTORY) == Some(true)
 }
 
 impl Requests {

@@ -12,6 +12,7 @@
 use raft_core::{LogPosition, NodeId};
 
 use crate::member::context::{Context, DatabaseState};
+use crate::member::identity::handshake::Level;
 use crate::member::replication::frames::Note;
 use crate::member::replication::links::Links;
 
@@ -51,10 +52,7 @@ impl ExportSearch {
         let is_slow = self.requests >= FIRST_PATIENCE << self.doublings;
         if self.peer.is_none() || is_silent || is_slow {
             // Earlier releases send no history in their handshakes, and do not know the request.
-            let can_export = |id: &NodeId| {
-                let handshake = cx.handshakes.get(id);
-                handshake.is_some_and(|(it, _)| it.history.is_some())
-            };
+            let can_export = |id: &NodeId| cx.peer_has(*id, Level::HISTORY) == Some(true);
             let peers = || cx.state().membership().peers_of(cx.id).filter(can_export);
             // Voters come first, because a read replica may be far away.
             let rank = |id: &NodeId| (cx.votes(*id) != Some(true), *id);

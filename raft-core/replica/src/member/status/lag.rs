@@ -10,8 +10,9 @@ use std::time::Duration;
 use raft_core::{LogIndex, Message, NodeId, Role, Term};
 
 use super::stats::{FEW_ENTRIES, MemberStatus};
-use super::trailer::{self, FollowerReport, Trailer};
+use super::trailer::{FollowerReport, Trailer};
 use crate::member::context::Context;
+use crate::member::identity::handshake::Level;
 use crate::member::packet::Packet;
 
 /// The unit of the following limits is a *period*: this many heartbeat intervals, and at least [`MIN_PERIOD`].
@@ -203,7 +204,7 @@ impl Lag {
 
 /// Until a cluster has an id, a peer that has sent no handshake may run 0.1.0.
 fn is_older_release(cx: &Context, peer: NodeId) -> bool {
-    cx.gate.cluster_id().is_none() || trailer::is_supported_by(cx, peer) == Some(false)
+    cx.gate.cluster_id().is_none() || cx.peer_has(peer, Level::HISTORY) == Some(false)
 }
 
 /// `None` until this log has matched a leader's. That never happens if the member has lost its disk.

@@ -9,6 +9,7 @@ use raft_core::{LogIndex, Message, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::member::context::Context;
+use crate::member::identity::handshake::Level;
 use crate::member::identity::header::Header;
 use crate::member::io::Output;
 use crate::member::packet::Packet;
@@ -33,12 +34,6 @@ pub(crate) struct FollowerReport {
     pub(crate) is_caught_up: bool,
 }
 
-/// Whether a peer sends and reads trailers. `None` until its handshake has arrived, which never happens with 0.1.0.
-pub(crate) fn is_supported_by(cx: &Context, peer: NodeId) -> Option<bool> {
-    let (handshake, _) = cx.handshakes.get(&peer)?;
-    Some(handshake.history.is_some())
-}
-
 /// The message in a [`Packet::Datagram`], and its trailer. `None` if either is malformed.
 pub(crate) fn decode(datagram: &[u8]) -> Option<(Message, Option<(usize, Trailer)>)> {
     let (message, rest) = postcard::take_from_bytes(datagram.get(Header::LENGTH..)?).ok()?;
@@ -56,7 +51,7 @@ impl Trailer {
     /// Sends a message, with this trailer if the receiver can read it.
     pub(super) fn send(self, cx: &mut Context, to: NodeId, message: Message) {
         let mut packet = cx.gate.add_header(to, Packet::Message(message));
-        if is_supported_by(cx, to) == Some(true) {
+        if cx.peer_has(to, Level::HISTORY) == Some(true) {
             self.append_to(&mut packet);
         }
         cx.outputs.push_back(Output::Send { to, packet });

@@ -199,6 +199,7 @@ fn a_peer_with_the_handshake_of_an_older_release_gets_no_trailer_and_is_followed
             });
         let old = Handshake {
             history: None,
+            process: None,
             ..handshake.unwrap()
         };
         hosts.deliver(NodeId(from), NodeId(to), Packet::Hello(old.encode()));
