@@ -6,7 +6,7 @@ use raft_replica::member::{Input, Packet};
 
 use super::MAX_TURNS;
 use super::cluster::Cluster;
-use super::network::Payload;
+use super::network::{HEADER_WITH_PROCESS, Payload};
 use super::node::{Condition, ELECTION_TIMEOUT, NODES};
 use super::prepared::Prepared;
 use super::step::Step;
@@ -59,7 +59,9 @@ fn forge(cluster: &mut Cluster, route: u8, bytes: &[u8]) {
         && let Some(process) = &cluster.nodes[to].process
     {
         let packet = match process.member.member().identity() {
-            Some(cluster_id) if route & 16 == 0 => with_header(packet, cluster_id),
+            Some(cluster_id) if route & 16 == 0 => {
+                with_header(packet, cluster_id, cluster.network.processes[from])
+            }
             _ => packet,
         };
         let from = cluster.nodes[from].id;
@@ -67,10 +69,17 @@ fn forge(cluster: &mut Cluster, route: u8, bytes: &[u8]) {
     }
 }
 
-/// Without the cluster id, a packet reaches only the parsers of headers and handshakes.
-fn with_header(packet: Packet, cluster_id: u64) -> Packet {
+/// Without the cluster id and the process, a packet reaches only the parsers of headers and handshakes.
+fn with_header(packet: Packet, cluster_id: u64, process: [u8; 8]) -> Packet {
     let body = &packet.to_bytes()[1..];
-    let content = [&[0xf5][..], &cluster_id.to_le_bytes(), &[0; 8], body].concat();
+    let content = [
+        &[HEADER_WITH_PROCESS][..],
+        &cluster_id.to_le_bytes(),
+        &[0; 8],
+        &process,
+        body,
+    ]
+    .concat();
     match packet {
         Packet::Message(_) | Packet::Datagram(_) => Packet::Datagram(content.into()),
         Packet::Frame(_) => Packet::Frame(vec![content.into()]),

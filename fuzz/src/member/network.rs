@@ -2,6 +2,10 @@
 
 use raft_replica::member::{Channel, Packet};
 
+use super::node::NODES;
+
+/// The first byte of the header of a datagram.
+pub(super) const HEADER_WITH_PROCESS: u8 = 0xf6;
 /// The oldest datagram is lost when more than these are in flight.
 const MAX_DATAGRAMS: usize = 64;
 
@@ -38,6 +42,8 @@ pub(super) struct Network {
     pub(super) in_flight: Vec<Transit>,
     /// A bit for each node on one side of the partition.
     pub(super) partition: u8,
+    /// The process in the header of each node's latest datagram.
+    pub(super) processes: [[u8; 8]; NODES],
 }
 
 impl Network {
@@ -47,6 +53,11 @@ impl Network {
 
     /// A partition drops new datagrams, and delays everything else.
     pub(super) fn send(&mut self, transit: Transit) {
+        if let Payload::Packet(Packet::Datagram(bytes)) = &transit.payload
+            && bytes.first() == Some(&HEADER_WITH_PROCESS)
+        {
+            self.processes[transit.from].copy_from_slice(&bytes[17..25]);
+        }
         match transit.payload {
             Payload::Connect(_) if self.in_flight.contains(&transit) => return,
             Payload::Packet(_) if transit.is_datagram() && self.is_cut(&transit) => return,

@@ -12,12 +12,13 @@ use super::survey::Survey;
 use super::{Failure, NO, NO_LEADER, Target, overview};
 
 /// The reasons for which healthy clusters drop datagrams too, for example during a restart or a membership change. Only JSON shows them.
-const NORMAL_DROPS: [&str; 15] = [
+const NORMAL_DROPS: [&str; 16] = [
     "busy",
     "isolated",
     "message_stale",
     "message_unknown_sender",
     "other_disk",
+    "unchecked_process",
     "other_identity",
     "send_too_long",
     "send_unreachable",

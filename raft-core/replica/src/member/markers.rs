@@ -71,6 +71,7 @@ markers! {
     OldCopyRefused,
     PeerSuspected,
     ElectionHeldBack,
+    MessageBeforeHandshake,
     DiskRecordNotWritten,
 }
 

@@ -26,7 +26,10 @@ fn put_back(hosts: &mut Hosts, node: NodeId, copy: &Files) {
 
 /// All nodes are down, and `C` is back at a copy. Only `A` still has the third write. `B` has seen `C` since the copy if `b_knows`.
 fn with_one_copy_of_a_write(b_knows: bool) -> Hosts {
-    let mut hosts = bootstrapped(3, Start::Auto);
+    leave_one_copy_of_a_write(bootstrapped(3, Start::Auto), b_knows)
+}
+
+fn leave_one_copy_of_a_write(mut hosts: Hosts, b_knows: bool) -> Hosts {
     write(&mut hosts, A);
     pass(&mut hosts, 12);
     let copy = copy_of(&hosts, C);
@@ -92,19 +95,18 @@ fn a_restarted_voter_waits_for_the_handshakes_but_not_for_ever() {
 #[test]
 fn an_old_copy_is_noticed_after_it_has_counted_past_the_value_that_a_peer_remembers() {
     let mut hosts = bootstrapped(5, Start::Auto);
+    hosts.admin(A, Admin::Transfer(Some(D)));
     pass(&mut hosts, 12);
     let (copy, disk) = (copy_of(&hosts, E), member(&hosts, E).disk());
     // Only `D` sees how `E` goes on.
-    hosts.set_drops_hellos(A, true);
-    hosts.set_drops_hellos(B, true);
-    hosts.set_drops_hellos(C, true);
+    for node in [A, B, C] {
+        hosts.set_cut(E, node, true);
+    }
     write(&mut hosts, A);
     pass(&mut hosts, 8);
     hosts.crash(D, Crash::PowerCut);
     put_back(&mut hosts, E, &copy);
-    [A, B, C]
-        .into_iter()
-        .for_each(|it| restart(&mut hosts, it, Start::Auto));
+    hosts.partition(&[]);
     hosts.start(E);
     for _ in 0..4 {
         write(&mut hosts, E);
@@ -173,14 +175,25 @@ fn a_damaged_counter_refuses_the_start_but_not_a_recovery() {
 fn a_member_whose_committed_entries_were_replaced_stops_and_keeps_its_files() {
     // With few new entries only handshakes show the conflict. Without handshakes only the leader's entries do.
     for (writes, drops_handshakes) in [(0, false), (8, false), (8, true)] {
-        let mut hosts = with_one_copy_of_a_write(false);
+        let mut hosts = started(
+            3,
+            if drops_handshakes {
+                Start::Found
+            } else {
+                Start::Auto
+            },
+        );
+        for node in [A, B, C] {
+            hosts.set_drops_hellos(node, drops_handshakes);
+        }
+        let_a_lead(&mut hosts);
+        let mut hosts = leave_one_copy_of_a_write(hosts, false);
         hosts.waive(Promise::EqualStates);
         hosts.excuse(A);
         [B, C].into_iter().for_each(|node| hosts.start(node));
         pass(&mut hosts, 8);
         (0..writes).for_each(|_| _ = write(&mut hosts, B));
         let log = contents(hosts.disk(A), "log/");
-        hosts.set_drops_hellos(A, drops_handshakes);
         hosts.start(A);
         stops(&mut hosts, A, "may hold the only copy");
         hosts.start(A);

@@ -22,6 +22,8 @@ pub(super) const HANDSHAKE_TIMEOUTS: u32 = 4;
 pub(super) struct Announcer {
     /// The peers that have asked for a response.
     waiting_peers: BTreeSet<NodeId>,
+    /// The peers whose handshake is needed at once.
+    awaited_peers: BTreeSet<NodeId>,
     /// When the current identity was first announced.
     identity_announced: Option<Duration>,
     /// When all peers were last sent a handshake. `None` if the next one is due at once.
@@ -35,6 +37,10 @@ impl Announcer {
         self.waiting_peers
             .extend(handshake.wants_response.then_some(from));
         cx.handshakes.insert(from, (handshake, cx.now));
+    }
+
+    pub(super) fn request(&mut self, peer: NodeId) {
+        self.awaited_peers.insert(peer);
     }
 
     pub(super) fn identity_changed(&mut self) {
@@ -65,17 +71,20 @@ impl Announcer {
         // Each handshake of a learner makes the leader check whether it can be promoted.
         let stays_learner = directory.is_read_replica(cx, cx.id) && !local.asks_to_join();
         let awaits_vote = !local.votes && !stays_learner && !directory.is_removed();
-        let awaited_leader = cx.committed_terms.awaited_leader.take();
+        self.awaited_peers
+            .extend(cx.committed_terms.awaited_leader.take());
         let cluster_id = local.disk_identity.effective_cluster_id();
         let mut is_urgent = awaits_vote;
         for peer in directory.peers() {
             let is_fenced = cx.gate.is_fenced(peer.id) && !peer.is_former;
             let theirs = cx.handshakes.get(&peer.id).map(|(it, _)| &it.disk_identity);
-            let disagrees =
-                !peer.is_former && theirs.is_none_or(|it| it.effective_cluster_id() != cluster_id);
+            let is_unchecked = local.disk_identity.is_admitted() && !cx.gate.is_checked(peer.id);
+            let disagrees = !peer.is_former
+                && (is_unchecked
+                    || theirs.is_none_or(|it| it.effective_cluster_id() != cluster_id));
             is_urgent |= is_fenced || disagrees && is_new_identity;
             let wants_response = requests && (awaits_vote || is_fenced || disagrees)
-                || awaited_leader == Some(peer.id);
+                || self.awaited_peers.contains(&peer.id);
             if broadcasts || wants_response || self.waiting_peers.contains(&peer.id) {
                 let handshake = Handshake {
                     wants_response,
@@ -87,6 +96,7 @@ impl Announcer {
             }
         }
         self.waiting_peers.clear();
+        self.awaited_peers.clear();
         if broadcasts {
             self.last_broadcast = Some(cx.now);
         }

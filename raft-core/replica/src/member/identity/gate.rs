@@ -1,6 +1,9 @@
 //! Adds a [`Header`] to outgoing packets, and lets only packets of the right cluster and the right disks reach the core.
 //!
 //! The core knows peers only by node id. The gate ensures that, for the core, each id means exactly the incarnation in this member's log.
+//!
+//! Only a handshake shows whether a peer has restarted from an old copy. So no message of the core passes before the handshake of the
+//! process that sent it has been checked. Otherwise the copy's vote would race its handshake.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +18,9 @@ use crate::member::packet::Packet;
 /// Up to this size, a copy of a frame is cheaper than a further part.
 const MAX_COPIED: usize = 1 << 10;
 
+/// The reason for dropping a message whose sender has yet to send a handshake.
+pub(crate) const UNCHECKED: &str = "unchecked_process";
+
 /// The default passes all packets without a header, for a member without a log.
 #[derive(Debug, Default)]
 pub(crate) struct Gate {
@@ -23,6 +29,7 @@ pub(crate) struct Gate {
     /// which peers may still use.
     accepted_ids: Vec<u64>,
     incarnation: u32,
+    process: u64,
     since: LogPosition,
     /// Until there is a cluster id: the peers whose disk is known, which therefore use headers. All others may run 0.1.0, which has none.
     known_disks: BTreeSet<NodeId>,
@@ -41,10 +48,33 @@ struct PeerIncarnations {
     fenced: Option<u32>,
     /// The incarnation whose latest handshake has shown an older disk than before.
     suspected: Option<u32>,
+    checked: Checked,
+}
+
+/// The process of a peer whose handshake was checked last.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Checked {
+    #[default]
+    None,
+    /// It runs a release before 0.1.3, so its headers cannot be told from those of its successor.
+    Unnamed,
+    Process(u64),
+}
+
+impl Checked {
+    fn of(process: Option<u64>) -> Checked {
+        process.map_or(Checked::Unnamed, Checked::Process)
+    }
 }
 
 impl Gate {
-    pub(crate) fn follow_identity(&mut self, own: NodeId, disk_identity: &DiskIdentity) {
+    pub(crate) fn follow_identity(
+        &mut self,
+        own: NodeId,
+        process: u64,
+        disk_identity: &DiskIdentity,
+    ) {
+        self.process = process;
         self.cluster_id = disk_identity.cluster_id;
         self.incarnation = disk_identity.incarnation;
         self.since = disk_identity.since;
@@ -99,6 +129,15 @@ impl Gate {
         self.peers.entry(id).or_default().suspected = incarnation;
     }
 
+    /// Lets the messages of this process pass, and no longer those of any other process of the peer.
+    pub(crate) fn set_checked(&mut self, id: NodeId, process: Option<u64>) {
+        self.peers.entry(id).or_default().checked = Checked::of(process);
+    }
+
+    pub(crate) fn is_checked(&self, id: NodeId) -> bool {
+        self.peer(id).checked != Checked::None
+    }
+
     /// Whether a node is ignored because its disk has lost entries, or seems to have.
     pub(crate) fn is_fenced(&self, id: NodeId) -> bool {
         let peer = self.peer(id);
@@ -137,10 +176,16 @@ impl Gate {
         let Some(&cluster_id) = self.accepted_ids.last().filter(|_| self.uses_headers(to)) else {
             return packet;
         };
+        let peer = self.peer(to);
+        let names_process = matches!(
+            (&packet, peer.checked),
+            (Packet::Message(_), Checked::Process(_))
+        );
         let header = Header {
             cluster_id,
             from: self.incarnation,
-            to: self.peer(to).newest,
+            to: peer.newest,
+            process: names_process.then_some(self.process),
         };
         match packet {
             Packet::Message(message) => Packet::Datagram(
@@ -175,9 +220,12 @@ impl Gate {
             Packet::BulkBegan(header) => Some(header).filter(|_| uses_headers),
             Packet::Frame(parts) => parts.first_mut(),
         };
-        let header = match first
-            .and_then(|first| Header::read(first).inspect(|_| first.advance(Header::LENGTH)))
-        {
+        let header = first.and_then(|first| {
+            let (header, length) = Header::read(first)?;
+            first.advance(length);
+            Some(header)
+        });
+        let header = match header {
             Some(header) if uses_headers && self.accepted_ids.contains(&header.cluster_id) => {
                 header
             }
@@ -200,6 +248,7 @@ impl Gate {
             return Err("other_disk");
         }
         match packet {
+            Packet::Datagram(_) if peer.checked != Checked::of(header.process) => Err(UNCHECKED),
             Packet::Datagram(bytes) => match wire::decode(&bytes) {
                 // A member that lags follows a replacement that leads, but must not count its responses as those of the previous disk.
                 Ok(message) if message.kind().is_request() || header.from == peer.logged => {
@@ -241,12 +290,16 @@ mod tests {
         let mut gate = Gate::default();
         gate.follow_identity(
             NodeId(id),
+            id,
             &DiskIdentity {
                 cluster_id: Some(cluster_id),
                 incarnation,
                 ..DiskIdentity::new(DiskStatus::Admitted, 1)
             },
         );
+        for peer in [1, 2] {
+            gate.set_checked(NodeId(peer), Some(peer));
+        }
         (NodeId(id), gate)
     }
 
@@ -262,6 +315,25 @@ mod tests {
         assert!(passes(&new, &mut stale, REQUEST) && !passes(&new, &mut stale, VOTE));
         assert!(passes(&stale, &mut new, VOTE) && !passes(&stale, &mut old, VOTE));
         assert!(!passes(&old, &mut stale, VOTE));
+    }
+
+    #[test]
+    fn only_messages_of_the_checked_process_pass() {
+        let (mut own, mut peer) = (node(1, 7, 0), node(2, 7, 0));
+        assert!(passes(&peer, &mut own, VOTE));
+        peer.1.process = 9;
+        assert!(!passes(&peer, &mut own, VOTE) && !passes(&peer, &mut own, REQUEST));
+        own.1.set_checked(peer.0, Some(9));
+        assert!(passes(&peer, &mut own, VOTE));
+
+        // The peer now sends the headers of 0.1.2, and must get those.
+        peer.1.set_checked(own.0, None);
+        assert!(!passes(&peer, &mut own, VOTE) && !passes(&own, &mut peer, VOTE));
+        own.1.set_checked(peer.0, None);
+        assert!(passes(&peer, &mut own, VOTE) && passes(&own, &mut peer, VOTE));
+
+        own.1.peers.clear();
+        assert!(!passes(&peer, &mut own, VOTE));
     }
 
     #[test]

@@ -1,7 +1,8 @@
-//! The first bytes of every packet except a handshake. They name the cluster and the incarnations of both ends.
+//! The first bytes of every packet except a handshake. They name the cluster, the incarnations of both ends, and the sending process.
 
-/// No frame without a header begins with this byte.
+/// No frame without a header begins with one of these bytes. Releases before 0.1.3 know only the first.
 const MARK: u8 = 0xf5;
+const MARK_WITH_PROCESS: u8 = 0xf6;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
@@ -9,30 +10,48 @@ pub(crate) struct Header {
     /// The incarnations of the sender and of the receiver.
     pub(crate) from: u32,
     pub(crate) to: u32,
+    /// Only datagrams have it, and only for a receiver with the [level](super::handshake::Level::PROCESS).
+    pub(crate) process: Option<u64>,
 }
 
 impl Header {
+    /// The length without a process.
     pub(crate) const LENGTH: usize = 17;
 
     /// The encoded header, followed by `content`.
     pub(crate) fn before(self, content: &[u8]) -> Vec<u8> {
+        let process = self.process.map(u64::to_le_bytes);
         [
-            &[MARK][..],
+            &[process.map_or(MARK, |_| MARK_WITH_PROCESS)][..],
             &self.cluster_id.to_le_bytes(),
             &self.from.to_le_bytes(),
             &self.to.to_le_bytes(),
+            process.as_ref().map_or(&[], |it| it),
             content,
         ]
         .concat()
     }
 
-    pub(crate) fn read(bytes: &[u8]) -> Option<Header> {
-        let (cluster_id, rest) = bytes.strip_prefix(&[MARK])?.split_first_chunk()?;
+    /// The header at the start of `bytes`, and its length.
+    pub(crate) fn read(bytes: &[u8]) -> Option<(Header, usize)> {
+        let (mark, rest) = bytes.split_first()?;
+        let (cluster_id, rest) = rest.split_first_chunk()?;
         let (from, rest) = rest.split_first_chunk()?;
-        Some(Header {
+        let (to, rest) = rest.split_first_chunk()?;
+        let process = match *mark {
+            MARK => None,
+            MARK_WITH_PROCESS => Some(u64::from_le_bytes(*rest.first_chunk()?)),
+            _ => return None,
+        };
+        let header = Header {
             cluster_id: u64::from_le_bytes(*cluster_id),
             from: u32::from_le_bytes(*from),
-            to: u32::from_le_bytes(*rest.first_chunk()?),
-        })
+            to: u32::from_le_bytes(*to),
+            process,
+        };
+        Some((
+            header,
+            Header::LENGTH + process.map_or(0, |_| size_of::<u64>()),
+        ))
     }
 }

@@ -36,6 +36,7 @@ impl Admission {
             }
             cx.gate
                 .set_suspected(from, went_back.then_some(theirs.incarnation));
+            cx.gate.set_checked(from, handshake.process_id());
         }
         let history = history?;
         if let Some(own) = self.committed

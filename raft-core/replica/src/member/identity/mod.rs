@@ -38,6 +38,7 @@
 //!    campaign. From then on, the previous disk's log is too short to win an election.
 //! 7. A member keeps the files of a refused directory at least until their own cluster has admitted it again, and never heals one that
 //!    may hold the only copy of acknowledged writes.
+//! 8. The core sees no message of a process whose handshake this member has not checked. Only 0.1.0, which sends none, is exempt.
 //!
 //! An old copy has the right disk id, so these rules do not stop it. [`rollback`] and [`restart`] detect most old copies, and
 //! [`divergence`] limits the damage of the others. `docs/healing.md` in raft-core lists what remains undetected.
@@ -152,7 +153,7 @@ impl Admission {
         state_writer: &StateWriter,
         seed: u64,
     ) -> Admission {
-        cx.gate.follow_identity(cx.id, &disk_identity);
+        cx.gate.follow_identity(cx.id, seed, &disk_identity);
         cx.committed_terms = CommittedTerms::new(record.term_starts.clone());
         let has_run = disk_identity.is_admitted() && cx.state().current_term().0 > 0;
         Admission {
@@ -248,6 +249,12 @@ impl Admission {
     /// Fences a follower that has lost acknowledged entries, so that its votes stop counting. The next handshake informs it.
     pub(crate) fn entries_lost(&mut self, cx: &mut Context, follower: NodeId) {
         cx.gate.fence(follower);
+        self.wake();
+    }
+
+    /// A message has arrived from a process whose handshake has not.
+    pub(crate) fn request_handshake(&mut self, peer: NodeId) {
+        self.announcer.request(peer);
         self.wake();
     }
 

@@ -72,6 +72,11 @@ impl Rollback {
         ensure(counters.is_sorted(), "the disk's counter never falls")
     }
 
+    /// The random number that identifies this process.
+    pub(super) fn process(&self) -> u64 {
+        self.process
+    }
+
     /// The counter to announce.
     pub(super) fn counter(&self) -> Counter {
         Counter {

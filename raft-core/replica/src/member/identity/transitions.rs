@@ -169,7 +169,7 @@ impl Admission {
             self.pending = Pending::Reset(reset);
             return None;
         }
-        let process = self.rollback.counter().now.process;
+        let process = self.rollback.process();
         self.rollback = Rollback::new(reset.record(), state_writer.persisted_state(), process);
         self.restart = RestartWait::Over;
         cx.committed_terms = CommittedTerms::default();
@@ -204,7 +204,8 @@ impl Admission {
                 generation = disk_identity.incarnation
             );
         }
-        cx.gate.follow_identity(cx.id, &disk_identity);
+        cx.gate
+            .follow_identity(cx.id, self.rollback.process(), &disk_identity);
         self.disk_identity = disk_identity;
         self.settings_changed();
     }

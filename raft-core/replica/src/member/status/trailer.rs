@@ -36,7 +36,8 @@ pub(crate) struct FollowerReport {
 
 /// The message in a [`Packet::Datagram`], and its trailer. `None` if either is malformed.
 pub(crate) fn decode(datagram: &[u8]) -> Option<(Message, Option<(usize, Trailer)>)> {
-    let (message, rest) = postcard::take_from_bytes(datagram.get(Header::LENGTH..)?).ok()?;
+    let (_, length) = Header::read(datagram)?;
+    let (message, rest) = postcard::take_from_bytes(datagram.get(length..)?).ok()?;
     match (message, rest) {
         (_, []) => Some((message, None)),
         (Message::Heartbeat(_) | Message::HeartbeatResponse(_), _) => {
@@ -91,7 +92,13 @@ mod tests {
             commit: LogIndex(u64::MAX),
         });
         let buffer = &mut [0; wire::MAX_LEN];
-        let bytes = [&[0; Header::LENGTH], wire::encode(&message, buffer)].concat();
+        let header = Header {
+            cluster_id: 0,
+            from: 0,
+            to: 0,
+            process: Some(0),
+        };
+        let bytes = header.before(wire::encode(&message, buffer));
         (message, Packet::Datagram(bytes.into()))
     }
 

@@ -41,8 +41,16 @@ fn a_term_that_no_cluster_can_reach_is_dropped_on_every_path() {
     let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     hosts.pass(8 * T);
     let cluster_id = hosts.member(2).identity().unwrap();
+    let process = hosts.host(1).outputs.iter().find_map(|it| match it {
+        Output::Send {
+            packet: Packet::Datagram(bytes),
+            ..
+        } => Header::read(bytes)?.0.process,
+        _ => None,
+    });
     let with_header = |bytes: Vec<u8>| {
         Header {
+            process,
             cluster_id,
             from: 0,
             to: 0,
@@ -91,6 +99,7 @@ fn a_snapshot_with_an_impossible_position_is_not_received() {
         // `Note::HaveSnapshot`.
         let note = postcard::to_extend(&(2u8, 3u8, term, index), Vec::new()).unwrap();
         let frame = Header {
+            process: None,
             cluster_id,
             from: 0,
             to: 0,

@@ -10,6 +10,7 @@ use crate::files::StoreError;
 use crate::member::admin::{Admin, CompactError, Reply, Step, Token};
 use crate::member::context::Context;
 use crate::member::error::Failure;
+use crate::member::identity::gate;
 use crate::member::io::{Checked, Input, Notice};
 use crate::member::jobs::{Done, Finished};
 use crate::member::leadership::LeadershipState;
@@ -65,7 +66,13 @@ impl Member {
             _ if phase == Phase::NotAdmitted => return cx.count_drop("other_disk"),
             _ => match cx.gate.admit(from, packet) {
                 Ok(packet) => packet,
-                Err(reason) => return cx.count_drop(reason),
+                Err(reason) => {
+                    if reason == gate::UNCHECKED {
+                        cx.mark(Marker::MessageBeforeHandshake);
+                        log.admission.request_handshake(from);
+                    }
+                    return cx.count_drop(reason);
+                }
             },
         };
         // A gap would spoil a snapshot transfer. The sender repeats everything else.
