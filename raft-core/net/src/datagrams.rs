@@ -21,7 +21,7 @@ use crate::calls::Calls;
 use crate::drops::Drops;
 use crate::io::{Event, Lookup, Sink, Transmit};
 use crate::keys::Keyring;
-use crate::peers::Peers;
+use crate::peers::{Peer, Peers};
 use crate::rate::RateLimit;
 use crate::settings::Settings;
 use crate::transport::{DropReason, Opened, PeerReport, Piece, Probe, Transport};
@@ -32,6 +32,16 @@ const SILENT_AFTER_TIMEOUTS: u32 = 4;
 const WARN_AFTER_TIMEOUTS: u32 = 12;
 /// The capacity of the send queue. Streams can fill the socket's send buffer, and dropping heartbeats then would cause elections.
 const MAX_UNSENT: usize = 256;
+
+/// What a fresh frame carries.
+enum Payload {
+    Nothing,
+    Packet(Packet),
+    Handshake(Piece),
+    ReportRequest,
+    Report(PeerReport),
+    Probe(Probe),
+}
 
 #[derive(Debug)]
 pub(crate) struct Datagrams {
@@ -193,56 +203,62 @@ impl Datagrams {
         datagram: &[u8],
         source: SocketAddr,
     ) -> Option<Event> {
-        let (from, packet) = match self.transport.open(datagram) {
-            Opened::Message { from, message } => (from, Some(Packet::Message(message))),
-            Opened::Datagram { from, bytes } => (from, Some(Packet::Datagram(bytes))),
-            Opened::Hello { from, piece } => {
-                let pieces = self.peers.get_mut(from)?.handshake.get_or_insert_default();
-                (from, pieces.add(piece).map(Packet::Hello))
-            }
-            Opened::Empty { from } => {
-                // The first fresh frame after a silence is a response to ours, so the peer has not yet received a frame that it considers
-                // fresh. Send one, so that it learns our challenge. Doing this only once keeps two nodes from responding to each other
-                // forever.
-                if self.heard(now, from, source)? {
-                    self.send_challenge(now, from);
-                }
-                return None;
-            }
-            Opened::Question { from } => {
-                self.heard(now, from, source);
-                return Some(Event::ReportRequest(from));
-            }
-            Opened::Report { from, report } => {
-                self.peers.get_mut(from)?.report = Some((now, report));
-                (from, None)
-            }
-            Opened::Probe { from, probe } => {
-                let peer = self.peers.get_mut(from)?;
-                if probe.is_answer {
-                    peer.probe_responses[usize::from(probe.is_long)] = true;
-                } else if peer.may_get_report(now) {
-                    self.send_probe(from, probe.is_long, true);
-                }
-                (from, None)
-            }
+        let (from, payload) = match self.transport.open(datagram) {
+            Opened::Message { from, message } => (from, Payload::Packet(Packet::Message(message))),
+            Opened::Datagram { from, bytes } => (from, Payload::Packet(Packet::Datagram(bytes))),
+            Opened::Hello { from, piece } => (from, Payload::Handshake(piece)),
+            Opened::Empty { from } => (from, Payload::Nothing),
+            Opened::Question { from } => (from, Payload::ReportRequest),
+            Opened::Report { from, report } => (from, Payload::Report(report)),
+            Opened::Probe { from, probe } => (from, Payload::Probe(probe)),
             Opened::Stale { from, .. } => {
                 self.respond_to_stale(now, from, source);
                 return None;
             }
             Opened::Dropped(reason) => return self.reject(now, reason, source),
         };
-        self.heard(now, from, source);
-        Some(Event::packet(from, packet?))
+        let is_new_contact = self.heard(now, from, source)?;
+        let peer = self.peers.get_mut(from)?;
+        match payload {
+            Payload::Packet(packet) => return Some(Event::packet(from, packet)),
+            Payload::Handshake(piece) => {
+                let handshake = peer.handshake.get_or_insert_default().add(piece)?;
+                return Some(match peer.has_detour() {
+                    true => Event::link(from, LinkEvent::Detoured(handshake)),
+                    false => Event::packet(from, Packet::Hello(handshake)),
+                });
+            }
+            // The first fresh frame after a silence is a response to ours, so the peer has not yet received a frame that it considers
+            // fresh. Send one, so that it learns our challenge. Doing this only once keeps two nodes from responding to each other forever.
+            Payload::Nothing if is_new_contact => self.send_challenge(now, from),
+            Payload::Nothing => {}
+            Payload::ReportRequest => return Some(Event::ReportRequest(from)),
+            Payload::Report(report) => peer.report = Some((now, report)),
+            Payload::Probe(probe) if probe.is_answer => {
+                peer.probe_responses[usize::from(probe.is_long)] = true;
+            }
+            Payload::Probe(probe) => {
+                if peer.may_get_report(now) {
+                    self.send_probe(from, probe.is_long, true);
+                }
+            }
+        }
+        None
     }
 
-    /// Records a fresh frame. Returns whether it is the peer's first or ends a silence, or `None` for an unknown peer.
+    /// Records a fresh frame. Returns whether it is the peer's first or ends a silence, or `None` if the frame must be dropped.
     fn heard(&mut self, now: Duration, from: NodeId, source: SocketAddr) -> Option<bool> {
         let silence_timeout = self.silence_timeout();
         let peer = self.peers.get_mut(from)?;
         if peer.follow_source(source, self.transport.freshness().echoes_trial(from)) {
             let (node, name) = (self.id.0, peer.name.to_string());
             info!(event = "peer_moved", node, peer = from.0, name, address = %source);
+        }
+        if take(&mut peer.has_leaked_challenge) {
+            self.transport.expire_challenges(from);
+            self.drops.count("stale");
+            self.send_challenge(now, from);
+            return None;
         }
         // Record the frame before using its source as a hint: a fresh frame proves that the current address works, so it should be kept.
         let is_new_contact = peer.heard(source, silence_timeout, now);
@@ -408,7 +424,7 @@ impl Datagrams {
         &mut self,
         now: Duration,
         peers: &[(NodeId, PeerAddress)],
-        is_former: impl Fn(NodeId) -> bool,
+        configure: impl Fn(&mut Peer),
     ) {
         let is_new = |(id, name): &&(NodeId, PeerAddress)| {
             self.peers.get(*id).is_none_or(|peer| peer.name != *name)
@@ -417,7 +433,7 @@ impl Datagrams {
         let moved = self.peers.set(peers, self.listen);
         self.transport.set_peers(&self.peers.ids(|_| true));
         for peer in self.peers.iter_mut() {
-            peer.is_former = is_former(peer.id);
+            configure(peer);
             if new.contains(&peer.id) && self.calls.has(now, peer.id, &peer.name) {
                 peer.is_caller = true;
                 peer.last_received = None;

@@ -3,6 +3,10 @@
 //! A restarted pod has a new IP address, and DNS caches keep the old one for a while. Its datagrams show where it is, but a source address
 //! proves nothing: the datagram may be a replay, or come through a NAT that passes no responses. So the source first gets a *trial*
 //! challenge, which is sent nowhere else. Only if a fresh frame from that address echoes it does the node send there.
+//!
+//! The sender may also be a clone. Only the member can tell, so a detour exists only while the member says that the peer
+//! [may move](raft_replica::member::Peer::may_move), and the member learns which handshakes came through it. The invariant is that a frame
+//! outside a detour is fresh only if its sender receives at the configured address. So all challenges expire when a detour ends.
 
 use std::net::SocketAddr;
 

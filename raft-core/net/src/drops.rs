@@ -102,6 +102,9 @@ fn remedy(reason: &str) -> &'static str {
         "cloned_id" | "stale_elsewhere" => {
             "correct the address of this peer; if it is already correct, two nodes use its id: start one of them with a new id and state"
         }
+        "unconfigured_address" => {
+            "another host uses the id of this peer: stop that host. If the peer has moved, it is reached when its name resolves there"
+        }
         "implausible_term" => {
             "the state of the sender is corrupt: start it with a new id and state"
         }

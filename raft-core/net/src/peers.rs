@@ -39,8 +39,10 @@ pub struct Peer {
     /// That address according to `name` alone.
     configured: Option<SocketAddr>,
     detour: Detour,
-    /// The address at which the peer was last seen to respond, and when that replaced an earlier one.
-    working: Option<(SocketAddr, Option<Duration>)>,
+    /// Whether the member allows a detour, and the peer has a name whose cache it could bridge.
+    pub(crate) may_move: bool,
+    /// Whether a host at another address may know a valid challenge, although no detour leads there.
+    pub(crate) has_leaked_challenge: bool,
     /// When the last fresh datagram of this peer arrived.
     pub last_received: Option<Duration>,
     /// Incremented whenever the peer is heard after a silence.
@@ -87,7 +89,8 @@ impl Peer {
             address,
             configured: address,
             detour: Detour::None,
-            working: None,
+            may_move: false,
+            has_leaked_challenge: false,
             last_received: None,
             contact: 0,
             is_former: false,
@@ -118,9 +121,24 @@ impl Peer {
         };
         (self.configured, self.detour) = match detour.address().filter(is_configured) {
             Some(address) => (Some(address), Detour::None),
-            None => (configured, detour),
+            None => {
+                let before = self.detour.address();
+                self.has_leaked_challenge |= before.is_some() && before != detour.address();
+                (configured, detour)
+            }
         };
         self.address = self.detour.address().or(self.configured);
+    }
+
+    pub(crate) fn allow_detour(&mut self, is_allowed: bool) {
+        self.may_move = is_allowed && matches!(self.name, PeerAddress::Name { .. });
+        if !self.may_move {
+            self.set_route(self.configured, Detour::None);
+        }
+    }
+
+    pub(crate) fn has_detour(&self) -> bool {
+        self.detour.address().is_some()
     }
 
     /// Where to respond to a stale frame. Frames from other sources than a detour may come from the node at the configured address.
@@ -140,6 +158,7 @@ impl Peer {
     pub(crate) fn follow_source(&mut self, source: SocketAddr, echoes_trial: bool) -> bool {
         let next = self.detour.after_fresh_frame(source, echoes_trial);
         let has_changed = next != self.detour;
+        self.has_leaked_challenge |= echoes_trial && next.address().is_none();
         if has_changed {
             self.set_route(self.configured, next);
         }
@@ -150,18 +169,6 @@ impl Peer {
         if self.detour.address().is_some() && !self.is_heard_within(silence_timeout, now) {
             self.set_route(self.configured, Detour::None);
         }
-    }
-
-    /// The address of a responsive peer, if others may not know it: it is a detour, or has changed within `time`.
-    pub(crate) fn new_address(&mut self, time: Duration, now: Duration) -> Option<SocketAddr> {
-        let address = self.address?;
-        let changed = match self.working {
-            Some((before, _)) if before != address => Some(now),
-            working => working.and_then(|(_, changed)| changed),
-        };
-        self.working = Some((address, changed));
-        let is_new = self.detour.address().is_some() || changed.is_some_and(|at| now < at + time);
-        is_new.then(|| SocketAddr::new(address.ip().to_canonical(), address.port()))
     }
 
     /// Whether a datagram from `source` is likely to be from this peer. This is a heuristic, not authentication.

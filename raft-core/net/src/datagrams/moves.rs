@@ -13,9 +13,6 @@ use raft_core::NodeId;
 use super::Datagrams;
 use crate::address::reachable_as;
 
-/// For how long the new address of a peer is passed on. This outlasts the usual DNS caches.
-const REFERRAL_TIME: Duration = Duration::from_secs(120);
-
 impl Datagrams {
     pub(super) fn respond_to_stale(&mut self, now: Duration, from: NodeId, source: SocketAddr) {
         let silence_timeout = self.silence_timeout();
@@ -38,7 +35,8 @@ impl Datagrams {
             return;
         }
         // A peer behind NAT receives the response at its configured address, and is heard again before it gets a trial.
-        let needs_trial = series.is_some_and(|time| time >= self.interval)
+        let needs_trial = peer.may_move
+            && series.is_some_and(|time| time >= self.interval)
             && !peer.is_heard_within(silence_timeout, now);
         // This response does not count as having delivered our challenge. If the stale frame came from a clone of the peer, the response
         // echoes the clone's challenge, and the real peer rejects it.
@@ -63,17 +61,18 @@ impl Datagrams {
         self.queue(address, trial);
     }
 
-    /// Tells each responsive peer where the others are that have recently moved.
+    /// Tells each responsive peer where the others are that may have moved.
     pub(super) fn send_referrals(&mut self, now: Duration) {
         let silence_timeout = self.silence_timeout();
         let responsive = self
             .peers
             .ids(|peer| peer.is_heard_within(silence_timeout, now) && !peer.is_former);
         for &moved in &responsive {
-            let peer = self.peers.get_mut(moved);
-            let Some(address) = peer.and_then(|it| it.new_address(REFERRAL_TIME, now)) else {
+            let peer = self.peers.get(moved).filter(|it| it.may_move);
+            let Some(address) = peer.and_then(|it| it.address) else {
                 continue;
             };
+            let address = SocketAddr::new(address.ip().to_canonical(), address.port());
             for &to in responsive.iter().filter(|id| **id != moved) {
                 _ = self.transport.seal_referral(to, moved, address);
                 self.send_encoded(to);
@@ -85,6 +84,7 @@ impl Datagrams {
         let (silence_timeout, may_contact) = (self.silence_timeout(), self.sends_to(now, id));
         if let Some(address) = reachable_as(address, self.listen)
             && let Some(peer) = self.peers.get_mut(id).filter(|_| may_contact)
+            && peer.may_move
             && peer.is_elsewhere(address)
             && !peer.is_heard_within(silence_timeout, now)
             && peer.may_get_response(now)

@@ -107,8 +107,12 @@ impl Endpoint {
             LinkOrder::Peers(peers) => {
                 let parse = |peer: &member::Peer| Some((peer.id, peer.address.parse().ok()?));
                 let parsed: Vec<_> = peers.iter().filter_map(parse).collect();
-                let is_former = |id| peers.iter().any(|peer| peer.id == id && peer.is_former);
-                self.datagrams.set_peers(now, &parsed, is_former);
+                self.datagrams.set_peers(now, &parsed, |peer| {
+                    if let Some(order) = peers.iter().find(|it| it.id == peer.id) {
+                        peer.is_former = order.is_former;
+                        peer.allow_detour(order.may_move);
+                    }
+                });
             }
             #[cfg(feature = "quic")]
             LinkOrder::Connect(peer, channel) => self.channels.want(peer, channel),

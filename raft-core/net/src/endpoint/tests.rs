@@ -156,7 +156,7 @@ fn a_peer_that_is_removed_loses_its_connection_and_can_come_back() {
     pair.a.endpoint.obey(pair.now, LinkOrder::Peers(Vec::new()));
     assert_eq!(pair.request_credit(Channel::Ordered), 0);
     let datagrams = &mut pair.a.endpoint.datagrams;
-    datagrams.set_peers(pair.now, &[(B, address(B).into())], |_| false);
+    datagrams.set_peers(pair.now, &[(B, address(B).into())], |_| {});
     pair.assert_carries(b"back");
 }
 

@@ -107,6 +107,14 @@ impl Freshness {
         }
     }
 
+    pub(super) fn expire(&mut self, id: NodeId, random: &mut dyn FnMut(&mut [u8])) {
+        if let Some(peer) = self.peer_mut(id) {
+            peer.current = peer.issue(random);
+            peer.previous = NONE;
+            peer.trial = NONE;
+        }
+    }
+
     /// Whether the latest fresh frame of a peer has echoed the trial challenge.
     pub(crate) fn echoes_trial(&self, id: NodeId) -> bool {
         self.peer(id).is_some_and(|peer| peer.echoes_trial)

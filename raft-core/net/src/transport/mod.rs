@@ -283,6 +283,11 @@ impl Transport {
         self.freshness.forget_trial(id);
     }
 
+    /// Makes all frames of a peer stale until it has learned a new challenge.
+    pub(crate) fn expire_challenges(&mut self, id: NodeId) {
+        self.freshness.expire(id, &mut *self.random);
+    }
+
     fn authenticate(
         &mut self,
         datagram: &[u8],

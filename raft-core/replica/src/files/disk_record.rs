@@ -31,6 +31,9 @@ pub(crate) struct DiskRecord {
     pub(crate) peers: BTreeMap<NodeId, Sighting>,
     /// The starts of the latest terms with committed entries, in ascending order.
     pub(crate) term_starts: Vec<TermStart>,
+    /// The process that has stopped in order, until the next one runs. It is left out if there is none, and 0.1.2 ignores it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) stopped: Option<u64>,
 }
 
 /// Where the committed entries of a term begin. All members agree on this unless the cluster has lost writes.
@@ -72,6 +75,7 @@ impl DiskRecord {
             counter: 0,
             peers: BTreeMap::new(),
             term_starts: Vec::new(),
+            stopped: None,
         }
     }
 
@@ -109,7 +113,7 @@ impl DiskRecord {
         if crc32fast::hash(contents).to_le_bytes() != *checksum {
             return None;
         }
-        postcard::from_bytes(contents.strip_prefix(MAGIC)?).ok()
+        postcard::from_bytes(&[contents.strip_prefix(MAGIC)?, &[0]].concat()).ok()
     }
 }
 
@@ -146,7 +150,17 @@ mod tests {
         let bytes = record.encode();
         let golden = b"raftdsk1\x01\0\0\0\0\0\0\0\x01\xac\x02\x01\x07\x02\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\x04\x01\x09\x05\x06\x01\x08";
         assert_eq!(bytes[..bytes.len() - 4], *golden);
-        assert_eq!(DiskRecord::decode(&bytes), Some(record));
+        assert_eq!(DiskRecord::decode(&bytes).as_ref(), Some(&record));
+        let stopped = DiskRecord {
+            stopped: Some(6),
+            ..record
+        };
+        assert!(
+            stopped
+                .encode()
+                .starts_with(&[&golden[..], &[1, 6]].concat())
+        );
+        assert_eq!(DiskRecord::decode(&stopped.encode()), Some(stopped));
         for bit in 0..8 * bytes.len() {
             let mut damaged = bytes.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);

@@ -15,6 +15,7 @@ use rand_core::Rng;
 use super::identity::divergence::CommittedTerms;
 use super::identity::gate::Gate;
 use super::identity::handshake::{Handshakes, Level};
+use super::identity::moves::Moves;
 use super::io::{Notice, Output};
 use super::jobs::{Job, Task};
 use super::latency::Latencies;
@@ -51,6 +52,7 @@ pub(crate) struct Context {
     pub(crate) now: Duration,
     pub(crate) gate: Gate,
     pub(crate) handshakes: Handshakes,
+    pub(crate) moves: Moves,
     pub(crate) committed_terms: CommittedTerms,
     pub(crate) latencies: Latencies,
     pub(crate) database: DatabaseState,
@@ -68,6 +70,7 @@ impl Context {
             now: Duration::ZERO,
             gate: Gate::default(),
             handshakes: Handshakes::default(),
+            moves: Moves::default(),
             committed_terms: CommittedTerms::default(),
             latencies: Latencies::default(),
             database: DatabaseState::None,

@@ -32,7 +32,11 @@ impl Load {
             }
             Input::Packet { .. }
             | Input::Link {
-                event: LinkEvent::Receiving | LinkEvent::Blocked(Some(_)) | LinkEvent::Called(_),
+                event:
+                    LinkEvent::Receiving
+                    | LinkEvent::Blocked(Some(_))
+                    | LinkEvent::Called(_)
+                    | LinkEvent::Detoured(_),
                 ..
             } => (1, 0),
             Input::Request(request) => (0, request.len().max(1)),

@@ -67,6 +67,9 @@ markers! {
     ReplacementTooSmall,
     ReplacementPromoted,
     RemovalLearnedFromHandshake,
+    // Addresses.
+    DetourUsed,
+    DetourRefused,
     // Old copies.
     OldCopyRefused,
     PeerSuspected,

@@ -144,6 +144,9 @@ pub struct Peer {
     pub address: String,
     /// Whether it was removed. Its address may belong to another node by now, so wait for it to connect.
     pub is_former: bool,
+    /// Whether it has just restarted in order, so that its name may still resolve to its former host. Only then may a transport reach it
+    /// anywhere else, and must report its handshakes as [`LinkEvent::Detoured`]. A transport may ignore this.
+    pub may_move: bool,
 }
 
 /// An event of the transport that concerns one peer.
@@ -164,4 +167,6 @@ pub enum LinkEvent {
     Blocked(Option<Cause>),
     /// A node that is not one of the peers has sent a packet. With an address, it has proved that it belongs to the cluster.
     Called(Option<String>),
+    /// The content of a [`Packet::Hello`] from a peer that [may move](Peer::may_move), and is not at its address.
+    Detoured(Bytes),
 }

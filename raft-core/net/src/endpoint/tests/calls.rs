@@ -31,7 +31,9 @@ fn calls_of(node: &Node) -> usize {
 /// Adds the caller to the peers of `b`, as its member would.
 fn name_caller(pair: &mut Pair, address: SocketAddr, is_former: bool) {
     let datagrams = &mut pair.b.endpoint.datagrams;
-    datagrams.set_peers(pair.now, &[(A, address.into())], |_| is_former);
+    datagrams.set_peers(pair.now, &[(A, address.into())], |it| {
+        it.is_former = is_former
+    });
 }
 
 #[test]

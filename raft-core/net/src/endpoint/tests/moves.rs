@@ -3,8 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use bytes::Bytes;
 use raft_core::NodeId;
-use raft_replica::member::LinkEvent;
+use raft_replica::member::{LinkEvent, Packet};
 
 use super::HEARTBEAT;
 use super::addresses::{at, hears, named, v4};
@@ -12,6 +13,19 @@ use super::pair::{A, B, Node, Pair, T, address, settings};
 
 fn destination(node: &Node) -> Option<SocketAddr> {
     node.endpoint.peers().next().unwrap().address
+}
+
+/// What a member does between an orderly stop of this peer and the end of its detour.
+fn allow_detour(node: &mut Node, id: NodeId, is_allowed: bool) {
+    let peer = node.endpoint.datagrams.peers.get_mut(id);
+    peer.unwrap().allow_detour(is_allowed);
+}
+
+/// `b` allows `a` a detour.
+fn movable() -> Pair {
+    let mut pair = at(&[v4(1)], &[v4(2)]);
+    allow_detour(&mut pair.b, A, true);
+    pair
 }
 
 fn restart_a(pair: &mut Pair, at: SocketAddr) {
@@ -29,7 +43,7 @@ fn chat(pair: &mut Pair, timeouts: u32) {
 }
 
 fn moved() -> Pair {
-    let mut pair = at(&[v4(1)], &[v4(2)]);
+    let mut pair = movable();
     pair.assert_carries(b"before");
     restart_a(&mut pair, v4(7));
     chat(&mut pair, 5);
@@ -56,9 +70,38 @@ fn a_moved_peer_is_reached_where_it_calls_from_until_its_name_follows() {
 }
 
 #[test]
+fn a_host_at_another_address_gets_nothing_unless_its_peer_is_named_and_may_move() {
+    let mut by_address = Pair::new(&settings(A, &[B]), &settings(B, &[A]));
+    allow_detour(&mut by_address.b, A, true);
+    for mut pair in [at(&[v4(1)], &[v4(2)]), by_address] {
+        pair.a.move_to(&[v4(7)]);
+        chat(&mut pair, 20);
+        assert!(pair.b.sent.iter().all(|(to, _)| *to != v4(7)));
+        assert_eq!(pair.b.packets, []);
+    }
+}
+
+#[test]
+fn handshakes_through_a_detour_are_marked_and_nothing_passes_after_its_end() {
+    let (mut pair, handshake) = (moved(), Bytes::from("handshake"));
+    pair.b.packets.clear();
+    pair.send(Packet::Hello(handshake.clone()));
+    pair.pass(T / 4);
+    assert_eq!(pair.b.count(&LinkEvent::Detoured(handshake.clone())), 1);
+
+    allow_detour(&mut pair.b, A, false);
+    for _ in 0..8 {
+        pair.send(Packet::Hello(handshake.clone()));
+        chat(&mut pair, 1);
+    }
+    assert_eq!(pair.b.count(&LinkEvent::Detoured(handshake)), 1);
+    assert_eq!(pair.b.packets, []);
+}
+
+#[test]
 fn a_peer_whose_name_does_not_resolve_yet_is_reached() {
     for names in [None, Some(Vec::new())] {
-        let mut pair = at(&[v4(1)], &[v4(2)]);
+        let mut pair = movable();
         pair.b.names = names;
         chat(&mut pair, 2);
         pair.assert_carries(b"unnamed");
@@ -91,7 +134,7 @@ fn the_configured_address_takes_over_again() {
 #[test]
 fn a_peer_behind_nat_keeps_its_configured_address_through_restarts_and_outages() {
     for passes_responses in [false, true] {
-        let mut pair = at(&[v4(1)], &[v4(2)]);
+        let mut pair = movable();
         for outage in [0, 1, 10] {
             pair.is_cut = true;
             pair.pass(T * outage);
@@ -108,7 +151,7 @@ fn a_peer_behind_nat_keeps_its_configured_address_through_restarts_and_outages()
 
 #[test]
 fn a_source_that_does_not_receive_the_trial_is_never_used() {
-    let mut pair = at(&[v4(1)], &[v4(2)]);
+    let mut pair = movable();
     pair.assert_carries(b"before");
     // The peer is deaf for a while, so its NAT's address gets trials. Then the configured address works again.
     pair.a.sources = vec![v4(50)];
@@ -123,7 +166,7 @@ fn a_source_that_does_not_receive_the_trial_is_never_used() {
 
 #[test]
 fn replays_from_another_address_get_only_a_few_empty_frames() {
-    let mut pair = at(&[v4(1)], &[v4(2)]);
+    let mut pair = movable();
     chat(&mut pair, 2);
     let (_, recording) = pair.a.sent.last().unwrap().clone();
     pair.is_cut = true;
@@ -143,7 +186,13 @@ fn two_peers_that_have_both_moved_find_each_other_through_a_third() {
     let ids = [A, B, NodeId(3)];
     let start = |now, id| {
         let others: Vec<_> = ids.into_iter().filter(|other| *other != id).collect();
-        Node::start(now, &settings(id, &others))
+        let mut node = Node::start(now, &settings(id, &others));
+        node.endpoint
+            .datagrams
+            .peers
+            .iter_mut()
+            .for_each(|it| it.may_move = true);
+        node
     };
     let mut now = Duration::ZERO;
     let mut nodes = ids.map(|id| start(now, id));

@@ -47,7 +47,7 @@ impl Announcer {
         self.identity_announced = None;
     }
 
-    pub(super) fn counter_changed(&mut self) {
+    pub(super) fn broadcast_now(&mut self) {
         self.last_broadcast = None;
     }
 

@@ -134,6 +134,10 @@ impl Gate {
         self.peers.entry(id).or_default().checked = Checked::of(process);
     }
 
+    pub(crate) fn forget_check(&mut self, id: NodeId) {
+        self.peers.entry(id).or_default().checked = Checked::None;
+    }
+
     pub(crate) fn is_checked(&self, id: NodeId) -> bool {
         self.peer(id).checked != Checked::None
     }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use raft_core::{LogIndex, LogPosition, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
+use super::moves::Successor;
 use crate::files::disk_identity::{DiskId, DiskIdentity};
 use crate::files::disk_record::{Sighting, TermStart};
 use crate::member::membership::incarnations::Incarnation;
@@ -58,6 +59,11 @@ pub(crate) struct Handshake {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Process {
     pub(crate) level: Level,
+    /// Whether this is its last handshake. See [`moves`](super::moves) for this field and the next two.
+    pub(crate) is_stopping: bool,
+    /// The previous process on its disk, if that has stopped in order.
+    pub(crate) predecessor: Option<u64>,
+    pub(crate) successors: Vec<Successor>,
 }
 
 /// The evidence for detecting old copies and lost writes. It follows the other fields. A handshake that has it ends with its
@@ -111,14 +117,14 @@ impl Handshake {
         Some(history.counter.now.process)
     }
 
-    /// In a very large cluster, the oldest term starts are left out so that the rest fits into a packet.
+    /// In a very large cluster, the successors and the oldest term starts are left out so that the rest fits into a packet.
     pub(crate) fn encode(mut self) -> Bytes {
         loop {
             let bytes = self.to_bytes();
-            match &mut self.history {
-                Some(it) if bytes.len() > Packet::MAX_HELLO && !it.term_starts.is_empty() => {
-                    it.term_starts.remove(0);
-                }
+            match (&mut self.process, &mut self.history) {
+                _ if bytes.len() <= Packet::MAX_HELLO => return bytes,
+                (Some(it), _) if !it.successors.is_empty() => it.successors.clear(),
+                (_, Some(it)) if !it.term_starts.is_empty() => _ = it.term_starts.remove(0),
                 _ => return bytes,
             }
         }

@@ -22,10 +22,11 @@ impl Admission {
         handshake: &Handshake,
     ) -> Option<Decision> {
         let (own, theirs) = (&self.disk_identity, &handshake.disk_identity);
-        if !own.is_admitted()
-            || !theirs.is_admitted()
-            || own.effective_cluster_id() != theirs.effective_cluster_id()
-        {
+        let is_comparable = own.is_admitted()
+            && theirs.is_admitted()
+            && own.effective_cluster_id() == theirs.effective_cluster_id();
+        if !is_comparable {
+            cx.moves.forget(from);
             return None;
         }
         let history = handshake.history.as_ref();
@@ -37,6 +38,7 @@ impl Admission {
             cx.gate
                 .set_suspected(from, went_back.then_some(theirs.incarnation));
             cx.gate.set_checked(from, handshake.process_id());
+            cx.moves.follow(cx.now, from, handshake);
         }
         let history = history?;
         if let Some(own) = self.committed
@@ -77,11 +79,23 @@ impl Admission {
                 obstacle: scaling::obstacle(cx, directory, to),
             }
         };
-        let process = |_: &Context| Process {
+        let process = |cx: &Context| Process {
             level: Level::PROCESS,
+            is_stopping: self.rollback.is_stopping(),
+            predecessor: self.rollback.predecessor,
+            successors: cx.moves.successors(cx.now),
         };
         let local = local_node(cx, &self.disk_identity);
         self.announcer.send(cx, &local, directory, history, process)
+    }
+
+    /// Tells the peers and the next process that this one stops in order. The handshake is sent twice, because no retry can follow.
+    pub(crate) fn announce_stop(&mut self, cx: &mut Context, directory: &Directory) {
+        self.rollback.record_stop(cx);
+        for _ in 0..2 {
+            self.announcer.broadcast_now();
+            self.send_handshakes(cx, directory);
+        }
     }
 
     /// Writes the disk record if it has changed, and returns when to call this again.

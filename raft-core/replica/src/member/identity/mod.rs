@@ -39,6 +39,7 @@
 //! 7. A member keeps the files of a refused directory at least until their own cluster has admitted it again, and never heals one that
 //!    may hold the only copy of acknowledged writes.
 //! 8. The core sees no message of a process whose handshake this member has not checked. Only 0.1.0, which sends none, is exempt.
+//! 9. A process at an unconfigured address takes part only if it [succeeds](moves) one that has stopped in order.
 //!
 //! An old copy has the right disk id, so these rules do not stop it. [`rollback`] and [`restart`] detect most old copies, and
 //! [`divergence`] limits the damage of the others. `docs/healing.md` in raft-core lists what remains undetected.
@@ -52,6 +53,7 @@ pub(super) mod gate;
 pub(super) mod handshake;
 pub(super) mod header;
 mod history;
+pub(super) mod moves;
 mod reset;
 mod restart;
 mod rollback;
@@ -124,6 +126,13 @@ enum Pending {
     Reset(Box<DiskReset>),
     /// The member stops with this error as soon as the disk's new status is durable.
     Stop(StoreError),
+}
+
+/// Where the transport reaches the sender of a handshake.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Route {
+    Configured,
+    Detour,
 }
 
 /// The member must replace its core by one with an empty log. It holds the initial members, or `None` for a node that joins.
@@ -241,7 +250,7 @@ impl Admission {
             cx.mark(Marker::DiskRecordNotWritten);
         }
         if self.rollback.recorded(cx, written) {
-            self.announcer.counter_changed();
+            self.announcer.broadcast_now();
         }
         self.wake();
     }
@@ -275,7 +284,7 @@ impl Admission {
         cx: &mut Context,
         state_writer: &mut StateWriter,
         directory: &mut Directory,
-        from: NodeId,
+        (from, route): (NodeId, Route),
         bytes: &[u8],
     ) -> Option<NewCore> {
         let Some(handshake) = Handshake::decode(bytes).filter(|_| from != cx.id) else {
@@ -284,6 +293,16 @@ impl Admission {
         };
         if matches!(self.pending, Pending::Reset(_) | Pending::Stop(_)) {
             return None;
+        }
+        self.wake();
+        if route == Route::Detour {
+            if !cx.moves.is_successor(from, &handshake) {
+                cx.mark(Marker::DetourRefused);
+                cx.moves.forget(from);
+                cx.warn_of_drop("unconfigured_address", Some(from));
+                return None;
+            }
+            cx.mark(Marker::DetourUsed);
         }
         let decision = self
             .compare_histories(cx, from, &handshake)
@@ -311,7 +330,6 @@ impl Admission {
             cx.gate.expect(from, theirs.incarnation);
         }
         self.announcer.received(cx, from, handshake);
-        self.wake();
         self.carry_out(cx, state_writer, directory, decision?)
     }
 
@@ -338,7 +356,11 @@ impl Admission {
             .check_local_state(cx, directory)
             .and_then(|decision| self.carry_out(cx, state_writer, directory, decision));
         if !state_writer.is_writing() && !matches!(self.pending, Pending::Reset(_)) {
+            let (now, delay) = (cx.now, cx.election_timeout());
+            let is_peer = |id| directory.of_peer(id).is_some();
+            cx.moves.expire(now, delay, &mut cx.gate, is_peer);
             directory.follow_members(cx);
+            directory.follow_moves(cx);
             if !self.disk_identity.is_admitted() {
                 self.capacity.serve(cx);
             }

@@ -25,6 +25,8 @@ pub(super) struct Rollback {
     wanted: DiskRecord,
     stored: DiskRecord,
     process: u64,
+    /// The previous process, if it has stopped in order.
+    pub(super) predecessor: Option<u64>,
     /// The counter when this process started.
     started_at: u64,
     /// The state that the wanted counter covers.
@@ -57,7 +59,11 @@ impl Rollback {
     ) -> Rollback {
         Rollback {
             started_at: record.counter,
-            wanted: record.clone(),
+            predecessor: record.stopped,
+            wanted: DiskRecord {
+                stopped: None,
+                ..record.clone()
+            },
             stored: record,
             process,
             counted: persisted_state,
@@ -136,6 +142,16 @@ impl Rollback {
         self.writer = Writer::Busy;
         cx.run(Task::Record(self.wanted.clone()));
         None
+    }
+
+    /// Lets the next process prove that it succeeds this one.
+    pub(super) fn record_stop(&mut self, cx: &mut Context) {
+        self.wanted.stopped = Some(self.process);
+        cx.run(Task::Record(self.wanted.clone()));
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.wanted.stopped.is_some()
     }
 
     /// Handles the result of a write. Returns whether there is a new counter to announce.

@@ -351,6 +351,7 @@ impl Member {
             id,
             address,
             is_former: false,
+            may_move: false,
         });
         self.cx
             .outputs
@@ -376,6 +377,10 @@ impl Member {
             && let Some(log) = &mut self.log
         {
             log.replication.stop(&mut self.cx);
+            if result.is_ok() {
+                log.admission
+                    .announce_stop(&mut self.cx, &log.replication.directory);
+            }
         }
         if result.is_ok() {
             self.cx.trace(|| What::Stopped {});

@@ -10,7 +10,7 @@ use crate::files::StoreError;
 use crate::member::admin::{Admin, CompactError, Reply, Step, Token};
 use crate::member::context::Context;
 use crate::member::error::Failure;
-use crate::member::identity::gate;
+use crate::member::identity::{Route, gate};
 use crate::member::io::{Checked, Input, Notice};
 use crate::member::jobs::{Done, Finished};
 use crate::member::leadership::LeadershipState;
@@ -30,6 +30,17 @@ impl Member {
         let (is_admitted, cx) = (self.is_admitted(), &mut self.cx);
         match (input, self.log.as_mut().map(|log| &mut log.replication)) {
             (Input::Packet { from, packet }, _) => self.route_packet(from, packet, phase),
+            (
+                Input::Link {
+                    peer,
+                    event: LinkEvent::Detoured(bytes),
+                },
+                _,
+            ) => {
+                if phase != Phase::Stalled {
+                    self.receive_handshake(peer, Route::Detour, &bytes);
+                }
+            }
             (Input::Done(Done(finished)), _) => return self.route_job_result(finished),
             (Input::Admin(token, admin), _) => self.execute(token, admin),
             (_, None) => {}
@@ -88,15 +99,7 @@ impl Member {
             replication.health.stream_received(cx, from);
         }
         match packet {
-            Packet::Hello(bytes) => {
-                log.update_admission();
-                let (state_writer, directory) =
-                    (&mut self.state_writer, &mut log.replication.directory);
-                let new = log
-                    .admission
-                    .receive(cx, state_writer, directory, from, &bytes);
-                self.replace_core(new);
-            }
+            Packet::Hello(bytes) => self.receive_handshake(from, Route::Configured, &bytes),
             Packet::Message(message) if log.admission.restart.holds_back(cx, &message) => {
                 cx.mark(Marker::ElectionHeldBack);
             }
@@ -121,6 +124,18 @@ impl Member {
                     .stream_ended(cx, from, complete);
             }
         }
+    }
+
+    fn receive_handshake(&mut self, from: NodeId, route: Route, bytes: &[u8]) {
+        let Some(log) = &mut self.log else {
+            return;
+        };
+        log.update_admission();
+        let (cx, directory) = (&mut self.cx, &mut log.replication.directory);
+        let new =
+            log.admission
+                .receive(cx, &mut self.state_writer, directory, (from, route), bytes);
+        self.replace_core(new);
     }
 
     fn receive_message(&mut self, from: NodeId, message: Message, trailer: Option<Trailer>) {

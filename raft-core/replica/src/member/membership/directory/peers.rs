@@ -108,6 +108,17 @@ impl Directory {
         }
     }
 
+    /// Tells the transport which peers may use a detour, if that has changed.
+    pub(crate) fn follow_moves(&mut self, cx: &mut Context) {
+        if self
+            .peers
+            .iter()
+            .any(|it| it.may_move != cx.moves.may_move(it.id))
+        {
+            self.announce(cx);
+        }
+    }
+
     /// Sends the list of peers to the transport if it has changed. Former members stay on it until the next change of addresses, so that
     /// they learn of their removal.
     pub(crate) fn announce(&mut self, cx: &mut Context) {
@@ -129,6 +140,7 @@ impl Directory {
             id,
             address,
             is_former: self.was_removed(cx, id) || self.is_vacant(cx, id) && !awaits(id),
+            may_move: cx.moves.may_move(id),
         };
         let peers: Vec<Peer> = addresses.into_iter().map(peer).collect();
         if peers != self.peers {

@@ -1,0 +1,120 @@
+//! Decides which peers may be reached at an address that is not theirs yet, through a *detour*.
+//!
+//! The configured address says which machine is the member. But a restarted pod has a new IP address, and DNS caches keep the old one for
+//! a while. A clone looks the same to the network, so only one process may use a detour: the successor of one that has stopped in order.
+//!
+//! A process announces its stop in a last handshake, and writes its random number into the file `disk`. Its successor names that number.
+//! No copy from before the stop knows it, and an empty or replaced disk does not either.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft_core::NodeId;
+use serde::{Deserialize, Serialize};
+
+use super::gate::Gate;
+use super::handshake::Handshake;
+
+/// For how long after its first handshake the successor may use a detour. This outlasts the usual DNS caches.
+const DETOUR_TIME: Duration = Duration::from_secs(120);
+/// How many successors a handshake names.
+const MAX_NAMED: usize = 16;
+
+/// A successor that the sender of a handshake knows. The next pod of a rollout learns of it this way, because it was not there to see it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Successor {
+    id: NodeId,
+    process: u64,
+    remaining_seconds: u8,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Restart {
+    Stopped { process: u64, at: Duration },
+    Succeeded { process: u64, until: Duration },
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Moves(BTreeMap<NodeId, Restart>);
+
+impl Moves {
+    pub(crate) fn may_move(&self, id: NodeId) -> bool {
+        self.0.contains_key(&id)
+    }
+
+    /// Whether this handshake comes from the one process that may use a detour.
+    pub(super) fn is_successor(&self, from: NodeId, handshake: &Handshake) -> bool {
+        let predecessor = handshake.process.as_ref().and_then(|it| it.predecessor);
+        handshake.disk_identity.is_admitted()
+            && self.0.get(&from).is_some_and(|restart| match *restart {
+                Restart::Stopped { process, .. } => predecessor == Some(process),
+                Restart::Succeeded { process, .. } => handshake.process_id() == Some(process),
+            })
+    }
+
+    pub(super) fn forget(&mut self, id: NodeId) {
+        self.0.remove(&id);
+    }
+
+    /// Sees each handshake of an admitted disk of this cluster.
+    pub(super) fn follow(&mut self, now: Duration, from: NodeId, handshake: &Handshake) {
+        let (Some(process), Some(sender)) = (handshake.process_id(), &handshake.process) else {
+            return self.forget(from);
+        };
+        if sender.is_stopping {
+            self.0.insert(from, Restart::Stopped { process, at: now });
+        } else if !self.is_successor(from, handshake) {
+            self.forget(from);
+        } else if let Some(stopped @ Restart::Stopped { .. }) = self.0.get_mut(&from) {
+            let until = now + DETOUR_TIME;
+            *stopped = Restart::Succeeded { process, until };
+        }
+        for named in sender
+            .successors
+            .iter()
+            .filter(|it| it.remaining_seconds > 0)
+        {
+            let remaining = Duration::from_secs(named.remaining_seconds.into());
+            self.0.entry(named.id).or_insert(Restart::Succeeded {
+                process: named.process,
+                until: now + remaining.min(DETOUR_TIME),
+            });
+        }
+    }
+
+    /// Ends detours, and forgets nodes that are not peers. A stopped process is ignored once its last packets have had `delay` to arrive,
+    /// because it may live on in a clone of its memory.
+    pub(super) fn expire(
+        &mut self,
+        now: Duration,
+        delay: Duration,
+        gate: &mut Gate,
+        is_peer: impl Fn(NodeId) -> bool,
+    ) {
+        self.0.retain(|id, restart| match *restart {
+            Restart::Stopped { at, .. } => {
+                if at + delay <= now {
+                    gate.forget_check(*id);
+                }
+                is_peer(*id)
+            }
+            Restart::Succeeded { until, .. } => now < until && is_peer(*id),
+        });
+    }
+
+    pub(super) fn successors(&self, now: Duration) -> Vec<Successor> {
+        let successor = |(&id, restart): (&NodeId, &Restart)| match *restart {
+            Restart::Stopped { .. } => None,
+            Restart::Succeeded { process, until } => Some(Successor {
+                id,
+                process,
+                remaining_seconds: until.saturating_sub(now).as_secs() as u8,
+            }),
+        };
+        self.0
+            .iter()
+            .filter_map(successor)
+            .take(MAX_NAMED)
+            .collect()
+    }
+}
