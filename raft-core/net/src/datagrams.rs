@@ -2,7 +2,7 @@
 //!
 //! [`Transport`] encrypts frames and checks their freshness. This module adds everything that depends on time or addresses: renewing
 //! challenges, responding to stale frames, calling silent peers and resolving names. A source address can be forged, so it gets
-//! nothing but a challenge until the peer has [responded there](moves).
+//! nothing but a challenge or the news of a recovery until the peer has [responded there](moves).
 
 mod moves;
 
@@ -213,6 +213,7 @@ impl Datagrams {
             Opened::Probe { from, probe } => (from, Payload::Probe(probe)),
             Opened::Stale { from, .. } => {
                 self.respond_to_stale(now, from, source);
+                self.retire(now, from, source);
                 return None;
             }
             Opened::Dropped(reason) => return self.reject(now, reason, source),

@@ -10,7 +10,9 @@ use std::mem::replace;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use bytes::Bytes;
 use raft_core::NodeId;
+use raft_replica::member::Recovery;
 use tracing::{info, warn};
 
 use crate::address::{PeerAddress, reachable_as};
@@ -18,13 +20,15 @@ use crate::detour::Detour;
 use crate::io::Lookup;
 use crate::rate::RateLimit;
 use crate::search::{AddressSearch, is_same};
-use crate::transport::{PeerReport, Reassembly};
+use crate::transport::{PeerReport, Piece, Reassembly};
 pub(crate) use list::Peers;
 
 /// Limits the responses to a peer's stale frames, so that replaying datagrams causes almost no traffic.
 const MAX_RESPONSES_PER_SECOND: u32 = 10;
 /// Limits the reports and probe responses sent to each peer, and separately this node's own requests for reports.
 const MAX_REPORTS_PER_SECOND: u32 = 20;
+/// Limits the responses to handshakes of a former cluster, which go to an address that may be forged.
+const MAX_RETIREMENTS_PER_SECOND: u32 = 2;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A peer, as an endpoint sees it.
@@ -59,6 +63,10 @@ pub struct Peer {
     pub report: Option<(Duration, PeerReport)>,
     /// Reassembles the peer's handshake. `None` until the first fragment arrives.
     pub(crate) handshake: Option<Reassembly>,
+    pub(crate) recovery: Option<Recovery>,
+    /// Reassembles the handshakes in stale frames, which may come from a former cluster.
+    stale_handshake: Reassembly,
+    retirements: RateLimit,
     responses: RateLimit,
     reports: RateLimit,
     search: AddressSearch,
@@ -99,6 +107,9 @@ impl Peer {
             source: None,
             report: None,
             handshake: None,
+            recovery: None,
+            stale_handshake: Reassembly::default(),
+            retirements: RateLimit::default(),
             responses: RateLimit::default(),
             reports: RateLimit::default(),
             search: AddressSearch::default(),
@@ -227,6 +238,15 @@ impl Peer {
     /// Counts a response to a stale frame, and returns whether it is within the rate limit.
     pub(crate) fn may_get_response(&mut self, now: Duration) -> bool {
         self.responses.allows(MAX_RESPONSES_PER_SECOND, SECOND, now)
+    }
+
+    /// Adds a fragment from a stale frame. Returns the response if it completes a handshake from a former cluster.
+    pub(crate) fn retirement(&mut self, piece: Piece, now: Duration) -> Option<Bytes> {
+        let recovery = self.recovery.as_ref()?;
+        let response = recovery.response(self.id, &self.stale_handshake.add(piece)?)?;
+        self.retirements
+            .allows(MAX_RETIREMENTS_PER_SECOND, SECOND, now)
+            .then_some(response)
     }
 
     /// Counts a report or probe response, and returns whether it is within the rate limit.

@@ -12,6 +12,7 @@ use raft_core::NodeId;
 
 use super::Datagrams;
 use crate::address::reachable_as;
+use crate::transport::Piece;
 
 impl Datagrams {
     pub(super) fn respond_to_stale(&mut self, now: Duration, from: NodeId, source: SocketAddr) {
@@ -46,6 +47,20 @@ impl Datagrams {
         }
         if needs_trial {
             self.send_trial(from, source, true);
+        }
+    }
+
+    /// Makes the sender of the latest stale frame exit if it belongs to a former cluster.
+    pub(super) fn retire(&mut self, now: Duration, from: NodeId, source: SocketAddr) {
+        if let Some(piece) = self.transport.take_stale_piece()
+            && let Some(peer) = self.peers.get_mut(from)
+            && let Some(response) = peer.retirement(piece, now)
+        {
+            for piece in Piece::split(&response) {
+                _ = self.transport.seal_to_stranger(from, piece);
+                let datagram = self.transport.take_encoded(take(&mut self.spare));
+                self.queue(source, datagram);
+            }
         }
     }
 

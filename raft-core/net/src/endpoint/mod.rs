@@ -111,6 +111,7 @@ impl Endpoint {
                     if let Some(order) = peers.iter().find(|it| it.id == peer.id) {
                         peer.is_former = order.is_former;
                         peer.allow_detour(order.may_move);
+                        peer.recovery.clone_from(&order.recovery);
                     }
                 });
             }

@@ -91,6 +91,11 @@ impl Freshness {
             .map_or((NONE, NONE), |peer| (peer.current, peer.peer_challenge))
     }
 
+    /// A challenge without its random part. It is older than the current one, so it cannot keep a peer from adopting that.
+    pub(super) fn invalid_challenge(&self, id: NodeId) -> Challenge {
+        u64::from(count_of(self.challenges(id).0).wrapping_sub(1)).to_le_bytes()
+    }
+
     /// Our trial challenge to a peer. A new one is issued if there is none.
     pub(super) fn trial(&mut self, id: NodeId, random: &mut dyn FnMut(&mut [u8])) -> Challenge {
         self.peer_mut(id).map_or(NONE, |peer| {

@@ -108,8 +108,9 @@ pub struct Transport {
     boot: BootId,
     codec: Codec,
     freshness: Freshness,
-    /// The challenge in the latest stale frame.
+    /// The challenge in the latest stale frame, and its fragment of a handshake.
     stale_challenge: Challenge,
+    stale_piece: Option<Piece>,
     random: Random,
 }
 
@@ -140,6 +141,7 @@ impl Transport {
             codec: Codec::new(identity.cluster(), identity.id(), keys),
             freshness,
             stale_challenge: Challenge::default(),
+            stale_piece: None,
             random,
         }
     }
@@ -212,6 +214,10 @@ impl Transport {
             Verdict::Cloned => Opened::Dropped(DropReason::ClonedId),
             Verdict::Stale => {
                 self.stale_challenge = frame.body.challenge;
+                self.stale_piece = match frame.content {
+                    Content::Handshake(piece) => Some(piece),
+                    _ => None,
+                };
                 let answer = self.seal_with(from, Content::Nothing, frame.body.challenge);
                 Opened::Stale { from, answer }
             }
@@ -277,6 +283,21 @@ impl Transport {
             false => self.freshness.challenges(to).1,
         };
         self.seal_body(to, Content::Nothing, challenge, echo)
+    }
+
+    pub(crate) fn take_stale_piece(&mut self) -> Option<Piece> {
+        self.stale_piece.take()
+    }
+
+    /// Encodes a fragment of a handshake for the sender of the latest stale frame. That sender learns no valid challenge from it.
+    pub(crate) fn seal_to_stranger(&mut self, to: NodeId, piece: Piece) -> &[u8] {
+        let challenge = self.freshness.invalid_challenge(to);
+        self.seal_body(
+            to,
+            Content::Handshake(piece),
+            challenge,
+            self.stale_challenge,
+        )
     }
 
     pub(crate) fn forget_trial(&mut self, id: NodeId) {

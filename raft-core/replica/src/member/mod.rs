@@ -45,6 +45,7 @@ mod turn;
 
 pub use admin::{Admin, CompactError, MemberChange, Reply, Step, Token, TransferError, Work};
 pub use error::{Failure, OpenError};
+pub use identity::recovery::Recovery;
 pub use inline::Inline;
 pub use invariants::Violation;
 pub use io::{Checked, Input, News, Notice, Output};

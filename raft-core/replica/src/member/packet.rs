@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use raft_core::{Message, NodeId, wire};
 
+use super::identity::recovery::Recovery;
 use super::status::cause::Cause;
 use super::status::trailer;
 
@@ -147,6 +148,9 @@ pub struct Peer {
     /// Whether it has just restarted in order, so that its name may still resolve to its former host. Only then may a transport reach it
     /// anywhere else, and must report its handshakes as [`LinkEvent::Detoured`]. A transport may ignore this.
     pub may_move: bool,
+    /// If the cluster was recovered, a former host of this node may still run at another address. A transport that drops the handshakes
+    /// from there should respond to them with this.
+    pub recovery: Option<Recovery>,
 }
 
 /// An event of the transport that concerns one peer.

@@ -11,6 +11,7 @@ use bytes::Buf;
 use raft_core::{LogPosition, NodeId, wire};
 
 use super::header::Header;
+use super::recovery::Recovery;
 use crate::files::disk_identity::DiskIdentity;
 use crate::member::membership::incarnations::Incarnations;
 use crate::member::packet::Packet;
@@ -31,6 +32,7 @@ pub(crate) struct Gate {
     incarnation: u32,
     process: u64,
     since: LogPosition,
+    pub(crate) recovery: Option<Recovery>,
     /// Until there is a cluster id: the peers whose disk is known, which therefore use headers. All others may run 0.1.0, which has none.
     known_disks: BTreeSet<NodeId>,
     /// The peers whose bootstrap record contradicts this member's.
@@ -78,6 +80,7 @@ impl Gate {
         self.cluster_id = disk_identity.cluster_id;
         self.incarnation = disk_identity.incarnation;
         self.since = disk_identity.since;
+        self.recovery = Recovery::of(own, disk_identity);
         self.accepted_ids.push(disk_identity.effective_cluster_id());
         self.accepted_ids.dedup();
         self.known_disks = disk_identity

@@ -54,6 +54,7 @@ pub(super) mod handshake;
 pub(super) mod header;
 mod history;
 pub(super) mod moves;
+pub(super) mod recovery;
 mod reset;
 mod restart;
 mod rollback;

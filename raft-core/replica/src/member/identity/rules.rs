@@ -254,7 +254,7 @@ impl LocalNode<'_> {
     }
 
     /// Whether the sender's cluster is a recovery of this member's.
-    fn is_superseded(&self, from: NodeId, theirs: &DiskIdentity) -> bool {
+    pub(super) fn is_superseded(&self, from: NodeId, theirs: &DiskIdentity) -> bool {
         let own = self.disk_identity;
         if theirs.former_cluster_ids.is_empty()
             || own.cluster_id == theirs.cluster_id

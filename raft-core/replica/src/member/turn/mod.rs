@@ -352,6 +352,7 @@ impl Member {
             address,
             is_former: false,
             may_move: false,
+            recovery: None,
         });
         self.cx
             .outputs

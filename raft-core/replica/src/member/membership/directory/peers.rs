@@ -141,6 +141,7 @@ impl Directory {
             address,
             is_former: self.was_removed(cx, id) || self.is_vacant(cx, id) && !awaits(id),
             may_move: cx.moves.may_move(id),
+            recovery: cx.gate.recovery.clone(),
         };
         let peers: Vec<Peer> = addresses.into_iter().map(peer).collect();
         if peers != self.peers {

@@ -1,0 +1,59 @@
+//! Tells a node of a former cluster that the cluster was recovered without it, wherever that node is.
+//!
+//! Its node id usually belongs to a new host by then, so the transport never sends to it, and none of its frames is fresh. Without a
+//! response, a majority of such nodes would lead beside the recovered cluster for ever.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use raft_core::NodeId;
+
+use super::handshake::Handshake;
+use super::rules::{LocalLog, LocalNode};
+use crate::files::disk_identity::{BootstrapRecord, DiskId, DiskIdentity, DiskStatus};
+
+/// What a transport needs to stop the nodes of a cluster that was [recovered](crate::member::recover).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Recovery(Arc<(NodeId, DiskIdentity)>);
+
+impl Recovery {
+    /// `None` unless this disk is a member of a recovered cluster.
+    pub(super) fn of(id: NodeId, own: &DiskIdentity) -> Option<Recovery> {
+        (own.is_admitted() && !own.former_cluster_ids.is_empty())
+            .then(|| Recovery(Arc::new((id, own.clone()))))
+    }
+
+    /// If this content of a [`Packet::Hello`](crate::member::Packet::Hello) comes from a former cluster, returns the content of one that
+    /// makes its sender exit. It is no longer than the request. The request may be a replay from any address, so limit the rate.
+    pub fn response(&self, from: NodeId, handshake: &[u8]) -> Option<Bytes> {
+        let ((id, own), theirs) = (&*self.0, Handshake::decode(handshake)?.disk_identity);
+        let sender = LocalNode {
+            id: from,
+            disk_identity: &theirs,
+            heals: false,
+            log: LocalLog::Missing,
+            votes: false,
+        };
+        if theirs.status == DiskStatus::Empty || !sender.is_superseded(*id, own) {
+            return None;
+        }
+        // All releases with handshakes understand this.
+        let response = Handshake {
+            disk_identity: DiskIdentity {
+                bootstrap: BootstrapRecord::default(),
+                former_cluster_ids: vec![theirs.effective_cluster_id()],
+                ..own.clone()
+            },
+            configured_ids: None,
+            asks_to_join: false,
+            wants_response: false,
+            echo: DiskId::NONE,
+            leader: None,
+            incarnation: None,
+            fenced: None,
+            history: None,
+            process: None,
+        };
+        Some(response.encode()).filter(|it| it.len() <= handshake.len())
+    }
+}
