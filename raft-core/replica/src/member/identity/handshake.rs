@@ -64,6 +64,8 @@ pub(crate) struct Process {
     /// The previous process on its disk, if that has stopped in order.
     pub(crate) predecessor: Option<u64>,
     pub(crate) successors: Vec<Successor>,
+    /// The [survivor](super::survivors) that keeps it from a bootstrap.
+    pub(crate) survivor: Option<NodeId>,
 }
 
 /// The evidence for detecting old copies and lost writes. It follows the other fields. A handshake that has it ends with its

@@ -84,6 +84,7 @@ impl Admission {
             is_stopping: self.rollback.is_stopping(),
             predecessor: self.rollback.predecessor,
             successors: cx.moves.successors(cx.now),
+            survivor: self.survivors.heard,
         };
         let local = local_node(cx, &self.disk_identity);
         self.announcer.send(cx, &local, directory, history, process)

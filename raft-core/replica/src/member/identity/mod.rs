@@ -92,7 +92,7 @@ use reset::DiskReset;
 use restart::RestartWait;
 use rollback::Rollback;
 use rules::{Decision, LocalLog, LocalNode};
-use survivors::BootstrapDelay;
+use survivors::Survivors;
 pub(crate) use transitions::log_disk_lost;
 use waiting::Warnings;
 
@@ -104,7 +104,7 @@ pub(crate) struct Admission {
     pending: Pending,
     pub(crate) random: Random,
     announcer: Announcer,
-    bootstrap_delay: BootstrapDelay,
+    survivors: Survivors,
     pub(crate) capacity: Capacity,
     rollback: Rollback,
     pub(crate) restart: RestartWait,
@@ -172,7 +172,7 @@ impl Admission {
             pending: Pending::Nothing,
             random: Random::new(seed),
             announcer: Announcer::default(),
-            bootstrap_delay: BootstrapDelay::default(),
+            survivors: Survivors::default(),
             capacity: Capacity::default(),
             rollback: Rollback::new(record, state_writer.persisted_state(), seed),
             restart: match has_run {
@@ -308,6 +308,9 @@ impl Admission {
         let decision = self
             .compare_histories(cx, from, &handshake)
             .or_else(|| local_node(cx, &self.disk_identity).on_handshake(from, &handshake));
+        if self.disk_identity.status == DiskStatus::Empty {
+            self.survivors.received(from, &handshake);
+        }
         let theirs = &handshake.disk_identity;
         if theirs.is_admitted() {
             let is_foreign = decision == Some(Decision::ForeignPeer);
@@ -370,7 +373,8 @@ impl Admission {
                 self.write_record(cx, state_writer, directory),
             ];
             self.due = due.into_iter().flatten().min().unwrap_or(Duration::MAX);
-            self.warnings.serve(cx, &self.disk_identity, directory);
+            let reason = self.reason_to_wait(cx, directory);
+            self.warnings.serve(cx, reason, directory);
         }
         Ok(new_core)
     }
@@ -384,7 +388,7 @@ impl Admission {
             let configured = configured_ids(&cx.settings).filter(|ids| ids.contains(&cx.id))?;
             let decision = local.bootstrap(&configured, &cx.handshakes);
             let is_agreed = matches!(decision, Some(Decision::CreateLog(_)));
-            let waits = self.bootstrap_delay.holds_back(cx, is_agreed);
+            let waits = self.survivors.hold_back(cx, is_agreed);
             return decision.filter(|_| !waits);
         }
         let has_peers = cx.state().membership().peers_of(cx.id).next().is_some();
@@ -414,6 +418,10 @@ impl Admission {
 
     /// Why this member does not vote yet, for the operator.
     pub(crate) fn waits_for(&self, cx: &Context, directory: &Directory) -> Option<String> {
-        waiting::reason(cx, &self.disk_identity, directory).map(|reason| reason.to_string())
+        Some(self.reason_to_wait(cx, directory)?.to_string())
+    }
+
+    fn reason_to_wait(&self, cx: &Context, directory: &Directory) -> Option<waiting::Reason> {
+        waiting::reason(cx, &self.disk_identity, &self.survivors, directory)
     }
 }

@@ -193,8 +193,9 @@ impl Admission {
         if !self.disk_identity.is_admitted() {
             cx.gate = Default::default();
         }
-        if !disk_identity.is_admitted() {
-            cx.moves = Default::default();
+        match disk_identity.is_admitted() {
+            true => self.survivors = Default::default(),
+            false => cx.moves = Default::default(),
         }
         if let Some(cluster_id) = disk_identity
             .cluster_id

@@ -10,6 +10,7 @@ use tracing::{info, warn};
 use super::announcer::HANDSHAKE_TIMEOUTS;
 use super::handshake::{Handshake, configured_ids, is_majority};
 use super::rules::may_belong_to;
+use super::survivors::Survivors;
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::member::context::Context;
 use crate::member::membership::directory::Directory;
@@ -29,7 +30,8 @@ pub(super) enum Reason {
     ReplicaNotAdded(NodeId),
     NoClusterId,
     NoLeader,
-    Survivor(NodeId),
+    /// The node with data, and the one that has heard it.
+    Survivor(NodeId, NodeId),
     OtherPeerList(NodeId),
     SilentPeer(NodeId),
     Bootstrapping,
@@ -56,8 +58,8 @@ impl fmt::Display for Reason {
                 "this node has no usable data, and there is no leader to admit it: start a majority of the previous voters, or see \
                  raft recover. If the cluster has never run, empty the damaged directories",
             ),
-            Reason::Survivor(id) => write!(f, "node {id} has data, so the empty nodes start no new cluster: start a majority of the \
-                 previous voters, run raft recover on a node with data, or, to start empty, stop the nodes with data and restart this one"),
+            Reason::Survivor(id, witness) => write!(f, "node {id} has data, so the empty nodes start no new cluster: start a majority of the \
+                 previous voters, run raft recover on a node with data, or, to start empty, stop or empty the nodes with data and restart node {witness}"),
             Reason::OtherPeerList(id) => write!(f, "node {id} lists other members: give all initial members the same list"),
             Reason::SilentPeer(id) => write!(f, "node {id} has not responded, and a new cluster needs all listed nodes: \
                  start it with --auto"),
@@ -67,7 +69,12 @@ impl fmt::Display for Reason {
 }
 
 /// `None` if the member is not waiting.
-pub(super) fn reason(cx: &Context, own: &DiskIdentity, directory: &Directory) -> Option<Reason> {
+pub(super) fn reason(
+    cx: &Context,
+    own: &DiskIdentity,
+    survivors: &Survivors,
+    directory: &Directory,
+) -> Option<Reason> {
     let recent = cx
         .handshakes
         .iter()
@@ -118,8 +125,11 @@ pub(super) fn reason(cx: &Context, own: &DiskIdentity, directory: &Directory) ->
     if is_replica {
         return Some(Reason::ReplicaNotAdded(cx.id));
     }
-    if let Some(id) = super::survivors::find(cx).filter(|_| own.status == DiskStatus::Empty) {
-        return Some(Reason::Survivor(id));
+    if let Some((id, witness)) = survivors
+        .find(cx)
+        .filter(|_| own.status == DiskStatus::Empty)
+    {
+        return Some(Reason::Survivor(id, witness));
     }
     if own.status == DiskStatus::Lost
         || find(&|it| it.disk_identity.status != DiskStatus::Empty).is_some()
@@ -174,8 +184,7 @@ impl Warnings {
         }
     }
 
-    pub(super) fn serve(&mut self, cx: &Context, own: &DiskIdentity, directory: &Directory) {
-        let reason = reason(cx, own, directory);
+    pub(super) fn serve(&mut self, cx: &Context, reason: Option<Reason>, directory: &Directory) {
         if reason != self.reason {
             self.reason = reason;
             self.log_at = Some(cx.now + HANDSHAKE_TIMEOUTS * cx.election_timeout());

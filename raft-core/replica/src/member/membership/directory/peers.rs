@@ -13,6 +13,7 @@ use crate::member::membership::record::Addresses;
 use crate::member::packet::{LinkOrder, Peer};
 use crate::member::replication::frames::Note;
 use crate::member::replication::links::Links;
+use crate::member::settings::Start;
 
 /// How many addresses a member keeps that are not in its log.
 const MAX_HINTS: usize = 2 * Membership::MAX_MEMBERS;
@@ -135,7 +136,7 @@ impl Directory {
         }
         addresses.remove(&cx.id);
         // Empty nodes that do not list this member must hear from it, or they would bootstrap a second cluster.
-        let awaits = |id| cx.settings.auto_scale.is_some() && !self.has_left(cx, id);
+        let awaits = |id| cx.settings.start == Start::Auto && !self.has_left(cx, id);
         let peer = |(id, address)| Peer {
             id,
             address,
