@@ -11,8 +11,9 @@ use super::directory::Directory;
 use super::goal::Goal;
 use super::incarnations::{Incarnation, Leaving, Origin, Purpose};
 use super::learners;
-use super::majorities::{self, TOO_FEW_REJOINED};
+use super::majorities::{self, Role};
 use super::record::Update;
+use super::scaling::Obstacle;
 use crate::files::disk_identity::DiskId;
 use crate::member::admin::{Step, TransferError};
 use crate::member::context::Context;
@@ -141,22 +142,7 @@ pub(crate) fn lead(
             "node {id} is a read replica: use raft promote to make it a voter, or raft add --learner to keep it one"
         ));
     }
-    if let Some(id) = majorities::member_with_short_peer_list(cx, directory, change) {
-        return Step::Refused(format!(
-            "node {id} runs with --auto, and its peers would no longer be a majority of the voters, so they could bootstrap \
-             a second cluster: list all present and future voters there first"
-        ));
-    }
     match change {
-        Goal::Remove(id) if majorities::needs_permanent(cx, directory, *id) => {
-            Step::Refused(format!(
-                "without node {id}, the permanent voters would no longer be a majority: first stop an extra node, or make one permanent \
-             by restarting it without --auto-scale"
-            ))
-        }
-        Goal::Remove(id) if majorities::must_wait(cx, directory, Change::Remove(*id)) => {
-            waiting(TOO_FEW_REJOINED)
-        }
         Goal::Add(id, address) => {
             add(cx, &leadership.contacts, directory, *id, address).unwrap_or_else(identity)
         }
@@ -165,15 +151,39 @@ pub(crate) fn lead(
                 .unwrap_or_else(identity)
         }
         Goal::Promote(id) => learners::promote(cx, directory, *id).unwrap_or_else(identity),
-        Goal::Remove(id) if space.needs_voter(cx, *id) => waiting(
-            "without this node, no majority has room on its disks: free the full disks, or delete data",
-        ),
-        Goal::Remove(id) => remove(cx, leadership, directory, space, *id),
+        Goal::Remove(id) => match check(cx, directory, *id, Role::NoPlace) {
+            Err(step) => step,
+            Ok(()) if space.needs_voter(cx, *id) => waiting(
+                "without this node, no majority has room on its disks: free the full disks, or delete data",
+            ),
+            Ok(()) => remove(cx, leadership, directory, space, *id),
+        },
         Goal::Known(id) if directory.known_ids(cx).contains(id) => Step::Done,
         Goal::Known(id) => Step::Refused(format!(
             "node {id} was never a member: raft members shows their ids"
         )),
     }
+}
+
+/// Words the [decision](majorities) on an operator's change.
+pub(super) fn check(
+    cx: &Context,
+    directory: &Directory,
+    id: NodeId,
+    role: Role,
+) -> Result<(), Step> {
+    let is_extra = directory.is_extra(cx, id) && cx.votes(id).is_some();
+    majorities::check(cx, directory, id, role, is_extra).map_err(|obstacle| match obstacle {
+        Obstacle::ShortPeerList(id) => Step::Refused(format!(
+            "node {id} runs with --auto, and its peers would no longer be a majority of the voters, so they could bootstrap \
+             a second cluster: list all present and future voters there first"
+        )),
+        Obstacle::NoPermanentMajority(_) => Step::Refused(format!(
+            "without node {id}, the permanent voters would no longer be a majority: first stop an extra node, or make one permanent \
+             with raft promote"
+        )),
+        _ => Step::Waiting(obstacle.to_string()),
+    })
 }
 
 /// Like the other steps, this fails with the reason why it has changed nothing.
@@ -190,14 +200,15 @@ fn add(
         Some(false) => {
             learners::check_voter(cx, directory, id)?;
             let change = Change::Promote(id);
-            if majorities::must_wait(cx, directory, change) {
-                return Err(waiting(TOO_FEW_REJOINED));
-            }
+            check(cx, directory, id, Role::Voter)?;
             let checked = cx.node.raft().check_change(change, None);
             checked.map_err(|reason| not_caught_up(contacts, id, address, reason))?;
             Ok(start_change(cx, change))
         }
-        None => admit(cx, directory, id, address, Purpose::Voter),
+        None => {
+            check(cx, directory, id, Role::Waiting)?;
+            admit(cx, directory, id, address, Purpose::Voter)
+        }
     }
 }
 

@@ -17,7 +17,7 @@ use tracing::{info, warn};
 
 use super::directory::Directory;
 use super::incarnations::{Incarnation, Incarnations, Leaving, Origin, Purpose};
-use super::majorities;
+use super::majorities::{self, Role};
 use super::scaling::{self, Obstacle};
 use crate::files::disk_identity::{DiskId, DiskIdentity};
 use crate::member::context::Context;
@@ -328,12 +328,20 @@ impl Healer {
 
 impl Transition {
     fn is_possible(&self, cx: &Context, directory: &Directory, space: &Space) -> bool {
+        let role = match self.change {
+            Some(Change::Promote(_)) => Role::Voter,
+            None if cx.votes(self.id) == Some(true) => Role::Voter,
+            _ if self.purpose == Purpose::ReadReplica => Role::NoPlace,
+            _ => Role::Waiting,
+        };
         // If a voter that lags is full, the removal is never committed, and the previous disk cannot help even if it returns.
-        self.change.is_none_or(|change| {
+        let can_commit = |change| {
             cx.node.raft().check_change(change, None).is_ok()
                 && !matches!(change, Change::Remove(id) if !space.peers.is_stored_without(cx, id))
-                && !majorities::must_wait(cx, directory, change)
-        })
+        };
+        self.change.is_none_or(can_commit)
+            && majorities::check(cx, directory, self.id, role, self.purpose == Purpose::Extra)
+                .is_ok()
     }
 
     /// Returns false if the core has refused the entry.

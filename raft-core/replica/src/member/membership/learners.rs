@@ -16,7 +16,7 @@ use super::changes::{self, not_proposed, refusal, start_change};
 use super::directory::Directory;
 use super::goal::Goal;
 use super::incarnations::{Leaving, Origin, Purpose};
-use super::majorities;
+use super::majorities::Role;
 use crate::member::admin::Step;
 use crate::member::context::Context;
 use crate::member::identity::handshake::Level;
@@ -142,9 +142,7 @@ pub(super) fn promote(
     }
     check_voter(cx, directory, id)?;
     let change = Change::Promote(id);
-    if majorities::must_wait(cx, directory, change) {
-        return Err(Step::Waiting(majorities::TOO_FEW_REJOINED.to_owned()));
-    }
+    changes::check(cx, directory, id, Role::Voter)?;
     cx.node.raft().check_change(change, None).map_err(refusal)?;
     if is_read_replica {
         directory

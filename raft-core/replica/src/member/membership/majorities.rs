@@ -1,106 +1,196 @@
-//! Prevents a second cluster beside one that still commits.
+//! Decides every change of the voters, whether an operator, healing or scaling asks for it.
 //!
-//! Nodes with `Start::Auto` bootstrap when all nodes on their list are empty. That is safe only if the remaining voters cannot commit
-//! without them. The lists are known only from handshakes, and an [extra node](super::scaling) is on none, so there are two rules:
+//! Nodes with `Start::Auto` bootstrap when all nodes on their list are empty. That makes a second cluster if the other voters can commit
+//! without them. So there is one rule: **no change gives the majority to the voters that a list omits.** The lists are known only from
+//! handshakes, but an [extra node](super::scaling) is on none. So the permanent voters count as a further list, which the log knows.
 //!
-//! - No change takes the majority from the nodes that a member lists.
-//! - No change gives the majority to the extra nodes.
-//!
-//! A node id that waits for a replacement disk, as after a recovery, keeps its place but has no vote. So each rule is checked twice: for
-//! the places, where a violation refuses the change, and for the present voters, where it only delays it.
+//! A node id that waits for a replacement disk keeps its *place*, but has no vote. A change that leaves a list short of places is refused.
+//! One that leaves it short of votes only waits for the listed nodes to rejoin, which is always allowed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use raft_core::{Change, NodeId};
+use raft_core::NodeId;
 
 use super::directory::Directory;
-use super::goal::Goal;
+use super::scaling::Obstacle;
 use crate::member::context::Context;
-use crate::member::identity::handshake::{configured_ids, is_majority};
+use crate::member::identity::handshake::configured_ids;
 
-/// Why a change [must wait](must_wait).
-pub(super) const TOO_FEW_REJOINED: &str = "too few of the permanent voters have rejoined, and they could bootstrap a second cluster: start \
-     them, or, if they are gone, list the remaining nodes in --peer and run them without --auto-scale";
+type Ids = BTreeSet<NodeId>;
+
+/// What a change makes of a node id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    /// It was removed, or is a read replica.
+    NoPlace,
+    /// It is a learner that will vote, or waits for a replacement disk.
+    Waiting,
+    Voter,
+}
+
+/// Everything that a decision depends on.
+#[derive(Clone, Debug, Default)]
+struct View {
+    voters: Ids,
+    /// The voters, and the node ids that will vote without an operator's promotion.
+    places: Ids,
+    extra: Ids,
+    /// The nodes with which each node would bootstrap.
+    lists: BTreeMap<NodeId, Ids>,
+}
 
 /// The nodes with which a member would bootstrap, if it is known to do so.
-pub(super) fn list_of(cx: &Context, id: NodeId) -> Option<BTreeSet<NodeId>> {
+pub(super) fn list_of(cx: &Context, id: NodeId) -> Option<Ids> {
     match id == cx.id {
         true => configured_ids(&cx.settings),
         false => cx.handshakes.get(&id)?.0.configured_ids.clone(),
     }
 }
 
-/// The lists of these nodes. One that is not on its own list never bootstraps.
-fn lists(cx: &Context, ids: BTreeSet<NodeId>) -> impl Iterator<Item = (NodeId, BTreeSet<NodeId>)> {
-    ids.into_iter()
-        .filter_map(|id| Some((id, list_of(cx, id).filter(|list| list.contains(&id))?)))
-}
-
-/// Finds a member whose listed nodes would no longer hold a majority of the places after the change.
-pub(super) fn member_with_short_peer_list(
+/// Whether a node may get this role, as an extra node or a permanent one.
+pub(super) fn check(
     cx: &Context,
     directory: &Directory,
-    change: &Goal,
-) -> Option<NodeId> {
-    let before = directory.voter_ids(cx);
-    let (mut after, mut members) = (before.clone(), directory.node_ids(cx));
-    match change {
-        Goal::Add(id, _) => after.insert(*id),
-        Goal::Promote(id) if members.contains(id) => after.insert(*id),
-        Goal::Remove(id) => members.remove(id) && after.remove(id),
-        Goal::Known(_) | Goal::AddLearner(..) | Goal::Promote(_) => return None,
+    id: NodeId,
+    role: Role,
+    is_extra: bool,
+) -> Result<(), Obstacle> {
+    let places = directory.voter_ids(cx);
+    // A node that is not on its own list never bootstraps.
+    let list = |id| Some((id, list_of(cx, id).filter(|list| list.contains(&id))?));
+    let owners = directory.node_ids(cx).into_iter().chain([id]);
+    let view = View {
+        voters: cx.state().membership().voters().collect(),
+        extra: places
+            .iter()
+            .copied()
+            .filter(|id| directory.is_extra(cx, *id))
+            .collect(),
+        places,
+        lists: owners.filter_map(list).collect(),
     };
-    members.extend(&after);
-    lists(cx, members)
-        .find(|(_, list)| is_majority(list, &before) && !is_majority(list, &after))
-        .map(|(id, _)| id)
+    decide(&view, &view.with(id, role, is_extra))
 }
 
-/// How many of these nodes are permanent, and how many are extra nodes.
-pub(super) fn count(
-    cx: &Context,
-    directory: &Directory,
-    ids: impl IntoIterator<Item = NodeId>,
-) -> (usize, usize) {
-    ids.into_iter().fold((0, 0), |(permanent, extra), id| {
-        match directory.is_extra(cx, id) {
-            true => (permanent, extra + 1),
-            false => (permanent + 1, extra),
+impl View {
+    fn with(&self, id: NodeId, role: Role, is_extra: bool) -> View {
+        let mut view = self.clone();
+        let has_place = role != Role::NoPlace;
+        for (ids, contains) in [
+            (&mut view.voters, role == Role::Voter),
+            (&mut view.places, has_place),
+            (&mut view.extra, has_place && is_extra),
+        ] {
+            ids.remove(&id);
+            ids.extend(contains.then_some(id));
         }
-    })
-}
+        view.lists.retain(|owner, _| has_place || *owner != id);
+        view
+    }
 
-/// Whether the permanent nodes would no longer outnumber the extra nodes without this one. An extra node could then not return.
-pub(super) fn needs_permanent(cx: &Context, directory: &Directory, id: NodeId) -> bool {
-    let voters = directory.voter_ids(cx);
-    let is_permanent = voters.contains(&id) && !directory.is_extra(cx, id);
-    let (permanent, extra) = count(cx, directory, voters);
-    is_permanent && extra > 0 && permanent <= extra + 1
-}
-
-/// Whether a change must wait until more permanent voters have rejoined.
-///
-/// A promotion leaves the permanent voters ahead by one, because healing one of them begins with its removal.
-pub(super) fn must_wait(cx: &Context, directory: &Directory, change: Change) -> bool {
-    let (permanent, extra) = count(cx, directory, cx.state().membership().voters());
-    match change {
-        Change::Promote(id) if directory.is_extra(cx, id) && extra + 1 >= permanent => true,
-        Change::Promote(id) => outvotes_a_list(cx, directory, id),
-        Change::Remove(id) => {
-            cx.votes(id) == Some(true) && !directory.is_extra(cx, id) && extra >= permanent
-        }
-        Change::AddLearner(_) => false,
+    /// By how many places and by how many votes a list outnumbers the rest. `None` stands for the list of the permanent nodes.
+    fn margins(&self, list: Option<&Ids>) -> (isize, isize) {
+        let is_listed = |id: &NodeId| list.map_or(!self.extra.contains(id), |it| it.contains(id));
+        let margin = |ids: &Ids| {
+            ids.iter()
+                .map(|id| if is_listed(id) { 1 } else { -1 })
+                .sum()
+        };
+        (margin(&self.places), margin(&self.voters))
     }
 }
 
-/// Whether this learner and the other voters that some member does not list would be a majority. A list without a majority of the places
-/// does not count, because no wait could fix it.
-fn outvotes_a_list(cx: &Context, directory: &Directory, id: NodeId) -> bool {
-    let voters: BTreeSet<_> = cx.state().membership().voters().chain([id]).collect();
-    let mut places = directory.voter_ids(cx);
-    places.insert(id);
-    lists(cx, directory.node_ids(cx)).any(|(_, list)| {
-        let unlisted = &voters - &list;
-        unlisted.contains(&id) && is_majority(&unlisted, &voters) && is_majority(&list, &places)
-    })
+fn decide(before: &View, after: &View) -> Result<(), Obstacle> {
+    let permanent = Obstacle::NoPermanentMajority((before.places.len() - before.extra.len()) as u8);
+    let lists = after.lists.iter();
+    let lists = lists.map(|(owner, list)| (Some(list), Obstacle::ShortPeerList(*owner)));
+    let is_removal = after.voters.len() < before.voters.len();
+    let mut result = Ok(());
+    for (list, refusal) in (!after.extra.is_empty())
+        .then_some((None, permanent))
+        .into_iter()
+        .chain(lists)
+    {
+        let ((had_places, had_votes), (places, votes)) =
+            (before.margins(list), after.margins(list));
+        // A list that is short already must not block the changes that an operator needs to correct it.
+        let was_enough = had_places > 0 || list.is_none();
+        let loses_places = places <= 0 && places < had_places && was_enough;
+        let is_outvoted = votes < 0 && had_votes >= 0;
+        if loses_places || is_outvoted && places <= 0 {
+            return Err(refusal);
+        }
+        // An extra node does not even tie. Nobody has asked for it, and it would block healing, which begins with a removal.
+        let least = isize::from(list.is_none());
+        let is_early = votes < least && votes < had_votes && !is_removal && places > 0;
+        if is_outvoted || is_early {
+            result = Err(Obstacle::TooFewRejoined);
+        }
+    }
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NODES: u64 = 6;
+
+    fn ids(bits: u64) -> Ids {
+        (0..NODES)
+            .filter(|id| bits >> id & 1 == 1)
+            .map(NodeId)
+            .collect()
+    }
+
+    fn view(voters: u64, places: u64, list: u64) -> View {
+        View {
+            voters: ids(voters),
+            places: ids(places),
+            lists: [(NodeId(0), ids(list))].into(),
+            ..View::default()
+        }
+    }
+
+    #[test]
+    fn no_change_gives_the_majority_to_unlisted_voters_and_listed_ones_can_always_rejoin() {
+        let sets = || 1..1 << NODES;
+        let views = sets().flat_map(|places| {
+            let voters = sets().filter(move |voters| voters & !places == 0);
+            voters.flat_map(move |voters| [0b1, 0b11, 0b111].map(|it| view(voters, places, it)))
+        });
+        for before in views {
+            let list = &before.lists[&NodeId(0)];
+            let omits = |it: &View| 2 * (&it.voters - list).len() > it.voters.len();
+            for id in (1..NODES).map(NodeId) {
+                for role in [Role::NoPlace, Role::Waiting, Role::Voter] {
+                    let after = before.with(id, role, false);
+                    let is_allowed = decide(&before, &after).is_ok();
+                    assert!(!is_allowed || omits(&before) || !omits(&after), "{after:?}");
+                    assert!(is_allowed || role != Role::Voter || !list.contains(&id));
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_lack_of_places_refuses_a_change_and_a_lack_of_votes_delays_it() {
+        let (short, waits) = (Obstacle::ShortPeerList(NodeId(0)), Obstacle::TooFewRejoined);
+        // The voters, the places and the list; then the change, and the result.
+        for (before, id, role, result) in [
+            (view(0b1, 0b1, 0b111), 1, Role::Waiting, Ok(())),
+            (view(0b1, 0b1, 0b1), 1, Role::Waiting, Err(short)),
+            (view(0b11111, 0b11111, 0b111), 5, Role::Waiting, Err(short)),
+            (view(0b11111, 0b11111, 0b111), 1, Role::NoPlace, Err(short)),
+            (view(0b11111, 0b11111, 0b111), 1, Role::Waiting, Ok(())),
+            (view(0b11101, 0b11111, 0b111), 2, Role::Waiting, Err(waits)),
+            (view(0b00001, 0b11111, 0b111), 3, Role::Voter, Ok(())),
+            (view(0b01001, 0b11111, 0b111), 4, Role::Voter, Err(waits)),
+            (view(0b01000, 0b11111, 0b111), 4, Role::Voter, Err(waits)),
+            (view(0b1111, 0b1111, 0b11), 1, Role::Waiting, Err(short)),
+        ] {
+            let after = before.with(NodeId(id), role, false);
+            assert_eq!(decide(&before, &after), result, "{after:?}");
+        }
+    }
 }

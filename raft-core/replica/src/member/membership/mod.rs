@@ -9,7 +9,7 @@
 //! - [`changes`] carries out an operator's `add` and `remove`. Each request names its [`goal`].
 //! - [`learners`] adds and promotes read replicas.
 //! - [`healer`] replaces a lost disk without an operator, and carries out the decisions of [`scaling`].
-//! - [`majorities`] refuses or delays a change that would allow a second cluster.
+//! - [`majorities`] decides for all of them whether a change would allow a second cluster.
 //!
 //! These invariants hold:
 //!

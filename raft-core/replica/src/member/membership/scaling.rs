@@ -20,10 +20,9 @@ use raft_core::{Change, Membership, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::directory::Directory;
-use super::goal::Goal;
 use super::healer::{RejoinRequest, Transition};
 use super::incarnations::{Incarnation, Leaving, Origin, Purpose};
-use super::majorities::{self, count, member_with_short_peer_list};
+use super::majorities::{self, Role};
 use crate::member::context::Context;
 use crate::member::identity::handshake::{Handshake, Level};
 use crate::member::leadership::contacts::Contacts;
@@ -67,7 +66,7 @@ pub(crate) enum Obstacle {
     UnknownRelease(NodeId),
     TooManyMembers,
     TooManyIds,
-    /// The node has a place, but its next step [must wait](majorities::must_wait).
+    /// The node has a place, but its next step [must wait](majorities).
     TooFewRejoined,
 }
 
@@ -89,7 +88,7 @@ impl fmt::Display for Obstacle {
             ),
             Obstacle::ShortPeerList(id) => write!(
                 f,
-                "growth has stopped, because the peers that node {id} lists would no longer be a majority: list all permanent voters there"
+                "the peers that node {id} lists would no longer be a majority of the voters: list all permanent voters there"
             ),
             Obstacle::OlderRelease(id) => {
                 write!(f, "node {id} runs a release before 0.1.2: upgrade it")
@@ -107,7 +106,10 @@ impl fmt::Display for Obstacle {
                 f,
                 "the cluster has used {MAX_KNOWN_IDS} node ids: give this node an id that has left"
             ),
-            Obstacle::TooFewRejoined => f.write_str(majorities::TOO_FEW_REJOINED),
+            Obstacle::TooFewRejoined => f.write_str(
+                "too few of the permanent voters have rejoined, and they could bootstrap a second cluster: start them, or, if they \
+                 are gone, list the remaining nodes in --peer and run them without --auto-scale",
+            ),
         }
     }
 }
@@ -136,15 +138,17 @@ pub(crate) fn requested_address<'a>(cx: &Context, handshake: &'a Handshake) -> O
 pub(crate) fn obstacle(cx: &Context, directory: &Directory, id: NodeId) -> Option<Obstacle> {
     let (handshake, _) = cx.handshakes.get(&id)?;
     directory.incarnations(cx)?;
-    let waits_for =
-        |change| majorities::must_wait(cx, directory, change).then_some(Obstacle::TooFewRejoined);
+    let is_read_replica = directory.is_read_replica(cx, id);
+    let waits_for = |role| {
+        let checked = majorities::check(cx, directory, id, role, directory.is_extra(cx, id));
+        checked.err().filter(|_| !is_read_replica)
+    };
     if handshake.disk_identity.is_admitted() {
-        let awaits_vote = cx.votes(id) == Some(false) && !directory.is_read_replica(cx, id);
-        return awaits_vote.then(|| waits_for(Change::Promote(id)))?;
+        return (cx.votes(id) == Some(false)).then(|| waits_for(Role::Voter))?;
     }
     match requested_address(cx, handshake) {
-        _ if directory.node_ids(cx).contains(&id) => waits_for(Change::Remove(id)),
-        Some(address) => check_join(cx, directory, id, address).err(),
+        _ if directory.node_ids(cx).contains(&id) => waits_for(Role::Waiting),
+        Some(_) => check_join(cx, directory, id).err(),
         None => directory.has_left(cx, id).then_some(Obstacle::Off(id)),
     }
 }
@@ -178,25 +182,12 @@ pub(crate) fn successor(
     ranked.max().map(|(.., id)| id)
 }
 
-fn check_join(
-    cx: &Context,
-    directory: &Directory,
-    id: NodeId,
-    address: &str,
-) -> Result<(), Obstacle> {
+fn check_join(cx: &Context, directory: &Directory, id: NodeId) -> Result<(), Obstacle> {
     if directory.was_removed(cx, id) {
         return Err(Obstacle::Removed);
     }
     timeout(&cx.settings).ok_or(Obstacle::Off(cx.id))?;
-    let (permanent, extra) = count(cx, directory, directory.voter_ids(cx));
-    if permanent <= extra + 1 {
-        return Err(Obstacle::NoPermanentMajority(permanent as u8));
-    }
-    if let Some(other) =
-        member_with_short_peer_list(cx, directory, &Goal::Add(id, address.to_owned()))
-    {
-        return Err(Obstacle::ShortPeerList(other));
-    }
+    majorities::check(cx, directory, id, Role::Waiting, true)?;
     if directory.node_ids(cx).len() >= Membership::MAX_MEMBERS {
         return Err(Obstacle::TooManyMembers);
     }
@@ -230,7 +221,7 @@ pub(super) fn join(
     if !request.heals || directory.node_ids(cx).contains(&id) {
         return None;
     }
-    check_join(cx, directory, id, address).ok()?;
+    check_join(cx, directory, id).ok()?;
     Some(Transition {
         id,
         incarnation: match directory.incarnation(cx, id) {
@@ -289,13 +280,6 @@ pub(super) fn reclassify(cx: &Context, directory: &Directory, id: NodeId) -> Opt
         let mut others = cx.state().membership().voters().filter(|it| *it != id);
         others.all(|other| majorities::list_of(cx, other).is_some_and(|list| !list.contains(&id)))
     };
-    let has_place = || {
-        let places = count(cx, directory, directory.voter_ids(cx));
-        let voters = count(cx, directory, cx.state().membership().voters());
-        [places, voters]
-            .iter()
-            .all(|(permanent, extra)| *permanent > extra + 2)
-    };
     let purpose = match (directory.is_extra(cx, id), scaling_of(handshake)) {
         (true, Scaling::Off) => Purpose::Voter,
         (false, Scaling::On)
@@ -303,7 +287,6 @@ pub(super) fn reclassify(cx: &Context, directory: &Directory, id: NodeId) -> Opt
                 && cx.votes(id) == Some(true)
                 && !directory.initial_members().contains(&id)
                 && is_unlisted()
-                && has_place()
                 && check_releases(cx, directory).is_ok() =>
         {
             Purpose::Extra
