@@ -130,6 +130,15 @@ fn render(node: &Handle, status: Option<&Status>, hook_failures: Option<u64>) ->
         let learners = votes.iter().filter(|(_, votes)| **votes == false).count();
         let help = "Number of members without a vote: read replicas, and nodes that are joining.";
         text.value("learners", help, learners);
+        let missing = status["log"]["missing"].as_array().map_or(0, Vec::len);
+        let help = "Number of permanent voters that have lost their vote with their disk.";
+        text.value("missing_voters", help, missing);
+        let help = "Whether this node or a peer hears a second cluster of the same name.";
+        text.value(
+            "other_cluster",
+            help,
+            !status["log"]["other_cluster"].is_null(),
+        );
         for (name, label, field, help) in FROM_LOG {
             text.family(name, help, &samples(&status["log"], label, field));
         }

@@ -9,7 +9,7 @@ use raft_core::NodeId;
 use raft_driver_mio::control::Request;
 use raft_driver_mio::control::client::{self, AskError};
 use raft_driver_mio::duration;
-use raft_driver_mio::{MemberChange, Step};
+use raft_driver_mio::{LogStatus, MemberChange, Step};
 
 use super::survey::Survey;
 use super::{Failure, NO, TIMED_OUT, Target, overview, verdict};
@@ -81,7 +81,7 @@ pub(crate) struct AddArgs {
     change: Change,
 }
 
-/// Make a read replica a voter
+/// Make a read replica or an extra node a permanent voter
 ///
 /// The promotion waits until the node responds to this member and has caught up. You can run this command on any member.
 #[derive(Debug, clap::Args)]
@@ -96,7 +96,7 @@ Exit status:
 Example:
   raft promote 4 --state-dir /var/lib/raft")]
 pub(crate) struct PromoteArgs {
-    /// Id of the read replica
+    /// Id of the read replica, or of a voter that is to stay under --auto-scale
     #[arg(value_parser = parse_id)]
     id: u64,
     #[command(flatten)]
@@ -194,7 +194,9 @@ pub(crate) fn replace(args: ReplaceArgs) -> ExitCode {
 fn replace_by_another(args: ReplaceArgs) -> Result<u8, Failure> {
     let old = NodeId(args.old);
     let status = client::status(&args.change.target.state_dir()?)?;
-    let members = status.log.unwrap_or_default().members;
+    let LogStatus {
+        members, missing, ..
+    } = status.log.unwrap_or_default();
     if args.new.0 == old {
         let highest = members.iter().map(|it| it.id).fold(old, NodeId::max);
         let next = highest.0.saturating_add(1);
@@ -204,11 +206,15 @@ fn replace_by_another(args: ReplaceArgs) -> Result<u8, Failure> {
     // When the command is repeated, the old node may be gone already.
     let find = |id| members.iter().find(|it| it.id == id);
     let is_learner = find(old).or(find(args.new.0)).is_some_and(|it| it.learner);
-    let goals = [
-        Goal::known(old),
-        Goal::add(args.new, is_learner),
-        Goal::remove(old),
-    ];
+    // With automatic scaling, the new node would otherwise be an extra node. Earlier releases have neither those nor this request.
+    let is_permanent = !is_learner
+        && find(old).map_or(missing.contains(&old), |it| !it.extra)
+        && !["0.1.0", "0.1.1"].contains(&status.version.as_str());
+    let promote = Goal(Request::Promote { id: args.new.0 }, String::new());
+    let goals = [Goal::known(old), Goal::add(args.new, is_learner)].into_iter();
+    let goals = goals
+        .chain(is_permanent.then_some(promote))
+        .chain([Goal::remove(old)]);
     args.change.apply("replace", goals)
 }
 

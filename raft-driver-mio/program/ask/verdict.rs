@@ -82,10 +82,31 @@ impl Voters<'_> {
         problems.filter(|problem| counts(*problem)).count()
     }
 
-    /// A sentence for each member with a problem, including those that do not vote.
+    /// A sentence for each member with a problem, including those that do not vote, and for what the list of members does not show.
     fn problems(&self) -> Vec<String> {
         let describe = |id| Some(format!("node {id} {}", problem(self.survey, id)?));
-        self.survey.ids().filter_map(describe).collect()
+        let mut problems: Vec<_> = self.survey.ids().filter_map(describe).collect();
+        let Some(log) = &self.survey.status.log else {
+            return problems;
+        };
+        for &id in &log.missing {
+            match self.survey.member(id) {
+                None => problems.push(format!(
+                    "node {id} is missing (start it, or use raft remove)"
+                )),
+                Some(_) if problem(self.survey, id).is_none() => {
+                    problems.push(format!("node {id} has not regained its vote"))
+                }
+                Some(_) => {}
+            }
+        }
+        let second = |id| {
+            format!(
+                "node {id} belongs to a second cluster (choose one, and empty the nodes of the other)"
+            )
+        };
+        problems.extend(log.other_cluster.map(second));
+        problems
     }
 
     fn verdict(&self) -> String {

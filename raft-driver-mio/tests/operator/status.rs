@@ -68,8 +68,8 @@ fn assert_log(log: &Value) {
             ("number", "last commit applied snapshot bytes refused"),
             ("bool", "has_room removed stopping term_committed"),
             ("object", "sync_seconds"),
-            ("array", "members lost refused_joins"),
-            ("null", "waits_for cannot_commit"),
+            ("array", "members lost refused_joins missing"),
+            ("null", "waits_for cannot_commit other_cluster"),
         ],
     );
     assert_timings(&log["sync_seconds"]);

@@ -19,7 +19,7 @@ pub enum Admin {
     /// Take the next step in adding a read replica that listens at this address. It receives the log and serves clients, but stays a
     /// learner until it is [promoted](Admin::Promote). The reply is [`Reply::Step`].
     AddLearner(NodeId, String),
-    /// Take the next step in making a read replica a voter. The reply is [`Reply::Step`].
+    /// Take the next step in making a read replica or an extra node a permanent voter. The reply is [`Reply::Step`].
     Promote(NodeId),
     /// Transfer leadership to this voter, or to the most suitable one. A driver with a [stop timeout](super::Settings::stop_timeout) is
     /// [asked](super::View::handing_over) to stop its work first. The reply is [`Reply::Transfer`].

@@ -104,6 +104,17 @@ fn only_voters_add_to_the_tolerance() {
 }
 
 #[test]
+fn a_missing_voter_or_a_second_cluster_is_not_healthy() {
+    let expected =
+        "degraded, tolerates no failure: node 7 is missing (start it, or use raft remove)";
+    assert_verdict(2, |it| log(it).missing = vec![NodeId(7)], expected);
+    let expected = "degraded, tolerates no failure: node 3 has not regained its vote";
+    assert_verdict(2, |it| log(it).missing = vec![NodeId(3)], expected);
+    let expected = "degraded, tolerates 1 failure: node 7 belongs to a second cluster (choose one, and empty the nodes of the other)";
+    assert_verdict(3, |it| log(it).other_cluster = Some(NodeId(7)), expected);
+}
+
+#[test]
 fn a_voter_with_any_problem_does_not_count() {
     let changes: [(fn(&mut Survey), _); 7] = [
         (|it| silence(it, &[3]), "does not respond"),

@@ -502,3 +502,22 @@ fn a_node_votes_although_its_addition_was_interrupted() {
     hosts.start(D);
     reaches(&mut hosts, 20, &[A, B, C, D]);
 }
+
+#[test]
+fn a_promoted_extra_node_stays_a_voter_and_is_reported_while_it_is_missing() {
+    let mut hosts = scaling();
+    hosts.start(D);
+    reaches(&mut hosts, 20, &[A, B, C, D]);
+    hosts.admin(A, Admin::Promote(D));
+    pass(&mut hosts, 10);
+    hosts.crash(D, Crash::Kill);
+    pass(&mut hosts, 2 * SILENCE);
+    assert_eq!(voters(&hosts).len(), 4);
+
+    let missing = |it: &Hosts| member(it, A).stats().log.unwrap().missing;
+    assert_eq!(missing(&hosts), []);
+    wipe(&mut hosts, D, Start::Auto);
+    until(&mut hosts, 20, |it| missing(it) == [D]);
+    until(&mut hosts, 20, |it| missing(it).is_empty());
+    assert_eq!(votes(&hosts, A, D), Some(true));
+}

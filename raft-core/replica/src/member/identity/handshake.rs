@@ -66,6 +66,8 @@ pub(crate) struct Process {
     pub(crate) successors: Vec<Successor>,
     /// The [survivor](super::survivors) that keeps it from a bootstrap.
     pub(crate) survivor: Option<NodeId>,
+    /// A node of a second cluster that it has recently heard.
+    pub(crate) foreign_peer: Option<NodeId>,
 }
 
 /// The evidence for detecting old copies and lost writes. It follows the other fields. A handshake that has it ends with its

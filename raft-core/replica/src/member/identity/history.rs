@@ -85,6 +85,7 @@ impl Admission {
             predecessor: self.rollback.predecessor,
             successors: cx.moves.successors(cx.now),
             survivor: self.survivors.heard,
+            foreign_peer: self.warnings.foreign_peer(cx),
         };
         let local = local_node(cx, &self.disk_identity);
         self.announcer.send(cx, &local, directory, history, process)

@@ -312,10 +312,10 @@ impl Admission {
             self.survivors.received(from, &handshake);
         }
         let theirs = &handshake.disk_identity;
+        let is_foreign = decision == Some(Decision::ForeignPeer);
+        self.warnings.peer_checked(cx, from, is_foreign);
         if theirs.is_admitted() {
-            let is_foreign = decision == Some(Decision::ForeignPeer);
             cx.gate.set_foreign(from, is_foreign);
-            self.warnings.peer_checked(cx, from, is_foreign);
         }
         if let Some((leader, Some(address))) = &handshake.leader
             && directory.of_peer(*leader).is_none()
@@ -419,6 +419,10 @@ impl Admission {
     /// Why this member does not vote yet, for the operator.
     pub(crate) fn waits_for(&self, cx: &Context, directory: &Directory) -> Option<String> {
         Some(self.reason_to_wait(cx, directory)?.to_string())
+    }
+
+    pub(crate) fn other_cluster(&self, cx: &Context) -> Option<NodeId> {
+        self.warnings.other_cluster(cx)
     }
 
     fn reason_to_wait(&self, cx: &Context, directory: &Directory) -> Option<waiting::Reason> {

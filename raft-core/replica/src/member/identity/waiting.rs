@@ -1,6 +1,6 @@
 //! Explains to the operator why a member does not vote yet, and warns of unsafe setups. No decision depends on this.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -18,6 +18,9 @@ use crate::member::membership::incarnations::{Leaving, Origin};
 use crate::member::membership::scaling::{Obstacle, Scaling};
 
 const CHOOSE_CLUSTER: &str = "choose the cluster whose data you want to keep, and empty the data directories of the other one";
+
+/// For how many election timeouts the status names a node of another cluster. One that is on no list is heard only through its calls.
+const FOREIGN_TIMEOUTS: u32 = 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reason {
@@ -163,18 +166,38 @@ fn is_catching_up(cx: &Context, own: &DiskIdentity, directory: &Directory) -> bo
 /// Logs each condition once, when it begins.
 #[derive(Default)]
 pub(super) struct Warnings {
-    foreign_peers: BTreeSet<NodeId>,
+    /// The nodes of other clusters, and when each was last heard.
+    foreign_peers: BTreeMap<NodeId, Duration>,
     has_short_peer_list: bool,
     reason: Option<Reason>,
     /// When to log the reason. Most waits end before that. `None` once it is logged.
     log_at: Option<Duration>,
 }
 
+fn is_remembered(cx: &Context, heard: Duration) -> bool {
+    cx.since(heard) <= FOREIGN_TIMEOUTS * cx.election_timeout()
+}
+
 impl Warnings {
+    pub(super) fn foreign_peer(&self, cx: &Context) -> Option<NodeId> {
+        let mut peers = self.foreign_peers.iter();
+        peers.find_map(|(id, at)| is_remembered(cx, *at).then_some(*id))
+    }
+
+    /// The same, or one that a peer has heard, so that it does not matter which member the operator asks.
+    pub(super) fn other_cluster(&self, cx: &Context) -> Option<NodeId> {
+        let mut recent = cx
+            .handshakes
+            .values()
+            .filter(|(_, at)| is_remembered(cx, *at));
+        let reported = || recent.find_map(|(it, _)| it.process.as_ref()?.foreign_peer);
+        self.foreign_peer(cx).or_else(reported)
+    }
+
     pub(super) fn peer_checked(&mut self, cx: &Context, peer: NodeId, is_foreign: bool) {
         if !is_foreign {
             self.foreign_peers.remove(&peer);
-        } else if self.foreign_peers.insert(peer) {
+        } else if self.foreign_peers.insert(peer, cx.now).is_none() {
             warn!(
                 event = "other_founding",
                 node = cx.id.0,

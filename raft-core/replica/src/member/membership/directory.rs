@@ -13,7 +13,7 @@ use std::collections::{BTreeSet, VecDeque};
 use bytes::Bytes;
 use raft_core::{LogIndex, LogPosition, Membership, NodeId};
 
-use super::incarnations::{Incarnation, Incarnations, Leaving, Purpose};
+use super::incarnations::{Incarnation, Incarnations, Leaving, Origin, Purpose};
 use super::record::{Addresses, Record, Update, read};
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
@@ -256,14 +256,17 @@ impl Directory {
     /// Whether there is a mark that a leader of a release before 0.1.2 would drop.
     pub(crate) fn has_marks(&self, cx: &Context) -> bool {
         let mut ids = self.known_ids(cx).into_iter();
-        ids.any(|id| self.purpose(cx, id) != Purpose::Voter)
+        ids.any(|id| self.is_read_replica(cx, id) || self.is_extra(cx, id))
     }
 
     pub(super) fn purpose(&self, cx: &Context, id: NodeId) -> Purpose {
+        let marks = self.latest_incarnations().map(|it| &it.marks);
         if self.is_read_replica(cx, id) {
             Purpose::ReadReplica
         } else if self.is_extra(cx, id) {
             Purpose::Extra
+        } else if marks.is_some_and(|it| it.permanent.contains(&id)) && !self.was_removed(cx, id) {
+            Purpose::Permanent
         } else {
             Purpose::Voter
         }
@@ -274,6 +277,21 @@ impl Directory {
         let mut ids = self.node_ids(cx);
         ids.retain(|id| !self.is_read_replica(cx, *id));
         ids
+    }
+
+    /// The permanent voters that have lost their vote with their disk, and have not regained it.
+    pub(crate) fn missing_voters(&self, cx: &Context) -> Vec<NodeId> {
+        let is_being_added = |id| {
+            self.incarnations(cx).is_some()
+                && self
+                    .incarnation(cx, id)
+                    .is_some_and(|it| it.origin == Origin::Added && it.leaving.is_none())
+        };
+        let is_missing = |id: &NodeId| {
+            cx.votes(*id) != Some(true) && !self.is_extra(cx, *id) && !is_being_added(*id)
+        };
+        let ids = self.latest_incarnations().map(|_| self.voter_ids(cx));
+        ids.into_iter().flatten().filter(is_missing).collect()
     }
 
     /// Whether this node's promotion to voter is committed.

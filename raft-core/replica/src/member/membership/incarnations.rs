@@ -6,7 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{LogPosition, Membership, NodeId};
-use serde::{Deserialize, Serialize};
+use serde::ser::SerializeTuple;
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::files::disk_identity::{BootstrapRecord, DiskId};
 
@@ -17,23 +18,33 @@ pub(crate) struct Incarnations {
     /// The latest incarnation of each node id. Removed ids stay, because their numbers must not repeat.
     pub(crate) all: BTreeMap<NodeId, Incarnation>,
     /// Releases before 0.1.2 do not read this far.
-    #[serde(skip_serializing_if = "Marks::is_empty")]
     pub(crate) marks: Marks,
 }
 
-/// The node ids that are not permanent voters. The mark of a removed id has no effect.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The [`Purpose`] of the node ids that are not plain voters. The mark of a removed id has no effect.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 pub(crate) struct Marks {
     /// See [`learners`](super::learners).
     pub(crate) read_replicas: BTreeSet<NodeId>,
     /// See [`scaling`](super::scaling).
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) extra_nodes: BTreeSet<NodeId>,
+    /// 0.1.2 does not read this far.
+    pub(crate) permanent: BTreeSet<NodeId>,
 }
 
-impl Marks {
-    fn is_empty(&self) -> bool {
-        *self == Marks::default()
+/// Empty sets at the end are left out, so that a cluster that does not use them writes the bytes of earlier releases.
+impl Serialize for Marks {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let sets = [&self.read_replicas, &self.extra_nodes, &self.permanent];
+        let count = sets
+            .iter()
+            .rposition(|it| !it.is_empty())
+            .map_or(0, |last| last + 1);
+        let mut tuple = serializer.serialize_tuple(count)?;
+        sets.iter()
+            .take(count)
+            .try_for_each(|it| tuple.serialize_element(it))?;
+        tuple.end()
     }
 }
 
@@ -44,6 +55,8 @@ pub(crate) enum Purpose {
     ReadReplica,
     /// A voter that the leader removes when it is silent.
     Extra,
+    /// A voter that an operator has promoted while the cluster scales. It never becomes an extra node.
+    Permanent,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -160,10 +173,12 @@ impl Incarnations {
         let marks = &mut incarnations.marks;
         marks.read_replicas.remove(&id);
         marks.extra_nodes.remove(&id);
+        marks.permanent.remove(&id);
         match purpose {
             Purpose::Voter => {}
             Purpose::ReadReplica => _ = marks.read_replicas.insert(id),
             Purpose::Extra => _ = marks.extra_nodes.insert(id),
+            Purpose::Permanent => _ = marks.permanent.insert(id),
         }
         incarnations
     }

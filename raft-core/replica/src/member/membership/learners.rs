@@ -44,7 +44,13 @@ fn older_release(id: NodeId) -> Step {
 /// Fails if the leader might not understand a goal.
 pub(super) fn check_forwarding(cx: &Context, leader: NodeId, goal: &Goal) -> Result<(), Step> {
     match goal {
-        Goal::AddLearner(..) | Goal::Promote(_) => check_release(cx, leader, true),
+        Goal::AddLearner(..) | Goal::Promote(_) => match check_release(cx, leader, true) {
+            // Under such a leader, every voter is permanent.
+            Err(Step::Refused(_)) if matches!(goal, Goal::Promote(id) if cx.votes(*id) == Some(true)) => {
+                Err(Step::Done)
+            }
+            result => result,
+        },
         Goal::Add(..) | Goal::Remove(_) | Goal::Known(_) => Ok(()),
     }
 }
@@ -119,7 +125,7 @@ fn check_new_mark(
     step.map_or(Ok(()), Err)
 }
 
-/// The leader's next step in making a learner a voter.
+/// The leader's next step in making a member a permanent voter.
 pub(super) fn promote(
     cx: &mut Context,
     directory: &mut Directory,
@@ -127,7 +133,7 @@ pub(super) fn promote(
 ) -> Result<Step, Step> {
     let is_read_replica = directory.is_read_replica(cx, id);
     match cx.votes(id) {
-        Some(true) => return Ok(Step::Done),
+        Some(true) => return make_permanent(cx, directory, id),
         Some(false) => {}
         None if directory.node_ids(cx).contains(&id) => {
             return Err(Step::Waiting(format!(
@@ -151,4 +157,20 @@ pub(super) fn promote(
         cx.mark(Marker::ReadReplicaPromoted);
     }
     Ok(start_change(cx, change))
+}
+
+/// With [scaling](super::scaling), a voter that no other one lists is or would become an extra node.
+fn make_permanent(cx: &mut Context, directory: &mut Directory, id: NodeId) -> Result<Step, Step> {
+    let needs_mark = match directory.purpose(cx, id) {
+        Purpose::Extra => true,
+        Purpose::Voter => cx.settings.auto_scale.is_some() && directory.incarnations(cx).is_some(),
+        Purpose::ReadReplica | Purpose::Permanent => false,
+    };
+    if !needs_mark {
+        return Ok(Step::Done);
+    }
+    directory
+        .propose_purpose(cx, id, None, None, Purpose::Permanent)
+        .map_err(not_proposed)?;
+    Ok(refusal(ChangeRefusal::Pending))
 }

@@ -36,9 +36,9 @@ pub(crate) struct Update {
     pub(crate) incarnations: Option<Incarnations>,
 }
 
-/// Reads a value whose last one or two fields may be missing, because they are empty or earlier releases did not write them.
+/// Reads a value whose last three fields may be missing, because they are empty or earlier releases did not write them.
 pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
-    postcard::from_bytes(&[bytes, &[0, 0]].concat()).ok()
+    postcard::from_bytes(&[bytes, &[0, 0, 0]].concat()).ok()
 }
 
 /// Whether an entry is for the directory, not for the state machine.

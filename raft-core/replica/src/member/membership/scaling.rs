@@ -280,9 +280,9 @@ pub(super) fn reclassify(cx: &Context, directory: &Directory, id: NodeId) -> Opt
         let mut others = cx.state().membership().voters().filter(|it| *it != id);
         others.all(|other| majorities::list_of(cx, other).is_some_and(|list| !list.contains(&id)))
     };
-    let purpose = match (directory.is_extra(cx, id), scaling_of(handshake)) {
-        (true, Scaling::Off) => Purpose::Voter,
-        (false, Scaling::On)
+    let purpose = match (directory.purpose(cx, id), scaling_of(handshake)) {
+        (Purpose::Extra, Scaling::Off) => Purpose::Voter,
+        (Purpose::Voter, Scaling::On)
             if timeout(&cx.settings).is_some()
                 && cx.votes(id) == Some(true)
                 && !directory.initial_members().contains(&id)

@@ -73,6 +73,10 @@ pub struct LogStatus {
     pub refused_joins: Vec<String>,
     /// The members that have lost entries which they had acknowledged.
     pub lost: Vec<NodeId>,
+    /// The permanent voters that have no vote, because they wait for a new disk or have yet to catch up on it.
+    pub missing: Vec<NodeId>,
+    /// A node that belongs to a second cluster of the same name, and that this node or a peer has recently heard.
+    pub other_cluster: Option<NodeId>,
     /// Why commands that are given to this node are not committed.
     pub cannot_commit: Option<Cause>,
     /// Whether this node knows that an entry of the present term is committed.

@@ -153,6 +153,8 @@ impl Member {
                 .iter()
                 .filter(has_lost_entries)
                 .collect(),
+            missing: log.replication.directory.missing_voters(cx),
+            other_cluster: log.admission.other_cluster(cx),
             stopping: self.drain != Drain::NotStarted,
             ..log.replication.status(cx)
         }

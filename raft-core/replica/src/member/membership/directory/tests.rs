@@ -78,6 +78,7 @@ fn marks_follow_the_released_bytes_of_the_incarnations() {
     for (purpose, marks) in [
         (Purpose::ReadReplica, &[1, 4][..]),
         (Purpose::Extra, &[0, 1, 4]),
+        (Purpose::Permanent, &[0, 0, 1, 4]),
         (Purpose::Voter, &[]),
     ] {
         incarnations = incarnations.with(NodeId(4), None, purpose);
