@@ -94,13 +94,13 @@ class Cluster:
     def client(self, member: int) -> Client:
         return Client(self.host(member))
 
-    def start(self, member: int, program: str) -> None:
+    def start(self, member: int, program: str, *options: str) -> None:
         key, address = self.directory / "key", self.address(member)
         if not key.exists():
             subprocess.run([program, "keygen", key], check=True, capture_output=True)
         command = [program, "node", f"--id={member}", f"--key-file={key}"]
         command += [f"--listen={address}", f"--kv={address}", "--election-timeout=1s"]
-        command += [f"--state-dir={self.state(member)}"]
+        command += [f"--state-dir={self.state(member)}", *options]
         peers = [peer for peer in self.founders if peer != member]
         command += [f"--peer={n}={self.address(n)}" for n in peers] or ["--alone"]
         if self.heals:
@@ -131,11 +131,15 @@ class Cluster:
         ran = subprocess.run(command, env=ENVIRONMENT, capture_output=True, check=False)
         return ran.returncode == 0
 
-    def add(self, member: int, program: str) -> None:
-        """Adds a voter. The leader takes a snapshot for it."""
-        asked = min(self.running)
+    def wait_until_ready(self, member: int) -> None:
+        is_ready = self.succeeds(member, "wait", "--ready", f"--timeout={PATIENCE}s")
+        require(is_ready, f"member {member} is not ready")
+
+    def add(self, member: int, program: str, *options: str) -> None:
+        """Runs `raft add` with the options. The leader takes a snapshot for the node."""
+        asked, node = min(self.running), f"{member}={self.address(member)}"
         self.start(member, program)
-        added = self.succeeds(asked, "add", f"{member}={self.address(member)}")
+        added = self.succeeds(asked, "add", node, *options)
         require(added, f"member {member} was not added")
 
     def remove(self, member: int) -> None:
@@ -150,8 +154,16 @@ class Cluster:
         self.stop(member, signal.SIGKILL)
         shutil.rmtree(self.state(member))
         self.start(member, program)
-        is_ready = self.succeeds(member, "wait", "--ready", f"--timeout={PATIENCE}s")
-        require(is_ready, f"member {member} is not ready")
+        self.wait_until_ready(member)
+
+    def scale_up(self, member: int, program: str) -> None:
+        """Restarts the voters with --auto-scale, and lets an extra node join."""
+        self.heals = True
+        for node in [*self.founders, member]:
+            if node in self.running:
+                self.stop(node)
+            self.start(node, self.programs.get(node, program), "--auto-scale=1h")
+            self.wait_until_ready(node)
 
 
 @contextmanager
