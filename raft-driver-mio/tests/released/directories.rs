@@ -7,7 +7,7 @@ use std::path::Path;
 
 use raft_driver_mio::raft_core::Term;
 
-use super::{Release, V0_1_0, V0_1_1, copy};
+use super::{Release, V0_1_0, V0_1_1, V0_1_2, copy};
 use crate::common::PATIENCE;
 use crate::common::hosts::{Hosts, Node, leader, raft, said};
 
@@ -60,7 +60,7 @@ fn assert_same_backup(hosts: &Hosts, id: u64, released: &Path) {
     let file = hosts.dir.path().join("backup");
     run(hosts, id, "backup", &file);
     let [new, old] = [&file, released].map(|path| fs::read_to_string(path).expect("a backup"));
-    // The last line of a backup of 0.1.1 ends with the fencing term, which grows with each election.
+    // The last line of a backup of 0.1.1 or later ends with the fencing term, which grows with each election.
     let term = ",\"term\":";
     let (new, _) = new.rsplit_once(term).expect("a term in the last line");
     let (old, _) = (old.rsplit_once(term).or(old.rsplit_once('}'))).expect("a last line");
@@ -68,7 +68,7 @@ fn assert_same_backup(hosts: &Hosts, id: u64, released: &Path) {
 }
 
 /// Compares all keys with their values, expiries and indexes, the change history, and the results of `RAFT ONCE`.
-fn assert_whole(hosts: &Hosts, id: u64, stored: &Path) {
+pub(super) fn assert_whole(hosts: &Hosts, id: u64, stored: &Path) {
     let mut client = Client::of(hosts, id);
     let responses = fs::read_to_string(stored.join("answers.tsv")).expect("a file");
     for line in responses.lines() {
@@ -120,12 +120,14 @@ fn opens_whole(release: Release, name: &str, ever: u64, voters: &[u64]) {
 fn a_log_opens_whole() {
     opens_whole(V0_1_0, "log", 1, &[1]);
     opens_whole(V0_1_1, "log", 1, &[1]);
+    opens_whole(V0_1_2, "log", 1, &[1]);
 }
 
 #[test]
 fn a_snapshot_and_the_log_after_it_open_whole() {
     opens_whole(V0_1_0, "snapshot", 2, &[1]);
     opens_whole(V0_1_1, "snapshot", 2, &[1]);
+    opens_whole(V0_1_2, "snapshot", 2, &[1]);
 }
 
 /// Member 4 received a snapshot when it replaced 1. In 0.1.0, member 2 took a snapshot and 3 has only its log.
@@ -133,21 +135,53 @@ fn a_snapshot_and_the_log_after_it_open_whole() {
 fn a_cluster_with_changed_members_opens_whole() {
     opens_whole(V0_1_0, "members", 4, &[2, 3, 4]);
     opens_whole(V0_1_1, "members", 4, &[2, 3, 4]);
+    opens_whole(V0_1_2, "members", 4, &[2, 3, 4]);
 }
 
 /// Member 2 was wiped and has rejoined, so it is in its second incarnation.
 #[test]
 fn a_cluster_with_a_healed_member_opens_whole() {
     opens_whole(V0_1_1, "healed", 3, &[1, 2, 3]);
+    opens_whole(V0_1_2, "healed", 3, &[1, 2, 3]);
 }
 
 #[test]
 fn a_backup_is_restored_and_written_again_with_the_same_lines() {
-    for release in [V0_1_0, V0_1_1] {
+    for release in [V0_1_0, V0_1_1, V0_1_2] {
         let (hosts, backup) = (Hosts::new(1), release.file("snapshot/backup.jsonl"));
         let node = start(&hosts, 1);
         run(&hosts, 1, "restore", &backup);
         assert!(node.status().expect("a status").term > Term(1_000_000));
         assert_same_backup(&hosts, 1, &backup);
     }
+}
+
+/// `raft verify` would report a file `disk` that it cannot find or read.
+#[test]
+fn stored_directories_and_backups_pass_verification() {
+    let verify = |path: &Path| {
+        let (status, text, error) = said(raft(["verify"]).arg(path));
+        assert_eq!(status, Some(0), "{text}{error}");
+        assert!(
+            text.contains("intact") && !text.contains("except"),
+            "{text}"
+        );
+    };
+    for name in ["log/1", "snapshot/1", "members/4", "healed/2", "marks/5"] {
+        let hosts = Hosts::new(1);
+        copy(&V0_1_2.file(name), &hosts.state_dir(1));
+        verify(&hosts.state_dir(1));
+    }
+    verify(&V0_1_2.file("snapshot/backup.jsonl"));
+}
+
+/// Member 3 ran on after the copy was taken. There is no leader, so the counters in the files `disk` are the only evidence.
+#[test]
+fn an_old_copy_is_recognized_by_the_stored_counters() {
+    let hosts = Hosts::new(5);
+    copy(&V0_1_2.file("marks/1"), &hosts.state_dir(1));
+    copy(&V0_1_2.file("marks/old-copy-of-3"), &hosts.state_dir(3));
+    let _peer = start(&hosts, 1);
+    let old_copy = hosts.start(3, &["--election-timeout=300ms"]);
+    old_copy.wait_for_log("a peer has seen it in a later state");
 }

@@ -2,11 +2,13 @@
 
 mod bytes;
 mod directories;
+mod marks;
 mod moved;
 mod names;
 mod pages;
 mod storage;
 
+use std::ffi::OsStr;
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -17,6 +19,7 @@ struct Release(&'static str);
 
 const V0_1_0: Release = Release("c35adea");
 const V0_1_1: Release = Release("53c85e9");
+const V0_1_2: Release = Release("4854c0a");
 
 impl Release {
     /// A file that this release wrote. Never regenerate it: a test that fails on it has found an incompatibility.
@@ -26,9 +29,14 @@ impl Release {
     }
 }
 
+/// Copies a stored file or directory. A file `NAME+N` becomes `NAME`, and gets back the N zeros that `.ci/freeze` cut from its end.
 fn copy(from: &Path, to: &Path) {
     if from.is_file() {
-        fs::copy(from, to).expect("a copy");
+        let name = to.file_name().and_then(OsStr::to_str).expect("a name");
+        let (name, zeros) = name.split_once('+').unwrap_or((name, "0"));
+        let mut content = fs::read(from).expect("a file");
+        content.extend(vec![0; zeros.parse().expect("a number")]);
+        fs::write(to.with_file_name(name), content).expect("a copy");
         return;
     }
     let made = DirBuilder::new().mode(0o700).create(to);

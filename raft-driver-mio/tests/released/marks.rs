@@ -1,0 +1,76 @@
+//! A cluster of 0.1.2 with `--auto-scale` (`.ci/freeze`). Nodes 1 to 3 bootstrapped it, 4 is a read replica, and 5 is an extra node.
+//!
+//! A release that lost these marks would make the read replica a voter, or keep the extra node for ever.
+
+use std::fs;
+
+use super::directories::assert_whole;
+use super::{V0_1_2, copy};
+use crate::common::hosts::{Hosts, Node, leader};
+use crate::common::wait_until;
+
+fn start(hosts: &Hosts, id: u64) -> Node {
+    if !hosts.state_dir(id).exists() {
+        copy(&V0_1_2.file(&format!("marks/{id}")), &hosts.state_dir(id));
+    }
+    let kv = format!("--kv={}", hosts.address(id));
+    let node = hosts.start(id, &[&kv, "--auto", "--auto-scale=1h"]);
+    node.wait_for_log("kv_ready");
+    node
+}
+
+/// Each member's id, and whether it votes, is a read replica, and is an extra node.
+fn roles(node: &Node) -> Vec<(u64, bool, bool, bool)> {
+    let members = node.status().and_then(|it| it.log).expect("a log").members;
+    let roles = members.iter();
+    roles
+        .map(|it| (it.id.0, it.votes, it.learner, it.extra))
+        .collect()
+}
+
+const ROLES: [(u64, bool, bool, bool); 5] = [
+    (1, true, false, false),
+    (2, true, false, false),
+    (3, true, false, false),
+    (4, false, true, false),
+    (5, true, false, true),
+];
+
+/// Whether a stored folder has the members' addresses, which the marks follow. `.ci/freeze` uses the port 7400.
+fn has_addresses(folder: &str) -> bool {
+    let files = V0_1_2.file(folder).read_dir().into_iter().flatten();
+    let mut contents = files.map(|it| fs::read(it.expect("an entry").path()).expect("a file"));
+    contents.any(|bytes| bytes.windows(5).any(|it| it == b":7400"))
+}
+
+/// The node runs alone, so that no peer can supply the marks.
+#[test]
+fn marks_are_read_from_a_log_entry() {
+    assert!(has_addresses("marks/1/log") && !has_addresses("marks/1/snapshots"));
+    assert_eq!(roles(&start(&Hosts::new(5), 1)), ROLES);
+}
+
+#[test]
+fn marks_are_read_from_a_snapshot() {
+    assert!(has_addresses("marks/5/snapshots") && !has_addresses("marks/5/log"));
+    assert_eq!(roles(&start(&Hosts::new(5), 5)), ROLES);
+}
+
+#[test]
+fn a_cluster_with_a_read_replica_and_an_extra_node_opens_whole() {
+    let hosts = Hosts::new(5);
+    // The second start reads old and new entries in one log.
+    for _ in 0..2 {
+        let nodes: Vec<Node> = (1..=5).map(|id| start(&hosts, id)).collect();
+        leader(&nodes);
+        for node in &nodes {
+            wait_until("it is ready", || {
+                node.status().is_some_and(|it| it.is_ready())
+            });
+            assert_whole(&hosts, node.id, &V0_1_2.file("marks"));
+            assert_eq!(roles(node), ROLES, "member {}", node.id);
+            // With --auto, a node that rejected its directory would also end up with the right data.
+            assert!(!hosts.state_dir(node.id).join("aside").exists());
+        }
+    }
+}
