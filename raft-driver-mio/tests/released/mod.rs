@@ -5,6 +5,7 @@ mod directories;
 mod marks;
 mod moved;
 mod names;
+mod packets;
 mod pages;
 mod storage;
 

@@ -1,0 +1,117 @@
+//! Replays the packets that member 2 of a released cluster exchanged after a restart.
+//!
+//! Each line of `packets.txt` has a sender, a receiver and the result of `Packet::to_bytes`. Of the packets that member 2 sent, only
+//! the datagrams are included.
+
+use std::convert::Infallible;
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use raft_driver_mio::raft_core::{Config, NodeId};
+use raft_driver_mio::raft_replica::Storage;
+use raft_driver_mio::raft_replica::member::{
+    Admin, Inline, Input, OpenError, Output, Packet, Settings, Start, Token,
+};
+use raft_files::StateDir;
+
+use super::{Release, V0_1_1};
+use crate::common::cluster::Cluster;
+
+/// A handshake contains a random number. A constant keeps that number as it was recorded, whatever the order of the draws.
+struct Constant;
+
+impl rand_core::TryRng for Constant {
+    type Error = Infallible;
+
+    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
+        Ok(u32::from_le_bytes([0x5a; 4]))
+    }
+
+    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
+        Ok(u64::from_le_bytes([0x5a; 8]))
+    }
+
+    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
+        bytes.fill(0x5a);
+        Ok(())
+    }
+}
+
+/// One of three members on one thread, with the data directory `raft` in `folder`. It is paused, as in the recordings.
+pub(super) fn open_inline<S: Storage>(
+    id: u64,
+    start: Start,
+    folder: &Path,
+    state: S,
+) -> Result<Inline<S>, OpenError> {
+    let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
+    let options = cluster.members[0].settings(false).options;
+    let config = Config::new(NodeId(id), options).expect("valid options");
+    let mut settings = Settings::new("test", config, start);
+    let peers = (1..=3).filter(|peer| *peer != id);
+    settings.peers = peers.map(|id| (NodeId(id), id.to_string())).collect();
+    let dir = StateDir::open(&folder.join("raft")).expect("a data directory");
+    let mut member = Inline::open(settings, dir, state, Box::new(Constant), Duration::ZERO)?;
+    member.handle(Input::Admin(Token(0), Admin::SetPaused(true)));
+    Ok(member)
+}
+
+/// Runs a member until it waits, and returns the packets that it has sent.
+pub(super) fn run<S: Storage>(member: &mut Inline<S>) -> Vec<(NodeId, Vec<u8>)> {
+    let mut sent = Vec::new();
+    loop {
+        match member.next(|| Duration::from_millis(10)) {
+            Output::Send { to, packet } => sent.push((to, packet.to_bytes())),
+            Output::Stop(end) => panic!("the member stops: {end:?}"),
+            Output::Wait(_) => return sent,
+            _ => {}
+        }
+    }
+}
+
+fn recording(release: Release) -> Vec<(NodeId, NodeId, Vec<u8>)> {
+    let text = fs::read_to_string(release.file("packets.txt")).expect("a file");
+    let packet = |line: &str| {
+        let words: Vec<&str> = line.split(' ').collect();
+        let id = |word: &str| NodeId(word.parse().expect("a node id"));
+        let byte = |at| u8::from_str_radix(&words[2][at..at + 2], 16).expect("hex digits");
+        let bytes = (0..words[2].len()).step_by(2).map(byte).collect();
+        (id(words[0]), id(words[1]), bytes)
+    };
+    text.lines().map(packet).collect()
+}
+
+/// Whether a release reads `sent` as it read `recorded`. A packet may grow at its end, but since 0.1.2 a handshake ends with a checksum.
+fn is_read_as(release: Release, sent: &[u8], recorded: &[u8]) -> bool {
+    let is_handshake = matches!(
+        Packet::from_bytes(recorded.to_vec()),
+        Some(Packet::Hello(_))
+    );
+    if release == V0_1_1 || !is_handshake {
+        return sent.starts_with(recorded);
+    }
+    sent.split_last_chunk().is_some_and(|(content, checksum)| {
+        content.starts_with(&recorded[..recorded.len() - 4])
+            && crc32fast::hash(&content[1..]).to_le_bytes() == *checksum
+    })
+}
+
+/// Gives member 2 the packets that it received, and checks that it sends those that it sent.
+pub(super) fn replay<S: Storage>(member: &mut Inline<S>, release: Release) {
+    let mut sent = run(member);
+    for (from, to, bytes) in recording(release) {
+        if to == NodeId(2) {
+            let packet = Packet::from_bytes(bytes).expect("a packet");
+            member.handle(Input::Packet { from, packet });
+            sent.extend(run(member));
+            continue;
+        }
+        let is_it =
+            |(peer, sent): &(NodeId, Vec<u8>)| *peer == to && is_read_as(release, sent, &bytes);
+        assert!(
+            sent.iter().any(is_it),
+            "node {to} expects {bytes:02x?}, but the member sent {sent:02x?}"
+        );
+    }
+}
