@@ -1,6 +1,7 @@
 //! Data and code written for earlier releases keep working.
 
 mod bytes;
+mod database;
 mod directories;
 mod marks;
 mod moved;
@@ -8,6 +9,7 @@ mod names;
 mod packets;
 mod pages;
 mod storage;
+mod tables;
 
 use std::ffi::OsStr;
 use std::fs::{self, DirBuilder};
