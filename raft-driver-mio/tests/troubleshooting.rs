@@ -37,19 +37,25 @@ fn events_in(source: &str) -> Vec<String> {
         .collect()
 }
 
-fn logged_events() -> BTreeSet<String> {
+/// The text of each file of `SOURCES`.
+pub(crate) fn sources() -> Vec<String> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut paths = SOURCES.map(|folder| root.join(folder)).to_vec();
-    let mut events = BTreeSet::from([LOGGER_EVENT.to_owned()]);
+    let mut texts = Vec::new();
     while let Some(path) = paths.pop() {
         if path.extension().is_some_and(|extension| extension == "rs") {
-            events.extend(events_in(&fs::read_to_string(path).expect("a file")));
+            texts.push(fs::read_to_string(path).expect("a file"));
         } else if path.is_dir() {
             let entries = fs::read_dir(path).expect("a directory");
             paths.extend(entries.map(|entry| entry.expect("an entry").path()));
         }
     }
-    events
+    texts
+}
+
+fn logged_events() -> BTreeSet<String> {
+    let events = sources().into_iter().flat_map(|text| events_in(&text));
+    events.chain([LOGGER_EVENT.to_owned()]).collect()
 }
 
 /// The events that have a cause and a fix in a table of events.

@@ -1,4 +1,4 @@
-//! Every command, flag, key, variable, route, metric and JSON field of a release must remain. `interface/` lists them.
+//! Every command, flag, key, variable, route, metric, log event and JSON field of a release must remain. `interface/` lists them.
 
 use std::fs;
 use std::net::UdpSocket;
@@ -11,13 +11,15 @@ use super::QUICK;
 use super::http::{ask, http_address};
 use crate::common::hosts::{Hosts, Node, Process, raft, said};
 use crate::common::{PATIENCE, wait_until};
+use crate::troubleshooting::sources;
 
-/// Each release adds a list.
-const LISTS: [&str; 4] = [
+/// Each release adds a list, and appends its log events to `events.txt`.
+const LISTS: [&str; 5] = [
     include_str!("interface/first.txt"),
     include_str!("interface/second.txt"),
     include_str!("interface/third.txt"),
     include_str!("interface/fourth.txt"),
+    include_str!("interface/events.txt"),
 ];
 
 /// The owners and names in the lines `KIND OWNER: NAME NAME`.
@@ -130,6 +132,17 @@ fn released_routes_metrics_and_fields_remain() {
             .any(|line| line.starts_with(&name) && line.contains(&label))
     };
     find_all("metrics", |_| get("/metrics"), has_metric);
+}
+
+/// Most events need a rare fault, so this searches the code for their names.
+#[test]
+fn released_log_events_remain() {
+    let code = sources().concat();
+    for (kind, prefix) in [("events", "event = "), ("chosen events", "")] {
+        for (_, name) in released(kind) {
+            assert!(code.contains(&format!("{prefix}{name:?}")), "gone: {name}");
+        }
+    }
 }
 
 #[test]
