@@ -12,6 +12,7 @@ mod packets;
 mod pipelining;
 mod quotas;
 mod readiness;
+mod restored;
 mod slow;
 mod stops;
 mod transfers;

@@ -58,6 +58,7 @@ pub use packet::{Channel, LinkEvent, LinkOrder, Packet, Peer};
 pub use replication::pending_reads::PendingReads;
 pub use settings::{Limits, Settings, Start};
 pub use startup::files::Opening;
+pub use startup::raise_term::raise_term;
 pub use startup::recover::{Survivor, recover};
 pub use startup::verify::{Finding, Verified, verify};
 pub use startup::{Parts, open, open_with_backup, open_without_log};

@@ -15,13 +15,15 @@
 //!   cache.
 //! - After a crash at any point of a start, the same command works again.
 //!
-//! [`recover`] is the offline tool for a cluster that has lost its majority, and [`verify`] runs the first phase alone.
+//! [`recover`] is the offline tool for a cluster that has lost its majority, and [`raise_term`] for one that was restored from copies.
+//! [`verify`] runs the first phase alone.
 
 pub(super) mod contents;
 mod database;
 pub(super) mod files;
 pub(super) mod log_files;
 mod mode;
+pub(super) mod raise_term;
 mod read_log;
 pub(super) mod recover;
 mod refusal;

@@ -118,7 +118,7 @@ pub fn verify<S: Storage>(
 }
 
 /// The settings with which the owner of the directory would start.
-fn settings_of(dir: &Arc<dyn Dir>) -> Result<Settings, OpenError> {
+pub(super) fn settings_of(dir: &Arc<dyn Dir>) -> Result<Settings, OpenError> {
     let (cluster, id) = StateFile::owner(&**dir)?;
     let config = Config::new(id, Options::default())?;
     let mut settings = Settings::new(&cluster, config, Start::Restart);
