@@ -1,11 +1,15 @@
-//! `raft recover` continues with a single node after the majority is permanently lost.
+//! `raft recover` continues with a single node after the majority is permanently lost, or only raises the term after all nodes
+//! were restored from copies.
 
 use std::io;
+use std::path::Path;
 use std::process::ExitCode;
+use std::time::UNIX_EPOCH;
 
 use raft_core::NodeId;
 use raft_driver_mio::{StartError, StoreError, Survivor, recover};
-use raft_files::Owner;
+use raft_files::{Owner, StateDir};
+use raft_replica::member::raise_term;
 
 use crate::ask::{self, Failure, NO, Target};
 use crate::member;
@@ -18,10 +22,12 @@ use crate::member;
 ///
 /// The other nodes must list this one in --peer, and not in --learners, or they would bootstrap a second cluster without it. An extra node
 /// of --auto-scale need not be listed if it runs before they start. A read replica becomes a voter by this command.
+///
+/// If instead all nodes were restored from snapshots of one moment, use --term-only.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
-  0   this node is now the only member
+  0   this node is now the only member, or --term-only has raised its term
   1   nothing has changed: you did not confirm, the node is running, or the
       command must be run as the owner of the data directory
   78  the data directory is missing or corrupt, or --state-dir is missing
@@ -36,6 +42,13 @@ pub(crate) struct Args {
     /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
+    /// Only raise the term, and keep all members and data
+    ///
+    /// Run this on every node after all were restored from snapshots of one moment, and before any of them starts. Otherwise they repeat
+    /// the terms and fencing tokens that were issued after the snapshots. The new term is the Unix time in milliseconds, so the clock must
+    /// be right. The command asks for no confirmation, and can be repeated.
+    #[arg(long)]
+    term_only: bool,
 }
 
 pub(crate) fn run(args: Args) -> ExitCode {
@@ -52,27 +65,45 @@ fn confirm_and_recover(args: &Args) -> Result<u8, Failure> {
         );
         return Err(Failure::new(error, NO));
     }
+    if args.term_only {
+        return raise(&state_dir).map_err(failure);
+    }
     let recovered = recover(&state_dir, |survivor| {
         crate::output::print(describe(survivor));
         args.yes || confirms()
     });
-    match recovered {
-        Ok(true) => {
-            crate::output::print(
-                "done: start this node, then start the others with --auto and empty data directories, or add nodes with raft add. \
-                 They must list this node in --peer, unless it is an extra node\n",
-            );
-            Ok(0)
+    if !recovered.map_err(failure)? {
+        return Err(Failure::new("nothing has changed".to_owned(), NO));
+    }
+    crate::output::print(
+        "done: start this node, then start the others with --auto and empty data directories, or add nodes with raft add. \
+         They must list this node in --peer, unless it is an extra node\n",
+    );
+    Ok(0)
+}
+
+fn raise(state_dir: &Path) -> Result<u8, StartError> {
+    let dir = StateDir::open(state_dir).map_err(StartError::Store)?;
+    let unix = UNIX_EPOCH.elapsed().unwrap_or_default();
+    let term = raise_term(dir, unix)?;
+    if u128::from(term.0) != unix.as_millis() {
+        crate::output::print(
+            "The clock is behind the stored term or was never set, so the term has risen by a million instead. \
+             Restoring the same snapshots again would repeat it.\n",
+        );
+    }
+    crate::output::print(format!(
+        "done: the term is now {term}. Do the same on all other nodes before you start any of them\n"
+    ));
+    Ok(0)
+}
+
+fn failure(error: StartError) -> Failure {
+    match error {
+        StartError::Store(StoreError::Locked(_)) => {
+            Failure::new("the node is running: stop it first".to_owned(), NO)
         }
-        Ok(false) => Err(Failure::new("nothing has changed".to_owned(), NO)),
-        Err(StartError::Store(StoreError::Locked(_))) => Err(Failure::new(
-            "the node is running: stop it first".to_owned(),
-            NO,
-        )),
-        Err(error) => Err(Failure::new(
-            member::explain(&error),
-            member::status_of(&error),
-        )),
+        error => Failure::new(member::explain(&error), member::status_of(&error)),
     }
 }
 

@@ -2,9 +2,10 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::process::Command;
 
 use crate::common::PATIENCE;
-use crate::common::hosts::{Hosts, Node, raft, said};
+use crate::common::hosts::{Hosts, Node, raft, ready, said};
 
 fn start(hosts: &Hosts, id: u64) -> Node {
     let node = hosts.start(
@@ -18,8 +19,7 @@ fn start(hosts: &Hosts, id: u64) -> Node {
     node
 }
 
-/// Sends commands, and returns the last response, which must be a number.
-fn ask(hosts: &Hosts, commands: &str) -> u64 {
+fn responses(hosts: &Hosts, commands: &str) -> String {
     let (mut socket, mut text) = (
         TcpStream::connect(hosts.address(1)).expect("a server"),
         String::new(),
@@ -27,6 +27,12 @@ fn ask(hosts: &Hosts, commands: &str) -> u64 {
     socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     write!(socket, "{commands}\nQUIT\n").expect("sent");
     socket.read_to_string(&mut text).expect("answers");
+    text
+}
+
+/// Sends commands, and returns the last response, which must be a number.
+fn ask(hosts: &Hosts, commands: &str) -> u64 {
+    let text = responses(hosts, commands);
     text.lines()
         .nth_back(1)
         .and_then(|line| line[1..].parse().ok())
@@ -79,4 +85,43 @@ fn a_backup_from_ahead_of_the_clock_raises_them_too() {
     rise(&old, &lost, &mut last);
     run(&new, "restore", &file);
     rise(&new, &node, &mut last);
+}
+
+#[test]
+fn they_rise_after_all_nodes_are_restored_from_one_moment() {
+    let (hosts, mut last) = (Hosts::new(3), (0, 0));
+    let copy = |from: &str, to: &str| {
+        for id in 1..=3 {
+            let [from, to] = [from, to].map(|prefix| hosts.path(format!("{prefix}{id}")));
+            let _ = std::fs::remove_dir_all(&to);
+            assert_eq!(said(Command::new("cp").args(["-a", &from, &to])).0, Some(0));
+        }
+    };
+    let start_all = || ready((1..=3).map(|id| start(&hosts, id)));
+    let mut nodes = start_all();
+    crate::common::wait_until("store version 2", || {
+        responses(&hosts, "INFO server").contains("store_version:2")
+    });
+    assert_eq!(ask(&hosts, "INCR kept"), 1);
+    let (status, _, error) = hosts.ask(1, &["recover", "--term-only"]);
+    assert!(status == Some(1) && error.contains("running"), "{error}");
+    nodes.iter_mut().for_each(Node::kill);
+    copy("", "snapshot");
+
+    nodes = start_all();
+    rise(&hosts, &nodes[0], &mut last);
+    for _ in 0..2 {
+        assert_eq!(ask(&hosts, "INCR kept"), 2);
+        nodes.iter_mut().for_each(Node::kill);
+        copy("snapshot", "");
+        for id in 1..=3 {
+            let (status, text, error) = hosts.ask(id, &["recover", "--term-only"]);
+            assert!(
+                status == Some(0) && text.starts_with("done"),
+                "{text}{error}"
+            );
+        }
+        nodes = start_all();
+        rise(&hosts, &nodes[0], &mut last);
+    }
 }
