@@ -15,6 +15,7 @@ import sys
 import time
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 sys.dont_write_bytecode = True
@@ -95,12 +96,12 @@ class Cluster:
             )
             require(restarts == 0, f"{it['metadata']['name']} has exited by itself")
 
+    def with_image(self, manifest: Path) -> str:
+        return manifest.read_text().replace("image: raft\n", f"image: {self.image}\n")
+
     def first_start(self) -> None:
         self.apply_secret()
-        manifest = MANIFEST.read_text().replace(
-            "image: raft\n", f"image: {self.image}\n"
-        )
-        self.kubectl("apply", "--filename=-", stdin=manifest)
+        self.kubectl("apply", "--filename=-", stdin=self.with_image(MANIFEST))
 
     def rollout(self) -> None:
         self.kubectl("rollout", "restart", "statefulset/raft")
@@ -220,8 +221,8 @@ def run(cluster: Cluster) -> None:
     )
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+def run_in_namespace(test: Callable[[Cluster], None], description: str | None) -> None:
+    parser = argparse.ArgumentParser(description=description)
     parser.add_argument("--image", default="raft")
     cluster = Cluster(parser.parse_args().image)
     if not shutil.which("kubectl") or cluster.attempt("get", "nodes").returncode != 0:
@@ -235,7 +236,7 @@ def main() -> None:
             cluster.namespace,
             "pod-security.kubernetes.io/enforce=restricted",
         )
-        run(cluster)
+        test(cluster)
     except Failure as failure:
         cluster.print_logs()
         sys.exit(f"FAILED: {failure}")
@@ -244,4 +245,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_in_namespace(run, __doc__)
