@@ -31,6 +31,17 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: Two members act as leader.}
+      - alert: RaftSecondCluster
+        expr: max by (cluster) (raft_other_cluster) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: A member hears a second cluster of the same name. `raft members` names one of its nodes.}
+      - alert: RaftVoterMissing
+        # Healing removes the voter first, so RaftVoterDown does not count it. Only the leader's view is certain to be current.
+        expr: max by (cluster) (raft_missing_voters and raft_is_leader == 1) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: A permanent voter has lost its disk and has not regained its vote.}
       - alert: RaftVoterDown
         expr: max by (cluster) ((raft_quorum_voters - raft_quorum_reachable_voters) and raft_is_leader == 1) > 0
         for: 10m

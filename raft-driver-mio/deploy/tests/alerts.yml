@@ -129,6 +129,44 @@ tests:
           - {labels: '{alertname="RaftVoterDown",cluster="a"}', value: 1}
           - {labels: '{alertname="RaftOneFailureLeft",cluster="a"}', value: 1}
 
+  - name: a voter heals in time, and a removed node still reports it as missing
+    interval: 1m
+    input_series:
+      - {series: 'raft_is_leader{cluster="a",node="1"}', values: 1x30}
+      - {series: 'raft_missing_voters{cluster="a",node="1"}', values: 0x4 1x8 0x16}
+      - {series: 'raft_other_cluster{cluster="a",node="1"}', values: 0x30}
+      - {series: 'raft_is_leader{cluster="a",node="5"}', values: 0x30}
+      - {series: 'raft_missing_voters{cluster="a",node="5"}', values: 0x4 1x25}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 30m, exp_samples: []}
+
+  - name: a voter stays missing while the leader changes
+    interval: 1m
+    input_series:
+      - {series: 'raft_is_leader{cluster="a",node="1"}', values: 1x4 0x15}
+      - {series: 'raft_is_leader{cluster="a",node="2"}', values: 0x4 1x15}
+      - {series: 'raft_missing_voters{cluster="a",node="1"}', values: 1x20}
+      - {series: 'raft_missing_voters{cluster="a",node="2"}', values: 1x20}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 9m, exp_samples: []}
+      - expr: 'group by (alertname, cluster, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="RaftVoterMissing",cluster="a",severity="warning"}', value: 1}
+
+  - name: only a follower hears a second cluster, until that is emptied
+    interval: 1m
+    input_series:
+      - {series: 'raft_is_leader{cluster="a",node="1"}', values: 1x20}
+      - {series: 'raft_other_cluster{cluster="a",node="1"}', values: 0x20}
+      - {series: 'raft_other_cluster{cluster="a",node="2"}', values: 0x4 1x4 0x10}
+    promql_expr_test:
+      - expr: 'group by (alertname, cluster, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="RaftSecondCluster",cluster="a",severity="critical"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 11m, exp_samples: []}
+
   - name: all other alerts
     interval: 1m
     input_series:
