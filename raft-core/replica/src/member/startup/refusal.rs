@@ -47,7 +47,9 @@ pub(super) enum Refusal {
     CheckpointWithoutDatabase,
     #[error("the node has not received the log of its cluster yet: choose another survivor")]
     SurvivorWithoutLog,
-    #[error("the node has not taken part in its cluster yet, so it has no term to raise: start it after the others")]
+    #[error(
+        "the node has not taken part in its cluster yet, so it has no term to raise: start it after the others"
+    )]
     NoTermToRaise,
 }
 
