@@ -100,7 +100,17 @@ fn is_read_as(release: Release, sent: &[u8], recorded: &[u8]) -> bool {
 /// Gives member 2 the packets that it received, and checks that it sends those that it sent.
 pub(super) fn replay<S: Storage>(member: &mut Inline<S>, release: Release) {
     let mut sent = run(member);
-    for (from, to, bytes) in recording(release) {
+    let mut packets = recording(release);
+    // These releases responded to a heartbeat that had overtaken the leader's handshake. Now the handshake must come first.
+    let from_leader = |(from, ..): &(NodeId, NodeId, Vec<u8>)| *from == NodeId(1);
+    let is_handshake =
+        |bytes: &[u8]| matches!(Packet::from_bytes(bytes.to_vec()), Some(Packet::Hello(_)));
+    let first = packets.iter().position(from_leader).expect("a packet");
+    let handshake = packets
+        .iter()
+        .position(|it| from_leader(it) && is_handshake(&it.2));
+    packets[first..=handshake.expect("a handshake")].rotate_right(1);
+    for (from, to, bytes) in packets {
         if to == NodeId(2) {
             let packet = Packet::from_bytes(bytes).expect("a packet");
             member.handle(Input::Packet { from, packet });
