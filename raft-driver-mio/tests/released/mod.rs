@@ -33,7 +33,7 @@ impl Release {
 }
 
 /// Copies a stored file or directory. A file `NAME+N` becomes `NAME`, and gets back the N zeros that `.ci/freeze` cut from its end.
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     if from.is_file() {
         let name = to.file_name().and_then(OsStr::to_str).expect("a name");
         let (name, zeros) = name.split_once('+').unwrap_or((name, "0"));
