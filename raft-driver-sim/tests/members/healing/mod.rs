@@ -2,6 +2,8 @@
 
 mod bootstrap;
 mod damage;
+#[cfg(feature = "wire")]
+mod hosts;
 mod learners;
 mod old_copies;
 mod replacements;

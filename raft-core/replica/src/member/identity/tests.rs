@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::handshake::Handshakes;
-use super::handshake::History;
+use super::handshake::{History, Level, Process};
+use super::moves::Moves;
+use super::recovery::Recovery;
 use super::*;
 use crate::files::disk_identity::DiskId;
 use crate::files::disk_record::{Sighting, TermStart};
@@ -38,6 +40,43 @@ fn handshake(disk_identity: &DiskIdentity) -> Handshake {
         fenced: None,
         history: None,
         process: None,
+    };
+    Handshake::decode(&handshake.encode()).unwrap()
+}
+
+fn process() -> Process {
+    Process {
+        level: Level::PROCESS,
+        is_stopping: false,
+        predecessor: None,
+        successors: Vec::new(),
+        survivor: None,
+        foreign_peer: None,
+    }
+}
+
+/// The handshake of a process on an admitted disk.
+fn handshake_of(id: u64, process: Process) -> Handshake {
+    let now = Sighting {
+        disk: DiskId(7),
+        process: id,
+        counter: 0,
+    };
+    let history = History {
+        counter: handshake::Counter { now, started_at: 0 },
+        seen: None,
+        commit: LogIndex(0),
+        committed: None,
+        leads: None,
+        term_starts: Vec::new(),
+        capacity: 0,
+        scaling: Scaling::Off,
+        obstacle: None,
+    };
+    let handshake = Handshake {
+        history: Some(history),
+        process: Some(process),
+        ..handshake(&DiskIdentity::new(DiskStatus::Admitted, 7))
     };
     Handshake::decode(&handshake.encode()).unwrap()
 }
@@ -219,10 +258,123 @@ fn term_starts_never_make_a_handshake_too_long() {
         configured_ids: Some(ids.take(Membership::MAX_MEMBERS).collect()),
         leader: Some((NodeId(u64::MAX), Some("a".repeat(260)))),
         history: Some(history),
+        process: Some(Process {
+            predecessor: Some(u64::MAX),
+            survivor: Some(NodeId(u64::MAX)),
+            foreign_peer: Some(NodeId(u64::MAX)),
+            ..process()
+        }),
         ..handshake(&local)
     };
     let received = Handshake::decode(&largest.encode()).unwrap();
     assert!((1..16).contains(&received.history.unwrap().term_starts.len()));
+}
+
+#[test]
+fn the_level_of_an_earlier_release_follows_from_its_handshake() {
+    let mut handshake = handshake_of(1, process());
+    let level = |it: &Handshake| Handshake::decode(&it.clone().encode()).unwrap().level();
+    assert_eq!(level(&handshake), Level::PROCESS);
+    handshake.process = None;
+    assert_eq!(level(&handshake), Level::HISTORY);
+    handshake.history = None;
+    assert_eq!(level(&handshake), Level::HANDSHAKES);
+}
+
+#[test]
+fn only_the_successor_of_an_orderly_stop_may_move_and_only_for_two_minutes() {
+    let (peer, third, at) = (NodeId(1), NodeId(2), Duration::from_secs);
+    let after = |id, predecessor| {
+        handshake_of(
+            id,
+            Process {
+                predecessor,
+                ..process()
+            },
+        )
+    };
+    let (successor, mut moves) = (after(11, Some(10)), Moves::default());
+    moves.follow(at(0), peer, &after(10, None));
+    assert!(!moves.may_move(peer) && !moves.is_successor(peer, &successor));
+
+    moves.follow(
+        at(1),
+        peer,
+        &handshake_of(
+            10,
+            Process {
+                is_stopping: true,
+                ..process()
+            },
+        ),
+    );
+    let mut damaged = successor.clone();
+    damaged.disk_identity.status = DiskStatus::Lost;
+    for other in [
+        after(10, None),
+        after(12, None),
+        after(12, Some(9)),
+        damaged,
+    ] {
+        assert!(!moves.is_successor(peer, &other));
+    }
+    assert!(moves.is_successor(peer, &successor));
+    moves.follow(at(1_000), peer, &successor);
+    assert!(!moves.is_successor(peer, &after(12, Some(10))));
+
+    // A node that has missed the stop learns of the successor from a third one, with the same deadline.
+    let (successors, mut late) = (moves.successors(at(1_100)), Moves::default());
+    late.follow(
+        at(1_100),
+        third,
+        &handshake_of(
+            20,
+            Process {
+                successors,
+                ..process()
+            },
+        ),
+    );
+    for mut moves in [moves, late] {
+        for (time, may_move) in [(1_119, true), (1_120, false)] {
+            moves.follow(at(time), peer, &successor);
+            moves.expire(at(time), at(1), &mut Default::default(), |_| true);
+            assert_eq!(moves.is_successor(peer, &successor), may_move);
+        }
+    }
+}
+
+#[test]
+fn only_a_node_of_a_former_cluster_gets_the_news_of_a_recovery() {
+    let (survivor, other) = (NodeId(1), NodeId(2));
+    let disk = |number| {
+        let mut disk = DiskIdentity::new(DiskStatus::Admitted, number);
+        disk.cluster_id = Some(5);
+        disk.bootstrap.0 = [
+            (survivor, DiskIdentity::new(DiskStatus::Empty, 1).rank),
+            (other, disk.rank),
+        ]
+        .into();
+        disk
+    };
+    assert_eq!(Recovery::of(survivor, &disk(1)), None);
+    let recovered = disk(1).recovered(survivor, &[other], 6);
+    let recovery = Recovery::of(survivor, &recovered).unwrap();
+    let response = |to: &DiskIdentity| recovery.response(other, &handshake(to).encode());
+    assert_eq!(response(&recovered), None);
+    assert_eq!(response(&DiskIdentity::new(DiskStatus::Empty, 3)), None);
+
+    let former = Disk {
+        id: other,
+        disk_identity: disk(2),
+        handshakes: Handshakes::new(),
+        outranked: None,
+    };
+    let news = Handshake::decode(&response(&former.disk_identity).unwrap()).unwrap();
+    assert_eq!(
+        former.local().on_handshake(survivor, &news),
+        Some(Decision::Retired)
+    );
 }
 
 /// These bytes are in state files and on the wire.
@@ -245,4 +397,20 @@ fn golden_bytes() {
     ]
     .concat();
     assert_eq!(handshake(&disk_identity).encode(), expected);
+}
+
+#[test]
+fn golden_headers() {
+    let fields = b"\x01\0\0\0\0\0\0\0\x02\0\0\0\x03\0\0\0";
+    for (process, mark, rest) in [(None, 0xf5, &[][..]), (Some(4), 0xf6, &4u64.to_le_bytes())] {
+        let header = header::Header {
+            cluster_id: 1,
+            from: 2,
+            to: 3,
+            process,
+        };
+        let bytes = [&[mark], &fields[..], rest].concat();
+        assert_eq!(header.before(&[]), bytes);
+        assert_eq!(header::Header::read(&bytes), Some((header, bytes.len())));
+    }
 }

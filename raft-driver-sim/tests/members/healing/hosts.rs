@@ -1,0 +1,120 @@
+//! Clones, replaced hosts, former sites and short peer lists. Each run is a script of the swarm, whose invariants are the assertions.
+
+use raft_driver_sim::cluster::swarm::Swarm;
+
+const NAMED: &str = "real_transport = true\nhas_names = true";
+const BY_ADDRESS: &str = "real_transport = true";
+/// The first stray machine of three nodes, and node 2.
+const STRAY_AND_NODE_2: &str = "split machines 36";
+
+/// Runs the steps on a healthy cluster, and asserts that they include this fault.
+#[track_caller]
+fn holds(settings: &str, steps: &[&str], fault: &str) {
+    for seed in 1..=3 {
+        let steps = [&["expect responses"], steps].concat();
+        let cluster = format!("[cluster]\nhealing = 'from-bootstrap'\n{settings}");
+        let script = format!("seed = {seed}\nsteps = {steps:?}\n{cluster}");
+        let (totals, result) = Swarm::from_script(&script).unwrap().run(None);
+        result.unwrap();
+        assert!(totals.faults.contains_key(fault), "{:?}", totals.faults);
+    }
+}
+
+#[test]
+fn a_clone_gets_no_vote_in_a_partition() {
+    let steps = [
+        "load none",
+        "wait 8s",
+        "host of 1 clone",
+        STRAY_AND_NODE_2,
+        "wait 20s",
+    ];
+    for settings in [NAMED, BY_ADDRESS] {
+        holds(settings, &steps, "Clone");
+    }
+}
+
+#[test]
+fn a_copy_from_before_an_orderly_stop_does_not_take_the_place_of_its_original() {
+    for copy in ["clone", "copy-settings"] {
+        let steps = [
+            "load none",
+            "wait 8s",
+            &format!("host of 1 {copy}"),
+            "node 1 shut-down work-ended",
+            "wait 2s",
+            "node 0 kill",
+            "wait 20s",
+            "node 0 repair",
+            "wait 20s",
+        ];
+        holds(NAMED, &steps, "ShutDown");
+    }
+}
+
+#[test]
+fn a_replaced_host_does_not_evict_its_successor() {
+    let steps = [
+        "host of 1 replace known-to 7",
+        "expect responses",
+        "power-on-strays",
+        "node 1 shut-down work-ended",
+        "wait 60s",
+        "expect responses",
+    ];
+    for settings in [NAMED, BY_ADDRESS] {
+        holds(settings, &steps, "Replace");
+    }
+}
+
+#[test]
+fn a_rollout_of_pods_does_not_wait_for_dns() {
+    let steps = ["expect moved-pod 0", "expect moved-pod 1", "node 2 compact"];
+    holds(NAMED, &steps, "Compact");
+    holds(&format!("{NAMED}\nbehind_nat = 1"), &steps, "Compact");
+}
+
+#[test]
+fn a_former_site_stops_when_it_reaches_the_survivor() {
+    for (site, fault) in [
+        ("unreachable-site", "Unreachable"),
+        ("returning-site", "Returning"),
+    ] {
+        let recover = format!("recover crash-after-calls 100 beside {site}");
+        holds(BY_ADDRESS, &[&recover, "expect responses"], fault);
+    }
+}
+
+#[test]
+fn an_old_copy_that_meets_its_witness_late_is_not_heard() {
+    let steps = [
+        "node 2 copy-directory",
+        "load light 1",
+        "wait 12s",
+        "node 2 restore-copy and-connect-late",
+    ];
+    for settings in ["", BY_ADDRESS] {
+        holds(settings, &steps, "LateOldCopy");
+    }
+}
+
+#[test]
+fn listed_voters_heal_one_after_the_other() {
+    let steps = [
+        "shorten-lists on 31",
+        "node 0 wipe",
+        "node 1 wipe",
+        "wait 40s",
+        "expect responses",
+    ];
+    holds("initial_members = 5", &steps, "Wipe");
+}
+
+#[test]
+fn rebuilt_hosts_wait_for_a_survivor_that_one_has_heard_and_report_a_second_cluster() {
+    for rebuild in ["rebuild-listed-hosts one-first", "rebuild-listed-hosts"] {
+        for settings in ["initial_members = 5", BY_ADDRESS] {
+            holds(settings, &["shorten-lists on 31", rebuild], "Rebuild");
+        }
+    }
+}
