@@ -29,6 +29,8 @@ const MAX_RESPONSES_PER_SECOND: u32 = 10;
 const MAX_REPORTS_PER_SECOND: u32 = 20;
 /// Limits the responses to handshakes of a former cluster, which go to an address that may be forged.
 const MAX_RETIREMENTS_PER_SECOND: u32 = 2;
+/// How many refused addresses of a peer are remembered.
+const MAX_REFUSED: usize = 8;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A peer, as an endpoint sees it.
@@ -45,6 +47,8 @@ pub struct Peer {
     detour: Detour,
     /// Whether the member allows a detour, and the peer has a name whose cache it could bridge.
     pub(crate) may_move: bool,
+    /// The latest detours that the member has ended, and when.
+    refused: Vec<(SocketAddr, Duration)>,
     /// Whether a host at another address may know a valid challenge, although no detour leads there.
     pub(crate) has_leaked_challenge: bool,
     /// When the last fresh datagram of this peer arrived.
@@ -98,6 +102,7 @@ impl Peer {
             configured: address,
             detour: Detour::None,
             may_move: false,
+            refused: Vec::new(),
             has_leaked_challenge: false,
             last_received: None,
             contact: 0,
@@ -141,11 +146,26 @@ impl Peer {
         self.address = self.detour.address().or(self.configured);
     }
 
-    pub(crate) fn allow_detour(&mut self, is_allowed: bool) {
+    pub(crate) fn allow_detour(&mut self, is_allowed: bool, now: Duration) {
         self.may_move = is_allowed && matches!(self.name, PeerAddress::Name { .. });
-        if !self.may_move {
-            self.set_route(self.configured, Detour::None);
+        if self.may_move {
+            return;
         }
+        if let Some(address) = self.detour.address() {
+            self.refused.truncate(MAX_REFUSED - 1);
+            self.refused.insert(0, (address, now));
+            // The frames came from another host, so the peer itself is still silent.
+            self.last_received = None;
+        }
+        self.set_route(self.configured, Detour::None);
+    }
+
+    /// Whether this address may get a trial. One that the member has refused waits, so that it cannot take every turn from the peer.
+    pub(crate) fn may_try(&self, address: SocketAddr, silence: Duration, now: Duration) -> bool {
+        let waits = |(refused, at): &(SocketAddr, Duration)| {
+            is_same(*refused, address) && now < *at + 2 * silence
+        };
+        self.may_move && !self.refused.iter().any(waits)
     }
 
     pub(crate) fn has_detour(&self) -> bool {

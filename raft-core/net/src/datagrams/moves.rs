@@ -36,7 +36,7 @@ impl Datagrams {
             return;
         }
         // A peer behind NAT receives the response at its configured address, and is heard again before it gets a trial.
-        let needs_trial = peer.may_move
+        let needs_trial = peer.may_try(source, silence_timeout, now)
             && series.is_some_and(|time| time >= self.interval)
             && !peer.is_heard_within(silence_timeout, now);
         // This response does not count as having delivered our challenge. If the stale frame came from a clone of the peer, the response
@@ -99,7 +99,7 @@ impl Datagrams {
         let (silence_timeout, may_contact) = (self.silence_timeout(), self.sends_to(now, id));
         if let Some(address) = reachable_as(address, self.listen)
             && let Some(peer) = self.peers.get_mut(id).filter(|_| may_contact)
-            && peer.may_move
+            && peer.may_try(address, silence_timeout, now)
             && peer.is_elsewhere(address)
             && !peer.is_heard_within(silence_timeout, now)
             && peer.may_get_response(now)

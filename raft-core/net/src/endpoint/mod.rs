@@ -110,7 +110,7 @@ impl Endpoint {
                 self.datagrams.set_peers(now, &parsed, |peer| {
                     if let Some(order) = peers.iter().find(|it| it.id == peer.id) {
                         peer.is_former = order.is_former;
-                        peer.allow_detour(order.may_move);
+                        peer.allow_detour(order.may_move, now);
                         peer.recovery.clone_from(&order.recovery);
                     }
                 });

@@ -209,12 +209,22 @@ impl Run<'_> {
         }
     }
 
-    /// A pod that restarts in order with a new IP address is ready soon, although no name resolves to it.
+    /// A pod that restarts in order with a new IP address is ready soon, although no name resolves to it. So is its successor, if
+    /// the detour of two minutes outlasts both restarts.
     pub(super) fn expect_moved_pod(&mut self, node: NodeId) -> Result<(), Failure> {
         self.settle()?;
+        self.move_pod(node)?;
+        if 3 * POD_TIMEOUTS * self.plan.timeout() <= Duration::from_secs(120) {
+            self.pass(POD_TIMEOUTS * self.plan.timeout())?;
+            self.move_pod(node)?;
+        }
+        Ok(())
+    }
+
+    fn move_pod(&mut self, node: NodeId) -> Result<(), Failure> {
         self.stop_in_order(node)?;
         let timeout = self.plan.timeout();
-        self.cluster.move_host(node, || 2 * POD_TIMEOUTS * timeout);
+        self.cluster.move_host(node, || 4 * POD_TIMEOUTS * timeout);
         self.sites.has_stale_addresses = true;
         self.cluster.disk(node).undo_damage();
         self.start(node);

@@ -18,7 +18,7 @@ fn destination(node: &Node) -> Option<SocketAddr> {
 /// What a member does between an orderly stop of this peer and the end of its detour.
 fn allow_detour(node: &mut Node, id: NodeId, is_allowed: bool) {
     let peer = node.endpoint.datagrams.peers.get_mut(id);
-    peer.unwrap().allow_detour(is_allowed);
+    peer.unwrap().allow_detour(is_allowed, Duration::ZERO);
 }
 
 /// `b` allows `a` a detour.

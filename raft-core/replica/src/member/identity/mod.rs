@@ -296,14 +296,8 @@ impl Admission {
             return None;
         }
         self.wake();
-        if route == Route::Detour {
-            if !cx.moves.is_successor(from, &handshake) {
-                cx.mark(Marker::DetourRefused);
-                cx.moves.forget(from);
-                cx.warn_of_drop("unconfigured_address", Some(from));
-                return None;
-            }
-            cx.mark(Marker::DetourUsed);
+        if route == Route::Detour && !moves::admit(cx, directory, from, &handshake) {
+            return None;
         }
         let decision = self
             .compare_histories(cx, from, &handshake)

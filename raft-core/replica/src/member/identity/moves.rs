@@ -14,6 +14,9 @@ use serde::{Deserialize, Serialize};
 
 use super::gate::Gate;
 use super::handshake::Handshake;
+use crate::member::context::Context;
+use crate::member::markers::Marker;
+use crate::member::membership::directory::Directory;
 
 /// For how long after its first handshake the successor may use a detour. This outlasts the usual DNS caches.
 const DETOUR_TIME: Duration = Duration::from_secs(120);
@@ -52,6 +55,13 @@ impl Moves {
             })
     }
 
+    /// Whether this is a further copy of the handshake that announced a stop.
+    pub(super) fn repeats_stop(&self, from: NodeId, handshake: &Handshake) -> bool {
+        let is_stopping = handshake.process.as_ref().is_some_and(|it| it.is_stopping);
+        matches!(self.0.get(&from), Some(Restart::Stopped { process, .. })
+            if is_stopping && handshake.process_id() == Some(*process))
+    }
+
     pub(super) fn forget(&mut self, id: NodeId) {
         self.0.remove(&id);
     }
@@ -75,10 +85,19 @@ impl Moves {
             .filter(|it| it.remaining_seconds > 0)
         {
             let remaining = Duration::from_secs(named.remaining_seconds.into());
-            self.0.entry(named.id).or_insert(Restart::Succeeded {
-                process: named.process,
-                until: now + remaining.min(DETOUR_TIME),
-            });
+            let (process, until) = (named.process, now + remaining.min(DETOUR_TIME));
+            // This member may have missed a restart, but the sender may have too.
+            let is_later = |known: &Restart| match *known {
+                Restart::Stopped { process: own, at } => own != process && at + DETOUR_TIME < until,
+                Restart::Succeeded {
+                    process: own,
+                    until: end,
+                } => own != process && end < until,
+            };
+            if self.0.get(&named.id).is_none_or(is_later) {
+                self.0
+                    .insert(named.id, Restart::Succeeded { process, until });
+            }
         }
     }
 
@@ -117,4 +136,26 @@ impl Moves {
             .take(MAX_NAMED)
             .collect()
     }
+}
+
+/// Whether a handshake that has come through a detour counts. If another host has sent it, that detour ends, and the successor may still
+/// get one.
+pub(super) fn admit(
+    cx: &mut Context,
+    directory: &mut Directory,
+    from: NodeId,
+    handshake: &Handshake,
+) -> bool {
+    if cx.moves.is_successor(from, handshake) {
+        cx.mark(Marker::DetourUsed);
+        return true;
+    }
+    if !cx.moves.repeats_stop(from, handshake) {
+        cx.mark(Marker::DetourRefused);
+        cx.warn_of_drop("unconfigured_address", Some(from));
+        let restart = cx.moves.0.remove_entry(&from);
+        directory.follow_moves(cx);
+        cx.moves.0.extend(restart);
+    }
+    false
 }
