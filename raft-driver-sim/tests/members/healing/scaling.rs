@@ -521,3 +521,13 @@ fn a_promoted_extra_node_stays_a_voter_and_is_reported_while_it_is_missing() {
     until(&mut hosts, 20, |it| missing(it).is_empty());
     assert_eq!(votes(&hosts, A, D), Some(true));
 }
+
+#[test]
+fn a_node_that_creates_its_files_for_longer_than_the_silence_joins_in_the_end() {
+    let mut hosts = scaling();
+    hosts.set_job_time(D, Lane::Image, 3 * SILENCE * T / 2..=3 * SILENCE * T / 2);
+    hosts.start(D);
+    until(&mut hosts, 20, |it| votes(it, A, D).is_some());
+    until(&mut hosts, 2 * SILENCE, |it| votes(it, A, D).is_none());
+    until(&mut hosts, 10 * SILENCE, |it| is_ready(it, D));
+}

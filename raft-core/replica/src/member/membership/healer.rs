@@ -140,7 +140,9 @@ impl Healer {
         self.report_refusals(cx, directory);
         let peers = || cx.state().membership().peers_of(cx.id);
         let leaving = peers().filter_map(|id| {
-            let silence = Some(self.silence(cx, contacts, id));
+            // A new disk is silent while it creates its files. If that takes too long, each further attempt gets twice the time.
+            let doublings = self.doublings(id) * u32::from(self.is_unheard(contacts, id));
+            let silence = Some(self.silence(cx, contacts, id) / (1 << doublings));
             let silence = silence.filter(|it| *it >= SILENT_TIMEOUTS * cx.election_timeout())?;
             scaling::leave(cx, directory, id, silence)
         });
@@ -155,6 +157,9 @@ impl Healer {
             .chain(reclassified)
             .find(|it| it.is_possible(cx, directory, space));
         if let Some(step) = step {
+            if matches!(step.change, Some(Change::Remove(id)) if self.is_unheard(contacts, id)) {
+                self.count_eviction(cx, step.id);
+            }
             self.take_scaling_step(cx, directory, step);
         }
     }
@@ -280,10 +285,7 @@ impl Healer {
         let (id, change) = (step.id, step.change);
         let event = match change {
             Some(Change::Remove(_)) => {
-                let evictions = self.vacated.entry(id).or_default();
-                evictions.latest = cx.now;
-                evictions.count += 1;
-                cx.mark(match evictions.count {
+                cx.mark(match self.count_eviction(cx, id) {
                     1 => Marker::PreviousDiskRemoved,
                     _ => Marker::PreviousDiskRemovedAgain,
                 });
@@ -320,8 +322,25 @@ impl Healer {
         cx.since(signs.fold(self.leads_since, Duration::max))
     }
 
+    /// Whether this leader has assigned a node id to a disk that has sent no message since.
+    fn is_unheard(&self, contacts: &Contacts, id: NodeId) -> bool {
+        let is_later = |at: &Duration| contacts.get(id).is_none_or(|it| it.heard <= *at);
+        self.assigned.get(&id).is_some_and(is_later)
+    }
+
+    fn count_eviction(&mut self, cx: &Context, id: NodeId) -> u32 {
+        let evictions = self.vacated.entry(id).or_default();
+        evictions.latest = cx.now;
+        evictions.count += 1;
+        evictions.count
+    }
+
+    fn doublings(&self, id: NodeId) -> u32 {
+        self.vacated.get(&id).map_or(0, |it| it.count).min(16)
+    }
+
     fn is_silent(&self, cx: &Context, contacts: &Contacts, id: NodeId) -> bool {
-        let doublings = self.vacated.get(&id).map_or(0, |it| it.count).min(16);
+        let doublings = self.doublings(id);
         self.silence(cx, contacts, id) >= cx.election_timeout() * (SILENT_TIMEOUTS << doublings)
     }
 }
