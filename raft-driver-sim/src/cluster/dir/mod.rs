@@ -232,6 +232,10 @@ impl SimDir {
         work(&mut self.volume().database)
     }
 
+    pub(super) fn is_unlimited(&self) -> bool {
+        self.volume().capacity == u64::MAX
+    }
+
     /// The space that is really free, if the capacity is a quota.
     pub(super) fn free_in_quota(&self) -> Option<u64> {
         let volume = self.volume();

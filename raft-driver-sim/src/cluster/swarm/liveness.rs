@@ -173,11 +173,10 @@ impl Run<'_> {
                 it.make_space_for_exports();
             }
             // A follower whose disk cannot hold the state applies nothing, so it cannot open a session.
-            let log = it
-                .cluster
-                .member(node)
-                .and_then(|it| it.member().stats().log);
-            let is_stuck = log.is_some_and(|log| !log.has_room) && it.plan.small_disk_on.is_some();
+            // That needs a leader with a larger disk, as after a recovery.
+            let has_room = |id| Some(it.cluster.member(id)?.member().stats().log?.has_room);
+            let is_stuck = has_room(node) == Some(false)
+                && (it.plan.small_disk_on.is_some() || it.has_enlarged_disk(it.leader()));
             // Nor can one that lags while the leader's database is too large to be exported.
             let is_stuck =
                 is_stuck || it.plan.disks == Disks::TooSmall && it.plan.state != State::InMemory;
@@ -185,6 +184,11 @@ impl Run<'_> {
             (!it.has_responded(node, write))
                 .then(|| format!("node {node} has not completed {name}"))
         })
+    }
+
+    fn has_enlarged_disk(&self, node: Option<NodeId>) -> bool {
+        self.plan.disks == Disks::TooSmall
+            && node.is_some_and(|id| self.cluster.disk(id).is_unlimited())
     }
 
     fn delete_all(&mut self) -> Result<(), Failure> {
