@@ -248,8 +248,12 @@ fn the_status_names_the_leader() {
     assert_eq!((status.schema, status.node_id), (1, NodeId(1)));
 
     nodes[0].signal(Signal::STOP);
-    let stopped = output(&arguments);
-    assert_eq!(stopped.status.code(), Some(3));
+    // The signal may reach the node's threads after a request.
+    let mut stopped = unreachable;
+    wait_until("the node does not respond", || {
+        stopped = output(&arguments);
+        stopped.status.code() == Some(3)
+    });
     let words = stderr(&stopped);
     assert!(
         words.contains("no response within 5 s: the process is hung or stopped"),
