@@ -143,9 +143,9 @@ impl Hosts<'_> {
         }
     }
 
-    /// A host of a former site that is still running.
-    pub(super) fn former_host(&self) -> Option<NodeId> {
-        self.stray_machines().find(|id| {
+    /// The hosts of a former site that are still running.
+    pub(super) fn former_hosts(&self) -> impl Iterator<Item = NodeId> {
+        self.stray_machines().filter(|id| {
             self.host(*id).placement == Placement::FormerSite && self.view(*id).is_some()
         })
     }

@@ -173,7 +173,7 @@ impl<S: Storage> Run<'_, S> {
 
     fn site_returns(&mut self) -> Missing {
         self.cluster.wires.addresses.unreachable.clear();
-        let machine = self.cluster.former_host()?;
+        let machine = self.cluster.former_hosts().next()?;
         Some(format!("machine {machine} still runs the former cluster"))
     }
 

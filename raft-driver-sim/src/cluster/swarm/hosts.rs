@@ -21,6 +21,9 @@ const POD_TIMEOUTS: u32 = 20;
 /// Within how many election timeouts a host of a former cluster exits, once it reaches the survivor.
 const RETIREMENT_TIMEOUTS: u32 = 12;
 
+/// The bytes per second of the responses to stale frames, at their rate limit.
+const STALE_RESPONSE_RATE: u64 = 10 * 104;
+
 #[derive(Default)]
 pub(super) struct Sites {
     /// The stray machines that the operator has switched on.
@@ -29,8 +32,8 @@ pub(super) struct Sites {
     pub(super) stopped: BTreeSet<NodeId>,
     /// Whether some nodes may still have an old address of another.
     pub(super) has_stale_addresses: bool,
-    /// Whether the cluster was recovered beside a site that has not been seen to stop.
-    has_former_site: bool,
+    /// The survivor of a recovery beside a site that has not been seen to stop.
+    survivor: Option<NodeId>,
 }
 
 impl Run<'_> {
@@ -40,7 +43,7 @@ impl Run<'_> {
             && (self.plan.has_names || has_all_addresses)
             && !self.may_be_bootstrapping();
         self.plan.real_transport
-            && !self.sites.has_former_site
+            && self.sites.survivor.is_none()
             && self.operator.established().contains(&node)
             && match fault {
                 HostFault::Move(..) => may_move,
@@ -94,6 +97,12 @@ impl Run<'_> {
         let machine = unused.copied().or_else(any)?;
         self.sites.strays.insert(machine);
         Some(machine)
+    }
+
+    /// The responses to a stray go to the real host of its node id, and use up this much of that link.
+    pub(super) fn traffic_caused_by_strays(&self, node: NodeId) -> u64 {
+        let has_its_id = |it: &NodeId| self.cluster.host(*it).settings.config.id() == node;
+        STALE_RESPONSE_RATE * u64::from(self.sites.strays.iter().any(has_its_id))
     }
 
     pub(super) fn power_on_strays(&mut self) {
@@ -162,12 +171,17 @@ impl Run<'_> {
         }
         self.sites.stopped.clear();
         self.sites.has_stale_addresses = false;
-        if !std::mem::take(&mut self.sites.has_former_site) {
+        let Some(survivor) = self.sites.survivor.take() else {
             return Ok(());
-        }
+        };
         self.cluster.wires.addresses.unreachable.clear();
         self.pass(self.plan.timeout() * RETIREMENT_TIMEOUTS)?;
-        match self.cluster.former_host() {
+        // A host sends nothing to a node that has left its cluster, and so never reaches the new one.
+        let knows_survivor = |machine: &NodeId| {
+            let member = self.cluster.member(*machine).map(|it| it.member());
+            member.is_some_and(|it| it.state().membership().slot_of(survivor).is_some())
+        };
+        match self.cluster.former_hosts().find(knows_survivor) {
             Some(machine) => {
                 let text = format!("machine {machine} still runs the cluster that was recovered");
                 Err(self.cluster.broken(Promise::StopsPredecessor, text))
@@ -180,7 +194,7 @@ impl Run<'_> {
     pub(super) fn switch_strays_off(&mut self) {
         self.update_addresses();
         self.sites.strays.clear();
-        self.sites.has_former_site = false;
+        self.sites.survivor = None;
         for machine in self.cluster.stray_machines() {
             self.cluster.wipe(machine);
             self.cluster.host_mut(machine).placement = Placement::Stray { disk: 0 };
@@ -195,7 +209,7 @@ impl Run<'_> {
         for node in nodes {
             self.plan.limit(self.cluster.disk(node), node);
         }
-        self.sites.has_former_site = true;
+        self.sites.survivor = Some(survivor);
         self.sites.has_stale_addresses = true;
         self.update_addresses();
         for machine in self.cluster.stray_machines() {

@@ -293,6 +293,7 @@ impl Run<'_> {
                 let bandwidth =
                     self.plan.rate() * 10 * u64::from(percent) / timeout.as_millis() as u64;
                 for &node in &slow {
+                    let bandwidth = bandwidth + self.traffic_caused_by_strays(node);
                     self.cluster.set_bandwidth(node, bandwidth.max(1));
                     self.start(node);
                 }
