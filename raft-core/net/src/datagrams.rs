@@ -256,6 +256,10 @@ impl Datagrams {
             info!(event = "peer_moved", node, peer = from.0, name, address = %source);
         }
         if take(&mut peer.has_leaked_challenge) {
+            // The frame may have begun a new detour, which must not count as silent.
+            if peer.has_detour() {
+                peer.heard(source, silence_timeout, now);
+            }
             self.transport.expire_challenges(from);
             self.drops.count("stale");
             self.send_challenge(now, from);

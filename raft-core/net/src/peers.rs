@@ -47,7 +47,8 @@ pub struct Peer {
     detour: Detour,
     /// Whether the member allows a detour, and the peer has a name whose cache it could bridge.
     pub(crate) may_move: bool,
-    /// The latest detours that the member has ended, and when.
+    trial_began: Duration,
+    /// The latest addresses whose trial has failed or whose detour the member has ended, and when.
     refused: Vec<(SocketAddr, Duration)>,
     /// Whether a host at another address may know a valid challenge, although no detour leads there.
     pub(crate) has_leaked_challenge: bool,
@@ -102,6 +103,7 @@ impl Peer {
             configured: address,
             detour: Detour::None,
             may_move: false,
+            trial_began: Duration::ZERO,
             refused: Vec::new(),
             has_leaked_challenge: false,
             last_received: None,
@@ -152,20 +154,27 @@ impl Peer {
             return;
         }
         if let Some(address) = self.detour.address() {
-            self.refused.truncate(MAX_REFUSED - 1);
-            self.refused.insert(0, (address, now));
+            self.refuse(address, now);
             // The frames came from another host, so the peer itself is still silent.
             self.last_received = None;
         }
         self.set_route(self.configured, Detour::None);
     }
 
-    /// Whether this address may get a trial. One that the member has refused waits, so that it cannot take every turn from the peer.
+    fn refuse(&mut self, address: SocketAddr, now: Duration) {
+        self.refused.truncate(MAX_REFUSED - 1);
+        self.refused.insert(0, (address, now));
+    }
+
+    /// Whether this address may get a trial. Each trial has time to finish, and an address that has had its turn waits, so that other
+    /// hosts cannot take every turn from the peer.
     pub(crate) fn may_try(&self, address: SocketAddr, silence: Duration, now: Duration) -> bool {
         let waits = |(refused, at): &(SocketAddr, Duration)| {
             is_same(*refused, address) && now < *at + 2 * silence
         };
-        self.may_move && !self.refused.iter().any(waits)
+        let is_busy = matches!(self.detour, Detour::Trying(other) if !is_same(other, address))
+            && now < self.trial_began + silence / 4;
+        self.may_move && !is_busy && !self.refused.iter().any(waits)
     }
 
     pub(crate) fn has_detour(&self) -> bool {
@@ -179,8 +188,14 @@ impl Peer {
     }
 
     /// Returns whether this address needs a new trial challenge, because the last one went elsewhere.
-    pub(crate) fn begin_trial(&mut self, address: SocketAddr) -> bool {
+    pub(crate) fn begin_trial(&mut self, address: SocketAddr, now: Duration) -> bool {
         let is_new = self.detour != Detour::Trying(address);
+        if is_new {
+            if let Detour::Trying(other) = self.detour {
+                self.refuse(other, now);
+            }
+            self.trial_began = now;
+        }
         self.set_route(self.configured, Detour::Trying(address));
         is_new
     }

@@ -46,7 +46,7 @@ impl Datagrams {
             self.queue(address, response);
         }
         if needs_trial {
-            self.send_trial(from, source, true);
+            self.send_trial(now, from, source, true);
         }
     }
 
@@ -64,11 +64,11 @@ impl Datagrams {
         }
     }
 
-    fn send_trial(&mut self, to: NodeId, address: SocketAddr, is_response: bool) {
+    fn send_trial(&mut self, now: Duration, to: NodeId, address: SocketAddr, is_response: bool) {
         let Some(peer) = self.peers.get_mut(to).filter(|_| address != self.listen) else {
             return;
         };
-        if peer.begin_trial(address) {
+        if peer.begin_trial(address, now) {
             self.transport.forget_trial(to);
         }
         _ = self.transport.seal_trial(to, is_response);
@@ -104,7 +104,7 @@ impl Datagrams {
             && !peer.is_heard_within(silence_timeout, now)
             && peer.may_get_response(now)
         {
-            self.send_trial(id, address, false);
+            self.send_trial(now, id, address, false);
         }
     }
 }

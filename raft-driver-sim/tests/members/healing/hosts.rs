@@ -71,7 +71,12 @@ fn a_replaced_host_does_not_evict_its_successor() {
 fn a_pod_that_restarts_in_order_does_not_wait_for_dns_even_beside_strays() {
     let steps = ["expect moved-pod 0", "expect moved-pod 1", "node 2 compact"];
     holds(NAMED, &steps, "Compact");
-    let strays = ["host of 1 clone", "host of 1 copy-settings", steps[1]];
+    let strays = [
+        "host of 1 clone",
+        "host of 1 clone",
+        "host of 1 copy-settings",
+        steps[1],
+    ];
     holds(NAMED, &strays, "CopySettings");
     holds(&format!("{NAMED}\nbehind_nat = 1"), &steps, "Compact");
 }
