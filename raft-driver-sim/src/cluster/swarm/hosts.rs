@@ -230,6 +230,11 @@ impl Run<'_> {
         self.move_pod(node)?;
         if 3 * POD_TIMEOUTS * self.plan.timeout() <= Duration::from_secs(120) {
             self.pass(POD_TIMEOUTS * self.plan.timeout())?;
+            // A refused host also hears the leader for a moment, so only a lasting contact shows that the detour was accepted.
+            if self.cluster.view(node).is_none_or(|it| it.leader.is_none()) {
+                let text = format!("node {node} has lost its detour");
+                return Err(self.cluster.broken(Promise::CatchesUp, text));
+            }
             self.move_pod(node)?;
         }
         Ok(())
