@@ -6,7 +6,7 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 
 use raft_core::NodeId;
-use raft_replica::member::Work;
+use raft_replica::member::{Member, Work};
 
 use super::run::Run;
 use super::step::{HostFault, Stopping};
@@ -116,7 +116,11 @@ impl Run<'_> {
     fn power_on(&mut self, machine: NodeId) {
         self.cluster.start(machine);
         let member = self.cluster.member(machine).map(|it| it.member());
-        if member.is_some_and(|it| it.state().membership().voters().count() == 1) {
+        let is_alone = |it: &Member| {
+            it.state().membership().voters().count() == 1
+                || it.identity().is_none() && it.settings().peers.is_empty()
+        };
+        if member.is_some_and(is_alone) {
             self.cluster.crash(machine, Crash::Kill);
             self.sites.strays.remove(&machine);
         }
