@@ -4,8 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use raft_core::trace::What;
-use raft_core::{ConfigError, LogIndex, Membership, NodeId, Term};
-use raft_replica::files::Dir;
+use raft_core::{ConfigError, Membership, NodeId, Term};
 use raft_replica::member::{
     Input, Lane, LinkOrder, Member, Notice, Output, Packet, Reply, Settings, Start, Token, View,
 };
@@ -18,7 +17,6 @@ use super::health::Health;
 use super::host::{Counts, Crash, Host, LaneItem, Moment, NEVER};
 use super::names::Names;
 use super::packets::Packets;
-use super::placement::Placement;
 use super::safety::Safety;
 use super::setup::Setup;
 use super::traffic::Traffic;
@@ -43,7 +41,7 @@ pub struct Hosts<'a> {
     pub(super) safety: Safety,
     pub(super) waived: Vec<Promise>,
     pub(super) agreement: Agreement,
-    health: Health,
+    pub(super) health: Health,
     observer: Option<&'a mut dyn Observer>,
     seed: u64,
     outputs: u32,
@@ -180,7 +178,7 @@ impl<'a> Hosts<'a> {
         &mut self.hosts[node.0 as usize]
     }
 
-    fn fail(&mut self, invariant: Promise, explanation: String) {
+    pub(super) fn fail(&mut self, invariant: Promise, explanation: String) {
         if !self.waived.contains(&invariant) {
             let failure = self.broken(invariant, explanation);
             self.failure.get_or_insert(failure);
@@ -287,42 +285,6 @@ impl<'a> Hosts<'a> {
         }
     }
 
-    /// Records that a member failed to start or exited by itself. This is a failure unless a fault explains it.
-    pub(super) fn exited(&mut self, node: NodeId, error: String) {
-        // A node that starts without a log needs space for its first files.
-        let is_full = ["no storage space", "quota exceeded"].map(|it| error.contains(it));
-        let segments = self.disk(node).list("log").unwrap_or_default();
-        let has_log = segments.iter().any(|name| name.parse::<u64>().is_ok());
-        let cannot_begin = self.view(node).is_none() && is_full.contains(&true) && !has_log;
-        if !self.disk(node).take_injected_error()
-            && !cannot_begin
-            && !self.disk(node).is_damaged()
-            && !self.host(node).may_stop
-        {
-            self.fail(Promise::Runs, format!("node {node} has stopped: {error}"));
-        }
-        self.host_mut(node).error = Some(error);
-    }
-
-    pub(super) fn compare(
-        &mut self,
-        node: NodeId,
-        index: LogIndex,
-        digest: Result<u64, String>,
-        has_restarted: bool,
-    ) {
-        let explanation = match digest {
-            _ if self.host(node).placement == Placement::FormerSite => return,
-            Ok(digest) if self.safety.agrees(index, digest) => return,
-            Ok(_) if has_restarted => format!(
-                "after a crash the state differs from the one that was saved after entry {index}"
-            ),
-            Ok(_) => format!("after entry {index} the state differs between two nodes"),
-            Err(explanation) => explanation,
-        };
-        self.fail(Promise::EqualStates, explanation);
-    }
-
     /// Delivers a member's inputs and performs its outputs, until it waits.
     pub(super) fn turn(&mut self, node: NodeId, process: &mut dyn Process) {
         let (index, now) = (node.0 as usize, self.local_time(node));
@@ -390,31 +352,6 @@ impl<'a> Hosts<'a> {
             .order(&mut self.wires, node.0 as usize, order);
     }
 
-    fn check_agreement(&mut self, node: NodeId, member: &Member, output: &Output) {
-        if let Err(explanation) = self.agreement.check_commit(node, member) {
-            self.fail(Promise::Durable, explanation);
-        }
-        // While a snapshot is half installed, the core is ahead of the records.
-        if matches!(output, Output::Wait(_))
-            && let Err(explanation) = self.agreement.compare(node, member)
-        {
-            self.fail(Promise::EqualStates, explanation);
-        }
-    }
-
-    /// A run that waives an invariant may have two histories, and a node id that has a twin or a replaced host has two states.
-    fn check_health(&mut self, node: NodeId, member: &Member) {
-        let (now, commit) = (self.now(), self.agreement.commit());
-        if self.waived.is_empty()
-            && self.wires.names.twins.is_empty()
-            && self.host(node).placement == Placement::Configured
-            && (self.hosts.iter()).all(|it| it.placement != Placement::Replaced)
-            && let Err(explanation) = self.health.check(now, node, member, commit)
-        {
-            self.fail(Promise::ReportsHealth, explanation);
-        }
-    }
-
     /// Returns whether there was an input.
     fn deliver(&mut self, index: usize, process: &mut dyn Process) -> bool {
         let mut any = false;
@@ -469,28 +406,6 @@ impl<'a> Hosts<'a> {
             Some((Moment::AfterSends(0), crash)) => self.crash(from, crash),
             Some((Moment::AfterSends(ref mut left), _)) => *left -= 1,
             _ => {}
-        }
-    }
-
-    fn publish(&mut self, node: NodeId, view: View) {
-        self.host_mut(node).view = Some(view);
-        if self.host(node).placement.may_count()
-            && let Err(explanation) = self.safety.published(node, self.host(node).disk, &view)
-        {
-            self.fail(Promise::OneLeader, explanation);
-        }
-        let has_lease = |id: &NodeId| {
-            self.host(*id).placement != Placement::FormerSite
-                && self.view(*id).is_some_and(|it| {
-                    it.lease.is_some() && it.lease_at(self.local_time(*id)).is_some()
-                })
-        };
-        let mut with_lease = self.node_ids().filter(has_lease);
-        if let (Some(a), Some(b)) = (with_lease.next(), with_lease.next()) {
-            self.fail(
-                Promise::OneLeader,
-                format!("nodes {a} and {b} both hold a lease"),
-            );
         }
     }
 

@@ -31,6 +31,7 @@ mod addresses;
 mod agreement;
 mod any_ledger;
 mod applied;
+mod checks;
 mod content;
 mod database;
 mod dir;
