@@ -415,6 +415,28 @@ fn the_longest_log_without_its_database_gets_one_from_a_follower() {
     test.expect_rows(longest, 4);
 }
 
+/// The export ends beyond the follower's log, and the leader still has the entries in between.
+#[test]
+fn a_member_without_its_database_gets_one_although_its_log_cannot_grow() {
+    let mut test = Test::with_rows(3);
+    let leader = test.hosts.leader().unwrap();
+    let [follower, other] = others(leader);
+    for node in [leader, other] {
+        test.hosts.set_stalled(node, Lane::Image, true);
+    }
+    test.restart_with(follower, Tables::default());
+    test.hosts.disk(follower).fill(3 * setup().limits.log);
+    let mut count = 3;
+    while test.status(follower).last.0 + 10 > test.status(leader).last.0 {
+        test.insert(leader, 1);
+        count += 1;
+    }
+    for node in [leader, other] {
+        test.hosts.set_stalled(node, Lane::Image, false);
+    }
+    test.expect_rows(follower, count);
+}
+
 #[test]
 fn a_member_without_its_database_does_not_lead_but_counts_towards_the_majority() {
     let mut test = Test::with_rows(3);

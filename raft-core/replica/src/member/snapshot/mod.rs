@@ -222,7 +222,9 @@ impl Snapshots {
         let has_failed = self.compaction.has_failed() || cx.uses_database();
         // Without entries since the newest snapshot there is no attempt that could fail.
         let is_compact = self.compaction.growth() == 0 && space.usage().waiting > 0;
-        let cannot_compact = space.is_full() && (has_failed || is_compact);
+        // Without its database, a member takes no checkpoints. If its log cannot grow, it never reaches the position of an export.
+        let cannot_compact = space.is_full() && (has_failed || is_compact)
+            || cx.database.is_missing() && space.level() >= Level::Throttle;
         let is_too_slow = self.early_snapshots >= MAX_EARLY_SNAPSHOTS;
         let lags = self.leader_commit > at_least.index;
         let needs_snapshot = !self.has_state() || lags && (cannot_compact || is_too_slow);
