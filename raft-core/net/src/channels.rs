@@ -282,6 +282,7 @@ impl Channels {
                 .give_up_outdated(self.epoch + now, server, &token);
             if !self.streams.has_link_to(server)
                 && datagrams.sends_to(now, server)
+                && !datagrams.is_silent(now, server)
                 && let Some(to) = remote(datagrams, server)
             {
                 let due = &mut self.peer_states.entry(server).or_default().next_attempt;

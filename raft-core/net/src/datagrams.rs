@@ -108,9 +108,25 @@ impl Datagrams {
         peer.is_some_and(|peer| peer.may_contact(self.listen, self.silence_timeout(), now))
     }
 
+    pub(crate) fn is_silent(&self, now: Duration, id: NodeId) -> bool {
+        let peer = self.peers.get(id);
+        !peer.is_some_and(|peer| peer.is_heard_within(self.silence_timeout(), now))
+    }
+
+    /// A silent peer gets only one handshake and one other packet per election timeout. If its host is switched off, the kernel holds each
+    /// datagram for three seconds while it waits for ARP, and the full send buffer would silence this node for all peers. Nothing is lost:
+    /// the peer would reject them as stale, and one is enough to ask for a new challenge.
+    fn is_withheld(&mut self, now: Duration, to: NodeId, packet: &Packet) -> bool {
+        let kind = usize::from(matches!(packet, Packet::Hello(_)));
+        self.is_silent(now, to)
+            && (self.peers.get_mut(to))
+                .and_then(|peer| peer.while_silent.get_mut(kind))
+                .is_some_and(|limit| !limit.allows(1, self.interval, now))
+    }
+
     /// Sends a packet of [`Channel::Datagram`](raft_replica::member::Channel::Datagram).
     pub(crate) fn send(&mut self, now: Duration, to: NodeId, packet: Packet) {
-        if !self.sends_to(now, to) {
+        if !self.sends_to(now, to) || self.is_withheld(now, to, &packet) {
             return;
         }
         match packet {

@@ -9,8 +9,15 @@
 //! outside a detour is fresh only if its sender receives at the configured address. So all challenges expire when a detour ends.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use crate::search::is_same;
+
+/// For how many election timeouts a trial keeps other addresses waiting, and an address waits after its turn.
+const TRIAL_TIMEOUTS: u32 = 1;
+const REFUSAL_TIMEOUTS: u32 = 8;
+/// How many refused addresses of a peer are remembered.
+const MAX_REFUSED: usize = 8;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Detour {
@@ -39,5 +46,43 @@ impl Detour {
             Detour::Using(address) if !is_same(address, source) => Detour::None,
             unchanged => unchanged,
         }
+    }
+}
+
+/// Lets the addresses that claim to be one peer take turns at a trial, so that other hosts cannot take every turn from the peer.
+#[derive(Debug, Default)]
+pub(crate) struct Turns {
+    trial_began: Duration,
+    /// The latest addresses whose trial has failed or whose detour the member has ended, and when.
+    refused: Vec<(SocketAddr, Duration)>,
+}
+
+impl Turns {
+    pub(crate) fn refuse(&mut self, address: SocketAddr, now: Duration) {
+        self.refused.truncate(MAX_REFUSED - 1);
+        self.refused.insert(0, (address, now));
+    }
+
+    pub(crate) fn begin_trial(&mut self, previous: Detour, now: Duration) {
+        if let Detour::Trying(other) = previous {
+            self.refuse(other, now);
+        }
+        self.trial_began = now;
+    }
+
+    /// `timeout` is the election timeout.
+    pub(crate) fn allows(
+        &self,
+        current: Detour,
+        address: SocketAddr,
+        timeout: Duration,
+        now: Duration,
+    ) -> bool {
+        let waits = |(refused, at): &(SocketAddr, Duration)| {
+            is_same(*refused, address) && now < *at + timeout * REFUSAL_TIMEOUTS
+        };
+        let is_busy = matches!(current, Detour::Trying(other) if !is_same(other, address))
+            && now < self.trial_began + timeout * TRIAL_TIMEOUTS;
+        !is_busy && !self.refused.iter().any(waits)
     }
 }

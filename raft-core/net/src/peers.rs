@@ -16,7 +16,7 @@ use raft_replica::member::Recovery;
 use tracing::{info, warn};
 
 use crate::address::{PeerAddress, reachable_as};
-use crate::detour::Detour;
+use crate::detour::{Detour, Turns};
 use crate::io::Lookup;
 use crate::rate::RateLimit;
 use crate::search::{AddressSearch, is_same};
@@ -29,8 +29,6 @@ const MAX_RESPONSES_PER_SECOND: u32 = 10;
 const MAX_REPORTS_PER_SECOND: u32 = 20;
 /// Limits the responses to handshakes of a former cluster, which go to an address that may be forged.
 const MAX_RETIREMENTS_PER_SECOND: u32 = 2;
-/// How many refused addresses of a peer are remembered.
-const MAX_REFUSED: usize = 8;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A peer, as an endpoint sees it.
@@ -47,9 +45,7 @@ pub struct Peer {
     detour: Detour,
     /// Whether the member allows a detour, and the peer has a name whose cache it could bridge.
     pub(crate) may_move: bool,
-    trial_began: Duration,
-    /// The latest addresses whose trial has failed or whose detour the member has ended, and when.
-    refused: Vec<(SocketAddr, Duration)>,
+    turns: Turns,
     /// Whether a host at another address may know a valid challenge, although no detour leads there.
     pub(crate) has_leaked_challenge: bool,
     /// When the last fresh datagram of this peer arrived.
@@ -72,6 +68,8 @@ pub struct Peer {
     /// Reassembles the handshakes in stale frames, which may come from a former cluster.
     stale_handshake: Reassembly,
     retirements: RateLimit,
+    /// Limits the member's packets (index 0) and handshakes (index 1) while the peer is silent.
+    pub(crate) while_silent: [RateLimit; 2],
     responses: RateLimit,
     reports: RateLimit,
     search: AddressSearch,
@@ -103,8 +101,7 @@ impl Peer {
             configured: address,
             detour: Detour::None,
             may_move: false,
-            trial_began: Duration::ZERO,
-            refused: Vec::new(),
+            turns: Turns::default(),
             has_leaked_challenge: false,
             last_received: None,
             contact: 0,
@@ -117,6 +114,7 @@ impl Peer {
             recovery: None,
             stale_handshake: Reassembly::default(),
             retirements: RateLimit::default(),
+            while_silent: Default::default(),
             responses: RateLimit::default(),
             reports: RateLimit::default(),
             search: AddressSearch::default(),
@@ -154,27 +152,15 @@ impl Peer {
             return;
         }
         if let Some(address) = self.detour.address() {
-            self.refuse(address, now);
+            self.turns.refuse(address, now);
             // The frames came from another host, so the peer itself is still silent.
             self.last_received = None;
         }
         self.set_route(self.configured, Detour::None);
     }
 
-    fn refuse(&mut self, address: SocketAddr, now: Duration) {
-        self.refused.truncate(MAX_REFUSED - 1);
-        self.refused.insert(0, (address, now));
-    }
-
-    /// Whether this address may get a trial. Each trial has time to finish, and an address that has had its turn waits, so that other
-    /// hosts cannot take every turn from the peer.
-    pub(crate) fn may_try(&self, address: SocketAddr, silence: Duration, now: Duration) -> bool {
-        let waits = |(refused, at): &(SocketAddr, Duration)| {
-            is_same(*refused, address) && now < *at + 2 * silence
-        };
-        let is_busy = matches!(self.detour, Detour::Trying(other) if !is_same(other, address))
-            && now < self.trial_began + silence / 4;
-        self.may_move && !is_busy && !self.refused.iter().any(waits)
+    pub(crate) fn may_try(&self, address: SocketAddr, timeout: Duration, now: Duration) -> bool {
+        self.may_move && self.turns.allows(self.detour, address, timeout, now)
     }
 
     pub(crate) fn has_detour(&self) -> bool {
@@ -191,10 +177,7 @@ impl Peer {
     pub(crate) fn begin_trial(&mut self, address: SocketAddr, now: Duration) -> bool {
         let is_new = self.detour != Detour::Trying(address);
         if is_new {
-            if let Detour::Trying(other) = self.detour {
-                self.refuse(other, now);
-            }
-            self.trial_began = now;
+            self.turns.begin_trial(self.detour, now);
         }
         self.set_route(self.configured, Detour::Trying(address));
         is_new

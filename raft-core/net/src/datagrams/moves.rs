@@ -20,6 +20,8 @@ impl Datagrams {
         let Some(peer) = self.peers.get_mut(from) else {
             return;
         };
+        // Its host is evidently switched on.
+        peer.while_silent = Default::default();
         self.lookups.extend(peer.hint(source, silence_timeout, now));
         let series = peer
             .is_elsewhere(source)
@@ -36,7 +38,7 @@ impl Datagrams {
             return;
         }
         // A peer behind NAT receives the response at its configured address, and is heard again before it gets a trial.
-        let needs_trial = peer.may_try(source, silence_timeout, now)
+        let needs_trial = peer.may_try(source, self.interval, now)
             && series.is_some_and(|time| time >= self.interval)
             && !peer.is_heard_within(silence_timeout, now);
         // This response does not count as having delivered our challenge. If the stale frame came from a clone of the peer, the response
@@ -99,7 +101,7 @@ impl Datagrams {
         let (silence_timeout, may_contact) = (self.silence_timeout(), self.sends_to(now, id));
         if let Some(address) = reachable_as(address, self.listen)
             && let Some(peer) = self.peers.get_mut(id).filter(|_| may_contact)
-            && peer.may_try(address, silence_timeout, now)
+            && peer.may_try(address, self.interval, now)
             && peer.is_elsewhere(address)
             && !peer.is_heard_within(silence_timeout, now)
             && peer.may_get_response(now)

@@ -70,6 +70,29 @@ fn backpressure_blocks_frames_but_not_datagrams() {
 }
 
 #[test]
+fn a_silent_peer_gets_few_datagrams_and_no_connection_until_it_returns() {
+    let mut pair = Pair::connected();
+    let chat = |pair: &mut Pair, timeouts| {
+        for _ in 0..10 * timeouts {
+            pair.send(HEARTBEAT);
+            pair.send(Packet::Hello("handshake".into()));
+            let order = LinkOrder::Connect(B, Channel::Ordered);
+            pair.a.endpoint.obey(pair.now, order);
+            pair.pass(T / 10);
+        }
+    };
+    pair.is_cut = true;
+    chat(&mut pair, 100);
+    pair.a.sent.clear();
+    chat(&mut pair, 10);
+    assert_eq!(pair.a.sent.len(), 20);
+    pair.is_cut = false;
+    chat(&mut pair, 2);
+    assert!(pair.b.packets.contains(&HEARTBEAT));
+    pair.assert_carries(b"again");
+}
+
+#[test]
 fn an_unfinished_frame_is_reported_while_its_bytes_flow() {
     let mut pair = Pair::connected();
     pair.assert_carries(b"short");
