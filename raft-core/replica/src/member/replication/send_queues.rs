@@ -2,13 +2,17 @@
 //!
 //! A queued message holds only positions. The entries are looked up, in memory or on disk, when the link has send credit, so a slow
 //! follower costs almost no memory.
+//!
+//! The core assumes that any message may be lost, but a link delivers everything until it breaks. So the queue leaves out what the link
+//! has already carried, and what the follower would have to refuse. If that is ever wrong, the follower refuses the core's next probe, and
+//! the core goes back.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use raft_core::{
     Action, AppendEntries, AppendEntriesResponse, AppendResult, Entries, Entry, LogIndex,
-    LogPosition, Message, NodeId,
+    LogPosition, Message, NodeId, Progress, SendMode,
 };
 
 use super::breaks::Breaks;
@@ -32,6 +36,18 @@ struct SendQueue {
     old: Chunk,
     is_reading: bool,
     breaks: Breaks<LogIndex>,
+    delivery: Delivery,
+}
+
+/// What the queue knows about the link, and the core does not.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Delivery {
+    #[default]
+    Continuous,
+    /// A probe has carried the entries after `after`. The core sends them again as soon as the first part is acknowledged.
+    Probed { after: LogIndex, through: LogIndex },
+    /// The link has broken. Entries that follow the lost ones would fill the new link, only to be refused.
+    Gap,
 }
 
 impl SendQueues {
@@ -44,7 +60,9 @@ impl SendQueues {
         message: AppendEntries,
     ) {
         let queue = self.0.entry(to).or_default();
-        queue.push(message);
+        if let Some(message) = queue.without_probed(message, cx.progress(to).copied()) {
+            queue.push(message);
+        }
         queue.serve(cx, links, log, to);
     }
 
@@ -73,7 +91,10 @@ impl SendQueues {
     /// Returns whether entries were lost.
     pub(crate) fn link_broken(&mut self, follower: NodeId) -> bool {
         let queue = self.0.get_mut(&follower);
-        queue.is_some_and(|it| it.breaks.link_broken())
+        queue.is_some_and(|it| {
+            it.delivery = Delivery::Gap;
+            it.breaks.link_broken()
+        })
     }
 
     /// Called once per election timeout. Returns the followers whose links keep breaking.
@@ -130,8 +151,77 @@ pub(crate) fn send_keepalive(cx: &mut Context, leader: NodeId) {
     }
 }
 
+/// Whether the core has gone back to the start of this message, because the follower has refused a later one.
+fn is_probe(message: &AppendEntries, progress: Progress) -> bool {
+    progress.mode != SendMode::Stream && progress.next.0 == message.prev_log.index.0 + 1
+}
+
+/// The part of a message that follows this index. `None` if no entry is left.
+fn entries_after(index: LogIndex, message: AppendEntries) -> Option<AppendEntries> {
+    let term = message.entries.term;
+    let count = message.end().0.checked_sub(index.0).filter(|it| *it > 0)? as u32;
+    Some(AppendEntries {
+        prev_log: LogPosition { term, index },
+        entries: Entries { term, count },
+        ..message
+    })
+}
+
 impl SendQueue {
+    /// Removes the entries that a probe has already put into the queue or on the link.
+    fn without_probed(
+        &mut self,
+        message: AppendEntries,
+        progress: Option<Progress>,
+    ) -> Option<AppendEntries> {
+        let first = message.prev_log.index;
+        let is_probe = progress.is_some_and(|it| is_probe(&message, it));
+        match (self.delivery, is_probe, message.entries.count) {
+            (_, true, 1..) => {
+                let (after, through) = (first, message.end());
+                self.delivery = Delivery::Probed { after, through };
+            }
+            // The follower has refused that probe.
+            (Delivery::Probed { after, .. }, true, 0) if after != first => {
+                self.delivery = Delivery::Continuous;
+            }
+            (Delivery::Probed { after, through }, false, 1..) => {
+                self.delivery = Delivery::Continuous;
+                if (after..through).contains(&first) {
+                    return entries_after(through, message);
+                }
+            }
+            _ => {}
+        }
+        Some(message)
+    }
+
+    /// After a break, replaces entries with an empty probe, until some continue the follower's log.
+    fn without_gap(&mut self, message: AppendEntries, progress: Option<Progress>) -> AppendEntries {
+        if self.delivery != Delivery::Gap || message.entries.count == 0 {
+            return message;
+        }
+        let continues =
+            |it: Progress| message.prev_log.index <= it.matched || is_probe(&message, it);
+        if progress.is_none_or(continues) {
+            self.delivery = Delivery::Continuous;
+            return message;
+        }
+        AppendEntries {
+            entries: Entries {
+                count: 0,
+                ..message.entries
+            },
+            change: None,
+            ..message
+        }
+    }
+
     fn push(&mut self, message: AppendEntries) {
+        // A newer message makes an older one without entries redundant, even if it does not continue it.
+        if (self.waiting.back()).is_some_and(|last| last.entries.count == 0) {
+            self.waiting.pop_back();
+        }
         // After a refusal, the core resends entries that are still in the queue.
         let first = message.prev_log.index.0;
         while message.entries.count > 0
@@ -142,14 +232,6 @@ impl SendQueue {
                 0 => _ = self.waiting.pop_back(),
                 kept => last.entries.count = kept as u32,
             }
-        }
-        // A newer message makes an older one without entries redundant, even if it does not continue it.
-        if self
-            .waiting
-            .back()
-            .is_some_and(|last| last.entries.count == 0)
-        {
-            self.waiting.pop_back();
         }
         if let Some(last) = self.waiting.back_mut()
             && let Some(both) = last.merged_with(&message)
@@ -166,6 +248,7 @@ impl SendQueue {
             && self.breaks.may_send()
             && links.request_credit(cx, to, Channel::Ordered)
         {
+            let message = self.without_gap(message, cx.progress(to).copied());
             let next = LogIndex(message.prev_log.index.0 + 1);
             let is_on_disk = next <= log.entries().after()
                 && cx.state().log().is_some_and(|it| next > it.base().index);
@@ -184,20 +267,8 @@ impl SendQueue {
                 entries: Entries { term, count },
                 ..message
             };
-            if count < message.entries.count {
-                let prev_log = LogPosition {
-                    term,
-                    index: first.end(),
-                };
-                let entries = Entries {
-                    term,
-                    count: message.entries.count - count,
-                };
-                self.waiting.push_front(AppendEntries {
-                    prev_log,
-                    entries,
-                    ..message
-                });
+            if let Some(rest) = entries_after(first.end(), message) {
+                self.waiting.push_front(rest);
             }
             if count > 0 {
                 self.breaks.awaited.get_or_insert(first.end());
