@@ -19,7 +19,7 @@ use crate::path_monitor::{CHECK_INTERVAL, Observation, PathMonitor};
 use crate::peers::Peer;
 use crate::rate::RateLimit;
 use crate::settings::Settings;
-use crate::streams::{Arrived, Outcome, Remote, StreamKeys, Streams, Token};
+use crate::streams::{Arrived, Outcome, Remote, StreamKeys, Streams, Token, Tuning};
 
 /// The number of bytes after which a flush stops. Sending more at once would delay the driver's timers.
 const MAX_BYTES_PER_FLUSH: usize = 256 << 10;
@@ -66,10 +66,16 @@ impl Channels {
         let me = settings.identity.id();
         let cluster = settings.identity.cluster();
         let keys = StreamKeys::derive(me, cluster, settings.keys.as_ref());
+        let tuning = Tuning {
+            epoch: settings.epoch,
+            election_timeout: settings.election_timeout,
+            window: settings.receive_window,
+            may_fragment: settings.may_fragment,
+        };
         Channels {
             cluster: cluster.to_owned(),
             epoch: settings.epoch,
-            streams: Streams::new(keys, settings.may_fragment, seed),
+            streams: Streams::new(keys, tuning, seed),
             wanted: BTreeSet::new(),
             peer_states: BTreeMap::new(),
             initial_packets: RateLimit::default(),

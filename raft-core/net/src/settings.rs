@@ -11,6 +11,10 @@ use crate::address::PeerAddress;
 use crate::keys::Keyring;
 use crate::transport::TimingDigest;
 
+/// The bounds of [`Settings::receive_window`]. The larger one fills a link of 300 Mbit/s at a round trip of 200 ms.
+const MIN_RECEIVE_WINDOW: u32 = 2 << 20;
+const MAX_RECEIVE_WINDOW: u32 = 8 << 20;
+
 /// The settings of an [`Endpoint`](crate::Endpoint).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -31,6 +35,9 @@ pub struct Settings {
     pub epoch: Instant,
     /// Whether the network may fragment the socket's datagrams. If false, streams use path MTU discovery.
     pub may_fragment: bool,
+    /// How many unread bytes of streams are buffered for each peer, which also limits the bytes per round trip. The default is half of the
+    /// member's [backlog limit](raft_replica::member::Limits::backlog), from 2 to 8 MiB.
+    pub receive_window: u32,
 }
 
 impl Settings {
@@ -50,6 +57,7 @@ impl Settings {
             keys: None,
             epoch,
             may_fragment: true,
+            receive_window: MAX_RECEIVE_WINDOW,
         }
     }
 
@@ -68,7 +76,9 @@ impl Settings {
         let initial_members = Membership::new(&member.founders())?;
         let identity = Identity::new(&settings.cluster, config.id(), initial_members);
         let parse = |(id, address): (&NodeId, &String)| Some((*id, address.parse().ok()?));
+        let window = u32::try_from(settings.limits.backlog / 2).unwrap_or(u32::MAX);
         Ok(Settings {
+            receive_window: window.clamp(MIN_RECEIVE_WINDOW, MAX_RECEIVE_WINDOW),
             timing: TimingDigest::new(config, takeover_wait(config, settings.kill_delay)),
             peers: settings.peers.iter().filter_map(parse).collect(),
             ..Settings::new(identity, config, listen, epoch)

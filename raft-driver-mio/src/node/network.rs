@@ -45,6 +45,7 @@ impl Network {
         let mut socket = UdpSocket::from_std(socket);
         registry.register(&mut socket, SOCKET, Interest::READABLE)?;
         let socket = Socket::new(socket);
+        socket.request_buffers(settings.receive_window as usize / 2);
         settings.may_fragment = socket.may_fragment();
         Ok(Network {
             listen: settings.listen,

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use mio::net::UdpSocket;
 use mio::{Interest, Registry, Token};
 use raft_net::{Drops, Sink, Transmit};
+use rustix::net::sockopt;
 
 use crate::clock::now;
 
@@ -77,6 +78,14 @@ impl Socket {
             socket.offload = quinn_udp::UdpSocketState::new((&socket.udp).into()).ok();
         }
         socket
+    }
+
+    /// Enlarges both buffers. Linux grants twice this size, up to twice `rmem_max` and `wmem_max`. Bursts then do not push heartbeats out of
+    /// the receive buffer, and datagrams that wait for an absent host leave space in the send buffer.
+    pub(crate) fn request_buffers(&self, bytes: usize) {
+        // Some systems refuse a size above their limit, and the default then remains.
+        let _ = sockopt::set_socket_recv_buffer_size(&self.udp, bytes);
+        let _ = sockopt::set_socket_send_buffer_size(&self.udp, bytes);
     }
 
     /// A socket that transfers one datagram per system call.

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use raft_core::{Heartbeat, Message, NodeId, Round, Term};
 use raft_replica::member::{Channel, LinkEvent, LinkOrder, Packet};
 
-use crate::{Drops, Sink, Transmit};
+use crate::{Drops, Settings, Sink, Transmit};
 use pair::{A, B, Node, Pair, T, address, keyring, settings};
 
 const HEARTBEAT: Packet = Packet::Message(Message::Heartbeat(Heartbeat {
@@ -53,7 +53,11 @@ fn a_bulk_transfer_runs_alongside_frames() {
 /// A follower with a slow disk must not accumulate entries in memory, and must still respond to heartbeats.
 #[test]
 fn backpressure_blocks_frames_but_not_datagrams() {
-    let mut pair = Pair::connected();
+    let receiver = Settings {
+        receive_window: 2 << 20,
+        ..settings(B, &[A])
+    };
+    let mut pair = Pair::new(&settings(A, &[B]), &receiver);
     pair.b.reads = false;
     let mut written = 0;
     while pair.request_credit(Channel::Ordered) > 0 {

@@ -4,6 +4,7 @@
 //! open. At most one established connection from each peer is kept, because two would reorder its frames.
 
 mod config;
+mod congestion;
 mod gate;
 mod inbox;
 mod keys;
@@ -27,7 +28,7 @@ use inbox::Inbox;
 use link::{Change, Link, Side};
 use outbox::Outbox;
 
-pub(crate) use config::KEEP_ALIVE;
+pub(crate) use config::{KEEP_ALIVE, Tuning};
 pub(crate) use gate::Token;
 pub(crate) use inbox::{Arrived, Malformed};
 pub(crate) use keys::StreamKeys;
@@ -42,7 +43,7 @@ const MAX_CLOSE_PACKETS: usize = 256;
 /// The connections of a node.
 pub(crate) struct Streams {
     keys: StreamKeys,
-    may_fragment: bool,
+    tuning: Tuning,
     endpoint: Endpoint,
     links: Vec<Link>,
     /// The receive buffer. Its memory is reused once QUIC has released the previous datagram.
@@ -74,12 +75,11 @@ pub(crate) enum Outcome {
 }
 
 impl Streams {
-    /// `may_fragment` says whether the network may fragment datagrams.
-    pub(crate) fn new(keys: StreamKeys, may_fragment: bool, seed: [u8; 32]) -> Streams {
+    pub(crate) fn new(keys: StreamKeys, tuning: Tuning, seed: [u8; 32]) -> Streams {
         Streams {
-            endpoint: config::endpoint(&keys, may_fragment, seed),
+            endpoint: config::endpoint(&keys, tuning, seed),
             keys,
-            may_fragment,
+            tuning,
             links: Vec::new(),
             arrived: BytesMut::new(),
             turn: 0,
@@ -109,7 +109,7 @@ impl Streams {
             close_packets: take(&mut self.close_packets),
             aborted_transfers: take(&mut self.aborted_transfers),
             lost: take(&mut self.lost),
-            ..Streams::new(keys, self.may_fragment, seed)
+            ..Streams::new(keys, self.tuning, seed)
         };
     }
 
@@ -175,7 +175,7 @@ impl Streams {
         counter: u32,
         incoming: Incoming,
     ) -> Outcome {
-        let Ok(config) = config::server(&self.keys, remote.id) else {
+        let Ok(config) = config::server(&self.keys, self.tuning, remote.id) else {
             self.endpoint.ignore(incoming);
             return Outcome::Refused;
         };
@@ -208,7 +208,7 @@ impl Streams {
         };
         self.opened = self.opened.wrapping_add(1);
         let id = token.id(key, self.opened);
-        let Ok(config) = config::client(&self.keys, to.id, id) else {
+        let Ok(config) = config::client(&self.keys, self.tuning, to.id, id) else {
             return;
         };
         // The server name is not sent, because SNI is disabled.

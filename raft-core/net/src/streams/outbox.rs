@@ -12,6 +12,8 @@ pub(super) const BULK: u8 = 2;
 /// How many bytes are queued per stream, in addition to the connection's own send window. With less, the connection would run out of data
 /// between two iterations of the event loop.
 const QUEUE_CAPACITY: usize = 1 << 20;
+/// The connection holds twice its congestion window, but at least this many bytes. More would only wait in front of later frames.
+const MIN_SEND_WINDOW: u64 = 1 << 20;
 /// Parts of a frame up to this length are copied into one buffer, because a separate chunk costs more than the copy.
 const MAX_COPIED_PART: usize = 1 << 10;
 
@@ -70,6 +72,7 @@ impl Outbox {
 
     /// Moves as much queued data into the connection as it accepts.
     pub(super) fn fill(&mut self, connection: &mut Connection) {
+        connection.set_send_window(MIN_SEND_WINDOW.max(2 * connection.congestion_state().window()));
         self.frames.fill(connection);
         if let Some(bulk) = &mut self.bulk {
             bulk.fill(connection);

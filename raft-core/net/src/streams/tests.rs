@@ -8,7 +8,7 @@ use quinn_proto::Dir;
 use raft_core::NodeId;
 
 use super::keys::StreamSecret;
-use super::{Arrived, Outcome, Remote, StreamKeys, Streams, Token};
+use super::{Arrived, Outcome, Remote, StreamKeys, Streams, Token, Tuning};
 
 const CLIENT: NodeId = NodeId(1);
 const SERVER: NodeId = NodeId(2);
@@ -25,11 +25,17 @@ fn address(id: NodeId) -> SocketAddr {
 }
 
 /// A node whose key file has these keys.
+#[allow(clippy::disallowed_methods, reason = "any instant serves as the epoch")]
 fn node(id: NodeId, keys: &[u8]) -> Streams {
     let secrets = keys.iter().map(|key| StreamSecret::new(&[*key; 32]));
     Streams::new(
         StreamKeys::new(id, b"test", secrets.collect()),
-        false,
+        Tuning {
+            epoch: Instant::now(),
+            election_timeout: Duration::from_millis(500),
+            window: 2 << 20,
+            may_fragment: false,
+        },
         [id.0 as u8; 32],
     )
 }
