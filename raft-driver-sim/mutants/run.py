@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Plants known bugs in a copy of the core and of the replicated state machine, and runs the layers of checks on it that must notice them.
+"""Plants known bugs in a copy of the core, the member and the transport, and runs the layers of checks on it that must notice them.
 
 usage: run.py [NAME [LAYER]]   NAME is a bug of bugs.toml, or "none" for the core without a bug, which must pass.
                                Default: "none" and all bugs, each with the layers that bugs.toml names for it.
@@ -45,6 +45,7 @@ LAYERS = {
     "lab-4": (SIM + ["--test", "all"], ["lab_4"]),
     "member": (REPLICA + ["--test", "unit"], ["member::", "files::", "sequence::"]),
     "simulated-member": (SIM + ["--test", "all"], ["members::"]),
+    "simulated-links": (SIM + ["--test", "unit"], ["wire::"]),
     "searched-member": (SIM + ["--test", "all"], ["search::"]),
     "figure2": (FUZZ, ["figure2"]),
     "fuzz": (FUZZ, ["--skip", "figure2"]),
@@ -66,7 +67,7 @@ def fail(message):
 def plant():
     """Returns the changed files."""
     core = ROOT / "raft-core" / "src"
-    roots = [core / "lib.rs", ROOT / "raft-core" / "replica" / "src" / "lib.rs"]
+    roots = [core / "lib.rs", *(ROOT / "raft-core" / name / "src" / "lib.rs" for name in ["replica", "net"])]
     changed = {root: root.read_text() + PLANTED for root in roots}
     for name, bug in BUGS.items():
         if len(bug["layers"]) < bug["least"] or not set(bug["layers"]) <= set(LAYERS):

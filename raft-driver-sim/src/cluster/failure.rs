@@ -58,6 +58,8 @@ pub enum Promise {
     StaysOut,
     /// The members of a cluster exit soon after they can reach the cluster that was recovered from it.
     StopsPredecessor,
+    /// On steady links without foreign traffic, the cluster's own traffic never costs the leader its lease.
+    KeepsLease,
 }
 
 /// A violated invariant.

@@ -14,6 +14,10 @@ use crate::timeline::{Header, header_of};
 /// The machines and the network of a [`Cluster`](super::Cluster). Ids begin at 0.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
+#[cfg_attr(
+    not(feature = "wire"),
+    allow(dead_code, reason = "some fields need the real transport")
+)]
 pub struct Setup {
     /// The number of initial members, which bootstrap the cluster. Default: 3.
     #[doc(alias = "initial_members")]
@@ -45,12 +49,26 @@ pub struct Setup {
     pub(crate) strays: usize,
     /// Whether the settings hold host names instead of IP addresses.
     pub(crate) has_names: bool,
-    #[cfg_attr(
-        not(feature = "wire"),
-        allow(dead_code, reason = "only the real transport encrypts")
-    )]
     pub(crate) has_key: bool,
     pub(crate) behind_nat: Option<NodeId>,
+    pub(crate) uplinks: Uplinks,
+    /// Whether each datagram has a delay of its own, so that many overtake each other.
+    pub(crate) reorders: bool,
+    /// If the hosts are neighbours on one segment, the bytes of each socket's send buffer.
+    pub(crate) send_buffer: Option<usize>,
+}
+
+/// Where the datagrams of a host queue.
+#[derive(Clone, Copy, Debug)]
+#[cfg_attr(
+    not(feature = "wire"),
+    allow(dead_code, reason = "it needs the real transport")
+)]
+pub(crate) enum Uplinks {
+    /// Each peer has a link with a short queue.
+    Separate,
+    /// All peers share one link of this many bytes per second, behind a router that buffers two election timeouts.
+    Shared(u64),
 }
 
 impl Default for Setup {
@@ -73,6 +91,9 @@ impl Default for Setup {
             has_names: false,
             has_key: false,
             behind_nat: None,
+            uplinks: Uplinks::Separate,
+            reorders: false,
+            send_buffer: None,
         }
     }
 }

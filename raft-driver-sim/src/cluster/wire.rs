@@ -3,6 +3,11 @@
 //! The content of QUIC datagrams differs from run to run, but their sizes and times do not. To stay deterministic, no fault depends on the
 //! content. Few setups have a cluster key, because encrypting and authenticating with it dominates the run time.
 
+mod links;
+mod socket;
+#[cfg(test)]
+mod tests;
+
 use core::net::SocketAddr;
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -18,23 +23,23 @@ use super::traffic::{Flow, PacketFault};
 use super::transport::{Agenda, Transport, Wires};
 use crate::random::{Random, Stream};
 use crate::time::Time;
+use links::Links;
+use socket::{SendBuffer, Socket};
 
 /// How many datagrams are buffered for a suspended process.
 const SOCKET_BUFFER_DATAGRAMS: usize = 512;
-/// The headers of IP and UDP, in bytes.
-const HEADER_BYTES: usize = 28;
 /// The resolution of a process's timers.
 const TIMER_RESOLUTION: Duration = Duration::from_micros(100);
 
 pub(super) struct Endpoints {
     ends: Vec<Option<End>>,
     keys: Option<Keyring>,
-    /// Indexed by sender and receiver.
-    lines: Vec<Vec<Line>>,
+    links: Links,
+    send_buffer: Option<usize>,
+    /// A bit for each machine whose process runs. The others are switched off.
+    present: u64,
     /// Datagrams in flight, with their source address and their receiver.
     agenda: Agenda<(SocketAddr, usize, Vec<u8>)>,
-    /// A link drops a datagram that would wait for longer than this, as a router does.
-    max_wait: Duration,
     seeds: Random,
     digest: DefaultHasher,
 }
@@ -42,14 +47,16 @@ pub(super) struct Endpoints {
 struct End {
     endpoint: Endpoint,
     socket: VecDeque<(SocketAddr, Vec<u8>)>,
+    send_buffer: Option<SendBuffer>,
     /// When the endpoint's timer fires. `None` means that it must be flushed in the next turn.
     timer: Option<Time>,
 }
 
-#[derive(Clone, Default)]
-struct Line {
-    free_at: Time,
-    last_arrival: Time,
+/// What a flush sends.
+#[derive(Clone, Copy)]
+enum Flush {
+    Datagrams,
+    All,
 }
 
 fn clock(wires: &Wires) -> Duration {
@@ -69,12 +76,43 @@ impl Endpoints {
         Endpoints {
             ends: (0..nodes).map(|_| None).collect(),
             keys: setup.has_key.then(keys),
-            lines: vec![vec![Line::default(); nodes]; nodes],
+            links: Links::new(setup),
+            send_buffer: setup.send_buffer,
+            present: 0,
             agenda: Agenda::new(),
-            max_wait: setup.options.election_timeout / 8,
             seeds: Random::new(!seed, Stream::Network),
             digest: DefaultHasher::new(),
         }
+    }
+
+    fn flush(&mut self, wires: &mut Wires, node: usize, flush: Flush) {
+        let Some(end) = &mut self.ends[node] else {
+            return;
+        };
+        let (now, mut sent) = (clock(wires), Vec::new());
+        let mut socket = Socket {
+            now: wires.now,
+            buffer: end.send_buffer.as_mut(),
+            is_present: &|address| {
+                let machine = wires.addresses.machine_at(address);
+                let machine = machine.map(|it| wires.names.machine(NodeId(node as u64), it));
+                machine.is_some_and(|it| self.present >> it.0 & 1 == 1)
+            },
+            sent: &mut sent,
+        };
+        match flush {
+            Flush::Datagrams => end.endpoint.flush_datagrams(&mut socket),
+            Flush::All => {
+                end.endpoint.flush(now, &mut socket);
+                let due = Time::default() + end.endpoint.deadline().max(now + TIMER_RESOLUTION);
+                let writable = end
+                    .send_buffer
+                    .as_ref()
+                    .and_then(|it| it.full_until(wires.now));
+                end.timer = Some(writable.map_or(due, |at| at.min(due)));
+            }
+        }
+        self.transmit(wires, node, sent);
     }
 
     fn transmit(&mut self, wires: &mut Wires, from: usize, sent: Vec<(SocketAddr, Vec<u8>)>) {
@@ -102,20 +140,8 @@ impl Endpoints {
                     continue;
                 }
             }
-            let line = &mut self.lines[from][to];
-            if line.free_at > wires.now + self.max_wait {
-                continue;
-            }
-            line.free_at =
-                line.free_at.max(wires.now) + wires.duration(from, to, HEADER_BYTES + bytes.len());
-            let (copies, usual) = wires.network.datagram_copies(from, to);
-            for delay in copies.into_iter().flatten() {
-                let mut arrives = line.free_at + delay;
-                // Only stragglers are reordered. Real networks do not shuffle every burst, and QUIC would treat that as loss.
-                if delay <= usual {
-                    arrives = arrives.max(line.last_arrival);
-                    line.last_arrival = arrives;
-                }
+            let arrivals = self.links.arrivals(wires, from, to, bytes.len());
+            for arrives in arrivals.into_iter().flatten() {
                 self.agenda.push(arrives, (source, to, bytes.clone()));
             }
         }
@@ -135,20 +161,13 @@ impl Endpoints {
                 return Some(event);
             }
         }
-        let mut sent = Vec::new();
         if end.timer.is_none() {
-            end.endpoint.flush(now, &mut sent);
-            end.timer = Some(Time::default() + end.endpoint.deadline().max(now + TIMER_RESOLUTION));
+            self.flush(wires, node, Flush::All);
         }
-        let event = end.endpoint.next_event();
+        let endpoint = &mut self.ends[node].as_mut()?.endpoint;
         // A flush may end a connection in the middle of a transfer.
-        let event = event.or_else(|| {
-            member
-                .takes(Channel::Ordered)
-                .then(|| end.endpoint.read(now))?
-        });
-        self.transmit(wires, node, sent);
-        event
+        let event = endpoint.next_event();
+        event.or_else(|| member.takes(Channel::Ordered).then(|| endpoint.read(now))?)
     }
 }
 
@@ -163,27 +182,28 @@ impl Transport for Endpoints {
         let random = Random::new(self.seeds.below(u64::MAX), Stream::Network);
         let mut endpoint = Endpoint::new(clock(wires), &settings, Box::new(random));
         endpoint.set_address(member.address());
+        self.present |= 1 << node;
         self.ends[node] = Some(End {
             endpoint,
             socket: VecDeque::new(),
+            send_buffer: self.send_buffer.map(SendBuffer::new),
             timer: None,
         });
     }
 
     fn stop(&mut self, _: &mut Wires, node: usize) {
         self.ends[node] = None;
+        self.present &= !(1 << node);
     }
 
     fn send(&mut self, wires: &mut Wires, from: usize, to: usize, packet: Packet) {
         let Some(end) = &mut self.ends[from] else {
             return;
         };
-        let mut sent = Vec::new();
         end.timer = None;
         let to = wires.names.node_id(NodeId(to as u64));
         end.endpoint.send(clock(wires), to, packet);
-        end.endpoint.flush_datagrams(&mut sent);
-        self.transmit(wires, from, sent);
+        self.flush(wires, from, Flush::Datagrams);
     }
 
     fn order(&mut self, wires: &mut Wires, node: usize, order: LinkOrder) {

@@ -9,7 +9,7 @@ use raft_replica::member::Lane;
 
 use super::fault::Nodes;
 use super::outages::Outage::{self, Down, Full, Moved, Paused, SlowDisks, Split, Stalled};
-use crate::cluster::Setup;
+use crate::cluster::setup::{Setup, Uplinks};
 use Step::{
     Add, AddLearner, Begin, Burst, CloneHost, Compact, CompactNow, CopyDirectory, DeleteDatabase,
     End, Lead, Promote, Recover, RecoverBesideSite, Remove, RestoreCopy, ScaleDown, ScaleUp,
@@ -93,6 +93,7 @@ pub(super) struct Scenario {
     pub(super) has_database: bool,
     /// Whether it uses the real transport with host names, and has two machines for strays.
     pub(super) has_addresses: bool,
+    uplinks: Uplinks,
     /// Faults are injected during `steps` only, but may last through `after`.
     pub(super) before: &'static [Step],
     pub(super) steps: &'static [Step],
@@ -112,6 +113,8 @@ pub(super) const EPILOGUE: &[Step] = &[
 const SMALL: usize = 8;
 const LARGE: usize = 600;
 const SHORT_LOG: u64 = 512;
+/// In bytes per second.
+const THIN_UPLINK: u64 = 100_000;
 
 /// Three nodes that `A` leads, with a log that needs no snapshot.
 const RUNNING: Scenario = Scenario {
@@ -120,6 +123,7 @@ const RUNNING: Scenario = Scenario {
     log_limit: 8_000,
     has_database: false,
     has_addresses: false,
+    uplinks: Uplinks::Separate,
     before: &[Lead(A), Write(A, SMALL), Write(B, SMALL)],
     steps: &[],
     after: &[],
@@ -372,6 +376,16 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         steps: &[Submit(A, SMALL), SiteReturns],
         ..RUNNING
     },
+    // The leader's entries for both followers take two election timeouts on its uplink.
+    Scenario {
+        name: "thin-uplink",
+        has_addresses: true,
+        uplinks: Uplinks::Shared(THIN_UPLINK),
+        before: &[Lead(A), Write(A, SMALL), Begin(Down(C)), Write(A, LARGE)],
+        steps: &[Submit(A, THIN_UPLINK as usize / 2), End(Down(C)), Settle],
+        log_limit: THIN_UPLINK,
+        ..RUNNING
+    },
     Scenario {
         name: "database-bootstrap",
         before: &[],
@@ -447,6 +461,7 @@ impl Scenario {
         // A snapshot travels in several pieces.
         setup.limits.packet = self.log_limit as usize;
         setup.has_names = self.has_addresses;
+        setup.uplinks = self.uplinks;
         match self.has_addresses {
             true => setup.on_wire(2),
             false => setup,

@@ -247,7 +247,18 @@ impl Run<'_> {
         self.elect()
     }
 
-    /// Neither load, nor a large write, nor idleness, nor a slow follower causes an election.
+    pub(super) fn check_lease(&self) -> Result<(), Failure> {
+        match self.lease_holder {
+            Some(node) if !self.cluster.has_lease(node) => {
+                let text = format!("node {node} has lost its lease without a fault");
+                Err(self.cluster.broken(Promise::KeepsLease, text))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Neither load, nor a large write, nor idleness, nor a slow follower causes an election. On the real transport, which has the queues
+    /// of a real network, they do not interrupt the lease either.
     fn expect_stable_leader(
         &mut self,
         load: Load,
@@ -257,6 +268,9 @@ impl Run<'_> {
     ) -> Result<(), Failure> {
         self.settle()?;
         let leaders = self.cluster.leaders().len();
+        self.lease_holder = self
+            .leader()
+            .filter(|_| self.plan.real_transport && !self.plan.prefers_node_0);
         // A small disk may refuse a large write.
         if self.plan.large_write() > 0 && self.plan.disks == Disks::Ample {
             self.call(
@@ -269,6 +283,7 @@ impl Run<'_> {
             self.set_load(Load::Light(50));
             self.pass(idle)?;
         }
+        self.lease_holder = None;
         match self.cluster.leaders().len() - leaders {
             more @ 1.. if !self.plan.prefers_node_0 => Err(self.cluster.broken(
                 Promise::KeepsLeader,

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::dice::Dice;
 use crate::cluster::SimDir;
-use crate::cluster::setup::Setup;
+use crate::cluster::setup::{Setup, Uplinks};
 use crate::settings::Conditions;
 
 /// An upper bound on the bytes of an entry, without its value.
@@ -22,6 +22,8 @@ pub(super) const TWINS: usize = 2;
 const STRAYS: usize = 3;
 /// The log limit on small disks. Their reserve must hold a few entries and votes.
 const SMALL_DISK_LOG: u64 = 1 << 15;
+/// Half of Linux's default, because a run has few hosts, and sends few heartbeats.
+const SEND_BUFFER: usize = 104 << 10;
 
 /// Sizes are in bytes. The default is the simplest cluster, which the shrinker aims for.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -43,12 +45,17 @@ pub(super) struct Plan {
     has_quota: bool,
     /// Whether leaders transfer leadership to node 0.
     pub(super) prefers_node_0: bool,
-    /// The next three settings need this one.
+    /// The next six settings need this one.
     pub(super) real_transport: bool,
     /// Whether the nodes know each other by host names.
     pub(super) has_names: bool,
     has_key: bool,
     behind_nat: Option<u64>,
+    /// Whether the peers of a host share one uplink with a deep queue.
+    shares_uplinks: bool,
+    reorders: bool,
+    /// Whether datagrams wait in the send buffer while their host is switched off.
+    has_neighbours: bool,
     election_timeout_ms: u64,
     heartbeats_per_timeout: u32,
     entries_in_flight: u32,
@@ -116,6 +123,9 @@ impl Default for Plan {
             has_names: false,
             has_key: false,
             behind_nat: None,
+            shares_uplinks: false,
+            reorders: false,
+            has_neighbours: false,
             election_timeout_ms: 1_000,
             heartbeats_per_timeout: 4,
             entries_in_flight: 4_096,
@@ -160,6 +170,9 @@ impl Plan {
             has_names: false,
             has_key: false,
             behind_nat: None,
+            shares_uplinks: false,
+            reorders: false,
+            has_neighbours: false,
             election_timeout_ms: dice.pick(&[500, 500, 1_000, 2_000, 4_000, 8_000]),
             heartbeats_per_timeout: dice.pick(&[4, 4, 5]),
             entries_in_flight: dice.pick(&[8, 64, 4_096]),
@@ -197,6 +210,13 @@ impl Plan {
         self.has_names = dice.one_in(2);
         self.has_key = dice.one_in(16);
         self.behind_nat = dice.pick(&[None, None, None, None, Some(0), Some(1)]);
+        self.shares_uplinks = dice.one_in(2);
+        self.reorders = dice.one_in(3);
+        self.has_neighbours = dice.one_in(2);
+        // Only a write that outlasts an election timeout can fill the queue of an uplink.
+        if self.shares_uplinks && dice.one_in(2) {
+            self.large_write_timeouts = 6;
+        }
     }
 
     pub(super) fn to_table(&self) -> toml::Table {
@@ -252,6 +272,7 @@ impl Plan {
     pub(super) fn setup(&self) -> Setup {
         let (timeout, limits) = (self.timeout(), self.limits());
         let job = (timeout / self.jobs_per_timeout).min(Duration::from_millis(50));
+        let peers = (self.initial_members + self.spares - 1).max(1) as u64;
         let setup = Setup {
             founders: self.initial_members,
             spares: self.spares,
@@ -272,6 +293,12 @@ impl Plan {
             has_names: self.has_names,
             has_key: self.has_key,
             behind_nat: self.behind_nat.map(NodeId),
+            uplinks: match self.shares_uplinks {
+                true => Uplinks::Shared(peers * self.bandwidth()),
+                false => Uplinks::Separate,
+            },
+            reorders: self.reorders,
+            send_buffer: self.has_neighbours.then_some(SEND_BUFFER),
             ..Setup::default()
         };
         match self.real_transport {
@@ -328,7 +355,11 @@ impl Plan {
             Disks::Ample => 1 << 17,
             Disks::Small | Disks::TooSmall => self.limits().segment() / 2,
         };
-        (self.link() * self.large_write_timeouts).min(largest)
+        let link = match self.shares_uplinks {
+            true => self.bandwidth() * self.election_timeout_ms / 1_000,
+            false => self.link(),
+        };
+        (link * self.large_write_timeouts).min(largest)
     }
 
     /// The bytes that busy clients write in an election timeout. Every link and disk can carry them.

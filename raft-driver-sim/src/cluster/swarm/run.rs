@@ -66,6 +66,8 @@ pub(super) struct Run<'a> {
     /// The disk id of each voter when the cluster was last complete.
     pub(super) disks: BTreeMap<NodeId, u64>,
     pub(super) healed: u64,
+    /// The leader that must keep its lease for now.
+    pub(super) lease_holder: Option<NodeId>,
     /// The names of the member's rare branches, and a bit for each one that any member has taken.
     markers: (&'static [&'static str], u64),
     load: Load,
@@ -114,6 +116,7 @@ impl<'a> Run<'a> {
             databases: Databases::default(),
             disks: BTreeMap::new(),
             healed: 0,
+            lease_holder: None,
             markers: (&[], 0),
             load: Load::None,
             load_dice: Dice::new(!seed, None),
@@ -226,6 +229,7 @@ impl<'a> Run<'a> {
                 if self.cluster.host(node).placement != Placement::Configured {
                     continue;
                 }
+                self.check_lease()?;
                 self.check_no_false_alarm(node)?;
                 self.check_copy_is_ignored()?;
                 self.check_lists(node)?;

@@ -1,0 +1,83 @@
+//! The queues and delays between two hosts.
+
+use core::time::Duration;
+
+use super::super::setup::{Setup, Uplinks};
+use super::super::transport::Wires;
+use crate::time::Time;
+
+/// The headers of IP and UDP, in bytes.
+const HEADER_BYTES: usize = 28;
+/// A router drops a datagram that would wait for longer than this many election timeouts, or this fraction of one.
+const DEEP_QUEUE_TIMEOUTS: u32 = 2;
+const SHORT_QUEUES_PER_TIMEOUT: u32 = 8;
+
+pub(super) struct Links {
+    /// Indexed by sender and receiver.
+    lines: Vec<Vec<Line>>,
+    /// When the uplink of each host has sent all that it holds.
+    uplinks: Vec<Time>,
+    setup: Setup,
+}
+
+#[derive(Clone, Default)]
+struct Line {
+    free_at: Time,
+    last_arrival: Time,
+}
+
+impl Links {
+    pub(super) fn new(setup: &Setup) -> Links {
+        let nodes = setup.nodes();
+        Links {
+            lines: vec![vec![Line::default(); nodes]; nodes],
+            uplinks: vec![Time::default(); nodes],
+            setup: setup.clone(),
+        }
+    }
+
+    /// Queues a datagram, and returns when it leaves the queue. A link that a fault has slowed down is the bottleneck of its path.
+    fn departure(&mut self, wires: &Wires, from: usize, to: usize, bytes: usize) -> Option<Time> {
+        let timeout = self.setup.options.election_timeout;
+        let (free_at, max_wait, takes) = match self.setup.uplinks {
+            Uplinks::Shared(bandwidth) if wires.bandwidths[from][to] >= self.setup.bandwidth => (
+                &mut self.uplinks[from],
+                timeout * DEEP_QUEUE_TIMEOUTS,
+                Duration::from_nanos(bytes as u64 * 1_000_000_000 / bandwidth),
+            ),
+            _ => (
+                &mut self.lines[from][to].free_at,
+                timeout / SHORT_QUEUES_PER_TIMEOUT,
+                wires.duration(from, to, bytes),
+            ),
+        };
+        (*free_at <= wires.now + max_wait).then(|| {
+            *free_at = wires.now.max(*free_at) + takes;
+            *free_at
+        })
+    }
+
+    /// When the copies of a datagram arrive: none, one or two.
+    pub(super) fn arrivals(
+        &mut self,
+        wires: &mut Wires,
+        from: usize,
+        to: usize,
+        bytes: usize,
+    ) -> [Option<Time>; 2] {
+        let Some(departure) = self.departure(wires, from, to, HEADER_BYTES + bytes) else {
+            return [None; 2];
+        };
+        let (copies, usual) = wires.network.datagram_copies(from, to);
+        let line = &mut self.lines[from][to];
+        copies.map(|delay| {
+            let mut arrives = departure + delay?;
+            // Most networks reorder only stragglers.
+            if delay? <= usual && !self.setup.reorders {
+                arrives = arrives.max(line.last_arrival);
+                line.last_arrival = arrives;
+            }
+            Some(arrives)
+        })
+    }
+}

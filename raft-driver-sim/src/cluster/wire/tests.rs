@@ -1,0 +1,193 @@
+//! Replication on the links of real networks, with the default timing and limits.
+
+use core::time::Duration;
+
+use raft_core::NodeId;
+
+use crate::cluster::setup::Uplinks;
+use crate::cluster::{Cluster, Crash, Ledger, Setup, Write};
+use crate::settings::Conditions;
+
+const SECOND: Duration = Duration::from_secs(1);
+const WITHIN: Duration = Duration::from_secs(60);
+/// In bytes per second.
+const MBIT: u64 = 125_000;
+const VALUE: usize = 100_000;
+
+fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+fn setup(members: usize, round_trip: u64, mbit: u64) -> Setup {
+    Setup {
+        founders: members,
+        spares: 0,
+        network: Conditions::delay(ms(round_trip) / 2..=ms(round_trip) / 2),
+        uplinks: Uplinks::Shared(mbit * MBIT),
+        ..Setup::default().on_wire(0)
+    }
+}
+
+/// A cluster, and a leader that must keep its lease.
+struct Led {
+    cluster: Cluster<'static, Ledger>,
+    leader: NodeId,
+}
+
+impl Led {
+    fn new(setup: &Setup) -> Led {
+        let mut cluster = Ledger::cluster(setup, 1).unwrap();
+        cluster.run_for(5 * SECOND).unwrap();
+        let leader = cluster.elect(WITHIN).unwrap();
+        Led { cluster, leader }
+    }
+
+    fn followers(&self) -> Vec<NodeId> {
+        let nodes = self.cluster.node_ids();
+        nodes.filter(|id| *id != self.leader).collect()
+    }
+
+    fn applied(&self, node: NodeId) -> u64 {
+        self.cluster.member(node).unwrap().machine().applied().0
+    }
+
+    fn has_caught_up(&self, node: NodeId) -> bool {
+        self.applied(node) >= self.applied(self.leader)
+    }
+
+    fn pass(&mut self, time: Duration) {
+        let lapses = self
+            .cluster
+            .run_until(time, |it| !it.has_lease(self.leader));
+        assert_eq!(lapses, Ok(false), "at {}", self.cluster.now());
+    }
+
+    /// Proposes this many values at once, and returns how long it takes to commit them.
+    fn write(&mut self, count: usize, bytes: usize) -> Duration {
+        let began = self.cluster.now();
+        for _ in 0..count {
+            self.cluster
+                .propose(self.leader, &Write::pad(bytes))
+                .unwrap();
+        }
+        for _ in 0..count {
+            while self.cluster.next_answer(self.leader).is_none() {
+                assert!(self.cluster.now() < began + WITHIN);
+                self.pass(ms(1));
+            }
+        }
+        self.cluster.now().since(began)
+    }
+
+    /// Cuts a follower off until the link has broken and it lags by this many values.
+    fn leave_behind(&mut self, count: usize) -> NodeId {
+        let follower = self.followers()[0];
+        self.cluster.partition(&[follower]);
+        self.write(count, VALUE);
+        self.pass(3 * SECOND);
+        follower
+    }
+}
+
+#[test]
+fn seven_absent_hosts_of_fifteen_cost_no_lease() {
+    let mut led = Led::new(&Setup {
+        send_buffer: Some(212_992),
+        ..setup(15, 1, 1_000)
+    });
+    for follower in &led.followers()[..7] {
+        led.cluster.crash(*follower, Crash::PowerCut);
+    }
+    for _ in 0..30 {
+        assert!(led.write(1, 100) < ms(50));
+        led.pass(SECOND);
+    }
+}
+
+#[test]
+fn followers_that_share_a_thin_uplink_fill_it_and_cost_no_lease() {
+    for (members, round_trip, mbit) in [(3, 20, 10), (7, 20, 10), (3, 200, 5), (3, 2, 2)] {
+        let mut led = Led::new(&setup(members, round_trip, mbit));
+        // Ten seconds of traffic.
+        let count = (10 * mbit * MBIT) as usize / (members - 1) / VALUE;
+        let took = led.write(count, VALUE);
+        assert!(
+            took < 14 * SECOND,
+            "{members}, {round_trip}, {mbit}: {took:?}"
+        );
+    }
+}
+
+#[test]
+fn windows_that_have_each_filled_the_uplink_cost_no_lease_together() {
+    let mut led = Led::new(&setup(7, 100, 20));
+    for follower in led.followers() {
+        led.cluster.crash(follower, Crash::Kill);
+        led.write(1, 15 * VALUE);
+        led.pass(2 * SECOND);
+        led.cluster.start(follower);
+        while !led.has_caught_up(follower) {
+            led.pass(ms(100));
+        }
+    }
+    led.write(1, 10 * VALUE);
+}
+
+#[test]
+fn reordering_does_not_slow_writes_down() {
+    for round_trip in [4, 100] {
+        let took = [false, true].map(|reorders| {
+            let delay = ms(round_trip) / 2;
+            let mut led = Led::new(&Setup {
+                network: Conditions::delay(delay..=delay + ms(2)),
+                reorders,
+                ..setup(3, round_trip, 50)
+            });
+            led.write(60, VALUE)
+        });
+        assert!(took[1] < took[0] * 5 / 4, "{round_trip}: {took:?}");
+    }
+}
+
+#[test]
+fn a_longer_route_does_not_starve_the_streams() {
+    let mut led = Led::new(&setup(3, 10, 10));
+    led.write(5, VALUE);
+    let longer = Conditions::delay(ms(75)..=ms(75));
+    led.cluster.set_conditions(longer, longer);
+    // That is 6.4 s of traffic.
+    let took = led.write(40, VALUE);
+    assert!(took < 11 * SECOND, "{took:?}");
+}
+
+#[test]
+fn a_backlog_is_sent_once_and_delays_small_writes_little() {
+    let mut led = Led::new(&setup(3, 20, 10));
+    let follower = led.leave_behind(40);
+    let before = led.cluster.counts(led.leader).bytes;
+    led.cluster.partition(&[]);
+    let mut times = Vec::new();
+    while !led.has_caught_up(follower) {
+        times.push(led.write(1, 10));
+        led.pass(ms(100));
+    }
+    led.pass(2 * SECOND);
+    let sent = led.cluster.counts(led.leader).bytes - before;
+    assert!(sent < 42 * VALUE as u64, "{sent}");
+    times.sort();
+    assert!(times[times.len() / 2] < ms(20 + 50), "{times:?}");
+}
+
+#[test]
+fn a_follower_catches_up_over_a_link_that_flaps() {
+    let mut led = Led::new(&setup(3, 50, 10));
+    // Each period carries 25 values.
+    let follower = led.leave_behind(50);
+    for _ in 0..5 {
+        led.cluster.partition(&[]);
+        led.pass(2 * SECOND);
+        led.cluster.partition(&[follower]);
+        led.pass(3 * SECOND);
+    }
+    assert!(led.has_caught_up(follower), "{}", led.applied(follower));
+}
