@@ -1,7 +1,7 @@
 //! The simulated driver: performs the outputs of members. It does not depend on the state machine's type, so it is compiled only once.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::trace::What;
 use raft_core::{ConfigError, Membership, NodeId, Term};
@@ -42,6 +42,7 @@ pub struct Hosts<'a> {
     pub(super) waived: Vec<Promise>,
     pub(super) agreement: Agreement,
     pub(super) health: Health,
+    admitted_disks: BTreeSet<u64>,
     observer: Option<&'a mut dyn Observer>,
     seed: u64,
     outputs: u32,
@@ -93,6 +94,7 @@ impl<'a> Hosts<'a> {
             waived: Vec::new(),
             agreement: Agreement::default(),
             health: Health::default(),
+            admitted_disks: BTreeSet::new(),
             observer,
             seed,
             outputs: 0,
@@ -324,7 +326,9 @@ impl<'a> Hosts<'a> {
                     if let Err(violation) = process.member().check() {
                         self.fail(Promise::Runs, format!("node {node}: {violation}"));
                     }
-                    if let Err(text) = self.hosts[index].placement.check(node, process.member()) {
+                    let (placement, admitted) =
+                        (self.hosts[index].placement, &mut self.admitted_disks);
+                    if let Err(text) = placement.check(node, process.member(), admitted) {
                         self.fail(Promise::StaysOut, text);
                     }
                     self.check_health(node, process.member());

@@ -4,6 +4,7 @@
 //! its disk and its settings, to one of the machines that are reserved for *strays*.
 
 use core::time::Duration;
+use std::collections::BTreeSet;
 
 use raft_core::NodeId;
 use raft_replica::member::{Admin, Member};
@@ -39,13 +40,21 @@ impl Placement {
         }
     }
 
-    pub(super) fn check(self, machine: NodeId, member: &Member) -> Result<(), String> {
+    /// `admitted` collects the disks of configured hosts. A clone that was made during the bootstrap may learn that its disk is one.
+    pub(super) fn check(
+        self,
+        machine: NodeId,
+        member: &Member,
+        admitted: &mut BTreeSet<u64>,
+    ) -> Result<(), String> {
+        let own = member.identity().and(member.disk());
         let Placement::Stray { disk } = self else {
+            admitted.extend(own);
             return Ok(());
         };
         let deed = if member.view().tenure.is_some() {
             "leads"
-        } else if member.identity().is_some() && member.disk() != Some(disk) {
+        } else if own.is_some_and(|it| it != disk && !admitted.contains(&it)) {
             "was admitted"
         } else {
             return Ok(());
