@@ -10,6 +10,7 @@ use raft_replica::member::{LinkEvent, Packet};
 use super::HEARTBEAT;
 use super::addresses::{at, hears, named, v4};
 use super::pair::{A, B, Node, Pair, T, address, settings};
+use crate::transport::Piece;
 
 fn destination(node: &Node) -> Option<SocketAddr> {
     node.endpoint.peers().next().unwrap().address
@@ -79,6 +80,23 @@ fn a_host_at_another_address_gets_nothing_unless_its_peer_is_named_and_may_move(
         assert!(pair.b.sent.iter().all(|(to, _)| *to != v4(7)));
         assert_eq!(pair.b.packets, []);
     }
+}
+
+#[test]
+fn the_response_to_a_former_cluster_does_not_make_its_frames_fresh() {
+    let mut pair = at(&[v4(1)], &[v4(2)]);
+    pair.a.move_to(&[v4(7)]);
+    // The test's generator gives the first challenge a random part of zero, as in an invalid one.
+    chat(&mut pair, 20);
+    for _ in 0..8 {
+        chat(&mut pair, 1);
+        let transport = &mut pair.b.endpoint.datagrams.transport;
+        let piece = Piece::split(&Bytes::from("exit")).next().unwrap();
+        let response = transport.seal_to_stranger(A, piece).to_vec();
+        pair.a.receive(pair.now, &response, v4(2));
+    }
+    assert!(pair.a.packets.contains(&Packet::Hello("exit".into())));
+    assert_eq!(pair.b.packets, []);
 }
 
 #[test]
