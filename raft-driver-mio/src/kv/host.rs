@@ -74,6 +74,11 @@ impl Host for Member {
         self.store.is_latest()
     }
 
+    fn has_leader(&self) -> bool {
+        let node = self.store.node().shared();
+        node.with_view(|view, _| view.leader.is_some())
+    }
+
     fn begin_read(&mut self, _: Duration) -> Applied {
         Box::pin(self.store.catch_up())
     }

@@ -1,5 +1,6 @@
 //! The key/value store behaves like Redis, and stays within its limits.
 
+mod abandoned;
 mod capacity;
 mod commands;
 mod fairness;

@@ -42,6 +42,8 @@ impl Write for Socket {
 pub(super) struct Follower {
     pub(super) member: Member<'static>,
     pub(super) has_leader: bool,
+    /// Whether it has noticed that it has no leader.
+    pub(super) is_leaderless: bool,
     is_full: bool,
     /// The number of commands in each proposal.
     proposed: Vec<usize>,
@@ -76,6 +78,10 @@ impl Host for Follower {
 
     fn is_latest(&self, _: Duration) -> bool {
         false
+    }
+
+    fn has_leader(&self) -> bool {
+        !self.is_leaderless
     }
 
     fn begin_read(&mut self, _: Duration) -> usize {
@@ -120,6 +126,7 @@ impl Server {
             host: Follower {
                 member: Member::new(),
                 has_leader,
+                is_leaderless: false,
                 is_full: false,
                 proposed: Vec::new(),
                 reads: 0,
@@ -169,6 +176,10 @@ impl Server {
         }
         self.now = end;
         turns - 1
+    }
+
+    pub(super) fn is_open(&self, id: usize) -> bool {
+        Rc::strong_count(&self.sockets[&id].0) > 1
     }
 
     pub(super) fn output(&self, id: usize) -> String {
@@ -301,7 +312,7 @@ fn a_shutdown_replies_to_every_request_before_it_closes_the_connection() {
     server.sockets[&1].0.borrow_mut().0.extend(b"INCR b\n");
     server.service.shut_down(server.now);
     server.pass(SECOND / 2);
-    let is_open = |id| Rc::strong_count(&server.sockets[&id].0) > 1;
+    let is_open = |id| server.is_open(id);
     assert_eq!([0, 1, 2].map(is_open), [false, false, true]);
     for id in [0, 1] {
         assert!(server.output(id).starts_with("-TRYAGAIN"));

@@ -41,6 +41,8 @@ struct Batch<H: Host> {
     /// Each client, or `None` if it has disconnected, and its number of replies.
     clients: Vec<(Option<usize>, usize)>,
     since: Duration,
+    /// When the batch is abandoned.
+    deadline: Duration,
 }
 
 impl<H: Host> Writes<H> {
@@ -76,15 +78,17 @@ impl<H: Host> Writes<H> {
     }
 
     pub(super) fn deadline(&self) -> Option<Duration> {
-        let timeout = self
-            .in_flight
-            .first()
-            .map(|oldest| oldest.since + REQUEST_TIMEOUT);
-        timeout.into_iter().chain(self.next_proposal()).min()
+        let timeouts = self.in_flight.iter().map(|batch| batch.deadline);
+        timeouts.chain(self.next_proposal()).min()
     }
 
     pub(super) fn propose(&mut self, host: &mut H, now: Duration) {
         while self.next_proposal().is_some_and(|due| due <= now) {
+            if !host.has_leader() {
+                // A proposal can only be abandoned as a whole. Separate ones let a client give up without failing the others.
+                (0..self.queued.len()).for_each(|_| self.propose_first(1, host, now));
+                return;
+            }
             let sent: usize = self.in_flight.iter().map(|it| it.clients.len()).sum();
             self.busy = (sent + self.queued.len()).max(self.busy * 63 / 64);
             let mut size = 0;
@@ -92,30 +96,35 @@ impl<H: Host> Writes<H> {
                 size += command.size();
                 size <= MAX_BATCH_BYTES
             });
-            let count = fitting.count().max(1);
-            // Deletes are batched separately, because a cluster with full disks accepts an entry only if it contains nothing else.
-            let [mut deletions, mut others] = <[(Vec<_>, Command); 2]>::default();
-            for (client, command) in self.queued.drain(..count) {
-                let (clients, shared) = if command.shrinks() {
-                    &mut deletions
-                } else {
-                    &mut others
-                };
-                self.size -= command.size();
-                clients.push((Some(client), command.answers()));
-                shared.append(command);
-            }
-            // The entry carries the limit, so all members apply it alike, whichever announcements they know.
-            let capacity = host.peek(|store| self.shared.capacity(store));
-            for (clients, mut shared) in [deletions, others] {
-                if !clients.is_empty() {
-                    shared.memory = shared.memory.min(capacity.unwrap_or(u64::MAX));
-                    self.in_flight.push(Batch {
-                        proposal: host.propose(shared, now),
-                        clients,
-                        since: now,
-                    });
-                }
+            self.propose_first(fitting.count().max(1), host, now);
+        }
+    }
+
+    /// Proposes the first `count` queued commands together.
+    fn propose_first(&mut self, count: usize, host: &mut H, now: Duration) {
+        // Deletes are batched separately, because a cluster with full disks accepts an entry only if it contains nothing else.
+        let [mut deletions, mut others] = <[(Vec<_>, Command); 2]>::default();
+        for (client, command) in self.queued.drain(..count) {
+            let (clients, shared) = if command.shrinks() {
+                &mut deletions
+            } else {
+                &mut others
+            };
+            self.size -= command.size();
+            clients.push((Some(client), command.answers()));
+            shared.append(command);
+        }
+        // The entry carries the limit, so all members apply it alike, whichever announcements they know.
+        let capacity = host.peek(|store| self.shared.capacity(store));
+        for (clients, mut shared) in [deletions, others] {
+            if !clients.is_empty() {
+                shared.memory = shared.memory.min(capacity.unwrap_or(u64::MAX));
+                self.in_flight.push(Batch {
+                    proposal: host.propose(shared, now),
+                    clients,
+                    since: now,
+                    deadline: now + REQUEST_TIMEOUT,
+                });
             }
         }
     }
@@ -126,7 +135,7 @@ impl<H: Host> Writes<H> {
         for mut batch in take(&mut self.in_flight) {
             let result = match host.answer(&mut batch.proposal) {
                 Some(result) => result,
-                None if now >= batch.since + REQUEST_TIMEOUT => host.abandon(batch.proposal),
+                None if now >= batch.deadline => host.abandon(batch.proposal),
                 None => {
                     self.in_flight.push(batch);
                     continue;
@@ -142,6 +151,16 @@ impl<H: Host> Writes<H> {
         // If the replies are large, the last commands of a batch do not run. Reverse the order so that those clients go first next time.
         results.reverse();
         results
+    }
+
+    /// Lets each batch that contains a disconnected client time out now. A retry would run that client's command too, so the other clients
+    /// in the batch get an error.
+    pub(super) fn expire_batches_of_gone_clients(&mut self) {
+        for batch in &mut self.in_flight {
+            if batch.clients.iter().any(|(client, _)| client.is_none()) {
+                batch.deadline = Duration::ZERO;
+            }
+        }
     }
 
     /// Removes a disconnected client. Its command is not retried, unless it shares a batch with other clients.

@@ -24,8 +24,7 @@ pub(super) struct Client<S> {
     socket: S,
     /// Whether the socket may have unread bytes.
     has_input: bool,
-    /// The client has shut down its sending side.
-    has_ended: bool,
+    presence: Presence,
     /// Everything that the client sent has been read.
     is_drained: bool,
     /// The client is not reading its output, and may have sent more input.
@@ -43,6 +42,18 @@ pub(super) struct Client<S> {
     registered: Option<usize>,
     /// The local address that the client connected to, if this member listens on all addresses.
     reached: Option<IpAddr>,
+}
+
+/// TCP does not tell a client that has given up from one that has only shut down its sending side, or that wants no replies. The commands
+/// of the latter two must run. But those of the first must not start much later, when they would overwrite newer values. So the end of the
+/// input counts as giving up only if the member then stays without a leader.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Presence {
+    Open,
+    /// The client has shut down its sending side.
+    Ended,
+    /// In addition, it was waiting at the latest sweep, and the member had no leader.
+    Stranded,
 }
 
 pub(super) enum Served {
@@ -64,7 +75,7 @@ impl<S: Read + Write> Client<S> {
         Client {
             socket,
             has_input: true,
-            has_ended: false,
+            presence: Presence::Open,
             is_drained: false,
             is_stalled: false,
             is_queued: false,
@@ -78,8 +89,30 @@ impl<S: Read + Write> Client<S> {
     }
 
     pub(super) fn notice(&mut self, has_input: bool, has_ended: bool) {
-        self.has_ended |= has_ended;
-        self.has_input |= has_input || self.has_ended;
+        if has_ended && self.presence == Presence::Open {
+            self.presence = Presence::Ended;
+        }
+        self.has_input |= has_input || self.presence != Presence::Open;
+    }
+
+    /// Call this once per sweep. Returns whether the client is presumed gone, because it was stranded at the previous sweep too.
+    pub(super) fn is_gone(&mut self, has_leader: bool) -> bool {
+        let is_blocked = self.is_waiting || self.connection.waits_until().is_some();
+        let before = self.presence;
+        self.presence = match before {
+            Presence::Open => Presence::Open,
+            _ if is_blocked && !has_leader => Presence::Stranded,
+            _ => Presence::Ended,
+        };
+        before == Presence::Stranded && self.presence == Presence::Stranded
+    }
+
+    /// The cluster has responded, so an election that follows gets a full sweep interval again.
+    fn resume(&mut self) {
+        self.is_waiting = false;
+        if self.presence == Presence::Stranded {
+            self.presence = Presence::Ended;
+        }
     }
 
     /// Serves the client until it must wait or its time slice ends. `buffer` is scratch space for reading from the socket. `others` is the
@@ -249,13 +282,13 @@ impl<S: Read + Write> Client<S> {
 
     /// Delivers the result of the client's proposal.
     pub(super) fn answer(&mut self, result: ProposalResult) {
-        self.is_waiting = false;
+        self.resume();
         self.connection.answer(result);
     }
 
     /// Delivers the outcome of the client's read.
     pub(super) fn caught_up(&mut self, outcome: Result<(), Refusal>) {
-        self.is_waiting = false;
+        self.resume();
         self.caught_up = Some(outcome);
     }
 
@@ -269,7 +302,7 @@ impl<S: Read + Write> Client<S> {
     fn receive(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.socket.read(buffer)?;
         // A short read means that the socket is empty. The end of the stream has its own readiness event, after which reading continues.
-        self.has_input = length == buffer.len() || self.has_ended;
+        self.has_input = length == buffer.len() || self.presence != Presence::Open;
         self.connection
             .receive(buffer.get(..length).unwrap_or_default());
         Ok(length)

@@ -41,6 +41,12 @@ pub trait Host {
     /// Whether a lease guarantees that the local state includes every committed entry.
     fn is_latest(&self, now: Duration) -> bool;
 
+    /// Whether this member knows a leader. While it does not, the service drops the commands of clients that have closed their
+    /// connections. With the default, they wait for 30 seconds like any other.
+    fn has_leader(&self) -> bool {
+        true
+    }
+
     /// Starts a linearizable read.
     fn begin_read(&mut self, now: Duration) -> Self::Read;
 
@@ -88,6 +94,10 @@ impl Host for Inline<Store> {
 
     fn is_latest(&self, now: Duration) -> bool {
         Inline::is_latest(self, now)
+    }
+
+    fn has_leader(&self) -> bool {
+        self.member().view().leader.is_some()
     }
 
     fn begin_read(&mut self, now: Duration) -> Token {

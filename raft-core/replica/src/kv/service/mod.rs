@@ -15,7 +15,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::connection::{Connection, Port, Settings};
 use super::now::{Members, Now};
@@ -30,7 +30,8 @@ use watchers::{Due, Watchers};
 /// How much is read from a socket at a time, in bytes.
 const READ_BUFFER_BYTES: usize = 16 << 10;
 
-/// How often unused client buffers are freed, and contact with the cluster is checked for clients that wait for changes.
+/// How often unused client buffers are freed, and contact with the cluster is checked for clients that wait for changes. Without a leader,
+/// a closed connection is dropped after one or two of these intervals.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long queued clients are served before the driver polls the sockets again.
@@ -373,9 +374,27 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         }
     }
 
+    /// Keeps the commands of clients that have given up from running when a leader returns, and frees their connections.
+    fn drop_gone_clients(&mut self, host: &mut H) {
+        let (has_leader, clients) = (host.has_leader(), self.clients.iter_mut());
+        let gone: Vec<_> = clients
+            .filter_map(|(id, it)| it.is_gone(has_leader).then_some(*id))
+            .collect();
+        if !gone.is_empty() {
+            info!(event = "kv_abandoned", clients = gone.len());
+        }
+        for id in gone {
+            self.close(host, id);
+        }
+        if !has_leader {
+            self.writes.expire_batches_of_gone_clients();
+        }
+    }
+
     fn sweep(&mut self, host: &mut H, turn: &Serving) {
         let now = (turn.clock)();
         self.next_sweep = now + SWEEP_INTERVAL;
+        self.drop_gone_clients(host);
         self.shared.set_uptime(now.saturating_sub(self.started));
         self.load.memory = self
             .clients
