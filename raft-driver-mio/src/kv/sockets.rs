@@ -18,7 +18,7 @@ use tracing::{info, warn};
 
 use super::access::Access;
 use super::host::Member;
-use super::tls::{Failures, Stream};
+use super::tls::{self, Stream};
 use crate::replicate::Replicated;
 
 const LISTENER: Token = Token(0);
@@ -49,7 +49,7 @@ pub(super) struct Sockets {
     service: Service<Member, Stream>,
     /// Whether any client has used TLS. The handshake advances during reads, so a writable socket must then trigger a read too.
     has_tls: bool,
-    tls_failures: Arc<Failures>,
+    tls: Arc<tls::Shared>,
     pub(super) signal: Arc<Signal>,
 }
 
@@ -137,7 +137,7 @@ impl Sockets {
             member: Member::new(store, Arc::clone(&signal).into()),
             service: Service::new(settings, connections, Duration::ZERO),
             has_tls: false,
-            tls_failures: Arc::default(),
+            tls: Arc::default(),
             signal,
         })
     }
@@ -164,24 +164,14 @@ impl Sockets {
             let mut may_accept = next_refresh <= Instant::now();
             if may_accept {
                 next_refresh = Instant::now() + REFRESH_INTERVAL;
-                self.tls_failures.report();
+                self.tls.report_failures();
                 let statistics = self.service.statistics(&self.member);
                 *self.signal.statistics() = statistics;
             }
             if may_accept || self.has_new_leader() {
                 self.refresh_members();
             }
-            for event in &events {
-                match event.token() {
-                    LISTENER | SENTINEL => may_accept = true,
-                    WAKER => {}
-                    Token(id) => {
-                        let has_ended = event.is_read_closed() || event.is_error();
-                        let has_input = event.is_readable() || self.has_tls;
-                        self.service.ready(id, has_input, has_ended);
-                    }
-                }
-            }
+            may_accept |= self.report_ready(&events);
             has_stopped |=
                 self.member.has_stopped() || self.signal.is_stopping.load(Ordering::SeqCst);
             if has_stopped {
@@ -195,12 +185,37 @@ impl Sockets {
             if self.has_new_leader() {
                 wait = wait.min(STATUS_DELAY);
             }
+            if self.has_tls && self.tls.pacing().has_deferred() {
+                wait = Duration::ZERO;
+            }
             // Accept after the turn, which frees the slots of closed connections. A new socket is writable, so the next poll returns at
             // once.
             if may_accept {
                 self.accept_all();
             }
         }
+    }
+
+    /// Tells the service which clients to serve. Returns whether a listener is ready.
+    fn report_ready(&mut self, events: &Events) -> bool {
+        let mut may_accept = false;
+        for event in events {
+            match event.token() {
+                LISTENER | SENTINEL => may_accept = true,
+                WAKER => {}
+                Token(id) => {
+                    let has_ended = event.is_read_closed() || event.is_error();
+                    let has_input = event.is_readable() || self.has_tls;
+                    self.service.ready(id, has_input, has_ended);
+                }
+            }
+        }
+        if self.has_tls {
+            for id in self.tls.pacing().begin_iteration() {
+                self.service.ready(id, true, false);
+            }
+        }
+        may_accept
     }
 
     /// This is much cheaper than getting the status.
@@ -260,7 +275,7 @@ impl Sockets {
         self.poll
             .registry()
             .register(&mut socket, self.last_token, both)?;
-        let socket = Stream::new(socket, access.tls.clone(), &self.tls_failures)?;
+        let socket = Stream::new(socket, access.tls.clone(), self.last_token.0, &self.tls)?;
         self.has_tls |= access.tls.is_some();
         self.service.set_password(access.password.as_deref());
         let (id, offset) = (

@@ -1,25 +1,37 @@
 //! A client connection, with or without TLS. The service treats both alike.
 
 mod certificate;
+mod pacing;
 
 use std::io::{self, ErrorKind, Read, Write};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use mio::net::TcpStream;
-use rustls::{Error, InvalidMessage, ServerConnection};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustls::{ContentType, Error, InvalidMessage, ServerConnection};
 use tracing::warn;
 
 pub(super) use certificate::{Certificate, read_certificates};
+use pacing::Pacing;
 
 pub(super) type Config = Arc<Certificate>;
 
-/// The number of TLS failures since the last report, and the latest error.
+/// What the TLS connections share with the event loop.
 #[derive(Default)]
-pub(super) struct Failures(Mutex<Option<(u64, Error)>>);
+pub(super) struct Shared {
+    /// The number of failures since the last report, and the latest error.
+    failures: Mutex<Option<(u64, Error)>>,
+    pacing: Mutex<Pacing>,
+}
 
-impl Failures {
-    pub(super) fn report(&self) {
-        if let Some((clients, error)) = self.0.lock().ok().and_then(|mut it| it.take()) {
+impl Shared {
+    pub(super) fn pacing(&self) -> MutexGuard<'_, Pacing> {
+        self.pacing.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn report_failures(&self) {
+        if let Some((clients, error)) = self.failures.lock().ok().and_then(|mut it| it.take()) {
             let remedy = "clients need TLS 1.3, and must trust the certificate";
             warn!(event = "kv_tls_failed", clients, %error, remedy);
         }
@@ -36,14 +48,18 @@ struct Tls {
     /// The number of plaintext bytes that were encrypted but not yet reported as written. The service never flushes, so they are reported
     /// only once the socket has accepted all of them. Until then, the service passes them in again.
     encrypted: usize,
-    failures: Arc<Failures>,
+    /// Whether any bytes have been passed to the session.
+    has_begun: bool,
+    client: usize,
+    shared: Arc<Shared>,
 }
 
 impl Stream {
     pub(super) fn new(
         socket: TcpStream,
         config: Option<Config>,
-        failures: &Arc<Failures>,
+        client: usize,
+        shared: &Arc<Shared>,
     ) -> io::Result<Stream> {
         let session = config
             .map(|it| ServerConnection::new(Arc::clone(&it.server)))
@@ -51,7 +67,9 @@ impl Stream {
         let tls = session.map_err(io::Error::other)?.map(|session| Tls {
             session,
             encrypted: 0,
-            failures: Arc::clone(failures),
+            has_begun: false,
+            client,
+            shared: Arc::clone(shared),
         });
         Ok(Stream {
             socket,
@@ -75,18 +93,58 @@ impl Tls {
             }
             // Advance the handshake. A full send buffer must not block reading.
             let _ = self.send(socket);
-            self.session.read_tls(socket)?;
-            if let Err(error) = self.session.process_new_packets() {
-                if error == InvalidMessage::InvalidContentType.into() {
-                    let _ = socket.write(b"-ERR this port needs TLS: use rediss://\r\n");
-                }
-                if let Ok(mut failures) = self.failures.0.lock() {
-                    *failures = Some((failures.as_ref().map_or(1, |it| it.0 + 1), error));
-                }
-                return Err(ErrorKind::InvalidData.into());
+            // The key exchange and the signature, which are the expensive part, happen in one step.
+            match self.session.negotiated_key_exchange_group() {
+                None => self.receive_hello(socket)?,
+                Some(_) => self.receive(socket)?,
             }
         }
     }
+
+    /// Responds to the ClientHello, unless the client has left or the [pacing] defers it.
+    fn receive_hello(&mut self, socket: &mut TcpStream) -> io::Result<()> {
+        let mut first = [0];
+        socket.peek(&mut first)?;
+        // A client without TLS gets its error message even if it has half-closed the connection.
+        if !self.has_begun && ContentType::from(first[0]) != ContentType::Handshake {
+            return self.receive(socket);
+        }
+        if has_left(socket) {
+            return Err(ErrorKind::ConnectionAborted.into());
+        }
+        if !self.shared.pacing().admit(self.client) {
+            return Err(ErrorKind::WouldBlock.into());
+        }
+        let began = Instant::now();
+        let received = self.receive(socket);
+        self.shared.pacing().charge(began.elapsed());
+        received
+    }
+
+    fn receive(&mut self, socket: &mut TcpStream) -> io::Result<()> {
+        self.session.read_tls(socket)?;
+        self.has_begun = true;
+        let Err(error) = self.session.process_new_packets() else {
+            return Ok(());
+        };
+        if error == InvalidMessage::InvalidContentType.into() {
+            let _ = socket.write(b"-ERR this port needs TLS: use rediss://\r\n");
+        }
+        if let Ok(mut failures) = self.shared.failures.lock() {
+            *failures = Some((failures.as_ref().map_or(1, |it| it.0 + 1), error));
+        }
+        Err(ErrorKind::InvalidData.into())
+    }
+}
+
+/// Whether the client has shut down its sending side, although earlier bytes are unread. It can then never finish a handshake.
+fn has_left(socket: &TcpStream) -> bool {
+    #[cfg(target_os = "linux")]
+    const CLOSED: PollFlags = PollFlags::RDHUP;
+    #[cfg(not(target_os = "linux"))]
+    const CLOSED: PollFlags = PollFlags::HUP;
+    let mut sockets = [PollFd::new(socket, CLOSED)];
+    poll(&mut sockets, Some(&Timespec::default())) == Ok(1)
 }
 
 impl Read for Stream {
@@ -143,6 +201,7 @@ impl Drop for Stream {
             tls: Some(tls),
         } = self
         {
+            tls.shared.pacing().forget(tls.client);
             tls.session.send_close_notify();
             let _ = tls.send(socket);
         }

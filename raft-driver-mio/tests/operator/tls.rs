@@ -5,6 +5,7 @@
 )]
 
 mod chains;
+mod waves;
 
 use std::fs;
 use std::io::{Read, Write};
@@ -131,10 +132,8 @@ fn half_a_configuration_of_tls_is_refused() {
     );
 }
 
-/// The client reads only after it has sent more than the sockets hold, so the member's writes block.
-#[test]
-fn a_long_pipeline_arrives_whole() {
-    let (hosts, _node) = start();
+/// A client that trusts own.crt, and has sent nothing yet.
+fn connect(hosts: &Hosts) -> StreamOwned<ClientConnection, TcpStream> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(CertificateDer::from_pem_file(hosts.path("own.crt")));
     let config = ClientConfig::builder_with_provider(default_provider().into())
@@ -146,7 +145,14 @@ fn a_long_pipeline_arrives_whole() {
     socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     let name = socket.peer_addr().expect("an address").ip().into();
     let session = ClientConnection::new(config.into(), name).expect("a session");
-    let (mut client, mut expected) = (StreamOwned::new(session, socket), String::new());
+    StreamOwned::new(session, socket)
+}
+
+/// The client reads only after it has sent more than the sockets hold, so the member's writes block.
+#[test]
+fn a_long_pipeline_arrives_whole() {
+    let (hosts, _node) = start();
+    let (mut client, mut expected) = (connect(&hosts), String::new());
     for number in 100..300 {
         let value = format!("$99999\r\n{}\r\n", number.to_string().repeat(33_333));
         write!(client, "*2\r\n$4\r\nECHO\r\n{value}").expect("sent");
