@@ -22,6 +22,8 @@ pub(crate) const VARIABLES: [&str; 8] = [
     "RAFT_LEASE_SECONDS",
 ];
 
+use crate::input::address::Listen;
+
 /// The reason for a notification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
@@ -60,26 +62,30 @@ pub(crate) struct Notifier {
     cluster: String,
     state_dir: String,
     /// The key/value store on this host.
-    kv: Option<SocketAddr>,
+    kv: Option<Listen>,
 }
 
 impl Notifier {
-    pub(crate) fn new(settings: &Settings, kv: Option<SocketAddr>) -> Notifier {
+    pub(crate) fn new(settings: &Settings, kv: Option<Listen>) -> Notifier {
         // The child may run in another working directory.
         let state_dir: &Path = &settings.state_dir;
         let state_dir = absolute(state_dir).unwrap_or_else(|_| state_dir.to_owned());
         Notifier {
             cluster: settings.cluster.clone(),
             state_dir: state_dir.display().to_string(),
-            kv: kv.map(|mut kv| {
-                match kv.ip() {
-                    IpAddr::V4(ip) if ip.is_unspecified() => kv.set_ip(Ipv4Addr::LOCALHOST.into()),
-                    IpAddr::V6(ip) if ip.is_unspecified() => kv.set_ip(Ipv6Addr::LOCALHOST.into()),
-                    _ => {}
-                }
-                kv
-            }),
+            kv,
         }
+    }
+
+    /// Where a client on this host reaches the store.
+    fn store(&self) -> Option<SocketAddr> {
+        let mut kv = self.kv.as_ref()?.socket_address();
+        match kv.ip() {
+            IpAddr::V4(ip) if ip.is_unspecified() => kv.set_ip(Ipv4Addr::LOCALHOST.into()),
+            IpAddr::V6(ip) if ip.is_unspecified() => kv.set_ip(Ipv6Addr::LOCALHOST.into()),
+            _ => {}
+        }
+        Some(kv)
     }
 
     /// A notification about `event`, which follows from `status`.
@@ -109,7 +115,7 @@ impl Notifier {
             "leader_address": address,
             "lease_seconds": node.config().lease().unwrap_or_default().as_secs_f64(),
             "state_dir": self.state_dir,
-            "kv": self.kv,
+            "kv": self.store(),
         });
         Notification(match fields {
             Value::Object(fields) => fields,

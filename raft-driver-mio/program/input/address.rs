@@ -1,31 +1,90 @@
 //! Parses listen addresses, and the store's address or URL.
 
-use std::net::SocketAddr;
+use std::fmt;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
 use percent_encoding::percent_decode_str;
+use raft_driver_mio::PeerAddress;
 
 const REDIS_PORT: u16 = 6379;
 
-pub(crate) fn listen(text: &str) -> Result<SocketAddr, String> {
+/// An address to listen on. The name of its interface is looked up only when needed, because the interface may appear later, or belong to
+/// another host that shares the configuration.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Listen {
+    address: SocketAddr,
+    interface: Option<String>,
+}
+
+impl Listen {
+    /// `None` for a host name.
+    pub(crate) fn of_peer(peer: &PeerAddress) -> Option<Listen> {
+        let (address, interface) = match peer {
+            PeerAddress::Address(address) => (*address, None),
+            PeerAddress::Name { host, port } => {
+                let (ip, interface) = host.split_once('%')?;
+                let address = SocketAddr::new(ip.parse().ok()?, *port);
+                (address, Some(interface.to_owned()))
+            }
+            _ => return None,
+        };
+        Some(Listen { address, interface })
+    }
+
+    pub(crate) fn ip(&self) -> IpAddr {
+        self.address.ip()
+    }
+
+    pub(crate) fn port(&self) -> u16 {
+        self.address.port()
+    }
+
+    /// The address with the index of its interface. `None` while that interface does not exist.
+    pub(crate) fn resolve(&self) -> Option<SocketAddr> {
+        let Some(interface) = &self.interface else {
+            return Some(self.address);
+        };
+        // The host is numeric, so this sends no DNS query.
+        let host = format!("{}%{interface}", self.ip());
+        (host, self.port()).to_socket_addrs().ok()?.next()
+    }
+
+    /// Like [`resolve`](Listen::resolve), but without a scope id if the interface does not exist. That can be validated, but not bound.
+    pub(crate) fn socket_address(&self) -> SocketAddr {
+        self.resolve().unwrap_or(self.address)
+    }
+}
+
+impl fmt::Display for Listen {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.interface {
+            Some(interface) => write!(f, "[{}%{interface}]:{}", self.ip(), self.port()),
+            None => self.address.fmt(f),
+        }
+    }
+}
+
+pub(crate) fn listen(text: &str) -> Result<Listen, String> {
     let address = match without_prefix(text.trim(), "localhost:") {
         Some(port) => format!("127.0.0.1:{port}").parse(),
         None => text.trim().parse(),
     };
-    address.map_err(|_| {
+    let address = address.ok().as_ref().and_then(Listen::of_peer);
+    address.ok_or_else(|| {
         format!(
-            "`{text}` is not a valid listen address: use ADDRESS:PORT, such as 10.0.0.1:7400, [::1]:7400 or localhost:7400. If a \
-             [[node]] entry has a host name as its address, add `listen` to it"
+            "`{text}` is not a valid listen address: use ADDRESS:PORT, such as 10.0.0.1:7400, [::1]:7400, [fe80::1%eth0]:7400 or \
+             localhost:7400. If a [[node]] entry has a host name as its address, add `listen` to it"
         )
     })
 }
 
-pub(crate) fn listen_http(text: &str) -> Result<SocketAddr, String> {
+pub(crate) fn listen_http(text: &str) -> Result<Listen, String> {
     let url = without_prefix(text.trim(), "http://");
     listen(url.map_or(text, |rest| rest.trim_end_matches('/')))
 }
 
 /// A member and its clients share the `kv` key and `RAFT_KV`, so both accept a URL.
-pub(crate) fn listen_kv(text: &str) -> Result<SocketAddr, String> {
+pub(crate) fn listen_kv(text: &str) -> Result<Listen, String> {
     let store = Store::parse(text)?;
     if store.password.is_some() {
         return Err(

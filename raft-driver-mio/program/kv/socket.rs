@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raft_driver_mio::PeerAddress;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, Stream};
 
@@ -23,7 +24,12 @@ impl Socket {
     pub(super) fn connect(address: &str, tls: Option<Arc<ClientConfig>>) -> Result<Socket, String> {
         let failed =
             |error| format!("{error}: check that a member is running there with this --kv");
-        let mut socket = TcpStream::connect(address).map_err(failed)?;
+        let socket = match address.parse() {
+            // The standard library does not remove the brackets of an address that names its interface.
+            Ok(PeerAddress::Name { host, port }) => TcpStream::connect((host, port)),
+            _ => TcpStream::connect(address),
+        };
+        let mut socket = socket.map_err(failed)?;
         socket.set_nodelay(true).map_err(failed)?;
         let session = tls.map(|config| handshake(&mut socket, address, config));
         let session = session.transpose().map_err(explain)?;

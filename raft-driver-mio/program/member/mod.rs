@@ -102,7 +102,8 @@ pub(crate) fn start(
     info!(event = "starting", node = settings.id.0, version, cluster);
     variables::warn_about_unknown(settings.id);
     let http_failed = |error| {
-        let address = options.http.map(|at| at.to_string()).unwrap_or_default();
+        let address = options.http.as_ref().map(ToString::to_string);
+        let address = address.unwrap_or_default();
         refuse(
             format!("http: {address}: {error}: use a free port on this host"),
             1,
@@ -111,13 +112,17 @@ pub(crate) fn start(
     // Bind the ports before the node creates any file.
     let http = options
         .http
-        .map(Http::bind)
+        .as_ref()
+        .map(|address| Http::bind(address.socket_address()))
         .transpose()
         .map_err(http_failed)?;
     let bind = |name, address| store::bind(name, address).map_err(|error| refuse(error, 1));
-    let kv = bind("kv", options.kv)?;
-    let sentinel = bind("kv-sentinel", options.kv.and(options.store.kv_sentinel))?;
-    let (access, sizes) = (options.store.access(options.kv)?, options.limits.sizes()?);
+    let kv = bind("kv", options.kv.as_ref())?;
+    let sentinel = bind("kv-sentinel", options.sentinel())?;
+    let (access, sizes) = (
+        options.store.access(options.kv.as_ref())?,
+        options.limits.sizes()?,
+    );
     let (peers, keys) = (settings.peers.clone(), settings.keys.clone());
     let replacement_steps = replacement_steps(&settings);
     let started = replicate(settings, Store::default());

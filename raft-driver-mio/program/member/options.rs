@@ -1,20 +1,19 @@
 //! The options of a member, on the command line, in the environment and in the file of `--config`.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use raft_core::{NodeId, Options as CoreOptions};
-use raft_driver_mio::duration;
-use raft_driver_mio::{PeerAddress, Settings};
+use raft_driver_mio::{Settings, duration};
 
 use super::keys;
 use super::limits::LimitOptions;
 use super::log::Format;
 use super::peers::{self, Peer, parse_peer};
 use super::store::StoreOptions;
-use crate::input::{self, address, path};
+use crate::input::address::{self, Listen};
+use crate::input::{self, path};
 
 /// The log size limit without --kv. The log then holds little more than the membership, so a tiny disk is enough.
 const MAX_LOG: u64 = 16 << 10;
@@ -38,7 +37,7 @@ pub(crate) struct Options {
     /// UDP address to listen on. A non-loopback address requires --key-file [default: this node's --peer address, unless that is a host
     /// name]
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = address::listen, env = "RAFT_LISTEN")]
-    listen: Option<SocketAddr>,
+    listen: Option<Listen>,
     /// Id and address of a member. Repeat the option, or separate members with commas. The list may include this node, so that all nodes
     /// can share it. Required at the first start. After that, the log determines the membership, and this option only overrides addresses
     #[arg(long, value_name = "ID=HOST:PORT", value_parser = |text: &str| input::list(text, parse_peer), env = "RAFT_PEER")]
@@ -105,13 +104,13 @@ pub(crate) struct Options {
     pub(crate) config: Option<PathBuf>,
     /// Serve /metrics, /leader, /livez, /readyz and /status over HTTP. A non-loopback address requires --http-public
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = address::listen_http, env = "RAFT_HTTP")]
-    pub(crate) http: Option<SocketAddr>,
+    pub(crate) http: Option<Listen>,
     /// Allow a non-loopback address for --http. Anyone who can reach it can read the status, but cannot change anything
     #[arg(long, env = "RAFT_HTTP_PUBLIC")]
     http_public: bool,
     /// Serve the replicated key/value store to Redis clients. A non-loopback address requires --kv-password-file
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = address::listen_kv, env = "RAFT_KV")]
-    pub(crate) kv: Option<SocketAddr>,
+    pub(crate) kv: Option<Listen>,
     #[command(flatten)]
     pub(crate) store: StoreOptions,
     #[command(flatten)]
@@ -151,11 +150,7 @@ impl Options {
             Some(id) => NodeId(id),
             None => peers::own_id(&peers, &peers::this_host())?,
         };
-        let listed = peers.iter().find_map(|peer| match peer {
-            (own, PeerAddress::Address(address)) if *own == id => Some(*address),
-            _ => None,
-        });
-        let listen = required(self.listen.or(listed), "listen")?;
+        let listen = self.listen(id, &peers)?.socket_address();
         let state_dir = path::expand("state-dir", required(self.state_dir.as_ref(), "state-dir")?)?;
         let mut settings = Settings::new(self.cluster.clone(), id, listen, state_dir);
         settings.peers = peers;
@@ -190,13 +185,25 @@ impl Options {
             ..CoreOptions::default()
         };
         self.check_addresses()?;
-        self.store.access(self.kv)?;
+        self.store.access(self.kv.as_ref())?;
         settings.max_queued = self.limits.sizes()?.queued;
         Ok(settings)
     }
 
+    /// The UDP address of node `id`, which is this one.
+    pub(super) fn listen(&self, id: NodeId, peers: &[Peer]) -> Result<Listen, String> {
+        let mut own = peers.iter().filter(|(it, _)| *it == id);
+        let listed = own.find_map(|(_, address)| Listen::of_peer(address));
+        required(self.listen.clone().or(listed), "listen")
+    }
+
+    /// The sentinel port is opened only beside the store's.
+    pub(super) fn sentinel(&self) -> Option<&Listen> {
+        self.kv.as_ref().and(self.store.kv_sentinel.as_ref())
+    }
+
     fn check_addresses(&self) -> Result<(), String> {
-        if let Some(address) = self.http
+        if let Some(address) = &self.http
             && !address.ip().is_loopback()
             && !self.http_public
         {

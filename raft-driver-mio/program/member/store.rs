@@ -1,12 +1,13 @@
 //! The options for the clients of a member's key/value store.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
 use raft_driver_mio::kv::Access;
 
 use super::peers::{Peer, parse_peer};
-use crate::input::{self, address, path};
+use crate::input::address::{self, Listen};
+use crate::input::{self, path};
 
 // No doc comment, because clap would use it as the subcommand's description.
 #[derive(Clone, Debug, clap::Args)]
@@ -43,12 +44,12 @@ pub(crate) struct StoreOptions {
     kv_address: Vec<Box<[Peer]>>,
     /// Also listen here as a Redis sentinel, for client libraries that do not accept the store's own port as one
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = address::listen, env = "RAFT_KV_SENTINEL", requires = "served")]
-    pub(super) kv_sentinel: Option<SocketAddr>,
+    pub(super) kv_sentinel: Option<Listen>,
 }
 
 impl StoreOptions {
     /// Reads the password and the certificate, if the member serves a store.
-    pub(crate) fn access(&self, listen: Option<SocketAddr>) -> Result<Access, String> {
+    pub(crate) fn access(&self, listen: Option<&Listen>) -> Result<Access, String> {
         let mut access = Access::default();
         let Some(listen) = listen else {
             return Ok(access);
@@ -61,7 +62,7 @@ impl StoreOptions {
                  --kv-password-file"
             ));
         }
-        if let Some(sentinel) = self.kv_sentinel
+        if let Some(sentinel) = &self.kv_sentinel
             && listen.ip().is_loopback()
             && !sentinel.ip().is_loopback()
         {
@@ -103,9 +104,9 @@ impl StoreOptions {
 }
 
 /// Binds the address of the option `name`, if it is set.
-pub(super) fn bind(name: &str, address: Option<SocketAddr>) -> Result<Option<TcpListener>, String> {
-    let bind = |address| {
-        TcpListener::bind(address)
+pub(super) fn bind(name: &str, address: Option<&Listen>) -> Result<Option<TcpListener>, String> {
+    let bind = |address: &Listen| {
+        TcpListener::bind(address.socket_address())
             .map_err(|error| format!("{name}: {address}: {error}: use a free port on this host"))
     };
     address.map(bind).transpose()

@@ -51,7 +51,7 @@ impl Network {
             listen: settings.listen,
             socket,
             endpoint: Endpoint::new(now(), &settings, Box::new(UnwrapErr(SysRng))),
-            resolver: Resolver::new(waker),
+            resolver: Resolver::new(waker, settings.listen),
             taken: 0,
         })
     }

@@ -9,6 +9,7 @@ mod health;
 mod http;
 mod input;
 mod interface;
+mod isolated;
 mod kv;
 mod members;
 mod memory;

@@ -171,7 +171,7 @@ impl Reloader {
             ));
         }
         let mut values = self.values.clone();
-        values.access.addresses = options.store.access(options.kv)?.addresses;
+        values.access.addresses = options.store.access(options.kv.as_ref())?.addresses;
         let secrets = Secret::all(&options, &self.credentials, &mut self.writers)?;
         for secret in &secrets {
             secret.read_now(&mut values, &mut self.writers)?;

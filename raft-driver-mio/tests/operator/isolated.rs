@@ -1,0 +1,70 @@
+//! Nodes in a network namespace of their own, where a test can add interfaces and addresses.
+#![cfg(target_os = "linux")]
+
+use std::process::{Command, Stdio};
+
+use super::QUICK;
+use crate::common::hosts::{Hosts, Lines, Node, Process, said};
+
+const RAFT: &str = env!("CARGO_BIN_EXE_raft");
+
+struct Network {
+    hosts: Hosts,
+    /// Keeps the namespace alive.
+    holder: Process,
+}
+
+impl Network {
+    /// `None` if this machine allows no namespaces, or lacks `ip`.
+    fn new() -> Option<Network> {
+        let mut command = Command::new("unshare");
+        let script = "ip link set lo up && echo up && exec sleep 1000";
+        command.args(["--map-root-user", "--net", "sh", "-c", script]);
+        let mut holder = Process(command.stdout(Stdio::piped()).spawn().ok()?);
+        Lines::of(holder.0.stdout.take()?).next()?;
+        let hosts = Hosts::new(1);
+        Some(Network { hosts, holder })
+    }
+
+    fn command(&self, program: &str, words: &str) -> Command {
+        let mut command = Command::new("nsenter");
+        command.arg(format!("--target={}", self.holder.pid()));
+        command.args(["--user", "--preserve-credentials", "--net", program]);
+        command.args(words.split(' ')).current_dir(&self.hosts.dir);
+        command
+    }
+
+    fn run(&self, program: &str, words: &str) -> String {
+        let (status, text, error) = said(&mut self.command(program, words));
+        assert_eq!(status, Some(0), "{words}: {error}");
+        text
+    }
+
+    fn start(&self, id: u64, words: &str) -> Node {
+        let mut command = self.command(RAFT, words);
+        command.args([format!("--id={id}"), format!("--state-dir={id}")]);
+        command.args(["--auto", "--key-file=key", QUICK]);
+        Node::spawn(command, id, self.hosts.path(id))
+    }
+}
+
+/// Node 2 knows the link under the name that it has on another host.
+#[test]
+fn link_local_addresses_may_name_their_interface() {
+    let Some(network) = Network::new() else {
+        return eprintln!("skipped: this machine allows no namespaces");
+    };
+    for id in [1, 2] {
+        network.run("ip", &format!("address add fe80::{id}/64 dev lo nodad"));
+    }
+    std::fs::write(network.hosts.path("password"), "secret").expect("a file");
+    let store = "--kv=[fe80::1%lo]:6379 --kv-password-file=password";
+    let first = format!("node --peer=1=[fe80::1%lo]:7400,2=[fe80::2%lo]:7400 {store}");
+    let second = "node --listen=[fe80::2%lo]:7400 --peer=1=[fe80::1%other0]:7400";
+    let nodes = [network.start(1, &first), network.start(2, second)];
+    nodes[0].line(&["kv_ready"]);
+    network.run(RAFT, &format!("kv set a 1 {store}"));
+    assert_eq!(network.run(RAFT, &format!("kv get a {store}")), "1\n");
+    let elsewhere = "--listen=[fe80::1%other0]:7400 --key-file=key --state-dir=3";
+    network.run(RAFT, &format!("check-config --id=3 --alone {elsewhere}"));
+}
