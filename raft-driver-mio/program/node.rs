@@ -12,7 +12,7 @@ use tracing::info;
 use crate::hooks;
 use crate::member::background::Task;
 use crate::member::options::Options;
-use crate::member::{self, Member, Refusal, config, systemd};
+use crate::member::{self, IfMissing, Member, Refusal, config, systemd};
 use crate::notification::Notifier;
 
 /// Run one node of a cluster in the foreground
@@ -91,18 +91,22 @@ pub(crate) fn run() -> ExitCode {
 fn start_and_wait() -> Result<(), Refusal> {
     let failed = |error| Refusal { error, status: 1 };
     // Install the handlers before the node starts, so that no signal is missed.
-    let signals = Signals::new(SIGNALS).map_err(|error| failed(format!("signals: {error}")))?;
+    let mut signals = Signals::new(SIGNALS).map_err(|error| failed(format!("signals: {error}")))?;
     let (args, raw_options) = config::read::<Args>(None)?;
     let programs = args.hooks.check()?;
     let mut settings = args.options.settings()?;
     settings.stop_timeout = programs.as_ref().map(hooks::HookOptions::stop_timeout);
     let notifier = Notifier::new(&settings, args.options.kv.clone());
+    let if_missing = match args.exit {
+        true => IfMissing::Fail,
+        false => IfMissing::Wait(&mut signals),
+    };
     let Member {
         handle,
         reload,
         kv: _kv,
         log,
-    } = member::start(&args.options, settings, raw_options)?;
+    } = member::start(&args.options, settings, raw_options, if_missing)?;
     let hooks = programs.map(|programs| hooks::start(&handle, notifier, programs));
     let stop: Box<dyn Fn() + Send> = match &hooks {
         Some(hooks) => Box::new(hooks.stopper()),

@@ -134,7 +134,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
 /// Runs the member, and the child while the member is leader. Returns the exit status.
 fn supervise() -> Result<u8, Refusal> {
     // Install the handlers before the member starts, so that no signal is missed.
-    let signals = Signals::new(signals::HANDLED).map_err(|error| Refusal {
+    let mut signals = Signals::new(signals::HANDLED).map_err(|error| Refusal {
         error: format!("signals: {error}"),
         status: FAILED,
     })?;
@@ -154,10 +154,15 @@ fn supervise() -> Result<u8, Refusal> {
         // Starting the member reports this error.
         Err(_) => Duration::ZERO,
     };
-    let started = member::start(&args.options, settings, raw_options);
+    let if_missing = member::IfMissing::Wait(&mut signals);
+    let started = member::start(&args.options, settings, raw_options, if_missing);
     let member = started.map_err(|Refusal { error, status }| Refusal {
         error,
-        status: if status == EX_CONFIG { status } else { FAILED },
+        status: if matches!(status, 0 | EX_CONFIG) {
+            status
+        } else {
+            FAILED
+        },
     })?;
     let plan = supervisor::Plan {
         command: args.command,

@@ -6,6 +6,7 @@ pub(crate) mod cgroup;
 pub(crate) mod config;
 mod http;
 mod keys;
+mod late_address;
 mod limits;
 mod log;
 mod members;
@@ -17,6 +18,7 @@ pub(crate) mod systemd;
 mod table;
 mod variables;
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,6 +33,7 @@ use tracing::info;
 use background::Task;
 use config::RawOptions;
 use http::Http;
+pub(crate) use late_address::IfMissing;
 use log::Log;
 use options::Options;
 use reload::{Reloader, Values};
@@ -92,8 +95,9 @@ impl From<String> for Refusal {
 /// Starts the logger, the node, the servers and the systemd notifications. `raw_options` holds the raw options, for reloads.
 pub(crate) fn start(
     options: &Options,
-    settings: Settings,
+    mut settings: Settings,
     raw_options: RawOptions,
+    if_missing: IfMissing<'_>,
 ) -> Result<Member, Refusal> {
     let refuse = |error, status| Refusal { error, status };
     let thread = |error| refuse(format!("a thread cannot be started: {error}"), 1);
@@ -101,6 +105,7 @@ pub(crate) fn start(
     let (version, cluster) = (env!("CARGO_PKG_VERSION"), settings.cluster.as_str());
     info!(event = "starting", node = settings.id.0, version, cluster);
     variables::warn_about_unknown(settings.id);
+    late_address::wait(options, &mut settings, if_missing)?;
     let http_failed = |error| {
         let address = options.http.as_ref().map(ToString::to_string);
         let address = address.unwrap_or_default();
@@ -145,7 +150,7 @@ pub(crate) fn start(
         served.map(|()| Arc::new(server))
     };
     let kv = kv.map(serve).transpose();
-    let kv = kv.map_err(|error| refuse(format!("kv: {error}"), EX_CONFIG))?;
+    let kv = kv.map_err(store_failed)?;
     members::warn_if_members_differ(&handle, &peers);
     let server = kv.as_ref().map(Arc::downgrade).unwrap_or_default();
     if let Some(http) = http {
@@ -162,6 +167,15 @@ pub(crate) fn start(
         kv,
         log,
     })
+}
+
+/// A lack of threads or file descriptors may pass, so it must not keep the service manager from restarting the node.
+fn store_failed(error: io::Error) -> Refusal {
+    let is_wrong = error.kind() == io::ErrorKind::InvalidInput;
+    Refusal {
+        error: format!("kv: {error}"),
+        status: if is_wrong { EX_CONFIG } else { 1 },
+    }
 }
 
 /// Instructions for replacing a node whose data is lost.

@@ -2,6 +2,7 @@
 //!
 //! Errors are ignored: a node must not stop because the service manager does not listen.
 
+use std::fmt::Display;
 use std::io;
 #[cfg(target_os = "linux")]
 use std::os::linux::net::SocketAddrExt;
@@ -60,6 +61,11 @@ pub(crate) fn reloading<T>(reload: impl FnOnce() -> T) -> T {
     let result = reload();
     let _ = notify(&[NotifyState::Ready]);
     result
+}
+
+pub(super) fn waiting_for(address: impl Display) {
+    let status = format!("waiting for the address {address}");
+    let _ = notify(&[NotifyState::Status(&status)]);
 }
 
 pub(crate) fn stopping() {

@@ -3,6 +3,8 @@
 
 use std::process::{Command, Stdio};
 
+use rustix::process::Signal;
+
 use super::QUICK;
 use crate::common::hosts::{Hosts, Lines, Node, Process, said};
 
@@ -67,4 +69,40 @@ fn link_local_addresses_may_name_their_interface() {
     assert_eq!(network.run(RAFT, &format!("kv get a {store}")), "1\n");
     let elsewhere = "--listen=[fe80::1%other0]:7400 --key-file=key --state-dir=3";
     network.run(RAFT, &format!("check-config --id=3 --alone {elsewhere}"));
+}
+
+#[test]
+fn a_node_waits_for_its_addresses_and_interfaces() {
+    let Some(network) = Network::new() else {
+        return eprintln!("skipped: this machine allows no namespaces");
+    };
+    let words = "node --alone --listen=[fe80::1%late0]:7400 --http=192.0.2.1:7402 --http-public";
+    let node = network.start(1, words);
+    node.line(&[
+        "waiting_for_address",
+        "option=listen",
+        "[fe80::1%late0]:7400",
+    ]);
+    for words in ["lo down", "lo name late0", "late0 up"] {
+        network.run("ip", &format!("link set {words}"));
+    }
+    network.run("ip", "address add fe80::1/64 dev late0 nodad");
+    node.line(&["waiting_for_address", "option=http", "192.0.2.1:7402"]);
+    network.run("ip", "address add 192.0.2.1/32 dev late0");
+    node.line(&["event=lease_gained"]);
+}
+
+#[test]
+fn a_missing_address_delays_neither_a_stop_nor_an_error() {
+    let Some(network) = Network::new() else {
+        return eprintln!("skipped: this machine allows no namespaces");
+    };
+    let mut node = network.start(1, "node --alone --listen=192.0.2.1:7400");
+    node.line(&["waiting_for_address"]);
+    node.signal(Signal::TERM);
+    assert_eq!(node.wait(), Some(0));
+    for (words, status) in [("node", 78), ("node --alone --exit", 1)] {
+        let mut node = network.start(1, &format!("{words} --listen=192.0.2.1:7400"));
+        assert_eq!(node.wait(), Some(status), "{words}");
+    }
 }

@@ -140,3 +140,12 @@ fn lines_for_the_journal_have_a_priority_and_no_time() {
     let node = Node::spawn(command, 1, hosts.path(1));
     assert!(node.line(&["event=ready"]).starts_with("ts=2"));
 }
+
+/// By default, systemd gives up after five starts within ten seconds.
+#[test]
+fn the_unit_restarts_without_a_limit() {
+    let unit = include_str!("../../deploy/raft.service");
+    let (general, service) = unit.split_once("[Service]").expect("a section");
+    assert!(general.contains("\nStartLimitIntervalSec=0\n"));
+    assert!(service.contains("\nRestart=on-failure\nRestartSec="));
+}
