@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use mio::{Events, Registry};
 use raft_net::Event;
@@ -120,6 +120,7 @@ impl Driver {
             // An earlier error may have left datagrams or connections pending without a new readiness event.
             self.network.socket.is_readable = true;
             self.refresh_address();
+            self.report_wall_clock();
             self.control.iter_mut().for_each(Control::retry);
         }
         let mut has_more = self.serve_commands();
@@ -157,6 +158,12 @@ impl Driver {
         if self.lanes.state.is_some() {
             self.network.endpoint.set_address(self.member.address());
         }
+    }
+
+    fn report_wall_clock(&mut self) {
+        let (unix, at) = (UNIX_EPOCH.elapsed().unwrap_or_default(), now());
+        let reading = Admin::SetWallClock { unix, at };
+        self.member.handle(Input::Admin(Token::default(), reading));
     }
 
     fn refresh_status(&mut self, now: Duration) {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
 use raft_core::{LogIndex, LogPosition, NodeId, TransferRefusal};
 use serde::{Deserialize, Serialize};
@@ -45,6 +46,13 @@ pub enum Admin {
     /// Take a snapshot of all entries that this member knows to be committed, and delete them from its log. A database is synced instead
     /// of copied. Followers that have not received these entries a second later need a snapshot. The reply is [`Reply::Compacted`].
     Compact,
+    /// Report the time of day, about once a second. It serves only to warn if the members' clocks differ, and is optional.
+    SetWallClock {
+        /// The time since the Unix epoch.
+        unix: Duration,
+        /// The member's monotonic clock at the same moment.
+        at: Duration,
+    },
 }
 
 /// The reply to an [`Admin`] request.

@@ -22,6 +22,7 @@ use super::latency::Latencies;
 use super::markers::Marker;
 use super::packet::Packet;
 use super::settings::Settings;
+use super::status::clocks::Clocks;
 
 /// The commands of consecutive entries. A leader's initial entry and a membership change have none.
 pub(crate) type Contents = Vec<Option<Bytes>>;
@@ -50,6 +51,7 @@ pub(crate) struct Context {
     pub(crate) settings: Settings,
     pub(crate) node: Core,
     pub(crate) now: Duration,
+    pub(crate) clocks: Clocks,
     pub(crate) gate: Gate,
     pub(crate) handshakes: Handshakes,
     pub(crate) moves: Moves,
@@ -68,6 +70,7 @@ impl Context {
             settings,
             node,
             now: Duration::ZERO,
+            clocks: Clocks::default(),
             gate: Gate::default(),
             handshakes: Handshakes::default(),
             moves: Moves::default(),

@@ -14,6 +14,7 @@ use crate::files::disk_identity::DiskId;
 use crate::member::context::Context;
 use crate::member::membership::directory::Directory;
 use crate::member::packet::Packet;
+use crate::member::status::clocks;
 
 /// The time between periodic handshakes, in election timeouts. After a change of identity, the fast rate lasts equally long.
 pub(super) const HANDSHAKE_TIMEOUTS: u32 = 4;
@@ -36,7 +37,9 @@ impl Announcer {
     pub(super) fn received(&mut self, cx: &mut Context, from: NodeId, handshake: Handshake) {
         self.waiting_peers
             .extend(handshake.wants_response.then_some(from));
+        let unix_millis = handshake.process.as_ref().and_then(|it| it.unix_millis);
         cx.handshakes.insert(from, (handshake, cx.now));
+        clocks::compare(cx, from, unix_millis);
     }
 
     pub(super) fn request(&mut self, peer: NodeId) {

@@ -68,6 +68,8 @@ pub(crate) struct Process {
     pub(crate) survivor: Option<NodeId>,
     /// A node of a second cluster that it has recently heard.
     pub(crate) foreign_peer: Option<NodeId>,
+    /// Its [wall clock](crate::member::status::clocks).
+    pub(crate) unix_millis: Option<u64>,
 }
 
 /// The evidence for detecting old copies and lost writes. It follows the other fields. A handshake that has it ends with its

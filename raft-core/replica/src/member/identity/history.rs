@@ -86,6 +86,7 @@ impl Admission {
             successors: cx.moves.successors(cx.now),
             survivor: self.survivors.heard,
             foreign_peer: self.warnings.foreign_peer(cx),
+            unix_millis: cx.clocks.unix_millis(cx.now),
         };
         let local = local_node(cx, &self.disk_identity);
         self.announcer.send(cx, &local, directory, history, process)

@@ -52,6 +52,7 @@ fn process() -> Process {
         successors: Vec::new(),
         survivor: None,
         foreign_peer: None,
+        unix_millis: None,
     }
 }
 
@@ -262,6 +263,7 @@ fn term_starts_never_make_a_handshake_too_long() {
             predecessor: Some(u64::MAX),
             survivor: Some(NodeId(u64::MAX)),
             foreign_peer: Some(NodeId(u64::MAX)),
+            unix_millis: Some(u64::MAX),
             ..process()
         }),
         ..handshake(&local)

@@ -8,6 +8,7 @@
 //! Safety depends on none of these. Their names appear in logs, metrics and JSON, and are stable.
 
 pub(super) mod cause;
+pub(super) mod clocks;
 pub(super) mod counters;
 pub(super) mod health;
 pub(super) mod lag;

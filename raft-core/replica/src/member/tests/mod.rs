@@ -1,6 +1,7 @@
 //! Members on a perfect network, whose jobs a test can hold back one lane at a time. Random faults are the simulator's part.
 
 mod batching;
+mod clocks;
 mod corruption;
 mod health;
 mod log;

@@ -58,6 +58,11 @@ impl Member {
         log.replication.check(cx, is_settled)
     }
 
+    #[cfg(test)]
+    pub(crate) fn peers_with_other_clocks(&self) -> Vec<u64> {
+        self.cx.clocks.reported()
+    }
+
     /// The settings.
     pub fn settings(&self) -> &Settings {
         &self.cx.settings

@@ -227,6 +227,7 @@ impl Member {
                 self.announce_peers();
             }
             Admin::SetLastLog(position) => _ = cx.step(Event::LogTailMoved(position)),
+            Admin::SetWallClock { unix, at } => cx.clocks.set(unix, at),
             Admin::ShutDown(work) => {
                 let directory = self.log.as_ref().map(|log| &log.replication.directory);
                 let to = directory.and_then(|it| scaling::successor(cx, it, &leadership.contacts));

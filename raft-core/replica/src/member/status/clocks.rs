@@ -1,0 +1,91 @@
+//! Warns if the wall clocks of the members differ.
+//!
+//! Raft and the leases use only monotonic clocks. But the member that receives an absolute expiry time converts it to a duration with its
+//! own wall clock, so a key lives too long or too briefly by that clock's error. Each handshake therefore carries its sender's time.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft_core::NodeId;
+use tracing::{info, warn};
+
+use crate::member::context::Context;
+
+/// A larger difference is reported. This is the resolution of `EXPIREAT`.
+const MAX_SKEW: Duration = Duration::from_secs(1);
+
+/// A reported difference ends below this one, so that a clock near the limit does not fill the log.
+const MAX_RECOVERED_SKEW: Duration = Duration::from_millis(500);
+
+/// For how many election timeouts a difference must persist. That covers three handshakes, because a process that was paused reads or
+/// sends a single one late.
+const PERSISTENT_TIMEOUTS: u32 = 8;
+
+#[derive(Default)]
+pub(crate) struct Clocks {
+    /// The driver's latest reading of the wall clock, and the monotonic time of that reading.
+    reading: Option<(Duration, Duration)>,
+    /// The peers whose clocks differ.
+    skewed: BTreeMap<NodeId, Skew>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Skew {
+    Suspected { since: Duration },
+    Reported,
+}
+
+impl Clocks {
+    pub(crate) fn set(&mut self, unix: Duration, at: Duration) {
+        self.reading = Some((unix, at));
+    }
+
+    /// The time since the Unix epoch, in milliseconds. `None` if the driver does not supply it.
+    pub(crate) fn unix_millis(&self, now: Duration) -> Option<u64> {
+        let (unix, at) = self.reading?;
+        let unix = unix.saturating_add(now.saturating_sub(at));
+        unix.as_millis().try_into().ok()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn reported(&self) -> Vec<u64> {
+        let reported = self.skewed.iter().filter(|(_, it)| **it == Skew::Reported);
+        reported.map(|(id, _)| id.0).collect()
+    }
+}
+
+/// Compares the time in a handshake that has just arrived with this member's.
+pub(crate) fn compare(cx: &mut Context, from: NodeId, theirs: Option<u64>) {
+    let (Some(own), Some(theirs)) = (cx.clocks.unix_millis(cx.now), theirs) else {
+        return;
+    };
+    let (node, peer, timeout) = (cx.id.0, from.0, cx.election_timeout());
+    let difference = Duration::from_millis(theirs.abs_diff(own));
+    // The handshake's travel time makes the peer seem behind. On a link that works, it is less than an election timeout.
+    let (skew, peer_is) = match theirs > own {
+        true => (difference, "ahead"),
+        false => (difference.saturating_sub(timeout), "behind"),
+    };
+    let skewed = &mut cx.clocks.skewed;
+    skewed.retain(|id, _| cx.handshakes.contains_key(id));
+    let state = match skewed.remove(&from) {
+        Some(Skew::Reported) if skew > MAX_RECOVERED_SKEW => Skew::Reported,
+        Some(Skew::Reported) => return info!(event = "clocks_agree", node, peer),
+        _ if skew <= MAX_SKEW => return,
+        None => Skew::Suspected { since: cx.now },
+        Some(Skew::Suspected { since }) if cx.now < since + timeout * PERSISTENT_TIMEOUTS => {
+            Skew::Suspected { since }
+        }
+        Some(Skew::Suspected { .. }) => {
+            let seconds = difference.as_secs_f64();
+            let remedy = "synchronize the clocks of the hosts, for example with NTP. Until then, absolute expiry times and raft restore \
+                          are wrong by this much on the host whose clock is off";
+            warn!(
+                event = "clocks_differ",
+                node, peer, peer_is, seconds, remedy
+            );
+            Skew::Reported
+        }
+    };
+    skewed.insert(from, state);
+}

@@ -1,0 +1,38 @@
+//! Members notice when their wall clocks differ.
+
+use super::*;
+
+const HOUR: u64 = 3_600_000;
+
+fn set_clocks(hosts: &mut Hosts, errors_in_millis: [u64; 3]) {
+    for (id, error) in (1..).zip(errors_in_millis) {
+        let at = hosts.now;
+        let unix = at + Duration::from_millis(1_700_000_000_000 + error);
+        hosts.ask(id, Admin::SetWallClock { unix, at });
+    }
+}
+
+fn reported(hosts: &Hosts) -> [Vec<u64>; 3] {
+    [1, 2, 3].map(|id| hosts.member(id).peers_with_other_clocks())
+}
+
+#[test]
+fn a_lasting_difference_is_reported_on_both_sides_until_it_ends() {
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
+    set_clocks(&mut hosts, [0, 0, 2 * HOUR]);
+    hosts.pass(16 * T);
+    assert_eq!(reported(&hosts), [vec![3], vec![3], vec![1, 2]]);
+    set_clocks(&mut hosts, [0, 0, 0]);
+    hosts.pass(6 * T);
+    assert!(reported(&hosts).iter().all(Vec::is_empty));
+}
+
+#[test]
+fn a_small_or_brief_difference_is_not_reported() {
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
+    for (error, timeouts) in [(900, 20), (HOUR, 5), (0, 6), (HOUR, 5)] {
+        set_clocks(&mut hosts, [0, 0, error]);
+        hosts.pass(timeouts * T);
+        assert!(reported(&hosts).iter().all(Vec::is_empty), "{error}");
+    }
+}
